@@ -133,7 +133,7 @@ describe('checks', () => {
   })
 
   test.each([
-    ['1.0.0', /^Run "raftmq config set fileReservedTime=1 --broker broker-a"/],
+    ['1.0.0', /^Run "raftmq config set fileReservedTime=1 --broker a"/],
     ['0.9.0', /^Finish the rolling upgrade/],
   ])('the fix for a setting that differs on a node of version %s matches %s', (version, fix) => {
     const nodes = [node(0, { rows: { version }, settings: { fileReservedTime: '1' } }), node(1), node(2)]

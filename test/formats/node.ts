@@ -29,7 +29,7 @@ export function setWallClock(startMs: number): void {
 }
 
 /** Starts a name server, and returns the configuration of a node whose files are in `directory`. */
-export async function planNode(directory: string, more: Readonly<Record<string, string>> = {}) {
+export async function planNode(directory: string) {
   const { port } = opened(await startNamesrv(localNamesrvOptions(temporaryDirectory(), 0), silentLog))
   const [listenPort = 0, peerPort = 0, mqttPort = 0, amqpPort = 0] = await unusedPorts(4, systemRandom)
   const properties = {
@@ -55,7 +55,6 @@ export async function planNode(directory: string, more: Readonly<Record<string, 
     mqttPort: String(mqttPort),
     enableAmqp: 'true',
     amqpPort: String(amqpPort),
-    ...more,
   }
   return { properties, peerPort }
 }

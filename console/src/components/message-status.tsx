@@ -14,7 +14,7 @@ const COLORS: Readonly<Record<State, string>> = {
   inFlight: 'blue',
   filtered: 'gray',
   consumed: 'teal',
-  committed: 'teal',
+  committed: 'gray',
   retrying: 'yellow',
   deadLettered: 'red',
   expired: 'red',

@@ -171,7 +171,7 @@ describe('in one node', { timeout }, () => {
     await app.admin.deleteGroup('all')
     await app.admin.createGroup('all')
     await offsets.commit('all', { queue: { topic: 'orders', brokerName: 'broker-a', queueId: 0 }, queueOffset: 2 })
-    expect(await app.status('o1', 'all')).toMatchObject({ state: 'unknown' })
+    expect(await app.status('o1', 'all')).toMatchObject({ state: 'committed' })
   })
 
   test('follows the retries and dead letters of messages in a packed batch', async () => {
@@ -338,7 +338,7 @@ describe('in one node', { timeout }, () => {
     await consumer.close()
     await start()
     await app.reaches('last', name, { state: 'consumed' })
-    expect(await app.status('poison', name)).toMatchObject({ state: 'unknown' })
+    expect(await app.status('poison', name)).toMatchObject({ state: 'committed' })
     expect((await app.run(`group show ${name} --stuck-after 1s`)).out).not.toContain('stuck')
   })
 

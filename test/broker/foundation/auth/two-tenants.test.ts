@@ -25,7 +25,8 @@ import { createHarness } from '../../../gateway/remoting/bindings/harness.ts'
 import { liteOf, pick, recent, Tenant, WORKFLOWS } from './tenant.ts'
 
 const RUNS = Number(process.env['TENANT_RUNS'] ?? 60)
-const STEP_MS = 100
+/** Longer than the period of offset commits, which the tenants share, so that a commit is stored before the next step. */
+const STEP_MS = 250
 const SECRET = 'SECRET'
 const OPERATIONS = Object.keys(operations)
   .filter(isOperationName)
