@@ -56,7 +56,7 @@ test('sets, shows and deletes ACL rules', async () => {
   expect(set.notes).toBe('shop allowed pub, Sub: Topic:T, Group:g*\n')
   const list = await root('acl', 'list', '--broker', 'broker-b')
   expect(list.out).toMatch(/shop +Topic:T +Pub,Sub +any +Allow +Custom\nshop +Group:g\*/)
-  await root('acl', 'delete', 'shop', 'Topic:T')
+  await root('acl', 'delete', 'shop', 'Topic:T', '--yes')
   const remaining = JSON.parse((await root('acl', 'show', 'shop', '--json')).out)
   expect(remaining).toMatchObject([{ user: 'shop', resource: 'Group:g*', actions: ['Pub', 'Sub'] }])
   expect((await root('acl', 'set', 'shop', 'Queue:T', '--actions', 'Pub')).error).toContain('The resource is null.')

@@ -9,7 +9,7 @@ import { register as lost } from '../../src/cli/commands/recovery/lost.ts'
 import { register as message } from '../../src/cli/commands/messages/message.ts'
 import { register as probe } from '../../src/cli/commands/measure/probe.ts'
 import { register as topic } from '../../src/cli/commands/messages/topic.ts'
-import { Admin, Producer, PullConsumer, PushConsumer } from '../../src/client/index.ts'
+import { Admin, AdminConnection, NameServers, Producer, PullConsumer, PushConsumer } from '../../src/client/index.ts'
 import type { Cluster } from '../../src/index.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith, type Outcome } from '../support/terminal.ts'
@@ -232,7 +232,7 @@ describe('import', () => {
     // Store one message so that offset 1 is valid.
     await run('topic', 'create', 'Moved', '--queues', '1')
     await producer.send({ topic: 'Moved', body: 'x' })
-    const args = ['metadata', 'import', ...paths, '--broker', 'broker-a']
+    const args = ['metadata', 'import', ...paths, '--broker', 'broker-a', '--yes']
     const rows = await json(...args)
     expect(rows).toEqual([
       { kind: 'topic', name: '%RETRY%old', result: 'skipped', detail: 'created on demand for its group' },
@@ -276,7 +276,7 @@ describe('import', () => {
       return join(directory, name)
     })
     const offsetOf = async (): Promise<unknown> => {
-      const rows = await json('metadata', 'import', ...paths, '--broker', 'broker-a')
+      const rows = await json('metadata', 'import', ...paths, '--broker', 'broker-a', '--yes')
       return Array.isArray(rows) ? rows.at(-1) : rows
     }
     const row = { kind: 'offset', name: 'late Fresh/0' }
@@ -367,6 +367,7 @@ describe('config', () => {
       'request rejected with SYSTEM_ERROR: a name server has no foo',
     )
     expect((await run('config', 'set', 'what')).error).toContain('It must have the form key=value.')
+    expect((await run('config', 'set', 'foo=1')).error).toContain('specify --broker or --name-servers')
     expect((await run('config', 'show', '--broker', 'nope')).error).toBe('no broker group nope is registered')
   })
 })
@@ -391,7 +392,7 @@ describe('kv', () => {
     )
   })
 
-  test.each(['list N', 'get N a', 'set N a 1', 'delete N a'])(
+  test.each(['list N', 'get N a', 'set N a 1', 'delete N a --yes'])(
     '%s fails if no name server is reachable',
     async (args) => {
       expect((await commands(['config', 'kv', ...args.split(' '), '-n', '127.0.0.1:1'])).error).toBe(
@@ -401,18 +402,14 @@ describe('kv', () => {
   )
 })
 
-describe('permission', () => {
+describe('NameServers.allowWrites', () => {
   test('revokes and restores the write permission of a broker group', async () => {
     await run('topic', 'create', 'W', '--queues', '1')
-    expect((await run('config', 'permission', 'wipe', '--broker', 'broker-a')).notes).toMatch(
-      /^broker-a: write permission revoked, \d+ topics$/m,
-    )
-    expect((await run('config', 'permission', 'restore', '--broker', 'broker-a')).notes).toMatch(
-      /^broker-a: write permission restored, \d+ topics$/m,
-    )
-    expect((await run('config', 'permission', 'wipe', '--broker', 'nope')).error).toBe(
-      'no broker group nope is registered',
-    )
+    using connection = new AdminConnection({ namesrv: cluster.namesrv })
+    const nameServers = new NameServers(connection)
+    expect(await nameServers.allowWrites('broker-a', false)).toBeGreaterThan(0)
+    expect(await nameServers.allowWrites('broker-a', true)).toBeGreaterThan(0)
+    await expect(nameServers.allowWrites('nope', false)).rejects.toThrow('no broker group nope is registered')
   })
 })
 
@@ -452,7 +449,7 @@ describe('brokerPermission', () => {
       [4, 0],
       [6, 1],
     ] as const) {
-      await run('config', 'set', '--broker', 'broker-a', `brokerPermission=${permission}`)
+      await admin.updateConfig('broker-a', { brokerPermission: String(permission) })
       const isRouteUpdated = async (): Promise<boolean> => (await admin.route('Closed'))?.writeQueues.length === queues
       await until(`a route with ${queues} writable queues`, isRouteUpdated)
       const { error } = await run('probe', '--count', '1')

@@ -46,17 +46,17 @@ test('neither topic set nor topic create spreads a topic over an added group, an
   await succeed(groups, 'topic create T --queues 2')
   await groups.start(B)
   expect((await succeed(groups, 'topic set T --max-age 48h')).notes).toBe('T: 2 queues on broker-a (changed)\n')
-  expect((await succeed(groups, 'topic create T --max-age 24h')).notes).toMatch(
-    /deprecated.*topic set T[^]*topic spread T/,
+  expect((await groups.run('topic create T --max-age 24h --yes')).error).toContain('raftmq topic set T')
+  expect((await succeed(groups, 'topic create T --max-age 48h --queues 2')).notes).toMatch(
+    /unchanged[^]*topic spread T/,
   )
-  expect((await succeed(groups, 'topic create T --max-age 24h --queues 2')).notes).not.toContain('deprecated')
+  expect((await groups.run(`topic create T --broker ${B} --yes`)).error).toContain(`topic spread T --broker ${B}`)
   expect((await groups.run(`topic set T --queues 3 --broker ${B}`)).error).toBe('broker-b does not have topic T')
   expect(await layoutOf(groups, 'T')).toEqual({ [A]: 2 })
   expect((await groups.run('topic set Misspelled --max-age 48h')).error).toBe('topic Misspelled does not exist')
   expect(await layoutOf(groups, 'Misspelled')).toEqual({})
 
-  const { notes } = await succeed(groups, `topic create T --queues 3 --broker ${B}`)
-  expect(notes).toMatch(/deprecated.*topic spread T[^]*keys will map to other queues/)
+  await succeed(groups, `topic spread T --queues 3 --broker ${B} --yes`)
   await succeed(groups, 'topic set T --max-age 12h')
   expect(await layoutOf(groups, 'T')).toEqual({ [A]: 2, [B]: 3 })
 })
@@ -108,7 +108,7 @@ test('the broker refuses a plan for a topic that has since been created, resized
   await expect(change).rejects.toThrow('consumer group G does not exist')
 })
 
-test('a destructive command changes nothing in a dry run or if the operator declines', async () => {
+test('a destructive command changes nothing in a dry run, or without consent', async () => {
   const groups = await SeparateGroups.start(A, B)
   const setup = [
     `topic create T --queues 1 --broker ${A}`,
@@ -141,6 +141,7 @@ test('a destructive command changes nothing in a dry run or if the operator decl
     expect((await succeed(groups, `${line} --dry-run`)).out, line).toMatch(plan)
     expect(JSON.parse((await succeed(groups, `${line} --dry-run --json`)).out), line).toMatchObject({ isDryRun: true })
     expect((await groups.run(line, answering(''))).error, line).toBe('nothing was changed')
+    expect((await groups.run(line)).error, line).toContain('pass --yes')
   }
   expect(await audited()).toBe(before)
 
@@ -150,8 +151,6 @@ test('a destructive command changes nothing in a dry run or if the operator decl
   expect((await groups.run(`cluster drain ${A} --dry-run`)).error).toContain('sends to them will fail: T')
   expect((await runOther(groups, `member remove --broker ${A} --id n0 --dry-run`)).error).toContain('only voter')
   expect((await runOther(groups, `upgrade finalize --broker ${A} --dry-run`)).out).toContain('already at')
-  expect((await succeed(groups, `cluster drain ${A} --status`)).notes).toContain('--status is deprecated')
-  expect((await succeed(groups, 'topic delete T')).notes).toMatch(/without --yes is deprecated.*\nT: deleted/)
 })
 
 test('without --broker, a command covers all groups, or runs only if there is one', async () => {
@@ -178,20 +177,24 @@ test('cluster drain --routes-only steers producers away, until a drain takes ove
   await writable(1)
   await succeed(groups, `cluster undrain ${B} --yes`)
   await writable(2)
-  expect((await runOther(groups, `config set brokerPermission=4 --broker ${B}`)).notes).toContain('--routes-only')
+  expect((await runOther(groups, `config set brokerPermission=4 --broker ${B}`)).error).toContain('--routes-only')
+  await succeed(groups, `cluster drain ${B} --routes-only --yes`)
   await succeed(groups, `cluster drain ${B} --yes`)
   expect((await runOther(groups, `config show --broker ${B}`)).out).toContain('brokerPermission=6\n')
 })
 
-test('group set and mirror set create nothing, and group create still binds an existing group', async () => {
+test('the commands that change a group or mirror create none, and group create changes none', async () => {
   const groups = await SeparateGroups.start(A)
   await succeed(groups, 'topic create L --type LITE')
   expect((await groups.run('group set G --lite L')).error).toContain('No group')
   expect((await groups.run('mirror set dr --from 127.0.0.1:1 --topics T')).error).toContain('there is no mirror dr')
-  expect((await succeed(groups, 'group mode G -t L --mode pop')).notes).toMatch(/no group G.*deprecated/)
+  for (const line of ['group mode G -t L --mode pop', 'group filter set G ()=>true'])
+    expect((await groups.run(line)).error, line).toContain('raftmq group create G')
+  await succeed(groups, 'group create G')
   expect((await succeed(groups, 'quota set topic M --connections 1')).notes).toContain('topic M does not exist yet')
-  expect((await succeed(groups, 'group create G --lite L')).notes).toMatch(/deprecated.*group set G --lite L/)
+  expect((await groups.run('group create G --lite L')).error).toContain('raftmq group set G --lite L')
   expect((await succeed(groups, 'group set G --lite L --lite-mode shared')).notes).toBe('G: shared group of L\n')
+  await succeed(groups, 'group create G --lite L --lite-mode shared')
 })
 
 test('consume fails at once with a wrong password, whether or not the topic exists', async () => {

@@ -1,9 +1,8 @@
 /** The rules of "Command line" in CONTRIBUTING.md, for every command. */
 import { execFileSync } from 'node:child_process'
 import type { Command, Option } from 'commander'
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { buildProgram } from '../../src/cli/program.ts'
-import { PREVIEWED_UNATTENDED, RAN_UNATTENDED } from '../../src/cli/support/deprecations.ts'
 import { present } from '../../src/lib/assert.ts'
 
 const READING_VERBS = ['list', 'show', 'status', 'get']
@@ -76,7 +75,7 @@ const WITHOUT_CONFIRMATION = {
   'is the raw interface, whose effect is unknown': ['call'],
 }
 
-/** Their `--broker` is an alternative to `--name-servers`, until omitting both stops selecting the name servers. */
+/** Their `--broker` is an alternative to `--name-servers`. */
 const CONFIG_COMMANDS = ['config show', 'config set']
 
 function leavesOf(command: Command, name: string): (readonly [string, Command])[] {
@@ -95,9 +94,8 @@ async function load(name: string): Promise<Command> {
 
 const names = (await buildProgram([], '1')).commands.map((command) => command.name())
 const tree = new Map((await Promise.all(names.map(async (name) => leavesOf(await load(name), name)))).flat())
-const optionsOf = (command: Command): Option[] => command.options.filter(({ hidden }) => !hidden)
 const where = (matches: (option: Option, name: string) => boolean): string[] =>
-  [...tree].flatMap(([name, command]) => (optionsOf(command).some((option) => matches(option, name)) ? name : []))
+  [...tree].flatMap(([name, command]) => (command.options.some((option) => matches(option, name)) ? name : []))
 const having = (flag: string): string[] => where(({ long }) => long === flag)
 
 test('every command asks before it acts, or is declared not to need that', () => {
@@ -107,9 +105,7 @@ test('every command asks before it acts, or is declared not to need that', () =>
   )
   expect(having('--yes')).toEqual(undeclared)
   expect(declared.filter((name) => !tree.has(name))).toEqual([])
-  expect(having('--dry-run')).toEqual(
-    expect.arrayContaining([...having('--yes'), ...RAN_UNATTENDED, ...PREVIEWED_UNATTENDED]),
-  )
+  expect(having('--dry-run')).toEqual(expect.arrayContaining(having('--yes')))
 })
 
 test('a command that deletes or removes is never declared harmless', () => {
@@ -137,38 +133,6 @@ test('only cluster drain offers to stop the writes of a broker group', () => {
   expect(offering.map(([name]) => name)).toEqual(['cluster drain'])
 })
 
-test.each([
-  ['topic move T --queue 1 --to b', { toBroker: 'b' }],
-  ['cluster move-metadata --to b', { toBroker: 'b' }],
-  ['cluster merge --broker a --to=b', { toBroker: 'b' }],
-  ['cluster place mqtt --to b', { toBroker: 'b' }],
-  ['member transfer-leader --broker a --to n1', { toNode: 'n1' }],
-  [
-    'message find -t T --from 2026-01-01 --to 2026-01-02',
-    { fromTime: new Date('2026-01-01'), toTime: new Date('2026-01-02') },
-  ],
-  ['message print -t T --to 2026-01-02', { toTime: new Date('2026-01-02') }],
-  ['group reset G -t T --to first', { toFirst: true }],
-  ['group reset G -t T --to last', { toLast: true }],
-  ['group reset G -t T --to 2026-01-02', { toTime: new Date('2026-01-02') }],
-  ['group reset G -t T --to 7', { toOffset: 7 }],
-  ['topic purge T --to all', { all: true }],
-  ['topic purge T --to 2026-01-02', { toTime: new Date('2026-01-02') }],
-  ['topic purge T --to 7', { toOffset: 7 }],
-  ['recover --confirm', { yes: true }],
-  ['config show', {}],
-  ['config set a=1', {}],
-])('the old spelling "%s" still works, with a warning', async (line, expected) => {
-  const argv = line.split(' ')
-  const top = await load(argv[0] ?? '')
-  const command = (top.commands.find((child) => child.name() === argv[1]) ?? top).action(() => undefined)
-  const stderr = vi.spyOn(process.stderr, 'write').mockReturnValue(true)
-  onTestFinished(() => stderr.mockRestore())
-  await top.parent?.parseAsync(argv, { from: 'user' })
-  expect(command.opts()).toMatchObject(expected)
-  expect(stderr).toHaveBeenCalledWith(expect.stringMatching(/^warning: .* is deprecated, .*; use --/))
-})
-
 const raftmq = (...args: string[]): string =>
   execFileSync(process.execPath, ['dist/cli/main.js', ...args], { encoding: 'utf8' })
 const suggestions = (...words: string[]): string[] => raftmq('complete', '--', ...words).match(/^[^:\t\n]+/gm) ?? []
@@ -181,10 +145,9 @@ describe('completion', () => {
     expect(execFileSync('bash', ['-c', script], { encoding: 'utf8', env })).toBe('purge\n')
   })
 
-  test('suggests commands, options and choices, but no deprecated spelling', () => {
+  test('suggests commands, options and choices', () => {
     expect(suggestions('to')).toEqual(['topic'])
     expect(suggestions('topic', 'purge', 'T', '--to')).toEqual(['--to-time', '--to-offset'])
     expect(suggestions('mode', 'set', '--flush', '')).toEqual(['sync', 'async'])
-    expect(suggestions('config', '')).not.toContain('permission')
   })
 })

@@ -41,18 +41,15 @@ const writes: readonly (readonly [words: string, expected: object])[] = [
   ['config kv delete N a --yes', { namespace: 'N', key: 'a' }],
   ['config set --broker broker-a transactionCheckMax=7', { broker, changes: { transactionCheckMax: '7' } }],
   ['mode set --broker broker-a --flush async', { broker, flush: 'async', replication: 'sync' }],
-  ['config permission wipe --broker broker-a', { broker, topics: expect.any(Number) }],
-  ['config permission restore --broker broker-a', { broker, topics: expect.any(Number) }],
   ['group delete G --yes', { group: 'G' }],
   ['topic delete T --yes', { topic: 'T' }],
 ]
 
 test('commands that change state print one JSON document with the command name', async () => {
   for (const [commandLine, expected] of writes) {
-    const [name] = /^(?:config (?:kv|permission)|\w+) \w+/.exec(commandLine) ?? []
+    const [name] = /^(?:config kv|\w+) \w+/.exec(commandLine) ?? []
     const { out, notes, error } = await commands([...commandLine.split(' '), '-n', cluster.namesrv, '--json'])
-    const warning = commandLine.startsWith('config permission') ? expect.stringContaining('deprecated') : ''
-    expect([error, notes], commandLine).toEqual([undefined, warning])
+    expect([error, notes], commandLine).toEqual([undefined, ''])
     expect(JSON.parse(out), commandLine).toEqual({ command: name, ...expected })
   }
 })

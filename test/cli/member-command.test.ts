@@ -40,7 +40,7 @@ test('lists members, adds a learner and removes it', async () => {
   expect(added.notes).toContain('added n3 to broker-a as a learner; start it with dLegerSelfId=n3')
   expect(added.out).toMatch(/n3 +learner +127.0.0.1:39 +no/)
 
-  const removed = JSON.parse((await run('remove', '--id', 'n3', '--json')).out) as unknown
+  const removed = JSON.parse((await run('remove', '--id', 'n3', '--yes', '--json')).out) as unknown
   expect(removed).toMatchObject({ broker: 'broker-a', isChanging: false, removed: ['n3'] })
   expect(removed).toMatchObject({
     members: [{ id: 'n0' }, { id: 'n1' }, { id: 'n2', role: 'voter', isInitialSyncComplete: true }],

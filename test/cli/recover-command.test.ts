@@ -55,16 +55,10 @@ test('sends the override to all available nodes', async () => {
   expect(notes).toContain('n0, n1, n2 will now elect the node with the most complete log\n')
 })
 
-test.each([[['--dry-run']], [[]]])('changes nothing in a script with %j', async (flags) => {
-  const { notes, error } = await run(...flags)
-  expect([overridden, error]).toEqual([[], undefined])
-  expect(notes).toContain('dry run: nothing was changed')
-  expect(notes.includes('deprecated')).toBe(flags.length === 0)
-})
-
-test('accepts --confirm for --yes, with a warning', async () => {
-  expect((await run('--confirm')).notes).toContain('--confirm is deprecated')
-  expect(overridden).toHaveLength(3)
+test('changes nothing in a dry run, or in a script without --yes', async () => {
+  expect((await run('--dry-run')).notes).toContain('dry run: nothing was changed')
+  expect((await run()).error).toContain('pass --yes')
+  expect(overridden).toEqual([])
 })
 
 test('changes nothing if the available nodes are not a majority', async () => {

@@ -68,22 +68,22 @@ test('call reaches only public operations, with a valid request and the permissi
 test('an upgrade is shown as pending until it is finalized, for each group', async () => {
   const [last, ...others] = cluster.nodes.filter(({ broker }) => broker === 'broker-a')
   if (last === undefined) throw new Error('broker-a has no nodes')
-  expect(await inA('upgrade', 'finalize')).toContain(`broker-a is already at feature level ${LEVEL}`)
+  expect(await inA('upgrade', 'finalize', '--yes')).toContain(`broker-a is already at feature level ${LEVEL}`)
 
   for (const node of others) await upgradeNode(node)
   await expect
     .poll(() => root('upgrade', 'status'), POLL)
     .toMatch(new RegExp(`n0: ${LEVEL}, .* level ${NEXT_LEVEL} waits for n0\nbroker-b .* finalized`))
-  expect(await inA('upgrade', 'finalize')).toContain(`n0 supports only level ${LEVEL}`)
+  expect(await inA('upgrade', 'finalize', '--yes')).toContain(`n0 supports only level ${LEVEL}`)
   const pending = `broker-a is at feature level ${LEVEL}, and its upgrade to level ${NEXT_LEVEL} is not finalized`
   for (const command of ['status', 'doctor']) await expect.poll(() => root(command), POLL).toContain(pending)
 
   await upgradeNode(last)
   await expect.poll(() => inA('upgrade', 'status'), POLL).toContain(`ready to finalize level ${NEXT_LEVEL}`)
   expect(await inA('call', 'stamp')).toContain(`needs feature level ${NEXT_LEVEL}`)
-  expect(await inA('upgrade', 'finalize')).toContain(`broker-a is now at feature level ${NEXT_LEVEL}`)
+  expect(await inA('upgrade', 'finalize', '--yes')).toContain(`broker-a is now at feature level ${NEXT_LEVEL}`)
   await expect.poll(() => inA('call', 'stamp'), POLL).toMatch(/^\d+\n$/)
-  expect(await inA('upgrade', 'finalize', '--level', String(LEVEL))).toContain('cannot be lowered')
+  expect(await inA('upgrade', 'finalize', '--yes', '--level', String(LEVEL))).toContain('cannot be lowered')
   for (const command of ['status', 'doctor']) await expect.poll(() => root(command), POLL).not.toContain(pending)
 
   const dir = mkdtempSync(join(tmpdir(), 'raftmq-upgrade-'))

@@ -93,8 +93,6 @@ test('the tests that are said to run a section refer to it', () => {
 
 const PLACEHOLDER = /^[A-Z][A-Z_]*$/
 const PARSED = new Error('parsed')
-/** Their hidden options are not deprecated, but RocketMQ's own. */
-const STOCK_COMMANDS = new Set(['namesrv', 'broker', 'proxy'])
 
 function prepare(command: Command): void {
   command.exitOverride().configureOutput({ writeOut: () => undefined, writeErr: () => undefined })
@@ -117,17 +115,15 @@ async function problemOf(line: string, isComplete: boolean): Promise<string | un
     if (child === undefined && command.commands.length > 0 && !isComplete && /^[a-z]/.test(word))
       return `no command ${word}`
     if (child === undefined) break
-    if (!command.createHelp().visibleCommands(command).includes(child)) return `${word} is deprecated`
     command = child
   }
   for (const flag of argv.flatMap((word) => /^--?[a-z][\w-]*/i.exec(word) ?? [])) {
     const option = [...command.options, ...program.options].find(({ long, short }) => flag === long || flag === short)
     if (option === undefined && flag !== '--help') return `no option ${flag}`
-    if (option?.hidden === true && !STOCK_COMMANDS.has(command.name())) return `${flag} is deprecated`
   }
   if (!isComplete) return undefined
   if (/^raftmq config (?:show|set) (?!.*--(?:broker|name-servers))/.test(`${line} `))
-    return 'omitting --broker is deprecated'
+    return 'omitting --broker requires --name-servers'
   prepare(program)
   // This hook precedes those of the commands, which connect to a cluster.
   program.hook('preAction', () => Promise.reject(PARSED))
@@ -149,7 +145,7 @@ function commandLinesOf(page: string): (readonly [line: string, isComplete: bool
 }
 
 describe('the command tree', () => {
-  test('accepts every documented command line, and none has a deprecated spelling', async () => {
+  test('accepts every documented command line', async () => {
     const pages = ['README.md', ...filesIn('docs/')].filter((path) => /(?<!decisions\/.*|zh-CN)\.md$/.test(path))
     const lines = pages.flatMap((page) => commandLinesOf(page).map((line) => [page, ...line] as const))
     expect(lines.length).toBeGreaterThan(300)
@@ -163,8 +159,7 @@ describe('the command tree', () => {
 
   test.each([
     ['raftmq member transfer-leader', true, "required option '--to-node"],
-    ['raftmq member transfer-leader --to n1', false, '--to is deprecated'],
-    ['raftmq config permission wipe', false, 'permission is deprecated'],
+    ['raftmq member transfer-leader --to n1', false, 'no option --to'],
     ['raftmq config set a=1', true, 'omitting --broker'],
     ['raftmq topic alter', false, 'no command alter'],
     ['raftmq topic show', true, 'missing required argument'],

@@ -339,7 +339,6 @@ export class Operator {
     )
     if (attempts > 1 && ASKS_TO_REPEAT.test(error ?? '')) return this.#runInProcess(line, host, attempts - 1)
     if (error !== undefined) throw new Error(`${line} failed: ${error}\n${out}${notes}`)
-    expect(notes, line).not.toContain('deprecated')
     // A process takes longer to start than a route to arrive, but a command in this process does not.
     const created = /^raftmq topic create (\S+)/.exec(line)?.[1]
     if (created !== undefined) await this.untilRouted(created)

@@ -2,7 +2,6 @@
 import { createInterface } from 'node:readline'
 import type { Command } from 'commander'
 import { type ClientIo, printJson, printReport, printStatus } from './client-io.ts'
-import { PREVIEWED_UNATTENDED, RAN_UNATTENDED, warnDeprecated } from './deprecations.ts'
 import { isTerminal } from './secret-input.ts'
 
 export interface ConfirmFlags {
@@ -43,14 +42,8 @@ export const confirming = (command: Command): Command =>
 export async function confirm(io: ClientIo, flags: ConfirmFlags, confirmation: Confirmation): Promise<boolean> {
   const { command, warnings = [], asks = true, preview } = confirmation
   for (const warning of warnings) printStatus(io, `warning: ${warning}`)
-  let isDryRun = flags.dryRun === true
+  const isDryRun = flags.dryRun === true
   if (!isDryRun && (flags.yes === true || !asks)) return true
-  if (!isDryRun && !isTerminal(io)) {
-    isDryRun = PREVIEWED_UNATTENDED.has(command)
-    if (isDryRun || RAN_UNATTENDED.has(command))
-      warnDeprecated(io, `running "${command}" without a terminal and without --yes`, isDryRun ? '--dry-run' : '--yes')
-    if (RAN_UNATTENDED.has(command)) return true
-  }
   const { plan, asks: isHarmful = true, ...details } = await preview()
   if (!isDryRun && !isHarmful) return true
   if (!isDryRun) {

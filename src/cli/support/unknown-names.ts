@@ -1,7 +1,6 @@
 import type { AdminConnection } from '../../client/admin/base/connection.ts'
 import { GroupSettings } from '../../client/admin/consumer-groups/group-settings.ts'
 import { type ClientIo, printStatus } from './client-io.ts'
-import { warnDeprecated } from './deprecations.ts'
 
 /** A user who may not look the name up is told nothing. */
 function isUnknown(connection: AdminConnection, kind: 'topic' | 'group', name: string): Promise<boolean> {
@@ -18,8 +17,8 @@ export async function warnIfUnknown(connection: AdminConnection, io: ClientIo, k
     printStatus(io, `warning: ${kind} ${name} does not exist yet; this applies once it does`)
 }
 
-/** Brokers create the group of a request mode or filter if necessary, and scripts for 0.1.0 rely on that. */
-export async function warnOfGroupCreation(connection: AdminConnection, io: ClientIo, command: string, group: string) {
+/** Brokers create the group of a request mode or filter if necessary, which would hide a misspelled name. */
+export async function refuseUnknownGroup(connection: AdminConnection, group: string): Promise<void> {
   if (await isUnknown(connection, 'group', group))
-    warnDeprecated(io, `there is no group ${group}, and creating one with "${command}"`, `raftmq group create ${group}`)
+    throw new Error(`consumer group ${group} does not exist; first run: raftmq group create ${group}`)
 }

@@ -58,10 +58,10 @@ test('a group that was down applies what it has missed before it takes traffic, 
   })
   const lines = [
     'set changed --queues 8 --yes',
-    'delete recreated',
+    'delete recreated --yes',
     'create recreated',
-    'delete per-broker',
-    'delete gone',
+    'delete per-broker --yes',
+    'delete gone --yes',
     'create only-b',
   ]
   for (const line of lines) expect((await groups.run(`topic ${line}`)).error).toBeUndefined()
@@ -146,7 +146,7 @@ test('a definition that a forced move has lost deletes nothing', async () => {
   await send(groups, C, 'kept')
   await Promise.all([groups.stop(A), groups.stop(C)])
   await groups.start(B)
-  expect((await groups.run('cluster move-metadata --to-broker broker-b --force')).error).toBeUndefined()
+  expect((await groups.run('cluster move-metadata --to-broker broker-b --force --yes')).error).toBeUndefined()
   await groups.start(C)
   expect(await definedKeys(groups, C)).toEqual([])
   expect(await send(groups, C, 'kept')).toMatchObject({ queueOffset: 1 })

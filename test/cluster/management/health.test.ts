@@ -132,8 +132,8 @@ test('a missing group is reported with its topics, by a group that has restarted
     problems: [{ kind: 'groupMissing' }, { kind: 'metadataUnavailable' }],
   })
 
-  expect((await groups.run('clean log')).error).toContain(`applied to ${B}, but failed on ${A} (${A} is missing`)
-  expect((await groups.run(`clean log --broker ${B}`)).error).toBeUndefined()
+  expect((await groups.run('clean log --yes')).error).toContain(`applied to ${B}, but failed on ${A} (${A} is missing`)
+  expect((await groups.run(`clean log --yes --broker ${B}`)).error).toBeUndefined()
   expect((await groups.run('topic show orders')).notes).toContain(`missing broker groups: ${A}`)
   const offsets = new GroupOffsets(groups.connect({ accessKey: 'app', secretKey: 'secret' }))
   await expect(offsets.reset({ group: 'billing', topic: 'orders', to: 'last' })).rejects.toMatchObject({
@@ -200,7 +200,7 @@ test('a draining group is a warning, and a removed one is no longer expected', a
   expect((await groups.run('status')).error).toContain(`${B} is missing`)
   expect((await groups.run(`cluster remove ${B} --force --yes`)).error).toBeUndefined()
   expect((await groups.run('status')).error).toBeUndefined()
-  expect((await groups.run('clean log')).error).toBeUndefined()
+  expect((await groups.run('clean log --yes')).error).toBeUndefined()
   await until('the console forgets it', async () => (await api.call('getCluster', {})).brokers.length === 1)
 })
 

@@ -168,6 +168,7 @@ describe('with three nodes', () => {
 
   test('is managed with the CLI, and rejects invalid filters', async () => {
     const raftmq = (...args: string[]) => runWith([groupCommand])(['group', 'filter', ...args, '-n', cluster.namesrv])
+    await runWith([groupCommand])(['group', 'create', 'cli', '-n', cluster.namesrv])
     await raftmq('set', 'cli', LARGE)
     expect(JSON.stringify(await raftmq('show', 'cli'))).toContain('amount >= 100')
     expect(JSON.stringify(await raftmq('list'))).toMatch(/cli +broker-a/)
@@ -177,7 +178,7 @@ describe('with three nodes', () => {
     await expect(filters.set('cli', '() => true //\0')).rejects.toThrow('control characters')
     await expect(filters.set('TOOLS_CONSUMER', LARGE)).rejects.toThrow('system group')
     expect((await filters.list('cli')).filters).toMatchObject([{ source: LARGE }])
-    await raftmq('delete', 'cli')
+    await raftmq('delete', 'cli', '--yes')
     expect(await pulled(leaderOf(cluster).address, 'cli')).toHaveLength(12)
   })
 

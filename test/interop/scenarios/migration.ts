@@ -100,6 +100,7 @@ export const migration: readonly Scenario[] = [
           raftmqProgram(),
           'metadata',
           'import',
+          '--yes',
           ...files.map((file) => join(directory, file)),
           '-n',
           target.namesrv,

@@ -13,6 +13,7 @@ export const scriptFilters: readonly Scenario[] = [
     skip: ({ name }) => (name === 'raftmq' ? undefined : 'script filters are a RaftMQ extension'),
     async run(context) {
       const [topic, group] = [context.name('script'), context.name('c-script')]
+      await runRaftmq(['group', 'create', group, '-n', context.target.namesrv])
       await runRaftmq(['group', 'filter', 'set', group, SOURCE, '-n', context.target.namesrv])
       const driver = await context.driver({ release: 'client-5.5' })
       await driver.call('producer', { id: 'p', group: context.name('p-script') })

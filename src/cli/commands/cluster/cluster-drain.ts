@@ -22,14 +22,11 @@ import { BrokerStats } from '../../../client/admin/brokers/broker-stats.ts'
 import { keyMappingWarning } from '../../../client/admin/topics/key-mapping.ts'
 import { Perm } from '../../../lib/topic-flags.ts'
 import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
-import { warnDeprecated } from '../../support/deprecations.ts'
 
 interface DrainFlags extends ClientFlags, ConfirmFlags {
   readonly createTopics?: boolean
   readonly force?: boolean
   readonly routesOnly?: boolean
-  /** Deprecated. Unlike a dry run, it also works for a group that cannot be drained. */
-  readonly status?: boolean
   readonly wait?: boolean
 }
 
@@ -41,7 +38,6 @@ export function addDrainCommands(cluster: Command, io: ClientIo): void {
     confirming(clientCommand(cluster, usage, description)).action((group: string, flags: DrainFlags) =>
       withConnection(flags, io, (connection) => action(connection, group, flags, io)),
     )
-  const drainOptions = ['createTopics', 'force']
   add('drain <group>', 'stop writes to a broker group, move what can move, and show what remains', drain)
     .option('--create-topics', 'first create the topics that only this group has in another group')
     .option('--force', 'drain even if sends will fail')
@@ -50,9 +46,8 @@ export function addDrainCommands(cluster: Command, io: ClientIo): void {
       new Option(
         '--routes-only',
         'only make its routes read-only, so that producers move away; moves nothing, and also works for a RocketMQ broker',
-      ).conflicts([...drainOptions, 'wait', 'status']),
+      ).conflicts(['createTopics', 'force', 'wait']),
     )
-    .addOption(new Option('--status').hideHelp().conflicts(drainOptions))
   add('undrain <group>', 'let a draining broker group accept writes again', undrain)
   add('remove <group>', 'remove a drained broker group from the cluster', remove).option(
     '--force',
@@ -129,10 +124,6 @@ const remove: Action = async (connection, group, flags, io) => {
 const drain: Action = async (connection, group, flags, io) => {
   if (flags.routesOnly === true) return closeRoutes(connection, group, flags, io)
   const admin = new Admin(connection)
-  if (flags.status === true) {
-    warnDeprecated(io, '--status', '--dry-run')
-    return report(admin, group, [], flags, io)
-  }
   const options = { force: flags.force, createTopics: flags.createTopics }
   const state = await stateOf(admin, group)
   const preview = async () => {

@@ -23,7 +23,6 @@ import {
 } from '../../support/client-io.ts'
 import { withOneBroker } from '../../support/broker-option.ts'
 import { confirm, confirming, type Preview } from '../../support/confirm.ts'
-import { renamedOption } from '../../support/deprecations.ts'
 
 interface MoveFlags extends ClientFlags {
   readonly toBroker: string
@@ -43,8 +42,7 @@ export function addMetadataCommands(cluster: Command, io: ClientIo): void {
       }),
   )
 
-  const add = (name: string, description: string): Command =>
-    renamedOption(confirming(clientCommand(cluster, name, description)), io, '--to', '--to-broker')
+  const add = (name: string, description: string): Command => confirming(clientCommand(cluster, name, description))
 
   add('move-metadata', 'change the broker group that defines the cluster-wide metadata')
     .requiredOption('--to-broker <name>', 'the new metadata group')

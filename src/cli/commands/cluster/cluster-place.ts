@@ -23,7 +23,6 @@ import {
   withConnection,
   printReport,
 } from '../../support/client-io.ts'
-import { renamedOption } from '../../support/deprecations.ts'
 
 interface PlaceFlags extends ClientFlags {
   readonly toBroker?: string
@@ -36,8 +35,7 @@ const POLL_MS = 200
 const PROBLEM_MS = 30_000
 
 export function addPlaceCommand(cluster: Command, io: ClientIo): void {
-  const place = clientCommand(cluster, 'place', 'show or change the broker group that holds the MQTT or JMS state')
-  renamedOption(place, io, '--to', '--to-broker')
+  clientCommand(cluster, 'place', 'show or change the broker group that holds the MQTT or JMS state')
     .addArgument(new Argument('[state]', 'the state to show or move').choices(PLACEMENT_NAMES))
     .option('--to-broker <name>', 'move it to this broker group')
     .addOption(

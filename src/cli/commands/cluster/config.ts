@@ -2,7 +2,7 @@ import { type Command, Option } from 'commander'
 import { Admin } from '../../../client/admin/admin.ts'
 import { BrokerStats } from '../../../client/admin/brokers/broker-stats.ts'
 import { NameServers } from '../../../client/admin/base/name-servers.ts'
-import { type Setting, settingsArgument } from '../../support/arguments.ts'
+import { type Setting, settingsArgument, usageError } from '../../support/arguments.ts'
 import {
   clientCommand,
   type ClientFlags,
@@ -14,9 +14,7 @@ import {
   withConnection,
 } from '../../support/client-io.ts'
 import { addKvCommands } from './config-kv.ts'
-import { addPermissionCommands, warnOfOtherWriteSwitch } from './config-permission.ts'
 import { Perm } from '../../../lib/topic-flags.ts'
-import { warnDeprecated } from '../../support/deprecations.ts'
 
 interface ConfigFlags extends ClientFlags {
   /** Undefined selects the name servers. */
@@ -36,15 +34,13 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       .addOption(new Option('--name-servers', 'the name servers, instead of a broker group').conflicts('broker'))
       .hook('preAction', (self) => {
         const { broker, nameServers } = self.opts<ConfigFlags>()
-        if (broker === undefined && nameServers !== true)
-          warnDeprecated(io, 'omitting --broker to select the name servers', '--name-servers')
+        if (broker === undefined && nameServers !== true) usageError(self, 'specify --broker or --name-servers')
       })
   command('show', 'show all settings').action((flags: ConfigFlags) => show(flags, io))
   command('set', 'change settings at runtime on every node')
     .argument('<key=value...>', 'settings to change', settingsArgument)
     .action((changes: readonly Setting[], flags: ConfigFlags) => set(changes, flags, io))
   addKvCommands(config, io)
-  addPermissionCommands(config, io)
 }
 
 function show({ broker, json = false, ...flags }: ConfigFlags, io: ClientIo): Promise<void> {
@@ -62,8 +58,10 @@ function show({ broker, json = false, ...flags }: ConfigFlags, io: ClientIo): Pr
 function set(pairs: readonly Setting[], { broker, ...flags }: ConfigFlags, io: ClientIo): Promise<void> {
   const changes = Object.fromEntries(pairs)
   const { brokerPermission } = changes
-  if (broker !== undefined && brokerPermission === String(Perm.read))
-    warnOfOtherWriteSwitch(io, 'stopping writes with "config set"', broker, false)
+  if (broker !== undefined && Number(brokerPermission) === Perm.read)
+    throw new Error(
+      `brokerPermission=${brokerPermission} would stop the writes to ${broker}; to do that, run: raftmq cluster drain ${broker} --routes-only`,
+    )
   return withConnection(flags, io, async (connection) => {
     if (broker !== undefined) await new Admin(connection).updateConfig(broker, changes)
     else await new NameServers(connection).updateConfig(pairs.map(([key, value]) => `${key}=${value}\n`).join(''))

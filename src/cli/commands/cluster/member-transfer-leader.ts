@@ -1,7 +1,6 @@
 import type { Command } from 'commander'
 import { clientCommand, type ClientFlags, type ClientIo, reportChange, withAdmin } from '../../support/client-io.ts'
 import { withOneBroker } from '../../support/broker-option.ts'
-import { renamedOption } from '../../support/deprecations.ts'
 
 interface TransferFlags extends ClientFlags {
   readonly broker: string
@@ -14,7 +13,7 @@ export function addTransferLeaderCommand(parent: Command, io: ClientIo): void {
     'transfer-leader',
     'Transfer the leadership of a broker group to another node without failing client requests.',
   ).summary('transfer leadership to another node')
-  renamedOption(withOneBroker(command, io), io, '--to', '--to-node')
+  withOneBroker(command, io)
     .requiredOption('--to-node <id>', 'ID of the new leader, for example n1')
     .action((flags: TransferFlags) => transfer(flags, io))
 }

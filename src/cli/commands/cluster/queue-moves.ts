@@ -18,7 +18,6 @@ import {
   withAdmin,
 } from '../../support/client-io.ts'
 import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
-import { renamedOption } from '../../support/deprecations.ts'
 
 interface WaitFlags extends ClientFlags {
   readonly wait: boolean
@@ -37,7 +36,7 @@ const withWaitOptions = (command: Command): Command =>
 
 export function addMoveCommand(parent: Command, io: ClientIo): void {
   const command = clientCommand(parent, 'move <topic>', 'move a queue of a static topic to another broker group')
-  renamedOption(withWaitOptions(command), io, '--to', '--to-broker')
+  withWaitOptions(command)
     .requiredOption('--queue <n>', 'queue ID', integerArgument(0, 65_535))
     .requiredOption('--to-broker <name>', 'the new home; the present one cancels a move')
     .action((topic: string, flags: WaitFlags & { readonly queue: number; readonly toBroker: string }) =>

@@ -16,7 +16,7 @@ import {
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
 import { brokerOption } from '../../support/broker-option.ts'
 import { confirm, confirming } from '../../support/confirm.ts'
-import { warnOfGroupCreation } from '../../support/unknown-names.ts'
+import { refuseUnknownGroup } from '../../support/unknown-names.ts'
 
 interface FilterFlags extends ClientFlags {
   readonly broker?: string
@@ -49,7 +49,7 @@ export function addFilterCommands(parent: Command, io: ClientIo): void {
       if ((text === undefined) === (flags.file === undefined)) usageError(self, 'give either the source or --file')
       const source = text ?? readFileSync(flags.file ?? '', 'utf8')
       return withFilters(flags, async (filters, connection) => {
-        await warnOfGroupCreation(connection, io, 'group filter set', group)
+        await refuseUnknownGroup(connection, group)
         const brokers = await filters.set(group, source, { broker: flags.broker })
         const line = `set the filter of group ${group} on ${brokers.join(', ')}`
         await reportChange(io, flags, line, { command: 'group filter set', group, brokers })

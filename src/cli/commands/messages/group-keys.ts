@@ -32,7 +32,7 @@ export function addKeysCommand(parent: Command, io: ClientIo): void {
       withConnection(flags, io, async (connection) => {
         const binding = liteBindingOf(await new GroupSettings(connection).get(group))
         if (binding === undefined)
-          throw new Error(`${group} is not a lite group; bind it with: raftmq group create ${group} --lite TOPIC`)
+          throw new Error(`${group} is not a lite group; bind it with: raftmq group set ${group} --lite TOPIC`)
         const { liteTopic, sort, limit } = flags
         const found = await liteLag(connection, { group, topic: binding.topic, liteTopic, sort, limit })
         await warnOfMissingGroups(connection, io, binding.topic)

@@ -43,9 +43,8 @@ import { DEFAULT_GROUP } from './consume.ts'
 import { allowStaleReads } from '../../support/stale-reads.ts'
 import { brokerOption, oneBrokerOption, onlyBroker } from '../../support/broker-option.ts'
 import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
-import { deprecatedOption, warnDeprecated } from '../../support/deprecations.ts'
 import { findStuck, printStuck, stuckAfterOption } from './group-stuck.ts'
-import { warnOfGroupCreation } from '../../support/unknown-names.ts'
+import { refuseUnknownGroup } from '../../support/unknown-names.ts'
 
 interface GroupFlags extends ClientFlags {
   readonly all?: boolean
@@ -153,7 +152,10 @@ async function create(
     return reportChange(io, flags, line, { command: 'group create', group })
   }
   if (exists && !isDeepStrictEqual(liteBindingOf(await settings.get(group)), lite))
-    warnDeprecated(io, 'changing a group with "group create"', `raftmq group set ${group} --lite ${lite.topic}`)
+    throw new Error(
+      `consumer group ${group} already exists with other settings; to bind it, run: ` +
+        `raftmq group set ${group} --lite ${lite.topic} --lite-mode ${lite.mode}`,
+    )
   await settings.bind(group, lite)
   await reportChange(io, flags, `${group}: ${lite.mode} group of ${lite.topic}`, {
     command: 'group create',
@@ -189,9 +191,7 @@ function addResetCommand(parent: Command, io: ClientIo): void {
     .option('--to-offset <n>', 'continue at this queue offset; requires --queue', integerArgument(0))
     .option('--queue <n>', 'reset only this queue ID', integerArgument(0, 65_535))
     .addOption(oneBrokerOption('with --queue, its broker group'))
-  deprecatedOption(confirming(command), io, '--to <position>', (to) =>
-    to === 'first' || to === 'last' ? [`--to-${to}`] : [/^\d+$/.test(to) ? '--to-offset' : '--to-time', to],
-  ).action((group: string, flags: ResetFlags) => {
+  confirming(command).action((group: string, flags: ResetFlags) => {
     const { topic, broker, queue: queueId } = flags
     const targets: (ResetTo | undefined)[] = [flags.toTime, flags.toOffset]
     if (flags.toFirst === true) targets.push('first')
@@ -528,7 +528,7 @@ function mode(
 ): Promise<void> {
   return withConnection(flags, io, async (connection) => {
     const requestMode = modeName === 'pop' ? 'POP' : 'PULL'
-    await warnOfGroupCreation(connection, io, 'group mode', group)
+    await refuseUnknownGroup(connection, group)
     const brokers = await setRequestMode(connection, { group, topic, mode: requestMode, popShareQueueNum, broker })
     const line = `group ${group} now consumes ${topic} in ${requestMode} mode on ${brokers.join(', ')}`
     await reportChange(io, flags, line, {

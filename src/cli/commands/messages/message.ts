@@ -18,7 +18,6 @@ import {
   withConnection,
 } from '../../support/client-io.ts'
 import { withOneBroker } from '../../support/broker-option.ts'
-import { renamedOption } from '../../support/deprecations.ts'
 import { addStatusCommand } from './message-status.ts'
 
 interface TimeRangeFlags extends ClientFlags {
@@ -60,18 +59,16 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   command('trace <id>', 'show the trace of a message; requires clients with trace: true')
     .addOption(jsonOption())
     .action((id: string, flags: ClientFlags) => trace(id, flags, io))
-  withTimeRange(command('find', 'find messages by key or tag'), io, 64)
+  withTimeRange(command('find', 'find messages by key or tag'), 64)
     .option('-k, --key <key>', 'message key')
     .option('--tag <tag>', 'message tag')
     .action((flags: FindFlags, self: Command) => find(flags, self, io))
-  withTimeRange(command('print', 'print the messages of a topic, one queue at a time'), io, 1_000).action(
+  withTimeRange(command('print', 'print the messages of a topic, one queue at a time'), 1_000).action(
     (flags: TimeRangeFlags) => printAll(flags, io),
   )
 }
 
-function withTimeRange(command: Command, io: ClientIo, count: number): Command {
-  renamedOption(command, io, '--from', '--from-time')
-  renamedOption(command, io, '--to', '--to-time')
+function withTimeRange(command: Command, count: number): Command {
   return command
     .requiredOption('-t, --topic <topic>', 'topic name')
     .option('--from-time <time>', 'earliest store time, inclusive (ISO 8601)', timeArgument)

@@ -18,7 +18,6 @@ import {
 } from '../../support/client-io.ts'
 import { brokerOption } from '../../support/broker-option.ts'
 import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
-import { deprecatedOption } from '../../support/deprecations.ts'
 
 export interface LimitFlags {
   readonly maxAge?: number
@@ -131,9 +130,7 @@ export function addPurgeCommand(topic: Command, io: ClientIo): void {
     .option('--to-offset <n>', 'remove those before this queue offset; requires --queue', integerArgument(0))
     .addOption(brokerOption())
     .option('--queue <n>', 'limit to this queue ID', integerArgument(0, 65_535))
-  deprecatedOption(confirming(command), io, '--to <position>', (to) =>
-    to === 'all' ? ['--all'] : [parseCount(to) === undefined ? '--to-time' : '--to-offset', to],
-  ).action((name: string, flags: PurgeFlags) => {
+  confirming(command).action((name: string, flags: PurgeFlags) => {
     if ([flags.all, flags.toTime, flags.toOffset].filter((given) => given !== undefined).length !== 1)
       usageError(command, 'specify exactly one of --all, --to-time and --to-offset')
     if (flags.toOffset !== undefined && flags.queue === undefined) usageError(command, '--to-offset requires --queue')

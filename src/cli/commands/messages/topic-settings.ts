@@ -29,7 +29,6 @@ import {
   withConnection,
 } from '../../support/client-io.ts'
 import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
-import { warnDeprecated } from '../../support/deprecations.ts'
 import { type LimitFlags, limitsOfFlags, withLimitOptions } from './topic-limits.ts'
 
 interface SettingFlags extends ClientFlags, ConfirmFlags, LimitFlags {
@@ -94,7 +93,6 @@ export function addSettingCommands(parent: Command, io: ClientIo): void {
     'convert a topic of one broker group, so that its queues can move; for a static topic, --broker takes the added queues',
   )
   confirming(withSettingOptions(update, () => '').option('--no-ordered', 'remove the ordered flag'))
-  creation.addOption(new Option('--no-ordered').hideHelp())
 
   confirming(
     add(
@@ -171,24 +169,23 @@ async function create(run: Run): Promise<void> {
   return plan === undefined ? createExisting(run) : carryOut(run, plan, 'create')
 }
 
-/** Scripts repeat `topic create`, and in 0.1.0 it was also the way to change a topic. It spreads one only to a group that is named. */
+/** Scripts repeat `topic create`, so it succeeds for a topic that already has the given settings. */
 async function createExisting(run: Run): Promise<void> {
   const { connection, io, topic, flags } = run
   const changes = changesOf(flags)
   const spread = await planTopicSpread(connection, topic, changes).catch((error: unknown) => {
     if (errorCode(error) !== 'CLIENT_OPTION') throw error
   })
-  if (spread?.isUnchanged === false && flags.broker !== undefined && flags.static !== true) {
-    warnDeprecated(
-      io,
-      'adding a broker group with "topic create"',
-      `raftmq topic spread ${topic} --broker ${flags.broker}`,
+  if (spread?.isUnchanged === false && flags.broker !== undefined && flags.static !== true)
+    throw new Error(
+      `topic ${topic} already exists, but not on ${flags.broker}; to add it there, run: ` +
+        `raftmq topic spread ${topic} --broker ${flags.broker}`,
     )
-    return carryOut(run, spread, 'spread')
-  }
   const plan = await planTopicUpdate(connection, topic, changes)
-  if (!plan.isUnchanged) warnDeprecated(io, 'changing a topic with "topic create"', `raftmq topic set ${topic}`)
-  await carryOut(run, plan, 'change')
+  if (!plan.isUnchanged)
+    throw new Error(`topic ${topic} already exists with other settings; change them with raftmq topic set ${topic}`)
+  // The limits that the plan warns of are already in effect, so there is nothing to confirm.
+  await carryOut(run, { ...plan, warnings: [] }, 'change')
   if (spread !== undefined && spread.brokers.length > 0 && !plan.isStatic)
     printStatus(
       io,

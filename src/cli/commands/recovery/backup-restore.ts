@@ -24,7 +24,6 @@ import { chainOption, isStore, noteExternal, STORE_HELP, withStore } from '../..
 import { type PassphraseFlags, passphraseOf, passphraseOption } from '../../support/backup-passphrase.ts'
 import { type ClientIo, jsonOption, printStatus, reportChange, stderrLog } from '../../support/client-io.ts'
 import { byteProgress } from '../../support/progress.ts'
-import { warnDeprecated } from '../../support/deprecations.ts'
 
 interface RestoreFlags extends PassphraseFlags {
   readonly configFile?: string
@@ -32,8 +31,6 @@ interface RestoreFlags extends PassphraseFlags {
   readonly chain?: string
   readonly members?: MemberSource
   readonly dryRun?: boolean
-  /** Deprecated. It verifies only the backup, even with a `configFile`. */
-  readonly check?: boolean
   readonly json?: boolean
 }
 
@@ -55,13 +52,11 @@ export function addRestoreCommand(parent: Command, io: ClientIo): void {
       ).choices(MEMBER_SOURCES),
     )
     .option('--dry-run', 'verify the backup, and write nothing; with -c, also check that this node can be restored')
-    .addOption(new Option('--check').hideHelp())
     .addOption(passphraseOption('file with the passphrase of an encrypted backup'))
     .addOption(jsonOption())
     .action(async (source: string, flags: RestoreFlags) => {
       const { time, chain } = flags
-      if (flags.check === true) warnDeprecated(io, '--check', '--dry-run')
-      const use = flags.check === true || (flags.dryRun === true && flags.configFile === undefined) ? check : restore
+      const use = flags.dryRun === true && flags.configFile === undefined ? check : restore
       const passphrase = await passphraseOf(flags, io)
       if (!isStore(source)) {
         if (time !== undefined || chain !== undefined)
@@ -99,7 +94,8 @@ async function check({ path, read }: Source, flags: RestoreFlags, io: ClientIo):
   const withMembers = members === undefined ? '' : `\nmembers: ${formatMembers(members)}`
   const line = `${path} ${backup.chain === undefined ? 'is' : 'has'} a valid backup of ${describe(backup)}${withMembers}`
   await reportChange(io, flags, line, {
-    ...(flags.check === true ? { command: 'backup restore --check' } : { command: 'backup restore', isDryRun: true }),
+    command: 'backup restore',
+    isDryRun: true,
     ...locationOf(path, backup),
     ...backup,
     members,

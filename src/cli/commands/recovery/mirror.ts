@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from 'node:util'
 import { readFileSync } from 'node:fs'
 import type { Command } from 'commander'
 import { type GroupMirror, MirrorAdmin, type MirrorListing } from '../../../client/admin/migration/mirrors.ts'
@@ -30,7 +29,6 @@ import { acceptOption } from './accept-option.ts'
 import { checkImported, summary } from './metadata-import.ts'
 import { brokerOption } from '../../support/broker-option.ts'
 import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
-import { warnDeprecated } from '../../support/deprecations.ts'
 
 interface MirrorFlags extends ClientFlags, ConfirmFlags {
   readonly broker?: string
@@ -97,14 +95,11 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         const source = await sourceOf(flags, self, io)
         const options = { name, source, topics, groups: Object.fromEntries(flags.map ?? []), adopts: flags.adopt }
         const { copies, unmatched, findings } = await withMirrors(flags, async (mirrors) => {
-          const parts = verb === 'create' ? (await mirrors.list(name)).mirrors : []
-          if (parts.some((part) => !isDeepStrictEqual([part.namesrvs, part.topics], [source.namesrvs, topics])))
+          if (verb === 'create' && (await mirrors.list(name)).mirrors.length > 0)
             throw clientErrors.create(
               'CLIENT_EXISTS',
-              `mirror ${name} already exists, with another source or other topics; change it with raftmq mirror set`,
+              `mirror ${name} already exists; change it with raftmq mirror set`,
             )
-          if (parts.length > 0)
-            warnDeprecated(io, 'changing a mirror with "mirror create"', `raftmq mirror set ${name}`)
           return mirrors.create({ ...options, accepted: flags.accept, mustExist: verb === 'set' })
         })
         if (flags.copyUsers === true) await copyUsers(source, copies, flags, io)

@@ -14,7 +14,6 @@ import {
 } from '../../support/client-io.ts'
 import { oneBrokerOption, onlyBroker } from '../../support/broker-option.ts'
 import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
-import { deprecatedOption } from '../../support/deprecations.ts'
 
 interface RecoverFlags extends ClientFlags, ConfirmFlags {
   readonly broker?: string
@@ -39,11 +38,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       '--unsafe',
       'accept that acknowledged messages may be lost; with --force-single-node, required only if the log is incomplete or other nodes are reachable',
     )
-  deprecatedOption(confirming(recovery), io, '--confirm', () => ['--yes']).action(
-    (flags: RecoverFlags, command: Command) => {
-      return flags.forceSingleNode === true ? forceSingleNode(flags, command, io) : recover(flags, command, io)
-    },
-  )
+  confirming(recovery).action((flags: RecoverFlags, command: Command) => {
+    return flags.forceSingleNode === true ? forceSingleNode(flags, command, io) : recover(flags, command, io)
+  })
 }
 
 async function forceSingleNode({ configFile, ...flags }: RecoverFlags, command: Command, io: ClientIo): Promise<void> {

@@ -145,8 +145,6 @@ test('keeps draining through a restart, is undrained, and is removed by force', 
     producer.send({ topic: 'Static', body: 'follows its queue', delayMs: 3_600_000 }).catch(() => false),
   )
   expect((await grpc.send(message('T', 'before'))).code).toBe('OK')
-  expect((await run(`config permission wipe --broker ${C}`)).notes).toContain(`raftmq cluster drain ${C}`)
-  await run(`config permission restore --broker ${C}`)
 
   expect((await succeed(`cluster drain ${A} --yes`)).notes).toMatch(/warning: .*ordered topics .*: Keyed/)
   const outcomes = await Promise.all(Array.from({ length: 30 }, () => grpc.send(message('T', 'after'))))

@@ -98,10 +98,10 @@ test('subscribes to keys, hands an exclusive one over, and dead-letters and rese
   const { cluster, run, cli, producer, send, consumer } = await start({ nodes: 1, brokers: 2 })
   await expect(consumer('sessions').run(() => {})).rejects.toMatchObject({ code: 'CLIENT_REJECTED' })
   expect((await run('group keys sessions')).error).toMatch(/not a lite group/)
-  expect((await run('group create sessions --lite Missing')).error).toMatch(/not a LITE topic/)
+  expect((await run('group set sessions --lite Missing')).error).toMatch(/not a LITE topic/)
   await expect(producer.send({ topic, liteTopic: 'a b', body: 'x' })).rejects.toThrow(/letters/)
   await expect(producer.send({ topic, liteTopic: 'a', shardingKey: 'b', body: 'x' })).rejects.toThrow(/combined/)
-  await cli(`group create sessions --lite ${topic} --lite-mode exclusive`)
+  await cli(`group set sessions --lite ${topic} --lite-mode exclusive`)
 
   const lost: string[] = []
   let isBroken = true

@@ -44,12 +44,13 @@ test('a promotion is blocked until the users and ACLs of the source are here', a
   const dryRun = async (more = '') => (await destination.run(`mirror promote move --dry-run${more}`)).error
   expect((await destination.run(create)).notes).toContain('missing or different here: shop.')
   expect(await dryRun()).toContain('missing or different here: shop.')
+  expect((await destination.run(create)).error).toContain('mirror move already exists')
   expect(await dryRun(' --accept users')).toBeUndefined()
   for (const change of [
     () => source.call(A, 'updateUser', { username: 'shop', password: 'rotated' }),
     () => source.run('acl set shop Topic:orders --actions Sub'),
   ]) {
-    expect((await destination.run(`${create} --copy-users`)).error).toBeUndefined()
+    expect((await destination.run(`${create.replace('create', 'set')} --copy-users`)).error).toBeUndefined()
     expect(await dryRun()).toBeUndefined()
     await change()
     expect(await dryRun()).toContain('missing or different here: shop.')

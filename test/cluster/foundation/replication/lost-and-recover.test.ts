@@ -99,7 +99,7 @@ test('messages lost in an async failover are listed, resent and marked individua
   const listed = lost('list')
   expect(await listed.exit, listed.errors()).toBe(0)
   expect(listed.output()).toMatch(/^topic +queue +offset +keys +stored +state\n(.* k\d .* lost\n){3}$/)
-  await output(group, 'topic', 'delete', 'deleted')
+  await output(group, 'topic', 'delete', 'deleted', '--yes')
   const resent = lost('resend', '-n', group.namesrv)
   expect(await resent.exit).toBe(1)
   expect(resent.errors()).toBe('resent 2 messages\nraftmq: 1 message not sent: topic deleted does not exist\n')

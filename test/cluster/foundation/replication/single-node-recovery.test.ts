@@ -281,7 +281,7 @@ test('a single node recovers by dropping corrupt entries that it had not applied
   expect(stuck.status.isReady).toBe(false)
   stuck.kill()
   await stuck.ended
-  expect((await recoverSingleNode(dir, file)).notes).toMatch(/^DATA LOSS if you continue: entries \d+/m)
+  expect((await recoverSingleNode(dir, file, '--dry-run')).notes).toMatch(/^DATA LOSS if you continue: entries \d+/m)
   const done = await recoverSingleNode(dir, file, '--unsafe', '--yes')
   expect(done.notes).toContain('discarded the corrupt entries of n0; you can now start it')
   const node = await start(file)

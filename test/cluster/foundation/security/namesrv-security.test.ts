@@ -54,7 +54,7 @@ function impostor(cluster: Cluster, header: HeaderRecord, stateVersion: number) 
 
 test('without access control, name server administration needs no credentials', async () => {
   const { run } = await start()
-  for (const line of ['config kv set n k v', 'config set orderMessageEnable=true'])
+  for (const line of ['config kv set n k v', 'config set --name-servers orderMessageEnable=true'])
     expect((await run(line)).error).toBeUndefined()
 })
 
@@ -65,7 +65,11 @@ test('with access control, the name server has the brokers verify administrators
     initAuthenticationUser: '{"username":"root","password":"secret"}',
   })
   await run('user create app --password secret', 'root')
-  for (const line of ['config kv set n k v', 'config set orderMessageEnable=true', 'config show']) {
+  for (const line of [
+    'config kv set n k v',
+    'config set --name-servers orderMessageEnable=true',
+    'config show --name-servers',
+  ]) {
     expect((await run(line)).error).toContain('needs admin credentials')
     expect((await run(line, 'root', 'guess')).error).toContain('check signature failed')
     expect((await run(line, 'app')).error).toContain('no permission')

@@ -137,7 +137,7 @@ test('the CLI and the HTTP API change every broker group, and name one that is u
   expect(out).toMatch(/user +\(default\) +- +2097152 +- +broker-a, broker-b/)
   expect(out).toMatch(/topic +orders +- +- +5 +broker-a, broker-b/)
   expect((await quota('set', 'user', 'a', '--connections', '0')).error).toContain('positive integer')
-  expect((await quota('delete', 'group', 'none')).error).toContain('is not set')
+  expect((await quota('delete', 'group', 'none', '--yes')).error).toContain('is not set')
 
   const api = new Api(opened(await consoleOf(cluster.namesrv)))
   await api.call('setQuota', { type: 'topic', name: 'orders', connections: 5 })

@@ -174,9 +174,9 @@ test('restores the messages and tables of a time between two incremental backups
   const copy = await raftmq(['backup', 'create', store, '--incremental', '-n', target.namesrv])
   expect(copy.notes).toMatch('starting a new chain with a full backup: broker-a was restored or replaced')
   expect(await backUp(store)).toMatchObject({ isNewChain: false, chain: first.chain })
-  const node = { brokerName: 'broker-a' }
-  expect((await restore(store, node, '--check')).error).toMatch(`--chain ${first.chain}`)
-  expect((await restore(store, node, '--check', '--chain', first.chain)).notes).toMatch('has a valid backup')
+  const node = { brokerName: 'broker-a', storePathRootDir: temporaryDirectory() }
+  expect((await restore(store, node, '--dry-run')).error).toMatch(`--chain ${first.chain}`)
+  expect((await restore(store, node, '--dry-run', '--chain', first.chain)).notes).toMatch('would restore')
 })
 
 test(
@@ -414,7 +414,8 @@ test(
       ['verify', store],
     ])
       expect(await raftmq(['backup', ...args])).toMatchObject({ error: undefined, notes: dependency })
-    expect(await restore(store, { brokerName: 'broker-a' }, '--check')).toMatchObject({ notes: dependency })
+    const node = { brokerName: 'broker-a', storePathRootDir: temporaryDirectory() }
+    expect(await restore(store, node, '--dry-run')).toMatchObject({ notes: dependency })
 
     const restored = await startRestored(store, properties, '--time', time)
     const copy = opened(new Admin({ namesrv: restored }))

@@ -183,7 +183,7 @@ test('a group that is restored in place has the members of its log, also after t
   const address = added['dLegerPeers']?.split('n7-')[1] ?? ''
   await succeeds('member', 'add', '--id', 'n7', '--address', address)
   brokers.push(await startNode(added))
-  await succeeds('member', 'replace', '--id', 'n6', '--with', 'n7')
+  await succeeds('member', 'replace', '--id', 'n6', '--with', 'n7', '--yes')
   const [withEntries = '', path = ''] = ['a', 'b'].map((name) => join(temporaryDirectory(), name))
   await succeeds('backup', 'create', withEntries)
   const connection = opened(new AdminConnection({ namesrv }))

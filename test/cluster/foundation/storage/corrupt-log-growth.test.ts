@@ -138,6 +138,6 @@ test('a corrupt topic creation blocks the initial sync until the operator delete
   await until('the leader logs the reason', () => warnings.some((text) => text.includes('may have changed topics')))
   expect(await group.isSynced('n1')).toBe(false)
   await group.admin.updateConfig('broker-a', { fileReservedTime: '0' })
-  expect((await cli(['clean', 'log', '-n', group.namesrv, '--broker', 'broker-a'])).error).toBeUndefined()
+  expect((await cli(['clean', 'log', '--yes', '-n', group.namesrv, '--broker', 'broker-a'])).error).toBeUndefined()
   await until('the new member has caught up', () => group.isSynced('n1'))
 })
