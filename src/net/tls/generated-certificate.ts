@@ -3,31 +3,32 @@
  * traffic but authenticates nothing. It is generated for the first TLS connection, once per process, and never stored.
  */
 import { getBuiltinModule } from 'node:process'
-import type { generate } from 'selfsigned'
 import type { Log } from '../../lib/log.ts'
 import type { CertificateSource, ServerCertificate } from './listener.ts'
-
-const request: Parameters<typeof generate> = [
-  [{ name: 'commonName', value: 'RaftMQ generated certificate' }],
-  {
-    keyType: 'ec',
-    algorithm: 'sha256',
-    // Nothing relies on the validity period, so it must not depend on anyone's clock.
-    notBeforeDate: new Date('2020-01-01T00:00:00Z'),
-    notAfterDate: new Date('2099-01-01T00:00:00Z'),
-    extensions: [{ name: 'extKeyUsage', serverAuth: true }],
-  },
-]
 
 /**
  * The certificate is generated in a worker. On the main thread, loading the library would block the event loop for about an
  * election timeout, and its memory would never be freed.
  */
 const WORKER_SOURCE = `
-  const { parentPort, workerData } = process.getBuiltinModule('node:worker_threads')
-  const { path, request } = workerData
-  process.getBuiltinModule('node:module').createRequire(path)(path).generate(...request)
-    .then((pems) => parentPort.postMessage({ cert: pems.cert, key: pems.private }))
+  const { parentPort, workerData: path } = process.getBuiltinModule('node:worker_threads')
+  const { KeyObject, webcrypto } = process.getBuiltinModule('node:crypto')
+  const x509 = process.getBuiltinModule('node:module').createRequire(path)(path)
+  const signingAlgorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
+  webcrypto.subtle.generateKey(signingAlgorithm, true, ['sign', 'verify']).then(async (keys) => {
+    const contents = {
+      name: 'CN=RaftMQ generated certificate',
+      // Nothing relies on the validity period, so it must not depend on anyone's clock.
+      notBefore: new Date('2020-01-01T00:00:00Z'),
+      notAfter: new Date('2099-01-01T00:00:00Z'),
+      extensions: [new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.serverAuth])],
+      keys,
+      signingAlgorithm,
+    }
+    const certificate = await x509.X509CertificateGenerator.createSelfSigned(contents, webcrypto)
+    const key = KeyObject.from(keys.privateKey).export({ type: 'pkcs8', format: 'pem' })
+    parentPort.postMessage({ cert: certificate.toString('pem'), key })
+  })
 `
 
 let generated: Promise<ServerCertificate> | undefined
@@ -36,8 +37,8 @@ async function generateCertificate(): Promise<ServerCertificate> {
   const { Worker } = getBuiltinModule('node:worker_threads')
   const path = getBuiltinModule('node:module')
     .createRequire(import.meta.url)
-    .resolve('selfsigned')
-  const worker = new Worker(WORKER_SOURCE, { eval: true, execArgv: [], workerData: { path, request } })
+    .resolve('@peculiar/x509')
+  const worker = new Worker(WORKER_SOURCE, { eval: true, execArgv: [], workerData: path })
   return new Promise((resolve, reject) => void worker.once('message', resolve).once('error', reject))
 }
 
