@@ -238,7 +238,7 @@ const pops: Kind = async (clients) => {
   }
 }
 
-/** This build stores a large batch as one record. */
+/** Release 0.2.0 stores a large batch as one record. */
 const batches: Kind = async (clients) => {
   const { name: topic, library, options } = clients
   const bodies = Array.from({ length: 40 }, (_, at) => `member ${at}`)

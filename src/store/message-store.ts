@@ -224,12 +224,6 @@ export class MessageStore {
     return state && { min: state.min, max: state.max }
   }
 
-  /** Whether much of the queue has lately been read by those for whom a batch record would have to be unpacked. */
-  isReadSingly(topic: string, queueId: number): boolean {
-    const queue = this.#writer.queues.queue(topic, queueId)
-    return queue !== undefined && queue.next < queue.readSinglyUntil
-  }
-
   /** The queueOffset of the queue's first message in the log, visible or not; 0 for a queue that does not exist. */
   localMin(topic: string, queueId: number): number {
     return this.#writer.queues.queue(topic, queueId)?.min ?? 0

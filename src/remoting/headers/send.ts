@@ -20,7 +20,7 @@ export const SendMessageRequestHeader = defineHeader({
   brokerName: shortened('n', optional(name)),
   /** A RaftMQ extension (`message/send-id.ts`), which stock brokers ignore. */
   sendId: optional(text),
-  /** A RaftMQ extension: the compression flags apply to the whole batch, which may be stored as one record. */
+  /** A RaftMQ extension: the compression flags apply to the whole batch, which may be stored compressed. */
   raftmqPack: optional(flag),
 })
 export type SendMessageRequestHeader = HeaderOf<typeof SendMessageRequestHeader.fields>

@@ -106,12 +106,6 @@ export const READ_DISTANCE_BYTES = 256 * 1024
 /** A pull ends after this much decompression (`BatchCache.workBytes`), even if its filter has matched nothing yet. */
 const WORK_BYTES_MAX = 8 * 1024 * 1024
 
-/**
- * A message that is read as an ordinary record predicts the same for this many new ones, up to the maximum. A consumer group thus keeps
- * `readSinglyUntil` ahead of its queue, and an occasional query does not.
- */
-const [READ_SINGLY_FACTOR, READ_SINGLY_MAX] = [8, 65_536]
-
 /** Records are copied if the chunks of the log that they keep in memory are this many times larger. */
 const SPARSE_FACTOR = 4
 
@@ -218,7 +212,7 @@ export class QueuePull {
   #consumeRun(): Promise<unknown> | undefined {
     const { bytes, at: from, end } = this.#run
     const { tagsCodes, accept, maxCount } = this.#request
-    const keepsBatches = this.#keepsBatches
+    const keepsBatches = this.#request.keepsBatches === true && tagsCodes === undefined && accept === undefined
     const { number: queueNumber, minUnitOffset } = this.#queue
     for (let at = from; at < end; at += UNIT_BYTES) {
       if (this.#next >= this.#scanEnd || this.#next >= this.#queue.next) return undefined
@@ -258,19 +252,6 @@ export class QueuePull {
       if (verdict) this.#addFromBatch(record, batch, n)
     }
     return undefined
-  }
-
-  get #keepsBatches(): boolean {
-    const { keepsBatches, tagsCodes, accept } = this.#request
-    return keepsBatches === true && tagsCodes === undefined && accept === undefined
-  }
-
-  #recordSingleReads(): void {
-    const queue = this.#queue
-    // A filter by tag needs only the messages that match, and any other filter all that it examines.
-    const read = this.#request.accept === undefined ? this.#count : this.#next - this.#request.queueOffset
-    const until = Math.max(queue.readSinglyUntil, queue.next) + READ_SINGLY_FACTOR * read
-    queue.readSinglyUntil = Math.min(until, queue.next + READ_SINGLY_MAX)
   }
 
   /** Whether the filter accepts the record. Undefined if the pull ends before it. */
@@ -470,7 +451,6 @@ export class QueuePull {
   }
 
   #result(): PullResult {
-    if (!this.#keepsBatches) this.#recordSingleReads()
     this.#copyIfSparse()
     this.#beginSlice(0)
     const { lease } = this.#request

@@ -74,8 +74,6 @@ export class ConsumeQueue {
   readonly restartedBefore: number
   /** The last dispatch round that appended to this queue. */
   round = 0
-  /** Before `next` reaches this, the queue's readers are expected to need ordinary records. Local to this node, and not stored. */
-  readSinglyUntil = 0
   /** Whether the queue changed since the last checkpoint. */
   isChanged = false
   /** The last result of `bytesBefore` (`queue-bytes.ts`), which saves reading a page again. */

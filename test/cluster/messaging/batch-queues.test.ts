@@ -1,4 +1,4 @@
-/** Batch queues, and ordinary topics for large or compressed batches, store a batch as one record. Consumers see no difference. */
+/** Batch queues, and ordinary topics for compressed batches, store a batch as one record. Consumers see no difference. */
 import { expect, test, vi } from 'vitest'
 import {
   Admin,
@@ -130,42 +130,13 @@ test.each([
   },
 )
 
-test('an ordinary topic packs large batches of small messages from our producer, unless its readers need them unpacked', async () => {
-  const { cluster, admin, send } = await setUp({ nodes: 1 }, undefined, 'SimpleCQ')
-  let sent = 0
-  const ours = { raftmqPack: 'true' }
-  const isPacked = async (count: number, bytes: number, fields: Readonly<Record<string, string>> = ours) => {
-    const batch = Array.from({ length: count }, (_, flag) => ({
-      flag,
-      body: Buffer.alloc(bytes),
-      properties: `UNIQ_KEY\u0001${sent++}\u0002`,
-    }))
-    const { offsets } = await send(encodeBatch(batch), fields)
-    const [first = 0, second = 0] = offsets.map((offset) => Number.parseInt(offset, 16))
-    // An ordinary record has a header of more than 80 bytes.
-    return second - first < bytes + 80
-  }
-  expect({
-    large: await isPacked(100, 200),
-    small: await isPacked(50, 200),
-    ofLargeMessages: await isPacked(10, 3_000),
-    stock: await isPacked(100, 200, {}),
-  }).toEqual({ large: true, small: false, ofLargeMessages: false, stock: false })
-
-  const flags: number[] = []
-  const consumer = opened(new PushConsumer({ namesrv: cluster.namesrv, group: 'push', from: 'first' }))
-  await consumer.subscribe(topic).run(({ flag }) => flags.push(flag))
-  await vi.waitFor(() => expect(flags).toEqual([100, 50, 10, 100].flatMap((n) => [...Array(n).keys()])), PATIENT)
-  expect(await isPacked(100, 200)).toBe(true)
-  // These single reads are forgotten after eight times as many further messages.
-  let filtered = 0
-  const filtering = opened(new PushConsumer({ namesrv: cluster.namesrv, group: 'filter', from: 'first' }))
-  await filtering.subscribe(topic, sql('absent IS NULL')).run(() => filtered++)
-  await vi.waitFor(() => expect(filtered).toBe(360), PATIENT)
-  await filtering.close()
-  expect([await isPacked(100, 200), await isPacked(9_000, 1), await isPacked(100, 200)]).toEqual([false, false, true])
-  await admin.createTopic({ topic, queues: 1, deduplicationWindowMs: 60_000 })
-  expect(await isPacked(100, 200)).toBe(false)
+test('an ordinary topic stores the messages of an uncompressed batch as separate records', async () => {
+  const { messages, send } = await setUp({ nodes: 1 }, undefined, 'SimpleCQ')
+  await send(batchOf('a', 'b'), { raftmqPack: 'true' })
+  const received = []
+  for await (const message of messages.range({ topic })) received.push(message)
+  const [first, second] = received
+  expect(present(second, 'a message').offset - (first?.offset ?? 0)).toBe(first?.bytes)
 })
 
 const members = (ids: string, properties = '', bytes = 1_000): Buffer =>

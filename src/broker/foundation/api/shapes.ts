@@ -51,7 +51,7 @@ export const SendRequest = shape({
   /** The message body, or an encoded batch (`message/batch.ts`). Must not change until the operation completes. */
   body: field.payload,
   isBatch: maybe(isBoolean),
-  /** The compression bits of `sysFlag` apply to the whole batch. A large or compressed batch may then be one record (`message/batch-record.ts`) on any topic. */
+  /** The compression bits of `sysFlag` apply to the whole batch. A compressed batch may then be one record (`message/batch-record.ts`) on any topic. */
   mayPack: maybe(isBoolean),
   /** Encoded properties: `name 0x01 value 0x02`, repeated. They carry tags, keys, delays and the transaction marker. */
   properties: maybe(field.longText),

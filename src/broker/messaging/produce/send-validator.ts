@@ -41,7 +41,6 @@ import {
   SystemTopic,
   topicNameError,
 } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { ipBytes } from '../../../net/ip-bytes.ts'
 import type { ClientSession } from '../../foundation/api/context.ts'
 import type { SendRequest } from '../../foundation/api/shapes.ts'
@@ -93,7 +92,6 @@ export interface PreparedSend extends CandidateSend {
 
 export interface SendValidatorDeps {
   readonly topics: Topics
-  readonly store: Pick<MessageStore, 'isReadSingly'>
   readonly groups: SubscriptionGroups
   readonly autoCreate: AutoCreate
   readonly locks: Pick<QueueLocks, 'isGroupLocked'>
@@ -139,8 +137,6 @@ const BATCH_ID_LENGTH_MAX = 1_024
  */
 const RESOLVING_UNITS_MAX = 32_768
 const [SEND_UNITS, CREATION_UNITS] = [8, 56]
-/** An uncompressed batch for an ordinary topic is stored as one record if it is this large, and its messages are this small on average. */
-const [PACKED_BYTES_MIN, PACKED_MESSAGE_BYTES_MAX] = [16 * 1024, 2 * 1024]
 const NO_PROPERTIES = Buffer.alloc(0)
 
 interface PreparedBatch extends PreparedSend {
@@ -255,21 +251,9 @@ export class SendValidator {
     if (isBatchRecord(request, topic)) return this.#prepareBatchRecord(request, head, topic, range, part)
     if (request.isBatch !== true) return this.#prepareSingle(request, head, topic)
     if (!mayPack(request)) return this.#prepareBatch(request, head, topic, range, part)
-    const plain = this.#decompressed(request)
-    const bytes = range === undefined ? plain.body.length : range.end - range.start
-    const isWanted = bytes >= PACKED_BYTES_MIN && this.#gainsFromPacking(topic, head.queueId)
-    const prepared = this.#prepareBatch(plain, head, topic, range, part, isWanted || plain !== request)
+    const prepared = this.#prepareBatch(this.#decompressed(request), head, topic, range, part)
     const compressed = compressedForm(request, prepared)
-    const isWorthIt = isWanted && bytes <= prepared.draft.messages * PACKED_MESSAGE_BYTES_MAX
-    return compressed !== undefined || isWorthIt ? packed(prepared, NO_PROPERTIES, compressed) : prepared
-  }
-
-  /**
-   * Packing saves a fixed cost per message on every replica, and unpacking for one consumer group costs about as much (decision 62).
-   * Compaction and deduplication read every message anyway.
-   */
-  #gainsFromPacking(topic: TopicConfig, queueId: number): boolean {
-    return !isCompacted(topic) && windowMsOf(topic) === 0 && !this.#deps.store.isReadSingly(topic.topicName, queueId)
+    return compressed === undefined ? prepared : packed(prepared, NO_PROPERTIES, compressed)
   }
 
   /** `prepare` for a message of an MQTT connection, which is marked as such. */
@@ -479,7 +463,6 @@ export class SendValidator {
     topic: TopicConfig,
     range: BatchRange | undefined,
     part: number,
-    mayBePacked = isBatchQueue(topic),
   ): PreparedBatch {
     const { body, properties = '' } = request
     if (isRetryTopic(request.topic)) {
@@ -487,8 +470,9 @@ export class SendValidator {
     }
     if (transactionType(request.sysFlag ?? 0) !== 0 || DELAYED.test(properties)) throw this.#illegalMessage()
     const { start, end } = range ?? { start: 0, end: body.length }
+    const isCompressed = request.mayPack === true && ((request.sysFlag ?? 0) & SysFlag.compressed) !== 0
     // The parts of a multi-queue send are often single messages, which need no index section either.
-    const needsIndex = mayBePacked && nextInBatch(body, start) !== end
+    const needsIndex = (isBatchQueue(topic) || isCompressed) && nextInBatch(body, start) !== end
     let work = keyWork(body, { start, end })
     const scanned = needsIndex ? scanBatch(head.topic, body, { start, end }, SPECIAL_IN_BATCH) : undefined
     let draft = batchDraft(head, body, range ?? { start, end }, scanned?.messages)

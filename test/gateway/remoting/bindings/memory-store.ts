@@ -57,10 +57,6 @@ export class MemoryStore {
     return this.recordAt(offset)
   }
 
-  isReadSingly(): boolean {
-    return false
-  }
-
   isVisible(): boolean {
     return true
   }
