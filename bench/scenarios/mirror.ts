@@ -106,7 +106,6 @@ async function measurePromotion(samples: Samples, title: string, sites: Sites, s
   samples.add(`${title}: pause of writes in a promotion`, 'ms', end.ms - last.ms)
   if (scheduled === 0) return
   samples.add(`${title}: CPU time in the pause, all nodes`, 'ms', (end.cpuMicros - last.cpuMicros) / 1_000 || undefined)
-  samples.add(`${title}: read from the source in the pause`, 'messages', scheduled - (promotion.copiedEarly ?? 0))
   samples.add(`${title}: whole promotion`, 'ms', end.ms - start.ms)
 }
 

@@ -2,10 +2,7 @@
  * Runs one seed of the mirror scope. The shared workloads use one cluster, move to its standby in a promotion, and often move back,
  * all under faults. Their own checks show that nothing is lost, stored twice or reordered on the way.
  */
-import type { FencedSource } from '../../src/broker/extensions/mirror/fenced-source.ts'
-import { type BasicDeps, defineFeature } from '../../src/broker/foundation/api/feature.ts'
 import { Admin } from '../../src/client/admin/admin.ts'
-import { sleep } from '../../src/lib/clock.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import { delayed } from '../../testkit/workloads/delayed.ts'
 import type { Driver } from '../../testkit/workloads/driver.ts'
@@ -47,24 +44,6 @@ const WORKLOAD_SHARE = 0.5
 const BOOTSTRAP_MS = 20_000
 const SETTLE_MS = 60_000
 const POLL_MS = 100
-/** `delayMs` is less than the time after which a promotion extends its early copy again. */
-const SLOW_COPY = { step: 75, share: 0.75, delayMs: 700 }
-
-/** Delays the responses of an early copy, as a large one would, so that messages arrive and fire between it and the fence. */
-const slowEarlyCopy = defineFeature({
-  directory: 'extensions/slow-early-copy',
-  requires: ['extensions/mirror'],
-  featureLevel: 1,
-  services({ fencedSource, clock }: Pick<BasicDeps, 'clock'> & { readonly fencedSource: FencedSource }) {
-    const read = fencedSource.read.bind(fencedSource)
-    fencedSource.read = async (request) => {
-      const page = await read(request)
-      if (request.unfenced !== undefined && request.copied !== undefined) await sleep(clock, SLOW_COPY.delayMs)
-      return page
-    }
-    return {}
-  },
-})
 
 const hostsOf = (cluster: Cluster, site: string): string[] => cluster.machinesOf(site).map(({ host }) => host)
 
@@ -98,7 +77,6 @@ const schedule: Schedule<Harness, keyof typeof frequencies> = { faults, frequenc
 export async function runMirrorSeed({ seed, nodes = 3, without = new Set(), trace }: SeedRequest): Promise<SeedReport> {
   const modes = { flush: 'sync', replication: 'sync' } as const
   const cluster = new Cluster({ seed: seed ^ 0x3144, nodes, modes, tracesLogs: true, trace })
-  if (stepRandom(seed, SLOW_COPY.step).next() < SLOW_COPY.share) cluster.moreFeaturesOf = () => [slowEarlyCopy]
   const host = new ClientHost(cluster)
   const harness = { cluster, host, sites: new Sites(cluster, host, nodes) }
   const chosen = Object.entries(workloads).filter(([step]) => stepRandom(seed, Number(step)).next() < WORKLOAD_SHARE)

@@ -83,8 +83,6 @@ export const Promotion = shape({
   /** Whether the source was fenced and read to its end. */
   isComplete: isBoolean,
   carried: maybe(Carried),
-  /** How many of the carried messages were copied before the fence. From feature level 2. */
-  copiedEarly: maybe(isCount),
 })
 export type Promotion = Guarded<typeof Promotion>
 

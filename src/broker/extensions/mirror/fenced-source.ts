@@ -2,7 +2,6 @@
  * What this group does as the source of a mirror that is being promoted. It fences the mirrored topics, which closes them to clients, and
  * hands their pending messages and POP state to the standby.
  */
-import { crc32 } from 'node:zlib'
 import type { Clock } from '../../../lib/clock.ts'
 import { collectPaced, pace, workMeter } from '../../../lib/pacing.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
@@ -29,7 +28,7 @@ import { KEEP } from '../../messaging/schedule/timer-schedule.ts'
 import type { PendingHalfMessages } from '../../messaging/transaction/pending-half-messages.ts'
 import type { QueueHomes } from '../static-topics/queue-homes.ts'
 import { dueMsOfTimer } from './hold.ts'
-import type { CopyEnd, mirrorOperations, Place } from './operations.ts'
+import type { mirrorOperations } from './operations.ts'
 import { isDestinedFor, type Pending, retriedTopicOf } from './pending.ts'
 import { reasonOf } from './session.ts'
 import { chunksOf, type ClosedTopics, mirrorCommands, MIRRORS_MAX, selects } from './tables.ts'
@@ -72,7 +71,6 @@ export class FencedSource {
   /** By the id of a fence, its read in progress. The cursor changes with each page, so that a lost page is never skipped. */
   readonly #readings = new Map<string, { readonly cursor: string; readonly items: AsyncGenerator<Pending> }>()
   readonly #retirements = new Semaphore(1)
-  #id: string | undefined
 
   constructor(deps: FencedSourceDeps) {
     this.#deps = deps
@@ -80,13 +78,6 @@ export class FencedSource {
 
   roleChanged(): void {
     this.#readings.clear()
-  }
-
-  /** See `Handover.version`. Another leader may have other messages at the same offsets, after a loss in an async mode or a restore. */
-  get version(): string {
-    const { leadership, delayLevels, uniqueId } = this.#deps
-    const delaysMs = Array.from({ length: delayLevels.max }, (_, at) => delayLevels.delayMs(at + 1))
-    return `${(this.#id ??= uniqueId())} ${leadership.term} ${crc32(delaysMs.join())}`
   }
 
   async fence(id: string, name: string, names: readonly string[], isDryRun: boolean): Promise<void> {
@@ -118,7 +109,6 @@ export class FencedSource {
     id: fenceId,
     cursor,
     unfenced,
-    copied,
   }: RequestOf<typeof mirrorOperations.readFencedPending>): Promise<
     ResultOf<typeof mirrorOperations.readFencedPending>
   > {
@@ -127,8 +117,7 @@ export class FencedSource {
     const id = unfenced === undefined ? fenceId : `preview of ${fenceId}`
     const reading = this.#readings.get(id)
     if (cursor !== undefined && cursor !== reading?.cursor) throw busy('the read has been interrupted; begin again')
-    const pending =
-      cursor === undefined || reading === undefined ? this.#pending(fenceId, unfenced, copied) : reading.items
+    const pending = cursor === undefined || reading === undefined ? this.#pending(fenceId, unfenced) : reading.items
     this.#readings.delete(id)
     await leadership.readBarrier()
     const items = []
@@ -136,7 +125,7 @@ export class FencedSource {
       const { done, value } = await pending.next()
       if (!leadership.isReady || leadership.term !== term) throw notLeader('leadership changed during the read')
       if (done === true) return { items }
-      const item = itemOf(value)
+      const item = 'queue' in value ? value : { record: recordOf(value.message).toString('base64'), dueMs: value.dueMs }
       items.push(item)
       bytes += dataBytes(item)
     }
@@ -179,7 +168,7 @@ export class FencedSource {
           prepare: () => Promise.resolve(),
           move: (message) => (isDestinedFor(isFenced, message) ? undefined : KEEP),
         })
-        if ((await this.#messages(isFenced, []).next()).done === true) return
+        if ((await this.#messages(isFenced).next()).done === true) return
       }
       throw busy('some pending messages could not be dropped yet')
     })
@@ -243,17 +232,9 @@ export class FencedSource {
     }
   }
 
-  async *#pending(
-    id: string,
-    unfenced: readonly string[] | undefined,
-    copied: CopyEnd | undefined,
-  ): AsyncGenerator<Pending> {
+  async *#pending(id: string, unfenced: readonly string[] | undefined): AsyncGenerator<Pending> {
     const { topics, closedTopics, queueHomes, store, clock } = this.#deps
     const isFenced = unfenced === undefined ? this.#isFencedBy(id) : (topic: string) => selects(unfenced, topic)
-    if (unfenced !== undefined && copied !== undefined) {
-      yield* this.#scheduled(isFenced, copied.next, true)
-      return
-    }
     const fenced = (unfenced === undefined ? closedTopics.topicsOf(id) : topics.namesWithPrefix('')).filter(isFenced)
     const [spend, queueIds] = [workMeter(clock), new Set<number>()]
     for (const topic of [...fenced, ...(await this.#popRetries(isFenced))]) {
@@ -269,56 +250,34 @@ export class FencedSource {
         await spend(20)
       }
     }
-    const next = copied?.version === this.version ? copied.next : []
-    yield* this.#messages(isFenced, next)
+    yield* this.#messages(isFenced)
     if (!fenced.every(isFenced)) throw brokerError('BROKER_ILLEGAL_OPERATION', 'the fence was lifted during the read')
   }
 
   /** Reads half messages first, then delayed ones, then timers. A message changes its form only in that direction, so none is missed. */
-  async *#messages(isFenced: (topic: string) => boolean, next: CopyEnd['next']): AsyncGenerator<Pending> {
-    for await (const message of this.#halves(isFenced)) yield { message }
-    yield* this.#scheduled(isFenced, next, false)
-  }
-
-  /** Reads the messages from the positions `next` on. An early copy gets their places, and any other read the earlier ones that remain. */
-  async *#scheduled(
-    isFenced: (topic: string) => boolean,
-    next: CopyEnd['next'],
-    isEarly: boolean,
-  ): AsyncGenerator<Pending> {
+  async *#messages(isFenced: (topic: string) => boolean): AsyncGenerator<Pending> {
     const { store, delayLevels, delayOffsets, clock } = this.#deps
-    function* found(message: StoredMessage, dueMs: number, place: Place): Generator<Pending> {
-      if (isDestinedFor(isFenced, message)) yield isEarly ? { message, dueMs, place } : { message, dueMs }
-      else if (isEarly) yield { place }
-    }
+    for await (const message of this.#halves(isFenced)) yield { message }
     for (let level = highestLevel(delayLevels, store); level >= 1; level--) {
       const queue = { topic: SystemTopic.schedule, queueId: delayQueueId(level) }
-      const [from, unread] = [delayOffsets.get(level), next[level] ?? 0]
-      if (!isEarly && from < unread) yield { stillPending: { level, from } }
-      for await (const message of this.#queue(queue, (at) => Math.max(at, unread, delayOffsets.get(level))))
-        yield* found(message, message.storeTimestampMs + delayLevels.delayMs(level), {
-          level,
-          position: message.queueOffset,
-        })
+      for await (const message of this.#queue(queue, (at) => Math.max(at, delayOffsets.get(level))))
+        if (isDestinedFor(isFenced, message))
+          yield { message, dueMs: message.storeTimestampMs + delayLevels.delayMs(level) }
     }
-    const [unread = 0] = next
-    for await (const offsets of this.#timerOffsets(isEarly ? unread : 0)) {
-      const timers = offsets.filter((offset) => offset < unread)
-      if (timers.length > 0) yield { stillPending: { timers } }
-      for (const chunk of chunksOf(offsets.slice(timers.length), READS_AT_A_TIME)) {
+    for await (const offsets of this.#timerOffsets()) {
+      for (const chunk of chunksOf(offsets, READS_AT_A_TIME)) {
         for (const message of await Promise.all(chunk.map(async (offset) => store.recordAt(offset).then(decodedCopy))))
-          if (message !== undefined)
-            yield* found(message, dueMsOfTimer(message), { level: 0, position: message.offset })
+          if (message !== undefined && isDestinedFor(isFenced, message)) yield { message, dueMs: dueMsOfTimer(message) }
         await pace(clock, 10 * chunk.length)
       }
     }
   }
 
   /** Pages of the CommitLog offsets of the pending timers, in order. */
-  async *#timerOffsets(from: number): AsyncGenerator<number[]> {
+  async *#timerOffsets(): AsyncGenerator<number[]> {
     const { store, timerIndex } = this.#deps
     const storedTimers = (): number | undefined => store.queueBounds(SystemTopic.timer, 0)?.max
-    for (let offset = from; ; ) {
+    for (let offset = 0; ; ) {
       const before = storedTimers()
       const offsets = (await timerIndex.from(offset, TIMERS_PER_LISTING)).map((timer) => timer.offset)
       const last = offsets.at(-1)
@@ -365,12 +324,6 @@ function popsFenced(isFenced: (topic: string) => boolean, topic: string, group: 
 /** A record may be a view of a buffer that is reused. */
 const decodedCopy = (record: Buffer | undefined): StoredMessage | undefined =>
   record && decodeRecord(Buffer.from(record), 0)
-
-function itemOf(pending: Pending): ResultOf<typeof mirrorOperations.readFencedPending>['items'][number] {
-  if (!('message' in pending)) return pending
-  const { message, ...rest } = pending
-  return { record: recordOf(message).toString('base64'), ...rest }
-}
 
 function recordOf(message: StoredMessage): Buffer {
   const record = Buffer.allocUnsafe(recordLength(message))

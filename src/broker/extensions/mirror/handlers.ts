@@ -178,7 +178,6 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
       return {
         nonce: mirrorRunner.nonce,
         canPreview: true,
-        version: fencedSource.version,
         unretiredIds: mirrors.all().flatMap(({ id, needsRetirement }) => (needsRetirement ? id : [])),
         reducedTopics: await collectPaced(deps.clock, deps.topics.namesWithPrefix(''), (topic) => {
           const queues = deps.topics.get(topic)?.peakQueueNums

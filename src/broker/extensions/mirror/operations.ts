@@ -1,7 +1,7 @@
 /** The operations of mirrors (docs/operations/mirroring.md): those of the target, and those that it calls in a RaftMQ source. */
 import * as field from '../../foundation/api/fields.ts'
 import { Finding } from '../../../lib/findings.ts'
-import { arrayOf, either, type Guarded, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
+import { arrayOf, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
 import { isMirrorName, MirrorState, SourceAccess } from '../../../lib/mirrors.ts'
 import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
 import { onCluster } from '../../foundation/api/permissions.ts'
@@ -13,32 +13,10 @@ const toRead = { runsOn: 'leader', isPublic: true, permissions: onCluster('Get')
 const toChange = { ...toRead, permissions: onCluster('Update'), needsAdminAccount: true } as const
 const named = { name: isMirrorName }
 const ofFence = { id: field.keyword }
-export const LEVELS_MAX = 1_024
 const topicNames = arrayOf(field.name, 500)
 
-/**
- * Where a scheduled message waits in a source. `level` is its delay level, or 0 for a timer. Each message of a level has a higher
- * `position` than those before it.
- */
-const Place = shape({ level: isCount, position: isCount })
-export type Place = Guarded<typeof Place>
-
-/** How far an early copy has read (`staging.ts`): by level, the position after the last. Positions hold only in this `version` of the source. */
-const CopyEnd = shape({ version: field.shortText, next: arrayOf(isCount, LEVELS_MAX) })
-export type CopyEnd = Guarded<typeof CopyEnd>
-
-/** Messages of an early copy that are still pending: those of a delay level from a position on, or the timers at these positions. */
-const StillPending = either(shape({ level: isCount, from: isCount }), shape({ timers: arrayOf(isCount) }))
-export type StillPending = Guarded<typeof StillPending>
-
-/** See `Pending`. `record` is a timer, delayed or half message as it is stored, in base64. */
-const PendingItem = shape({
-  record: maybe(isString),
-  dueMs: maybe(isCount),
-  place: maybe(Place),
-  queue: maybe(QueueRows),
-  stillPending: maybe(StillPending),
-})
+/** One of them is present. `record` is a timer, delayed or half message as it is stored, in base64. */
+const PendingItem = shape({ record: maybe(isString), dueMs: maybe(isCount), queue: maybe(QueueRows) })
 
 export const mirrorOperations = defineOperations({
   /**
@@ -127,8 +105,6 @@ export const mirrorOperations = defineOperations({
       staticTopics: arrayOf(isString),
       fenceIds: arrayOf(isString),
       canPreview: maybe(isBoolean),
-      /** See `CopyEnd`. Absent if it does not take `copied` below. */
-      version: maybe(field.shortText),
       /** The mirrors that are promoted here, and whose sources have not dropped the pending messages yet. */
       unretiredIds: maybe(arrayOf(isString)),
       /** The topics that once had more queues, with that number. */
@@ -158,7 +134,7 @@ export const mirrorOperations = defineOperations({
   }),
   /**
    * A page of what is pending for the fenced topics or, as a preview, for those that `unfenced` selects. Pass `cursor` to continue; it is
-   * absent on the last page. The scheduled messages before `copied` are only named, and a preview with `copied` has only those after it.
+   * absent on the last page.
    */
   readFencedPending: operation({
     addedFields: ['unfenced', 'copied'],
@@ -166,7 +142,8 @@ export const mirrorOperations = defineOperations({
       ...ofFence,
       cursor: maybe(field.shortText),
       unfenced: maybe(MirrorDefinition.fields.topics),
-      copied: maybe(CopyEnd),
+      /** What a standby of 0.2.0 has copied from an earlier leader. It accepts getting those messages again. */
+      copied: maybe(shape({ version: field.shortText })),
     }),
     result: shape({ items: arrayOf(PendingItem), cursor: maybe(isString) }),
     ...toChange,

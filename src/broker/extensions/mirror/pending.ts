@@ -3,22 +3,19 @@ import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
 import type { TopicConfig } from '../../foundation/metadata/topics.ts'
-import { type CopyEnd, mirrorOperations, type Place, type StillPending } from './operations.ts'
+import { mirrorOperations } from './operations.ts'
 import type { MirrorSession } from './session.ts'
-import { describeSource, type SourceOffsets } from './source.ts'
+import type { SourceOffsets } from './source.ts'
 import { chunksOf, type QueueRows } from './tables.ts'
 import { poppedTopicOf, subscribedTopicOf } from '../../../message/pop-retries.ts'
 import { isRetryOf, type RetryTables } from '../../messaging/consume/retry-topics.ts'
 
 export type Pending =
   /** `message` is a delayed or timer message as it is stored. */
-  | { readonly message: StoredMessage; readonly dueMs: number; readonly place?: Place | undefined }
+  | { readonly message: StoredMessage; readonly dueMs: number }
   /** A half message. */
   | { readonly message: StoredMessage; readonly dueMs?: undefined }
   | { readonly queue: QueueRows }
-  /** A scheduled message of another topic, which an early copy passes over. */
-  | { readonly place: Place }
-  | { readonly stillPending: StillPending }
 
 /** What differs between a stock source and a RaftMQ one. */
 export interface Handover {
@@ -30,30 +27,22 @@ export interface Handover {
   checkFence(configs: readonly TopicConfig[]): Promise<void>
   /** Does whatever can be done before the fence. */
   prepare(): Promise<void>
-  /** Changes whenever a `Place` may come to mean another message or due time. Undefined if the source cannot serve an early copy. */
-  version(): Promise<string | undefined>
-  /** The scheduled messages after `copied`, with their places and in the order of each level. Call it after `prepare`. */
-  scheduled(copied: CopyEnd): AsyncIterable<Pending>
   /** Once it has resolved, the source acknowledges no message for these topics. */
   fence(configs: readonly TopicConfig[]): Promise<void>
   unfence(configs: readonly TopicConfig[]): Promise<void>
   /**
    * The pending messages and POP state. Read them after `offsets` and before the last copy of the queues. Messages move in that direction,
-   * so none is missed. If the source still has the version of `copied`, the messages before it may come as `stillPending`.
+   * so none is missed.
    */
-  pending(offsets: SourceOffsets, copied: CopyEnd | undefined): AsyncIterable<Pending>
+  pending(offsets: SourceOffsets): AsyncIterable<Pending>
   /** Like `pending`, without a fence, so the messages keep moving. Undefined if the source's version cannot do that. */
   preview(offsets: SourceOffsets): AsyncIterable<Pending> | undefined
 }
 
-/** The topic whose consumers get a delayed, timer or half message. */
-export function consumedTopicOf(message: RecordDraft): string | undefined {
-  const destination = realDestination(message)
-  return destination && subscribedTopicOf({ topic: destination.topic, properties: message.properties })
-}
-
+/** Whether a delayed, timer or half message is for the consumers of a selected topic. */
 export function isDestinedFor(isSelected: (topic: string) => boolean, message: RecordDraft): boolean {
-  const topic = consumedTopicOf(message)
+  const destination = realDestination(message)
+  const topic = destination && subscribedTopicOf({ topic: destination.topic, properties: message.properties })
   return topic !== undefined && isSelected(topic)
 }
 
@@ -76,17 +65,15 @@ export function raftmqHandover(session: MirrorSession, canPreview: boolean): Han
       await source.call(mirrorOperations.fenceTopics, { id, name, topics, ...options })
     }
   }
-  async function* read(unfenced: readonly string[] | undefined, copied?: CopyEnd): AsyncGenerator<Pending> {
+  async function* read(unfenced: readonly string[] | undefined): AsyncGenerator<Pending> {
     let cursor: string | undefined
     do {
-      const page = await source.call(mirrorOperations.readFencedPending, { id, cursor, unfenced, copied })
-      for (const { record, dueMs, place, queue, stillPending } of page.items) {
-        if (record !== undefined) {
-          const message = decodeRecord(Buffer.from(record, 'base64'), 0)
-          yield dueMs === undefined ? { message } : { message, dueMs, place }
-        } else if (place !== undefined) yield { place }
-        else if (queue !== undefined) yield { queue }
-        else if (stillPending !== undefined) yield { stillPending }
+      const page = await source.call(mirrorOperations.readFencedPending, { id, cursor, unfenced })
+      for (const { record, dueMs, queue } of page.items) {
+        if (queue !== undefined) yield { queue }
+        if (record === undefined) continue
+        const message = decodeRecord(Buffer.from(record, 'base64'), 0)
+        yield dueMs === undefined ? { message } : { message, dueMs }
       }
       ;({ cursor } = page)
     } while (cursor !== undefined)
@@ -95,8 +82,6 @@ export function raftmqHandover(session: MirrorSession, canPreview: boolean): Han
     keepsDelivering: false,
     obstacles: () => Promise.resolve([]),
     prepare: () => Promise.resolve(),
-    version: async () => (await describeSource(source))?.version,
-    scheduled: (copied) => read(session.mirror.topics, copied),
     checkFence: (configs) => fence(configs, { isDryRun: true }),
     fence,
     async unfence() {
@@ -104,7 +89,7 @@ export function raftmqHandover(session: MirrorSession, canPreview: boolean): Han
       if ((await source.call(mirrorOperations.describeMirrorSource, {})).fenceIds.includes(id))
         await source.call(mirrorOperations.unfenceTopics, { id, name })
     },
-    pending: (_offsets, copied) => read(undefined, copied),
+    pending: () => read(undefined),
     preview: () => (canPreview ? read(session.mirror.topics) : undefined),
   }
 }

@@ -23,7 +23,7 @@ import { type Handover, isDestinedFor, type Pending, raftmqHandover, retriedTopi
 import type { QueueHistory } from './queue-history.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import { describeSource, scan, type SourceOffsets } from './source.ts'
-import { EarlyCopy, Stager, type StagingDeps, stagingQueue, unstage } from './staging.ts'
+import { Stager, type StagingDeps, stagingQueue, unstage } from './staging.ts'
 import { StockHandover } from './stock-handover.ts'
 import { chunksOf, type ClosedTopics, isOpened, mirrorCommands, type PendingCount } from './tables.ts'
 import type { TopicSync } from './topic-sync.ts'
@@ -77,8 +77,6 @@ export class Promoter {
   readonly #session: MirrorSession
   readonly #copy: Copy
   #handover: Handover | undefined
-  /** From the end of the preparation until the end of the fencing. */
-  #early: EarlyCopy | undefined
   #failingSinceMs: number | undefined
   #counted: PendingCount | undefined
   /** The source keeps one preview for each mirror. */
@@ -210,26 +208,14 @@ export class Promoter {
     }
     const handover = await this.#connect()
     await handover.prepare()
-    const early = await this.#beginEarlyCopy(handover)
     for (let round = 0, tookMs = Infinity; round < CATCH_UPS_MAX && tookMs > CAUGHT_UP_MS; round++) {
       const startMs = clock.monotonicMs()
-      if (early !== undefined) await this.#counts.run(() => early.extend(handover))
       await this.#catchUp()
       tookMs = clock.monotonicMs() - startMs
     }
-    this.#early = early
     await this.#session.change(this.#session.mirror.isForced ? ['preparing', 'cancelling'] : ['preparing'], {
       phase: 'fencing',
     })
-  }
-
-  /** A forced promotion fences at once, because it may be about to lose the source. */
-  async #beginEarlyCopy(handover: Handover): Promise<EarlyCopy | undefined> {
-    const session = this.#session
-    this.#early = undefined
-    if (session.mirror.isForced || !this.#copy.history.isReplicated) return undefined
-    const version = await handover.version()
-    return version === undefined ? undefined : new EarlyCopy(this.#deps, session, version)
   }
 
   async #cutOver(): Promise<void> {
@@ -246,10 +232,9 @@ export class Promoter {
     await handover.fence(fenced)
     const offsets = await source.offsets()
     const stager = new Stager(this.#deps, session, false)
-    if (this.#early?.isIntact === false) this.#early = undefined
     // A topic that is not fenced, such as one that has been deleted or has become static, keeps its messages in the source.
     const names = new Set(fenced.map(({ topicName }) => topicName))
-    await this.#stage(handover.pending(offsets, this.#early?.end), offsets, stager, {
+    await this.#stage(handover.pending(offsets), offsets, stager, {
       mayBeCopied: handover.keepsDelivering,
       isWanted: (topic) => names.has(topic),
     })
@@ -261,20 +246,12 @@ export class Promoter {
       throw busy('the source has created a topic during the promotion')
     await source.locate()
     if (source.epoch !== epoch) throw busy('the master of the source has changed during the promotion')
-    if (this.#early?.isIntact === false) throw busy('retention has deleted a part of the early copy')
     const obstacles = this.#obstacles(unreadable, stager.unfit)
     if (obstacles.length > 0 && !session.mirror.isForced) return this.#refuse(obstacles)
-    const { carried, copiedEarly } = stager
     await session.change(['fencing'], {
       phase: 'opening',
       progress: this.#copy.progress(),
-      promotion: {
-        atMs: this.#deps.clock.nowMs(),
-        obstacles,
-        isComplete: true,
-        carried,
-        ...(copiedEarly > 0 && { copiedEarly }),
-      },
+      promotion: { atMs: this.#deps.clock.nowMs(), obstacles, isComplete: true, carried: stager.carried },
       needsRetirement: !handover.keepsDelivering,
     })
   }
@@ -293,9 +270,7 @@ export class Promoter {
         const destination = realDestination(item.message)
         if (destination === undefined || !isDestinedFor(isWanted, item.message)) continue
         await stager.addMessage(draftFrom(item.message, destination), item.dueMs, mayBeCopied)
-      } else if ('stillPending' in item) await stager.addEarly(this.#early?.find(item.stillPending) ?? [], isWanted)
-      else if (!('queue' in item)) continue
-      else if (this.#isSelected(item.queue.topic)) await stager.addRows(item.queue)
+      } else if (this.#isSelected(item.queue.topic)) await stager.addRows(item.queue)
       else {
         for (const row of item.queue.rows) {
           if (row.kind !== 'pop') continue
@@ -360,7 +335,6 @@ export class Promoter {
   }
 
   #refuse(obstacles: readonly string[]): Promise<void> {
-    this.#early = undefined
     const promotion = { atMs: this.#deps.clock.nowMs(), obstacles, isComplete: false }
     const { phase } = this.#session.mirror
     return this.#session.change([phase], { phase: phase === 'preparing' ? 'copying' : 'cancelling', promotion })
@@ -368,7 +342,7 @@ export class Promoter {
 
   async #cancel(): Promise<void> {
     const session = this.#session
-    ;[this.#failingSinceMs, this.#early] = [undefined, undefined]
+    this.#failingSinceMs = undefined
     await this.#copy.topics.sync()
     await (await this.#connect()).unfence(this.#configs)
     await session.propose(mirrorCommands.restart(stagingQueue(session.mirror), 0, false))
@@ -403,7 +377,6 @@ export class Promoter {
   async #open(): Promise<void> {
     const session = this.#session
     const { name, promotion } = session.mirror
-    this.#early = undefined
     await this.#resetConsumers(promotion?.isComplete === true && promotion.obstacles.length === 0)
     await unstage(this.#deps, session)
     await session.change(['opening'], { phase: 'promoted' })

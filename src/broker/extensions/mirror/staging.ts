@@ -2,17 +2,12 @@
  * Staging: the pending messages that a promotion takes from the source wait in a separate queue until the promotion is certain, so a failed
  * attempt leaves nothing behind. The entry that stores a message in its final place also removes it from that queue, so a failover neither
  * repeats nor skips one.
- *
- * From feature level 2, scheduled messages are copied into a second queue before the fence. That *early copy* has no effect by itself, because
- * the source goes on delivering and recalling. Under the fence, the source names those that are still pending, and the staging queue gets
- * references to them.
  */
 import { createHash } from 'node:crypto'
 import { assert } from '../../../lib/assert.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { arrayOf, type Guard, isCount, tupleOf } from '../../../lib/guards.ts'
-import { workMeter } from '../../../lib/pacing.ts'
 import { withStockListings } from '../../../message/logical-queues.ts'
 import { findProperty, PropertyName, removeProperty } from '../../../message/properties.ts'
 import { draftFrom, realDestination } from '../../../message/real-destination.ts'
@@ -29,10 +24,8 @@ import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { timerDraft } from '../../messaging/schedule/timer-messages.ts'
 import { halfDraft, restarted } from '../../messaging/transaction/half-messages.ts'
 import { dueMsOfTimer } from './hold.ts'
-import { type CopyEnd, LEVELS_MAX, type StillPending } from './operations.ts'
-import { consumedTopicOf, type Handover } from './pending.ts'
 import type { MirrorSession } from './session.ts'
-import { type Mirror, mirrorCommands, QueueRows, selects } from './tables.ts'
+import { type Mirror, mirrorCommands, QueueRows } from './tables.ts'
 
 export interface StagingDeps {
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'byKey'>
@@ -44,7 +37,7 @@ export interface StagingDeps {
 
 /** The `flag` of a staged record. */
 const Staged = { message: 0, unlessCopied: 1, queueRows: 2, references: 3 } as const
-/** The body of `Staged.references`: ranges of the early copy. */
+/** The body of `Staged.references`: ranges of the `earlyQueue`. */
 const Ranges = arrayOf(tupleOf<[from: number, to: number]>(isCount, isCount))
 const PAGE = { maxCount: 1_024, maxBytes: 512 * 1024 }
 /**
@@ -52,8 +45,6 @@ const PAGE = { maxCount: 1_024, maxBytes: 512 * 1024 }
  * is carried over twice.
  */
 const IDENTITIES_MAX = 2_000_000
-/** Bounds the memory of an early copy. Further messages are read under the fence. */
-const EARLY_MESSAGES_MAX = 500_000
 /** Allows for the clocks of the two clusters. */
 const SKEW_MS = 300_000
 const NO_PROPERTIES = Buffer.alloc(0)
@@ -63,6 +54,10 @@ export const stagingQueue = ({ name }: Pick<Mirror, 'name'>): Queue => ({
   queueId: 0,
 })
 
+/**
+ * A leader of 0.2.0 copies scheduled messages into this queue before the fence, and stages references to them. This
+ * build only reads them, to complete a promotion that such a leader has begun.
+ */
 export const earlyQueue = (mirror: Pick<Mirror, 'name'>): Queue => ({ ...stagingQueue(mirror), queueId: 1 })
 
 /**
@@ -77,209 +72,68 @@ function identityOf({ topic, queueId, properties, bornTimestampMs, reconsumeTime
   return createHash('sha1').update(text).digest().toString('latin1', 0, 12)
 }
 
-/** The record that holds `message` in a staging queue, or undefined if its properties have no room for what the broker adds. */
-function stagedRecord(
-  { identity, uniqueId }: StagingDeps,
-  message: RecordDraft,
-  dueMs: number | undefined,
-  mayBeCopied: boolean,
-): RecordDraft | undefined {
-  const properties = removeProperty(restarted(message.properties), PropertyName.TRANSACTION_CHECK_TIMES)
-  const own = draftFrom(message, {
-    storeHost: identity.storeHost,
-    preparedTransactionOffset: 0,
-    ...withStockListings({ sysFlag: message.sysFlag, properties }, true),
-  })
-  let draft: RecordDraft
-  try {
-    const uniqueKey = findProperty(properties, PropertyName.UNIQ_KEY)
-    draft = dueMs === undefined ? halfDraft(own, uniqueKey ?? uniqueId()) : timerDraft(own, dueMs)
-  } catch (error) {
-    if (errorCode(error) !== 'MESSAGE_BAD_PROPERTIES') throw error
-    return undefined
-  }
-  const flag = mayBeCopied && !isRetryTopic(message.topic) ? Staged.unlessCopied : Staged.message
-  return { ...enclosed(draft, '', 0), flag }
-}
-
-/** Replaces the content of a queue, a page at a time. It cannot be used after a failure. */
-class QueueWriter {
-  /** The queue offset of the next record. */
-  end = 0
+/** One attempt to fill the queue. A dry run only counts. */
+export class Stager {
+  readonly carried = { scheduled: 0, transactions: 0, retries: 0, popped: 0 }
+  /** The messages whose properties have no room for what the broker adds. */
+  unfit = 0
+  readonly #deps: StagingDeps
   readonly #session: MirrorSession
-  readonly #queue: Queue
+  readonly isDryRun: boolean
+  readonly #identities = new Set<string>()
   #drafts: RecordDraft[] = []
   #bytes = 0
   #isRestarted = false
 
-  constructor(session: MirrorSession, queue: Queue) {
-    this.#session = session
-    this.#queue = queue
-  }
-
-  async add(draft: RecordDraft): Promise<void> {
-    this.end++
-    this.#drafts.push({ ...draft, ...this.#queue })
-    if ((this.#bytes += draft.body.length) >= PAGE.maxBytes || this.#drafts.length >= PAGE.maxCount) await this.flush()
-  }
-
-  /** What an earlier attempt has written is kept until this one has something to replace it with. */
-  async flush(): Promise<void> {
-    const session = this.#session
-    if (!this.#isRestarted) await session.propose(mirrorCommands.restart(this.#queue, 0, false))
-    this.#isRestarted = true
-    const drafts = this.#drafts
-    ;[this.#drafts, this.#bytes] = [[], 0]
-    await session.propose(mirrorCommands.advance(session.mirror.id, 0, []), drafts)
-  }
-}
-
-interface EarlyMessage {
-  readonly topic: string
-  readonly consumedTopic: string
-  readonly identity: string
-  readonly dueMs: number
-  /** In the early copy. Undefined if the message has no `stagedRecord`. */
-  readonly queueOffset: number | undefined
-  readonly bytes: number
-}
-
-/** Only its leader knows where each message came from, so the next one copies them again, or reads them under the fence. */
-export class EarlyCopy {
-  readonly #deps: StagingDeps
-  readonly #session: MirrorSession
-  readonly #version: string
-  readonly #writer: QueueWriter
-  /** By level, then by position. */
-  readonly #messages = new Map<number, Map<number, EarlyMessage>>()
-  readonly #next: number[] = []
-  #count = 0
-
-  /** The staging queue must be empty, because it could refer to the previous copy. */
-  constructor(deps: StagingDeps, session: MirrorSession, version: string) {
-    this.#deps = deps
-    this.#session = session
-    this.#version = version
-    this.#writer = new QueueWriter(session, earlyQueue(session.mirror))
-  }
-
-  get end(): CopyEnd {
-    return { version: this.#version, next: [...this.#next] }
-  }
-
-  /** Whether the queue has exactly what was copied. */
-  get isIntact(): boolean {
-    const { topic, queueId } = earlyQueue(this.#session.mirror)
-    const bounds = this.#deps.store.queueBounds(topic, queueId)
-    return this.#writer.end === 0 || (bounds?.min === 0 && bounds.max === this.#writer.end)
-  }
-
-  /** Copies what has been scheduled since the last call. The copy cannot be used after a failure. */
-  async extend(handover: Handover): Promise<void> {
-    const before = this.#writer.end
-    for await (const item of handover.scheduled(this.end)) {
-      if (this.#session.mirror.phase !== 'preparing') throw busy('the promotion was cancelled')
-      if (this.#count >= EARLY_MESSAGES_MAX) break
-      if (!('place' in item) || item.place === undefined || item.place.level >= LEVELS_MAX) continue
-      const { level, position } = item.place
-      const copied = 'message' in item ? await this.#copy(item.message, item.dueMs, handover) : undefined
-      if (copied !== undefined)
-        this.#messages.set(level, (this.#messages.get(level) ?? new Map<number, EarlyMessage>()).set(position, copied))
-      while (this.#next.length < level) this.#next.push(0)
-      this.#next[level] = position + 1
-    }
-    if (this.#writer.end > before) await this.#writer.flush()
-  }
-
-  /** The source also names the messages of other topics. */
-  *find(pending: StillPending): Generator<EarlyMessage> {
-    if ('timers' in pending) {
-      for (const position of pending.timers) {
-        const message = this.#messages.get(0)?.get(position)
-        if (message !== undefined) yield message
-      }
-    } else
-      for (const [position, message] of this.#messages.get(pending.level) ?? [])
-        if (position >= pending.from) yield message
-  }
-
-  async #copy(stored: RecordDraft, dueMs: number, { keepsDelivering }: Handover): Promise<EarlyMessage | undefined> {
-    const [destination, consumedTopic] = [realDestination(stored), consumedTopicOf(stored)]
-    if (destination === undefined || consumedTopic === undefined) return undefined
-    // This includes the topics that the mirror has not found yet, because no position is read twice.
-    if (!selects(this.#session.mirror.topics, consumedTopic)) return undefined
-    const message = draftFrom(stored, destination)
-    const record = stagedRecord(this.#deps, message, dueMs, keepsDelivering)
-    const [queueOffset, bytes] = [record && this.#writer.end, record?.body.length ?? 0]
-    this.#count++
-    if (record !== undefined) await this.#writer.add(record)
-    return { topic: message.topic, consumedTopic, identity: identityOf(message), dueMs, queueOffset, bytes }
-  }
-}
-
-/** One attempt to fill the staging queue. A dry run only counts. */
-export class Stager {
-  readonly carried = { scheduled: 0, transactions: 0, retries: 0, popped: 0 }
-  copiedEarly = 0
-  /** The messages whose properties have no room for what the broker adds. */
-  unfit = 0
-  readonly #deps: StagingDeps
-  readonly #writer: QueueWriter
-  readonly isDryRun: boolean
-  readonly #identities = new Set<string>()
-  /** The messages that the next record of references stands for. They must fit into one entry. */
-  #references = noReferences()
-
   constructor(deps: StagingDeps, session: MirrorSession, isDryRun: boolean) {
     this.isDryRun = isDryRun
     this.#deps = deps
-    this.#writer = new QueueWriter(session, stagingQueue(session.mirror))
+    this.#session = session
   }
 
   /** `message` has its real destination. It is a half message without `dueMs`. */
   async addMessage(message: RecordDraft, dueMs: number | undefined, mayBeCopied: boolean): Promise<void> {
+    const { identity, autoCreate, uniqueId } = this.#deps
     if (!this.isDryRun && this.#isRepeated(identityOf(message), dueMs)) return
-    const record = stagedRecord(this.#deps, message, dueMs, mayBeCopied)
-    if (record === undefined) return void this.unfit++
-    await this.#admit(message.topic, dueMs)
-    if (!this.isDryRun) await this.#add(record)
-  }
-
-  /** Like `addMessage` for each message of the early copy that is for a selected topic. */
-  async addEarly(messages: Iterable<EarlyMessage>, isSelected: (topic: string) => boolean): Promise<void> {
-    const spend = workMeter(this.#deps.clock)
-    for (const { topic, consumedTopic, identity, dueMs, queueOffset, bytes } of messages) {
-      await spend(2)
-      if (!isSelected(consumedTopic) || this.#isRepeated(identity, dueMs)) continue
-      if (queueOffset === undefined) {
-        this.unfit++
-        continue
-      }
-      await this.#admit(topic, dueMs)
-      this.copiedEarly++
-      const references = this.#references
-      const last = references.ranges.at(-1)
-      if (last?.[1] === queueOffset) last[1]++
-      else references.ranges.push([queueOffset, queueOffset + 1])
-      if ((references.bytes += bytes) >= PAGE.maxBytes || ++references.count >= PAGE.maxCount)
-        await this.#endReferences()
+    const properties = removeProperty(restarted(message.properties), PropertyName.TRANSACTION_CHECK_TIMES)
+    const own = draftFrom(message, {
+      storeHost: identity.storeHost,
+      preparedTransactionOffset: 0,
+      ...withStockListings({ sysFlag: message.sysFlag, properties }, true),
+    })
+    let draft: RecordDraft
+    try {
+      const uniqueKey = findProperty(properties, PropertyName.UNIQ_KEY)
+      draft = dueMs === undefined ? halfDraft(own, uniqueKey ?? uniqueId()) : timerDraft(own, dueMs)
+    } catch (error) {
+      if (errorCode(error) !== 'MESSAGE_BAD_PROPERTIES') throw error
+      return void this.unfit++
     }
+    const isRetry = isRetryTopic(message.topic)
+    this.carried[isRetry ? 'retries' : dueMs === undefined ? 'transactions' : 'scheduled']++
+    if (this.isDryRun) return
+    if (isRetry) await autoCreate.topicWithQueues(message.topic, 1, BROKER_OWNER)
+    await this.#add({ ...enclosed(draft, '', 0), flag: mayBeCopied && !isRetry ? Staged.unlessCopied : Staged.message })
   }
 
   async addRows(queue: QueueRows): Promise<void> {
+    const { storeHost } = this.#deps.identity
     for (const row of queue.rows) if (row.kind === 'pop') this.carried.popped += row.offsets.length
-    if (!this.isDryRun) await this.#add(this.#jsonRecord(Staged.queueRows, queue))
+    if (this.isDryRun) return
+    const head = { sysFlag: 0, bornTimestampMs: 0, bornHost: storeHost, storeHost, reconsumeTimes: 0 }
+    const content = { flag: Staged.queueRows, body: Buffer.from(JSON.stringify(queue)), properties: NO_PROPERTIES }
+    await this.#add({ ...stagingQueue(this.#session.mirror), ...head, ...content, preparedTransactionOffset: 0 })
   }
 
+  /** What an earlier attempt has staged is kept until this one has something to replace it with. */
   async flush(): Promise<void> {
-    await this.#endReferences()
-    await this.#writer.flush()
-  }
-
-  async #admit(topic: string, dueMs: number | undefined): Promise<void> {
-    const isRetry = isRetryTopic(topic)
-    this.carried[isRetry ? 'retries' : dueMs === undefined ? 'transactions' : 'scheduled']++
-    if (isRetry && !this.isDryRun) await this.#deps.autoCreate.topicWithQueues(topic, 1, BROKER_OWNER)
+    const session = this.#session
+    if (!this.#isRestarted) await session.propose(mirrorCommands.restart(stagingQueue(session.mirror), 0, false))
+    this.#isRestarted = true
+    const drafts = this.#drafts
+    this.#drafts = []
+    this.#bytes = 0
+    await session.propose(mirrorCommands.advance(session.mirror.id, 0, []), drafts)
   }
 
   /**
@@ -295,28 +149,11 @@ export class Stager {
     return false
   }
 
-  async #add(record: RecordDraft): Promise<void> {
-    // Timers with the same due time are delivered in the order in which they are stored.
-    await this.#endReferences()
-    await this.#writer.add(record)
-  }
-
-  async #endReferences(): Promise<void> {
-    const { ranges } = this.#references
-    if (ranges.length === 0) return
-    this.#references = noReferences()
-    await this.#writer.add(this.#jsonRecord(Staged.references, ranges))
-  }
-
-  #jsonRecord(flag: number, content: object): RecordDraft {
-    const { storeHost } = this.#deps.identity
-    const head = { topic: '', queueId: 0, sysFlag: 0, bornTimestampMs: 0, bornHost: storeHost, storeHost }
-    const body = Buffer.from(JSON.stringify(content))
-    return { ...head, flag, reconsumeTimes: 0, preparedTransactionOffset: 0, body, properties: NO_PROPERTIES }
+  async #add(draft: RecordDraft): Promise<void> {
+    this.#drafts.push({ ...draft, ...stagingQueue(this.#session.mirror) })
+    if ((this.#bytes += draft.body.length) >= PAGE.maxBytes || this.#drafts.length >= PAGE.maxCount) await this.flush()
   }
 }
-
-const noReferences = () => ({ ranges: new Array<[from: number, to: number]>(), count: 0, bytes: 0 })
 
 /** Moves the staged messages to where they wait in this group. */
 export async function unstage(deps: StagingDeps, session: MirrorSession): Promise<void> {

@@ -22,7 +22,6 @@ import { clampQueueCount, type TopicConfig } from '../../foundation/metadata/top
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { originalQueueOffset } from '../../messaging/transaction/half-messages.ts'
-import type { CopyEnd } from './operations.ts'
 import { type Handover, isDestinedFor, type Pending } from './pending.ts'
 import { findUnreadableState } from './preflight.ts'
 import type { MirrorSession } from './session.ts'
@@ -86,27 +85,19 @@ export class StockHandover implements Handover {
 
   /** Another instance reads, so that what `prepare` has read is kept for `pending`. */
   preview(offsets: SourceOffsets): AsyncGenerator<Pending> {
-    return new StockHandover(this.#session).pending(offsets, undefined)
+    return new StockHandover(this.#session).pending(offsets)
   }
 
   async prepare(): Promise<void> {
-    this.#prepared = { version: await this.version(), timers: await this.#scanTimers(undefined) }
+    this.#prepared = { version: await this.#version(), timers: await this.#scanTimers(undefined) }
   }
 
   /** A broker that restarts may have lost the end of its log, and then reuses queue offsets. */
-  async version(): Promise<string> {
+  async #version(): Promise<string> {
     const { source } = this.#session
     const { epoch } = source
     const [runtime, settings] = await Promise.all([source.stock.runtime(), source.settings()])
     return `${epoch} ${runtime.get('bootTimestamp')} ${settings.get('messageDelayLevel')}`
-  }
-
-  async *scheduled({ next }: CopyEnd): AsyncGenerator<Pending> {
-    yield* this.#delayed(await this.#session.source.settings(), next)
-    const timers = await this.#scanTimers(this.#prepared?.timers)
-    if (timers === undefined) return
-    const unread = [...timers.pending.keys()].filter((queueOffset) => queueOffset >= (next[0] ?? 0))
-    yield* this.#readTimers(timers, unread)
   }
 
   async fence(configs: readonly TopicConfig[]): Promise<void> {
@@ -126,15 +117,14 @@ export class StockHandover implements Handover {
     await this.#update(configs.filter(isFenced))
   }
 
-  async *pending(offsets: SourceOffsets, copied: CopyEnd | undefined): AsyncGenerator<Pending> {
-    const [settings, version] = await Promise.all([this.#session.source.settings(), this.version()])
-    const next = copied?.version === version ? copied.next : []
+  async *pending(offsets: SourceOffsets): AsyncGenerator<Pending> {
+    const [settings, version] = await Promise.all([this.#session.source.settings(), this.#version()])
     yield* this.#halves(offsets)
-    yield* this.#delayed(settings, next)
+    yield* this.#delayed(settings)
     const prepared = this.#prepared?.version === version ? this.#prepared.timers : undefined
     this.#prepared = undefined
     const timers = await this.#scanTimers(prepared)
-    if (timers !== undefined) yield* this.#timers(timers, next[0] ?? 0)
+    if (timers !== undefined) yield* this.#timers(timers)
     await this.#dispatched()
     yield* this.#popped(timers?.pops ?? new StockPops(), offsets, settings)
     await this.#dispatched()
@@ -174,7 +164,7 @@ export class StockHandover implements Handover {
       if (!ended.has(message.queueOffset) && !ended.has(originalQueueOffset(message))) yield { message }
   }
 
-  async *#delayed(settings: ReadonlyMap<string, string>, next: CopyEnd['next']): AsyncGenerator<Pending> {
+  async *#delayed(settings: ReadonlyMap<string, string>): AsyncGenerator<Pending> {
     const { source } = this.#session
     const text = settings.get('messageDelayLevel') ?? ''
     const delaysMs = delays.fromText(text)
@@ -182,11 +172,9 @@ export class StockHandover implements Handover {
       throw brokerError('BROKER_REJECTED', `the source has the invalid messageDelayLevel "${text}"`)
     const progress = await source.stock.delayOffsets()
     for (const [queueId, delayMs] of delaysMs.entries()) {
-      const level = queueId + 1
-      const [from, unread] = [progress.get(level) ?? 0, next[level] ?? 0]
-      if (from < unread) yield { stillPending: { level, from } }
-      for await (const message of scan(source, { topic: SystemTopic.schedule, queueId }, Math.max(from, unread)))
-        yield { message, dueMs: message.storeTimestampMs + delayMs, place: { level, position: message.queueOffset } }
+      const from = progress.get(queueId + 1) ?? 0
+      for await (const message of scan(source, { topic: SystemTopic.schedule, queueId }, from))
+        yield { message, dueMs: message.storeTimestampMs + delayMs }
     }
   }
 
@@ -216,23 +204,14 @@ export class StockHandover implements Handover {
     return timers
   }
 
-  /** Those before the queue offset `unread` are in the early copy. */
-  async *#timers(timers: TimerScan, unread: number): AsyncGenerator<Pending> {
-    // The checkpoint of the scan is as old as the early copy.
-    const checkpoint = (await this.#session.source.stock.timerCheckpoint()) ?? timers.checkpoint
-    const [copied, others]: [number[], number[]] = [[], []]
-    for (const [queueOffset, dueMs] of timers.pending) {
-      if (isDelivered(checkpoint, queueOffset, dueMs)) continue
-      // Only the message itself shows whether a recall is meant for it.
-      if (queueOffset < unread && !timers.recalls.has(dueMs)) copied.push(queueOffset)
-      else others.push(queueOffset)
-    }
-    if (copied.length > 0) yield { stillPending: { timers: copied } }
-    yield* this.#readTimers(timers, others)
-  }
-
-  async *#readTimers({ recalls }: TimerScan, queueOffsets: readonly number[]): AsyncGenerator<Pending> {
+  async *#timers(timers: TimerScan): AsyncGenerator<Pending> {
     const { source } = this.#session
+    const { pending, recalls } = timers
+    // The scan began before the fence, and the source has delivered more timers since.
+    const checkpoint = (await source.stock.timerCheckpoint()) ?? timers.checkpoint
+    const queueOffsets: number[] = []
+    for (const [queueOffset, dueMs] of pending)
+      if (!isDelivered(checkpoint, queueOffset, dueMs)) queueOffsets.push(queueOffset)
     const wanted = new Set(queueOffsets)
     let next = 0
     for (const [at, queueOffset] of queueOffsets.entries()) {
@@ -251,8 +230,7 @@ export class StockHandover implements Handover {
         const isRecalled = recallKeysOf(message.properties, destination).some((key) =>
           recalls.get(timer.dueMs)?.has(key),
         )
-        const place = { level: 0, position: message.queueOffset }
-        if (!isRecalled) yield { message, dueMs: timer.dueMs + STOCK_TIMER_SLOT_MS, place }
+        if (!isRecalled) yield { message, dueMs: timer.dueMs + STOCK_TIMER_SLOT_MS }
       }
     }
   }

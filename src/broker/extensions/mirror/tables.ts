@@ -303,10 +303,7 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
 
   readonly featureLevelOf = commandReader(
     ofMirrors,
-    {
-      change: ([, , change]) =>
-        'pending' in change || 'failedMs' in change || change.promotion?.copiedEarly !== undefined ? 2 : 1,
-    },
+    { change: ([, , change]) => ('pending' in change || 'failedMs' in change ? 2 : 1) },
     1,
   )
 

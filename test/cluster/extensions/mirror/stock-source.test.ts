@@ -88,7 +88,7 @@ test('a mirror of all topics leaves out those that the source lists as system to
   expect(stock.fenced).toEqual(['orders'])
 })
 
-test('a promotion leaves out what the source has delivered or recalled since the early copy', async () => {
+test('a promotion leaves out what the source has delivered or recalled since its timers were scanned', async () => {
   const stock = await stockSource({ timerWheelEnable: 'true' })
   const pastMs = Date.now() - 600_000
   const timer = (body: string, dueMs: number, more = `UNIQ_KEY\x01${body}`) =>
@@ -111,10 +111,8 @@ test('a promotion leaves out what the source has delivered or recalled since the
   }
   const standby = await mirrorOf(stock)
   await standby.succeed('mirror promote move --yes')
-  // Two of the delayed messages and one timer have not been read again.
   expect((await standby.mirrors.list()).mirrors[0]?.promotion).toMatchObject({
     carried: { scheduled: 5 },
-    copiedEarly: 3,
   })
   await poll(async () => (await bodiesOf(standby, 'orders')).filter((body) => !body.startsWith('delayed'))).toEqual([
     'first',

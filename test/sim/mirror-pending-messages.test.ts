@@ -1,4 +1,4 @@
-/** What happens to scheduled messages between the early copy of a promotion and its fence, in simulated time. */
+/** What happens to scheduled messages during the promotion of a mirror, in simulated time. */
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Sites, STANDBY } from '../../sim/mirror/sites.ts'
 import { addressOf, BROKER, CLIENT_HOST } from '../../sim/node/machine.ts'
@@ -14,6 +14,7 @@ import { present } from '../../src/lib/assert.ts'
 import { deferred } from '../../src/lib/deferred.ts'
 import { arrayOf, shape } from '../../src/lib/guards.ts'
 import { MirrorState } from '../../src/lib/mirrors.ts'
+import type { RecordDraft } from '../../src/message/record.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { atLevel1, bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
 
@@ -107,7 +108,7 @@ type TwoSites = Awaited<ReturnType<typeof twoSites>>
 const FIRED = ['fired timer', 'fired delay']
 const WAITING = ['delay', 'late delay', 'late timer', 'timer']
 
-/** Leaves a promotion before its fence. Since the early copy, the source has delivered `FIRED`, and recalled a timer. */
+/** Leaves a promotion before its fence. Since its rehearsal, the source has delivered `FIRED`, and recalled a timer. */
 async function changedSource(level = 2) {
   const all = await twoSites(level)
   const { schedule, sendRequest, wait } = all
@@ -129,20 +130,20 @@ async function changedSource(level = 2) {
 const killLeaderOf = (site: string) => (all: TwoSites) => Promise.resolve(all.cluster.kill(all.leaderOf(site)))
 
 test.each([
-  ['undisturbed', 2, () => Promise.resolve(), 2],
-  ['at feature level 1', 1, () => Promise.resolve(), undefined],
-  ['forced', 2, ({ ask }: TwoSites) => ask('promoteMirror', { name, force: true }), 2],
-  ['cancelled and repeated', 2, ({ ask }: TwoSites) => ask('cancelMirrorPromotion'), 4],
-  ['after an election in the source', 2, killLeaderOf(BROKER), undefined],
-  ['after an election in the standby', 2, killLeaderOf(STANDBY), undefined],
-])('a promotion carries over exactly what is pending at its fence: %s', async (_name, level, disturb, copiedEarly) => {
+  ['undisturbed', 2, () => Promise.resolve()],
+  ['at feature level 1', 1, () => Promise.resolve()],
+  ['forced', 2, ({ ask }: TwoSites) => ask('promoteMirror', { name, force: true })],
+  ['cancelled and repeated', 2, ({ ask }: TwoSites) => ask('cancelMirrorPromotion')],
+  ['after an election in the source', 2, killLeaderOf(BROKER)],
+  ['after an election in the standby', 2, killLeaderOf(STANDBY)],
+])('a promotion carries over exactly what is pending at its fence: %s', async (_name, level, disturb) => {
   const all = await changedSource(level)
   const { run, sites, wait, delivered } = all
   await disturb(all)
   all.release()
   await run(sites.promote(name, {}))
   const promotion = await all.promotion()
-  expect([promotion?.carried?.scheduled, promotion?.copiedEarly]).toEqual([WAITING.length, copiedEarly])
+  expect(promotion?.carried?.scheduled).toBe(WAITING.length)
   await wait(25_000)
   expect(await delivered()).toEqual(FIRED)
   await wait(40_000)
@@ -150,7 +151,7 @@ test.each([
   expect(await delivered(bystander)).toEqual([])
 })
 
-test('a forced promotion that has lost its source delivers nothing from the early copy', async () => {
+test('a forced promotion that has lost its source reports the pending messages that stay there', async () => {
   const { cluster, ask, run, sites, wait, delivered, promotion } = await changedSource()
   for (const machine of cluster.machinesOf(BROKER)) cluster.kill(machine)
   await ask('promoteMirror', { name, force: true })
@@ -160,7 +161,7 @@ test('a forced promotion that has lost its source delivers nothing from the earl
   expect((await promotion())?.obstacles.join()).toContain('these pending messages stay in the source')
 })
 
-test('a topic that is deleted after the early copy blocks the promotion, and force leaves its timers', async () => {
+test('a topic that is deleted after the rehearsal blocks the promotion, and force leaves its timers', async () => {
   const { host, ask, run, state, wait, delivered, release } = await changedSource()
   await run(host.admin.deleteTopic(topic))
   release()
@@ -196,31 +197,50 @@ async function manyTimers({ host, schedule }: TwoSites): Promise<string[]> {
   return bodies
 }
 
+/** Without arguments, it makes the original proposal. */
+type Propose = (command?: Command, drafts?: readonly RecordDraft[]) => Promise<void>
+
 /** Lets `handle` decide about each proposal of a mirror. */
-function onProposal(handle: (command: Command, propose: (command?: Command) => Promise<void>) => Promise<void>): void {
+function onProposal(
+  handle: (command: Command, propose: Propose, drafts: readonly RecordDraft[]) => Promise<void>,
+): void {
   const original = present(Object.getOwnPropertyDescriptors(MirrorSession.prototype).propose.value, 'a method')
   vi.spyOn(MirrorSession.prototype, 'propose').mockImplementation(function (this: MirrorSession, command, drafts) {
-    return handle(command, (other) => original.call(this, other ?? command, other === undefined ? drafts : []))
+    return handle(
+      command,
+      (other, otherDrafts = []) => original.call(this, other ?? command, other === undefined ? drafts : otherDrafts),
+      drafts ?? [],
+    )
   })
 }
 
-test('the next leader continues to open a mirror in the middle of the early copy, and keeps its order', async () => {
-  const all = await twoSites()
-  const bodies = await manyTimers(all)
-  const firstPage = deferred<void>()
-  onProposal(async (command, propose) => {
-    await propose()
-    if (mirrorCommands.advance.argsOf(command)?.[1] !== 1) return
-    firstPage.resolve()
-    await all.host.sleep(1_000)
-  })
-  await all.ask('promoteMirror')
-  await all.run(firstPage.promise)
-  all.cluster.kill(all.leaderOf(STANDBY))
-  await all.wait(25_000)
-  expect((await all.promotion())?.copiedEarly).toBe(bodies.length)
-  expect(await all.delivered()).toEqual(bodies)
-})
+test.each(['messages', 'references, as 0.2.0 did'])(
+  'the next leader continues to open a mirror, in order, if the last one staged %s',
+  async (staged) => {
+    const all = await twoSites()
+    const bodies = await manyTimers(all)
+    const firstPage = deferred<void>()
+    let copied = 0
+    onProposal(async (command, propose, drafts) => {
+      const [first] = drafts
+      if (staged !== 'messages' && first?.topic === `rmq_sys_mirror_${name}`) {
+        const body = Buffer.from(JSON.stringify([[copied, copied + drafts.length]]))
+        copied += drafts.length
+        return propose(command, [...drafts.map((draft) => ({ ...draft, queueId: 1 })), { ...first, flag: 3, body }])
+      }
+      await propose()
+      if ((mirrorCommands.advance.argsOf(command)?.[1] ?? 0) === 0) return
+      firstPage.resolve()
+      await all.host.sleep(1_000)
+    })
+    await all.ask('promoteMirror')
+    await all.run(firstPage.promise)
+    all.cluster.kill(all.leaderOf(STANDBY))
+    await all.wait(25_000)
+    expect(copied).toBe(staged === 'messages' ? 0 : bodies.length)
+    expect(await all.delivered()).toEqual(bodies)
+  },
+)
 
 test('a promotion keeps what it has staged if the entry that opens the mirror commits after its timeout', async () => {
   const all = await twoSites(1)
