@@ -1,14 +1,11 @@
-/** An MQTT gateway without sockets. Its connections use the real code that routes updates, reads the shards and merges them. */
-import type { RequestContext } from '../../src/broker/foundation/api/context.ts'
+/** An MQTT gateway without sockets. Its connections use the real code that sends updates and reads messages. */
 import { mqttOperations } from '../../src/broker/extensions/mqtt/operations.ts'
 import { NEVER } from '../../src/broker/extensions/mqtt/table.ts'
 import { stateMoveOperations } from '../../src/broker/extensions/state-moves/operations.ts'
 import { type BrokerLink, Updates } from '../../src/gateway/mqtt/broker-link.ts'
+import { Feed } from '../../src/gateway/mqtt/feed.ts'
 import { MqttStats } from '../../src/gateway/mqtt/metrics.ts'
 import { OutgoingMessages } from '../../src/gateway/mqtt/outbox.ts'
-import { Shards } from '../../src/gateway/mqtt/shards.ts'
-import { UpdateRouter } from '../../src/gateway/mqtt/update-router.ts'
-import { gatewayContext } from '../../src/gateway/routing/holder-client.ts'
 import type { Clock } from '../../src/lib/clock.ts'
 import { errorCode } from '../../src/lib/errors.ts'
 import type { Harness } from '../cluster/harness.ts'
@@ -30,8 +27,7 @@ const FINAL_CODES: readonly unknown[] = ['BROKER_NOT_FOUND', 'BROKER_NO_PERMISSI
 export class SimulatedGateway {
   readonly #harness: Harness
   readonly #clock: Clock
-  readonly #context: RequestContext = gatewayContext()
-  readonly #shards: Shards
+  readonly #feed: Feed
   readonly #connections = new Map<number, Connection>()
   #holder: string | undefined
   #lastToken = 0
@@ -39,10 +35,8 @@ export class SimulatedGateway {
   constructor(harness: Harness) {
     this.#harness = harness
     this.#clock = harness.host.clock
-    this.#shards = new Shards({
+    this.#feed = new Feed({
       link: this.#link(),
-      linkTo: (shard, brokerName, exists) => this.#link({ shard, brokerName, exists }),
-      onChange: () => this.#connections.forEach(({ outbox }) => outbox.followShards()),
       onError() {},
       clock: this.#clock,
       options: { maxMessageSize: 1_024 },
@@ -51,11 +45,9 @@ export class SimulatedGateway {
 
   /** Runs until the host is closed. Without a receipt, every poll returns all sessions and assignments. */
   async poll(): Promise<never> {
-    const { holder } = this.#shards
     for (; ; await this.#harness.host.sleep(2 * PAUSE_MS)) {
       const established = [...this.#connections.values()]
-      const events = await holder.link.call(mqttOperations.mqttPoll, { gateway: GATEWAY, waitMs: 0 })
-      this.#shards.learn(events.shards)
+      const events = await this.#link().call(mqttOperations.mqttPoll, { gateway: GATEWAY, waitMs: 0 })
       for (const [token, list] of events.assignments) this.#connections.get(token)?.outbox.assign(list)
       for (const connection of established) connection.hasFailed ||= events.owned?.includes(connection.token) === false
     }
@@ -63,16 +55,19 @@ export class SimulatedGateway {
 
   /** Resumes a persistent session. `onMessage` gets each QoS 1 message, which is then acknowledged. */
   async connect(clientId: string, onMessage?: (text: string, isResend: boolean) => void): Promise<Connection> {
-    const [shards, clock, { host }] = [this.#shards, this.#clock, this.#harness]
-    const { link } = shards.holder
+    const { host } = this.#harness
+    const clock = this.#clock
+    const link = this.#link()
     const owner = { gateway: GATEWAY, token: ++this.#lastToken }
     const request = { ...owner, clientId, isClean: false, expirySeconds: NEVER }
     const state = await link.call(mqttOperations.mqttConnect, request)
-    shards.learn(state.shards)
-    const router = new UpdateRouter({ ...owner, clientId, context: this.#context, shards }, state)
     const fail = (): void => void (connection.hasFailed = true)
     const updates = new Updates(
-      { send: (actions) => router.send(actions), onProgress: () => outbox.pump(), onError: fail },
+      {
+        send: (sequence, actions) => link.call(mqttOperations.mqttUpdate, { ...owner, sequence, actions }),
+        onProgress: () => outbox.pump(),
+        onError: fail,
+      },
       clock,
     )
     let header: Buffer | undefined
@@ -95,7 +90,8 @@ export class SimulatedGateway {
         ...limits,
         channel,
         updates,
-        shards,
+        feed: this.#feed,
+        link,
         stats: new MqttStats(),
         groupNowMs: () => clock.nowMs(),
         isAuthorized: () => true,
@@ -110,7 +106,7 @@ export class SimulatedGateway {
       hasFailed: false,
       close: async () => {
         this.#connections.delete(owner.token)
-        const cursors = outbox.close()
+        const cursors = [outbox.close()]
         while (!updates.isIdle) await host.sleep(PAUSE_MS)
         await link.call(mqttOperations.mqttDisconnect, { ...owner, cursors: updates.hasFailed ? undefined : cursors })
       },
@@ -120,19 +116,18 @@ export class SimulatedGateway {
     return connection
   }
 
-  /** By default, to the holder. */
-  #link(to?: { readonly shard: number; readonly brokerName: string; readonly exists: () => boolean }): BrokerLink {
+  /** To the holder. */
+  #link(): BrokerLink {
     const { host, operator } = this.#harness
     return {
       call: async (operation, request) => {
         for (; ; await host.sleep(PAUSE_MS)) {
           try {
-            const group = to?.brokerName ?? (this.#holder ??= await this.#findHolder())
-            return await callOn(host, operator.randomMachine(group), operation, { shard: to?.shard, ...request })
+            const group = (this.#holder ??= await this.#findHolder())
+            return await callOn(host, operator.randomMachine(group), operation, request)
           } catch (error) {
-            const isClosed = to !== undefined && (!to.exists() || errorCode(error) === 'BROKER_QUEUE_MOVED')
-            if (isClosed || FINAL_CODES.includes(errorCode(error))) throw error
-            if (to === undefined) this.#holder = undefined
+            if (FINAL_CODES.includes(errorCode(error))) throw error
+            this.#holder = undefined
           }
         }
       },

@@ -1,6 +1,4 @@
-/** Runs one seed of the mqtt scope: several broker groups, over which MQTT is spread and between which its sessions move. */
-import type { Placements } from '../../src/broker/extensions/protocol-state/placements.ts'
-import { defineFeature } from '../../src/broker/foundation/api/feature.ts'
+/** Runs one seed of the mqtt scope: several broker groups, between which the MQTT state moves. */
 import { clusterSchedule, interrupted } from '../cluster/faults.ts'
 import { createHarness, type Harness, WORKLOAD_STEPS } from '../cluster/harness.ts'
 import { clearFaults, environmentSteps, type Schedule, scheduleFaults } from '../node/fault-schedule.ts'
@@ -14,22 +12,8 @@ import { MqttWorkload } from './workload.ts'
 const BOOTSTRAP_MS = 20_000
 const SETTLE_MS = 60_000
 
-/** Stands for a cluster that has used shards with 0.1.0. */
-const withShards = defineFeature({
-  directory: 'extensions/with-shards',
-  requires: ['extensions/protocol-state'],
-  featureLevel: 1,
-  services({ placements }: { readonly placements: Placements }) {
-    placements.hasHadShards = () => true
-    return {}
-  },
-})
-
 const faults = {
   ...clusterSchedule.faults,
-  spreadMqtt: interrupted(({ operator }, random) =>
-    operator.request('spreadMqtt', { brokerNames: operator.groups.filter(() => random.next() < 0.7) }),
-  ),
   placeMqtt: interrupted(({ operator }, random) =>
     operator.request('place', { name: 'mqtt', brokerName: pick(operator.groups, random) }),
   ),
@@ -41,8 +25,7 @@ const schedule: Schedule<Harness, keyof typeof faults> = {
     ...clusterSchedule.frequencies,
     moveQueues: [0, 0],
     retireGroup: [0.4, 2],
-    spreadMqtt: [0.8, 4],
-    placeMqtt: [0.4, 1],
+    placeMqtt: [0.8, 2],
   },
   runLongSteps: environmentSteps,
 }
@@ -51,7 +34,6 @@ export async function runMqttSeed(request: SeedRequest): Promise<SeedReport> {
   const { seed, without = new Set() } = request
   const harness = createHarness({ ...request, without: new Set(WORKLOAD_STEPS) })
   const { cluster, operator } = harness
-  cluster.moreFeaturesOf = () => [withShards]
   const workload = new MqttWorkload(harness)
   let steps: { readonly last: number } | undefined
   let violation: unknown

@@ -1,7 +1,4 @@
-/**
- * Publishers whose messages alternate between their shard and the holder, a persistent subscriber and the only member of a shared
- * subscription. All of them reconnect now and then.
- */
+/** Publishers, a persistent subscriber and the only member of a shared subscription. All reconnect now and then. */
 import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Harness } from '../cluster/harness.ts'
 import { type Connection, SimulatedGateway } from './gateway.ts'
@@ -31,10 +28,8 @@ export class MqttWorkload {
   }
 
   async start(): Promise<void> {
-    const { host, operator } = this.#harness
     void this.#gateway.poll()
     await Promise.all([this.#subscribe('plain'), this.#subscribe('shared')])
-    await host.retryForever(() => host.admin.call('broker-a', 'spreadMqtt', { brokerNames: operator.groups }))
     this.#publishers = PUBLISHERS.map((clientId) => this.#publish(clientId))
   }
 
@@ -82,10 +77,7 @@ export class MqttWorkload {
     void (async () => {
       for (; ; await host.sleep(host.random.next() * 1_500)) {
         const connection = await connect()
-        while (!connection.hasFailed && host.random.next() > 0.05) {
-          await host.sleep(POLL_MS)
-          connection.outbox.releaseClosingShards()
-        }
+        while (!connection.hasFailed && host.random.next() > 0.05) await host.sleep(POLL_MS)
         await connection.close()
       }
     })()

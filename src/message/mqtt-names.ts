@@ -47,12 +47,10 @@ export function parseJson(text: string, valuesMax: number): unknown {
 /** `fields` are the properties of the record, or those of its header. A RocketMQ producer may have written it, so `topic` may be empty or invalid. */
 export function mqttContentOf(record: Buffer): {
   topic: string
-  properties: Properties
   fields: Properties
   body: Buffer
 } {
-  const properties = parseProperties(recordProperties(record, 0).toString())
-  let fields = properties
+  let fields = parseProperties(recordProperties(record, 0).toString())
   let body = recordBody(record, 0)
   const headerBytes = Number(fields.get(MQTT_HEADER_PROPERTY) ?? 0)
   if (headerBytes > 0) {
@@ -60,7 +58,7 @@ export function mqttContentOf(record: Buffer): {
     fields = new Map(isFields(header) ? Object.entries(header) : [])
     body = body.subarray(headerBytes)
   }
-  return { topic: fields.get(MQTT_TOPIC_PROPERTY) ?? fields.get(PropertyName.TAGS) ?? '', properties, fields, body }
+  return { topic: fields.get(MQTT_TOPIC_PROPERTY) ?? fields.get(PropertyName.TAGS) ?? '', fields, body }
 }
 
 const TOPIC_PAIR = `\u0002${MQTT_TOPIC_PROPERTY}\u0001`

@@ -168,10 +168,7 @@ export const derivedPathOf = ({ path }: DataDirectory): string => `${path}/deriv
 const stagedPathOf = ({ path }: DataDirectory): string => `${path}/staged-snapshot`
 
 /** Rejects with `STORE_*`. If that reports damage (`isDamage`), it names the file and the remedy. */
-export async function openStoredState(
-  directory: DataDirectory,
-  deps: Omit<NodeStateDeps, 'tables'>,
-): Promise<StoredState> {
+export async function openStoredState(directory: DataDirectory, deps: NodeStateDeps): Promise<StoredState> {
   const { options, parts } = deps
   const { fileSystem } = directory
   const reserve = reserveOf(options, fileSystem)
@@ -194,6 +191,16 @@ export async function openStoredState(
   } catch (error) {
     await closeFiles().catch(() => undefined)
     throw withRemedy(error, [options.storePathRootDir, options.storePathCommitLog])
+  }
+}
+
+/** Runs before the log and the other files are opened, because that writes to them and forgets a clean stop. */
+async function checkSupported(tableStore: TableStore, { byName }: NodeStateDeps['tables']): Promise<void> {
+  for (const table of byName.values()) {
+    if (table.unsupported === undefined) continue
+    await tableStore.load([table])
+    const error = table.unsupported()
+    if (error !== undefined) throw error
   }
 }
 
@@ -339,7 +346,7 @@ const TIMER_BYTES_CHECKED_AT_STARTUP = 32 * 2 ** 20
 
 async function openFiles(
   directory: DataDirectory,
-  { parts, fatal }: Pick<NodeStateDeps, 'parts' | 'fatal'>,
+  { parts, tables, fatal }: Pick<NodeStateDeps, 'parts' | 'tables' | 'fatal'>,
   retry: WriteRetry,
   onOpened: (file: { close(): Promise<void> }) => void,
 ): Promise<StateFiles> {
@@ -363,8 +370,12 @@ async function openFiles(
     onFailed,
   }
   const openTimers = recoverable((at) => openLevelDatabase(at, lazy))
+  const tableStore = opened(
+    await TableStore.open(`${path}/tables`, recoverable(openLevelDatabase, repairLevelDatabase)),
+  )
+  await checkSupported(tableStore, tables)
   return {
-    tableStore: opened(await TableStore.open(`${path}/tables`, recoverable(openLevelDatabase, repairLevelDatabase))),
+    tableStore,
     timers: opened(await TimerIndex.open(`${path}/timers`, openTimers)),
     early: opened(await EarlyAckFile.open(fileSystem, `${path}/early`, retry)),
     lost: new LostMessages(fileSystem, `${path}/lost`),

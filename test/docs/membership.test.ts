@@ -83,7 +83,6 @@ test('a cluster grows and retires its first group under load', { timeout }, asyn
     ])
     await untilActive(operator, 'broker-c')
     expect(await operator.follow('scaling.md', 'Rebalance')).toMatch(/moved \d queues/)
-    expect(await operator.follow('scaling.md', 'MQTT shards')).toContain('stored in broker-a')
     await operator.follow('scaling.md', 'MQTT and JMS state')
     expect(await operator.run(['raftmq cluster place'])).toMatch(/mqtt +broker-b/)
     expect(await operator.follow('scaling.md', 'Move the metadata')).toContain('broker-b is the metadata group')

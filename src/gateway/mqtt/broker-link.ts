@@ -29,27 +29,9 @@ export function brokerLink(broker: () => BrokerApi, own: RequestContext, patienc
   }
 }
 
-/**
- * The link to a shard other than the holder's. The gateway's own reads wait for as long as the shard `exists`, so that its failure does
- * not disconnect subscribers.
- */
-export function shardLink(
-  shard: number,
-  broker: () => BrokerApi,
-  own: RequestContext,
-  patienceMs: number,
-  exists: () => boolean,
-): BrokerLink {
-  const [reads, writes] = [brokerLink(broker, own, Infinity), brokerLink(broker, own, patienceMs)]
-  return {
-    call: (operation, request, requester) =>
-      (requester === undefined ? reads : writes).call(operation, { shard, ...request }, requester, exists),
-  }
-}
-
 export type UpdateResult = ResultOf<typeof mqttOperations.mqttUpdate>
 
-/** `start` is that of a new subscription, and `end` the end of the holder's queue after it. */
+/** `start` is that of a new subscription, and `end` the end of the queue after it. */
 export type OnStored = (rejection: MqttRejection | undefined, start: MqttStart, end: number) => void
 
 interface Step {
@@ -60,7 +42,7 @@ interface Step {
 }
 
 export interface UpdatesListener {
-  send(actions: readonly MqttAction[]): Promise<UpdateResult>
+  send(sequence: number, actions: readonly MqttAction[]): Promise<UpdateResult>
   /** `bytes` has decreased. */
   onProgress(): void
   onError(error: Error): void
@@ -84,6 +66,7 @@ export class Updates {
   readonly #listener: UpdatesListener
   readonly #clock: Clock
   #steps: Step[] = []
+  #sequence = 0
   /** Whether a waiting step must be sent now. */
   #isUrgent = false
   #timer: Timer | undefined
@@ -167,7 +150,7 @@ export class Updates {
       this.#timer?.cancel()
       this.#timer = undefined
     }
-    const result = actions.length === 0 ? undefined : await this.#listener.send(actions)
+    const result = actions.length === 0 ? undefined : await this.#listener.send(++this.#sequence, actions)
     if (result !== undefined) this.#batchLimit = result.batchLimit
     const rejections = new Map(result?.rejections)
     this.bytes -= bytes

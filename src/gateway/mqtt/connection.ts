@@ -9,7 +9,7 @@ import type { MqttAction, MqttAssignment, MqttMessage, MqttSessionState } from '
 import type { GatewayConnection } from '../../broker/foundation/api/shapes.ts'
 import { NEVER } from '../../broker/extensions/mqtt/table.ts'
 import { isShared, isTopicFilter, isTopicName } from '../../broker/extensions/mqtt/topics.ts'
-import { present } from '../../lib/assert.ts'
+import { refusalOfShards } from '../../broker/extensions/protocol-state/placement-table.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage, formatErrorForLog, isOperationalError } from '../../lib/errors.ts'
 import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
@@ -20,11 +20,10 @@ import { Session } from '../grpc/session.ts'
 import { type BrokerLink, type UpdateResult, Updates, type UpdatesListener } from './broker-link.ts'
 import { Channel, type ChannelDeps, type ChannelListener } from './channel.ts'
 import { decode, type Decoded, encode, encodeAcknowledgement, FrameReader } from './codec.ts'
+import type { Feed } from './feed.ts'
 import { count, type MqttStats } from './metrics.ts'
 import { OutgoingMessages } from './outbox.ts'
 import { malformed, ProtocolError, Reason, type ReasonName, violation } from './protocol-error.ts'
-import type { Shards } from './shards.ts'
-import { UpdateRouter } from './update-router.ts'
 import { PacketType, protocolOf, type UserProperties } from './validation.ts'
 
 export interface ConnectionDeps extends ChannelDeps {
@@ -33,7 +32,7 @@ export interface ConnectionDeps extends ChannelDeps {
   readonly groupNowMs: () => number
   readonly gateway: string
   readonly link: BrokerLink
-  readonly shards: Shards
+  readonly feed: Feed
   readonly stats: MqttStats
   readonly warnings: RateLimitedLogger
   readonly options: {
@@ -96,7 +95,6 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   readonly #channel: Channel
   readonly #reader = new FrameReader()
   readonly #updates: Updates
-  #router: UpdateRouter | undefined
   readonly #openedAtMs: number
   #context: RequestContext
   /** `releasing`: closed for the client, while its last updates are stored. */
@@ -202,7 +200,6 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     if (outbox === undefined) return this.#socket.account()
     if (this.#keepAliveMs > 0 && idleMs > 1.5 * this.#keepAliveMs)
       this.fail(new ProtocolError('keepAliveTimeout', `no packet arrived for ${Math.round(idleMs)} ms`))
-    outbox.releaseClosingShards()
     const isStalled = outbox.sent === this.#sentAtSweep
     this.#sentAtSweep = outbox.sent
     let bytes = isStalled ? outbox.queuedBytes + this.#channel.backlogBytes : 0
@@ -251,8 +248,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     if (this.closed) this.#deps.onEnded(this)
   }
 
-  send(actions: readonly MqttAction[]): Promise<UpdateResult> {
-    return present(this.#router, 'only a connection with a session has updates').send(actions)
+  send(sequence: number, actions: readonly MqttAction[]): Promise<UpdateResult> {
+    const { link, gateway } = this.#deps
+    return link.call(mqttOperations.mqttUpdate, { gateway, token: this.token, sequence, actions }, this.#context)
   }
 
   onError(error: Error): void {
@@ -452,13 +450,15 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   }
 
   async #open(connecting: Promise<MqttSessionState>, packet: IConnectPacket, requestedSeconds: number): Promise<void> {
-    const { clock, gateway, shards } = this.#deps
+    const { clock } = this.#deps
     // Unless the broker refuses it, the connect may take effect, so the session must be released after a failure.
     this.#release = { discardsWill: true }
     try {
       const state = await connecting
       this.#replaces?.replaced()
       this.#replaces = undefined
+      const unsupported = refusalOfShards(state.shards?.list)
+      if (unsupported !== undefined) throw new ProtocolError('serverUnavailable', unsupported.message)
       if (this.#state === 'connecting') {
         const connack = this.#connack(state, packet.clientId === '', requestedSeconds)
         const refusal = connack && this.#socket.inbound.authenticated(this.#context.principal.username)
@@ -473,9 +473,6 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
         this.#isPersistent = state.expirySeconds > 0
         this.establishedAtMs = this.#activeAtMs = this.#authorizedAtMs = clock.monotonicMs()
         this.#channel.write(connack)
-        shards.learn(state.shards)
-        const client = { token: this.token, clientId: this.#clientId, context: this.#context }
-        this.#router = new UpdateRouter({ gateway, shards, ...client }, state)
         this.outbox = this.#newOutbox(state, packet.properties?.receiveMaximum)
         for (const assignments of this.#early.splice(0)) this.outbox?.assign(assignments)
       }
@@ -519,7 +516,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   }
 
   #newOutbox(state: MqttSessionState, receiveMaximum = Infinity): OutgoingMessages {
-    const { shards, stats, groupNowMs, options } = this.#deps
+    const { feed, link, stats, groupNowMs, options } = this.#deps
     const deps = {
       clientId: this.#clientId,
       version: this.#version,
@@ -527,7 +524,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       packetBytesMax: this.#packetBytesMax,
       channel: this.#channel,
       updates: this.#updates,
-      shards,
+      feed,
+      link,
       stats,
       groupNowMs,
       isAuthorized: this.#isAuthorized.bind(this),
@@ -663,7 +661,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   #end(reason: ReasonName | 'clientDisconnected' | 'connectionLost'): void {
     if (this.#isEnding) return
     count(this.#deps.stats.closed, reason)
-    const cursors = this.outbox?.close()
+    const cursors = this.outbox && [this.outbox.close()]
     if (this.#release !== undefined) this.#release = { ...this.#release, cursors }
     this.#updates.flush()
     this.outbox = undefined

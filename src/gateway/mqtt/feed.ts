@@ -60,7 +60,6 @@ export class Feed {
   readonly #waiting = new Set<Subscriber>()
   /** Subscribers that have a reader, each with the queue offset from which the shared reader has seen no message for it. */
   readonly #reading = new Map<Subscriber, number>()
-  readonly #watchers = new Set<Subscriber>()
   readonly #loads = new Semaphore(LOADS_MAX)
   #position = 0
   #isTailing = false
@@ -95,11 +94,6 @@ export class Feed {
     if (subscriber.position >= this.#position) return void (subscriber.isLive = true)
     this.#waiting.add(subscriber)
     this.#startReaders()
-  }
-
-  /** Calls `subscriber.pump` after the next read of the shared reader. */
-  watch(subscriber: Subscriber): void {
-    this.#watchers.add(subscriber)
   }
 
   /** Stops serving the subscriber, and updates its position. */
@@ -145,9 +139,6 @@ export class Feed {
         onError(toError(error))
         await sleep(clock, RETRY_MS)
       }
-      const watchers = [...this.#watchers]
-      this.#watchers.clear()
-      for (const subscriber of watchers) subscriber.pump()
     }
     this.#isTailing = false
   }

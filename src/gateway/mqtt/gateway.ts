@@ -6,6 +6,7 @@ import { randomBytes } from 'node:crypto'
 import type { RequestOf } from '../../broker/foundation/api/operation.ts'
 import { mqttOperations } from '../../broker/extensions/mqtt/operations.ts'
 import type { MqttEvents } from '../../broker/extensions/mqtt/shapes.ts'
+import { refusalOfShards } from '../../broker/extensions/protocol-state/placement-table.ts'
 import type { GatewayConnection } from '../../broker/foundation/api/shapes.ts'
 import { oncePerTurn, sleep, type Timer, withKeepAlive } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
@@ -16,12 +17,12 @@ import type { Port } from '../../net/listeners.ts'
 import type { Metric } from '../../net/metrics/exposition.ts'
 import type { ProtocolGateway, ProtocolGatewayDeps } from '../routing/protocol-gateway.ts'
 import { Session } from '../grpc/session.ts'
-import { brokerLink, shardLink } from './broker-link.ts'
+import { brokerLink } from './broker-link.ts'
 import type { Channel } from './channel.ts'
 import { Connection, type ConnectionDeps } from './connection.ts'
+import { Feed } from './feed.ts'
 import { count, mqttFamilies, MqttStats } from './metrics.ts'
 import { ProtocolError } from './protocol-error.ts'
-import { Shards } from './shards.ts'
 import type { Upgrade } from './websocket.ts'
 
 const SWEEP_MS = 500
@@ -71,15 +72,7 @@ export class MqttGateway implements ProtocolGateway {
     this.#shared = {
       gateway: randomBytes(9).toString('base64url'),
       link,
-      shards: new Shards({
-        link,
-        clock,
-        options,
-        onError,
-        linkTo: (id, brokerName, exists) =>
-          shardLink(id, () => cluster.broker(brokerName), context, patienceMs, exists),
-        onChange: () => this.#connections.forEach(({ outbox }) => outbox?.followShards()),
-      }),
+      feed: new Feed({ link, clock, options, onError }),
       stats: new MqttStats(),
       groupNowMs: () => this.#groupNowMs(),
       clock,
@@ -172,8 +165,7 @@ export class MqttGateway implements ProtocolGateway {
 
   /** Keeps the lease on this node's sessions, and receives their events. */
   async #poll(): Promise<void> {
-    const { link, gateway, shards, clock, warnings } = this.#shared
-    const { feed } = shards.holder
+    const { link, gateway, feed, clock, warnings } = this.#shared
     let receipt: string | undefined
     let resyncAtMs = 0
     while (!this.#session.closed) {
@@ -182,8 +174,7 @@ export class MqttGateway implements ProtocolGateway {
         resyncAtMs = clock.monotonicMs() + RESYNC_MS
       }
       const position = feed.isIdle ? 0 : feed.position
-      const [startedAtMs, endAtMs] = [clock.monotonicMs(), clock.nowMs()]
-      const isRolledBack = shards.rollbackCheck()
+      const startedAtMs = clock.monotonicMs()
       try {
         const events = await link.call(mqttOperations.mqttPoll, {
           gateway,
@@ -193,13 +184,8 @@ export class MqttGateway implements ProtocolGateway {
         })
         receipt = events.receipt
         if (events.nowMs !== undefined) this.#groupOffsetMs = events.nowMs - clock.monotonicMs()
-        Object.assign(shards.holder, { end: events.end, endAtMs })
-        // A proxy outlives a restore of the brokers. Only a leader that has confirmed its leadership reports `owned`.
-        if (events.owned !== undefined && isRolledBack(events.shards)) {
-          this.#failAll(new ProtocolError('serverUnavailable', 'the list of shards was restored to an earlier state'))
-          shards.forget()
-        }
-        shards.learn(events.shards)
+        const unsupported = refusalOfShards(events.shards?.list)
+        if (unsupported !== undefined) throw unsupported
         this.#dispatch(events)
         if (events.owned === undefined) continue
         this.#reconcile(new Set(events.owned), startedAtMs)
@@ -237,15 +223,14 @@ export class MqttGateway implements ProtocolGateway {
   }
 
   #idleSessions(): RequestOf<typeof mqttOperations.mqttPoll>['idle'] {
-    const { shards, clock } = this.#shared
+    const { feed, clock } = this.#shared
     if (clock.monotonicMs() - this.#cursorsStoredAtMs < CURSOR_INTERVAL_MS) return undefined
     this.#cursorsStoredAtMs = clock.monotonicMs()
-    const cursor = shards.holder.feed.position
+    const cursor = feed.position
     const tokens: number[] = []
     for (const { outbox, isCaughtUp, token } of this.#connections.values()) {
-      const reader = outbox?.readers.get(0)
-      if (reader === undefined || !isCaughtUp || cursor - reader.storedCursor < CURSOR_LAG_MAX) continue
-      reader.storedCursor = cursor
+      if (outbox === undefined || !isCaughtUp || cursor - outbox.storedCursor < CURSOR_LAG_MAX) continue
+      outbox.storedCursor = cursor
       tokens.push(token)
     }
     return tokens.length === 0 ? undefined : { tokens, cursor }

@@ -10,25 +10,17 @@ import type {
   MqttSubscription,
   Qos,
 } from '../../broker/extensions/mqtt/shapes.ts'
-import {
-  cursorIn,
-  positionOf,
-  type Positions,
-  queueOffsetOf,
-  shardOf,
-  startIn,
-} from '../../broker/extensions/mqtt/positions.ts'
+import { shardOf } from '../../broker/extensions/mqtt/positions.ts'
 import { MqttRecord } from '../../broker/extensions/mqtt/records.ts'
 import { deliveryBytes } from '../../broker/extensions/mqtt/table.ts'
 import { isShared } from '../../broker/extensions/mqtt/topics.ts'
 import { toError } from '../../lib/errors.ts'
-import type { Updates } from './broker-link.ts'
+import type { BrokerLink, Updates } from './broker-link.ts'
 import type { Channel } from './channel.ts'
 import { encodeAcknowledgement, type OutgoingMessage } from './codec.ts'
+import type { Feed, Route, Subscriber } from './feed.ts'
 import type { MqttStats } from './metrics.ts'
 import { ProtocolError, violation } from './protocol-error.ts'
-import { type ReaderOwner, ShardReader } from './shard-reader.ts'
-import type { Shard, Shards } from './shards.ts'
 
 export interface OutboxDeps {
   readonly clientId: string
@@ -37,7 +29,8 @@ export interface OutboxDeps {
   readonly packetBytesMax: number
   readonly channel: Pick<Channel, 'write' | 'isBackedUp'>
   readonly updates: Updates
-  readonly shards: Shards
+  readonly feed: Feed
+  readonly link: BrokerLink
   readonly stats: MqttStats
   readonly groupNowMs: () => number
   /** After it has returned false, `pump` is called or the connection is closed. */
@@ -71,17 +64,23 @@ const FETCH_COUNT = 256
 const QUERIES_MAX = 20_000
 
 const idsOf = ({ id }: MqttSubscription): number[] => (id === 0 ? [] : [id])
+/** A session can still name a message of a former shard, if retention or a forced removal deleted that message. */
+const unloaded = ({ queueOffset }: MqttDelivery): null | undefined => (shardOf(queueOffset) > 0 ? null : undefined)
 const lower = (a: Qos, b: Qos): Qos => (a < b ? a : b)
 
-export class OutgoingMessages implements ReaderOwner {
-  readonly readers = new Map<number, ShardReader>()
+export class OutgoingMessages implements Subscriber {
+  isLive = false
+  position: number
+  /** The last cursor sent to the broker. */
+  storedCursor: number
   /** Messages sent so far. */
   sent = 0
   readonly #deps: OutboxDeps
   readonly #isPersistent: boolean
   readonly #username: string
-  /** By filter. */
-  readonly #subscriptions = new Map<string, MqttSubscription>()
+  /** QoS 0 messages before this queue offset were published while the client was offline. */
+  readonly #connectedAt: number
+  readonly #routes = new Map<string, Route>()
   /** By packet id. */
   readonly #inflight = new Map<number, MqttDelivery>()
   /** The packet ids that count against the client's Receive Maximum. */
@@ -93,6 +92,7 @@ export class OutgoingMessages implements ReaderOwner {
   #loadedBytes = 0
   /** Of messages whose delivery is being stored. */
   #stagedBytes = 0
+  #sharedCount = 0
   #queries = 0
   #holds = 0
   #lastPacketId = 0
@@ -104,74 +104,46 @@ export class OutgoingMessages implements ReaderOwner {
     this.#deps = deps
     this.#isPersistent = state.expirySeconds > 0
     this.#username = state.username
-    for (const subscription of state.subscriptions) this.#subscriptions.set(subscription.filter, subscription)
-    for (const shard of deps.shards.all.values())
-      this.#addReader(shard, cursorIn(state, shard.id), shard.id === 0 ? state.end : shard.end)
+    this.#connectedAt = state.end
+    const starts = state.subscriptions.filter(({ filter }) => !isShared(filter)).map(({ from }) => from)
+    this.position = this.storedCursor = Math.max(state.cursor, Math.min(state.end, ...starts))
+    for (const subscription of state.subscriptions) this.#route(subscription, state.end)
     for (const delivery of state.inflight) {
       this.#inflight.set(delivery.packetId, delivery)
       if (delivery.isReceived === true) deps.channel.write(encodeAcknowledgement('pubrel', delivery.packetId))
-      else this.#queue.push({ source: 'resend', delivery, message: undefined })
+      else this.#queue.push({ source: 'resend', delivery, message: unloaded(delivery) })
     }
-  }
-
-  get shards(): Shards {
-    return this.#deps.shards
   }
 
   get hasCapacity(): boolean {
     return !this.#isClosed && this.#holds === 0 && this.#queueBytes < QUEUE_BYTES_MAX
   }
 
+  get routes(): Route[] {
+    return [...this.#routes.values()].filter(({ subscription }) => !isShared(subscription.filter))
+  }
+
   get filters(): string[] {
-    return [...this.#subscriptions.keys()]
+    return [...this.#routes.keys()]
   }
 
   get queuedBytes(): number {
-    let bytes = this.#queueBytes + this.#loadedBytes
-    for (const { heldBytes } of this.readers.values()) bytes += heldBytes
-    return bytes
+    return this.#queueBytes + this.#loadedBytes
   }
 
   get inflightCount(): number {
     return this.#inflight.size
   }
 
-  /** Whether the stored cursor may move to the position of the holder's feed, provided that no update is pending. */
+  /** Whether the stored cursor may move to the position of the feed, provided that no update is pending. */
   get isCaughtUp(): boolean {
-    const reader = this.readers.get(0)
-    const isLive = reader?.isLive === true && reader.heldBytes === 0
-    return this.#isPersistent && isLive && this.#queue.length === 0 && this.#subscriptions.size > 0
-  }
-
-  /** Called when a shard was added or removed. All messages of a new one were published while the client was connected. */
-  followShards(): void {
-    const { all } = this.#deps.shards
-    for (const [id, reader] of this.readers) {
-      if (all.has(id)) continue
-      // It may hold messages only if its group was removed by force.
-      reader.release(true)
-      reader.close()
-      this.readers.delete(id)
-    }
-    for (const shard of all.values()) if (!this.readers.has(shard.id)) this.#addReader(shard, 0, 0)
-    this.pump()
-  }
-
-  /** Stores the cursors in closing shards, which end only when the holder knows that no session needs their messages. */
-  releaseClosingShards(): void {
-    for (const reader of this.readers.values()) {
-      if (!reader.shard.isClosing || reader.isIdle) continue
-      const cursor = this.#cursorOf(reader)
-      if (queueOffsetOf(cursor) <= reader.storedCursor) continue
-      reader.storedCursor = queueOffsetOf(cursor)
-      this.#deps.updates.add({ kind: 'advance', cursor }, 0)
-    }
+    return this.#isPersistent && this.isLive && this.#queue.length === 0 && this.#routes.size > 0
   }
 
   /** Stops taking messages until `resume`, so that none passes between the start of a subscription and its response. */
   hold(): void {
     this.#holds++
-    for (const reader of this.readers.values()) reader.shard.feed.leave(reader)
+    this.#deps.feed.leave(this)
   }
 
   resume(): void {
@@ -183,11 +155,9 @@ export class OutgoingMessages implements ReaderOwner {
   subscribe(subscription: MqttSubscription, retainHandling: number, end: number): void {
     if (this.#isClosed) return
     const { filter, from } = subscription
-    for (const reader of this.readers.values()) reader.skipTo(subscription)
+    if (this.#routes.size === this.#sharedCount) this.position = Math.max(this.position, from)
     const existed = this.unsubscribe(filter)
-    this.#subscriptions.set(filter, subscription)
-    if (!isShared(filter))
-      for (const [id, reader] of this.readers) reader.add(subscription, id === 0 ? end : reader.shard.end)
+    this.#route(subscription, end)
     if (isShared(filter) || retainHandling === 2 || (retainHandling === 1 && existed)) return
     if (++this.#queries > QUERIES_MAX)
       throw new ProtocolError('quotaExceeded', 'too many subscriptions wait for retained messages')
@@ -196,16 +166,14 @@ export class OutgoingMessages implements ReaderOwner {
 
   /** Returns whether the subscription existed. */
   unsubscribe(filter: string): boolean {
-    for (const reader of this.readers.values()) reader.delete(filter)
-    return this.#subscriptions.delete(filter)
+    const route = this.#routes.get(filter)
+    if (route !== undefined && isShared(filter)) this.#sharedCount--
+    else if (route !== undefined) this.#deps.feed.delete(route)
+    return this.#routes.delete(filter)
   }
 
   /** Overlapping subscriptions yield one message, with the highest QoS and all identifiers (§3.3.4). */
-  deliveryOf(
-    record: MqttRecord,
-    subscriptions: readonly MqttSubscription[],
-    reader: ShardReader,
-  ): MqttDelivery | undefined {
+  offer(record: MqttRecord, message: OutgoingMessage, subscriptions: readonly MqttSubscription[]): void {
     const { queueOffset } = record
     let qos: Qos | undefined
     let retain = false
@@ -216,12 +184,8 @@ export class OutgoingMessages implements ReaderOwner {
       retain ||= subscription.retainAsPublished
       if (subscription.id > 0) ids.push(subscription.id)
     }
-    if (qos === undefined || (lower(qos, record.qos) === 0 && queueOffset < reader.connectedAt)) return undefined
-    return { packetId: 0, queueOffset: positionOf(reader.shard.id, queueOffset), qos, retain, ids }
-  }
-
-  enqueue(delivery: MqttDelivery, message: OutgoingMessage): void {
-    this.#queue.push({ source: 'feed', delivery, message })
+    if (qos === undefined || (lower(qos, record.qos) === 0 && queueOffset < this.#connectedAt)) return
+    this.#queue.push({ source: 'feed', delivery: { packetId: 0, queueOffset, qos, retain, ids }, message })
     this.#queueBytes += ITEM_BYTES + message.bytes
   }
 
@@ -231,7 +195,7 @@ export class OutgoingMessages implements ReaderOwner {
       this.#lastSerial = serial
       const { qos, retainAsPublished: retain, filter: share } = subscription
       const delivery = { packetId: 0, queueOffset, qos, retain, ids: idsOf(subscription), share }
-      this.#queue.push({ source: 'share', delivery, serial, message: undefined })
+      this.#queue.push({ source: 'share', delivery, serial, message: unloaded(delivery) })
     }
     this.pump()
   }
@@ -257,13 +221,8 @@ export class OutgoingMessages implements ReaderOwner {
   }
 
   pump(): void {
-    const { channel } = this.#deps
-    if (this.#isClosed) return
-    for (let isReleasing = true; isReleasing; ) {
-      isReleasing = false
-      for (const reader of this.readers.values()) if (reader.release()) isReleasing = true
-    }
-    if (this.#queue.length > 0 && !this.#deps.isAuthorized()) return
+    const { channel, feed } = this.#deps
+    if (this.#isClosed || (this.#queue.length > 0 && !this.#deps.isAuthorized())) return
     let count = 0
     for (const item of this.#queue) {
       if (item.source === 'query' || item.message === undefined) break
@@ -277,29 +236,22 @@ export class OutgoingMessages implements ReaderOwner {
     if (head !== undefined && !this.#isLoading && (head.source === 'query' || head.message === undefined))
       void this.#load(head)
     // Waiting for half of the queue to drain makes the reads of a slow subscriber larger.
-    if (this.#queueBytes <= QUEUE_BYTES_MAX / 2) for (const reader of this.readers.values()) reader.follow()
+    if (this.#queueBytes <= QUEUE_BYTES_MAX / 2) feed.follow(this)
   }
 
   fail(error: Error): void {
     this.#deps.fail(error)
   }
 
-  /** Returns the session's cursors, which are valid once the pending updates are stored. */
-  close(): Positions {
+  /** Returns the session's cursor, which is valid once the pending updates are stored. */
+  close(): number {
     this.#isClosed = true
-    const cursors = Array.from(this.readers.values(), (reader) => this.#cursorOf(reader))
-    for (const reader of this.readers.values()) reader.close()
-    this.readers.clear()
-    this.#subscriptions.clear()
+    this.#deps.feed.leave(this)
+    const first = this.#queue.find((item): item is Item => item.source === 'feed')
+    for (const filter of this.#routes.keys()) this.unsubscribe(filter)
     this.#queue = []
     this.#queueBytes = 0
-    return cursors
-  }
-
-  #cursorOf({ shard, passed }: ShardReader): number {
-    const isFirst = (item: Item | RetainedQuery): item is Item =>
-      item.source === 'feed' && shardOf(item.delivery.queueOffset) === shard.id
-    return this.#queue.find(isFirst)?.delivery.queueOffset ?? positionOf(shard.id, passed)
+    return first?.delivery.queueOffset ?? this.position
   }
 
   /** Another user may have the same client id. */
@@ -307,13 +259,11 @@ export class OutgoingMessages implements ReaderOwner {
     return clientId === this.#deps.clientId && username === this.#username
   }
 
-  /** `end` is the end of the shard's queue when the client connected. */
-  #addReader(shard: Shard, cursor: number, end: number): void {
-    const subscriptions = [...this.#subscriptions.values()].filter(({ filter }) => !isShared(filter))
-    const start = Math.min(end, ...subscriptions.map((subscription) => startIn(subscription, shard.id)))
-    const reader = new ShardReader(this, shard, Math.max(cursor, start), end)
-    this.readers.set(shard.id, reader)
-    for (const subscription of subscriptions) reader.add(subscription, end)
+  #route(subscription: MqttSubscription, end: number): void {
+    const route = { subscriber: this, subscription }
+    this.#routes.set(subscription.filter, route)
+    if (isShared(subscription.filter)) this.#sharedCount++
+    else this.#deps.feed.add(route, end)
   }
 
   /** Returns false if the message must wait for an acknowledgement. */
@@ -344,9 +294,7 @@ export class OutgoingMessages implements ReaderOwner {
       this.#write(header, message.payload, qos)
       return true
     }
-    const cursor = source === 'feed' && isStored ? queueOffset + 1 : undefined
-    const reader = cursor === undefined ? undefined : this.readers.get(shardOf(queueOffset))
-    if (reader !== undefined) reader.storedCursor = queueOffsetOf(queueOffset) + 1
+    const cursor = source === 'feed' && isStored ? (this.storedCursor = queueOffset + 1) : undefined
     this.#stagedBytes += ITEM_BYTES + bytes
     updates.add(isStored ? { kind: 'deliver', delivery, cursor, serial } : undefined, deliveryBytes(delivery), () => {
       this.#stagedBytes -= ITEM_BYTES + bytes
@@ -380,15 +328,13 @@ export class OutgoingMessages implements ReaderOwner {
   }
 
   async #load(head: Item | RetainedQuery): Promise<void> {
-    const { shards } = this.#deps
-    const id = head.source === 'query' ? 0 : shardOf(head.delivery.queueOffset)
     this.#isLoading = true
     try {
-      await (shards.all.get(id) ?? shards.holder).feed.throttle(async () => {
-        if (!this.#isClosed) await (head.source === 'query' ? this.#listRetained(head) : this.#fetch(id))
+      await this.#deps.feed.throttle(async () => {
+        if (!this.#isClosed) await (head.source === 'query' ? this.#listRetained(head) : this.#fetch())
       })
     } catch (error) {
-      if (shards.all.has(id)) return this.fail(toError(error))
+      return this.fail(toError(error))
     }
     this.#isLoading = false
     this.pump()
@@ -397,11 +343,7 @@ export class OutgoingMessages implements ReaderOwner {
   async #listRetained(query: RetainedQuery): Promise<void> {
     const { subscription, from, to } = query
     const { filter, qos, noLocal } = subscription
-    const { queueOffsets, next } = await this.#deps.shards.holder.link.call(mqttOperations.mqttListRetained, {
-      filter,
-      from,
-      to,
-    })
+    const { queueOffsets, next } = await this.#deps.link.call(mqttOperations.mqttListRetained, { filter, from, to })
     const ids = idsOf(subscription)
     const items = queueOffsets.map(
       (queueOffset): Item => ({
@@ -415,20 +357,14 @@ export class OutgoingMessages implements ReaderOwner {
     this.#queue.splice(0, 1, ...items, ...(next === undefined ? [] : [{ ...query, from: next }]))
   }
 
-  /** Loads the next messages of one shard. */
-  async #fetch(id: number): Promise<void> {
-    const { shards } = this.#deps
-    const { feed } = shards.holder
+  async #fetch(): Promise<void> {
+    const { link, feed } = this.#deps
     const items = this.#queue
       .slice(0, FETCH_COUNT)
       .filter((item): item is Item => item.source !== 'query' && item.message === undefined)
-      .filter(({ delivery }) => shardOf(delivery.queueOffset) === id)
-    const queueOffsets = items.map(({ delivery }) => queueOffsetOf(delivery.queueOffset))
-    const link = shards.all.get(id)?.link
-    // The messages of a group that was removed by force are lost.
-    const { records } = (await link?.call(mqttOperations.mqttFetch, { queueOffsets })) ?? {
-      records: items.map(() => undefined),
-    }
+    const { records } = await link.call(mqttOperations.mqttFetch, {
+      queueOffsets: items.map(({ delivery }) => delivery.queueOffset),
+    })
     let bytes = 0
     const hasTime = feed.timeSlice()
     for (const [at, item] of items.slice(0, records.length).entries()) {

@@ -1,16 +1,14 @@
 /** MQTT and AMQP clients of a proxy, in front of brokers that serve neither protocol themselves. */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import { register as clusterCommand } from '../../../src/cli/commands/cluster/cluster.ts'
-import { Admin } from '../../../src/client/index.ts'
-import { Shards } from '../../../src/gateway/mqtt/shards.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
 import { bodies, Client } from '../../gateway/amqp/harness.ts'
-import { allowShards, Clients, eventually, PERSISTENT } from '../../gateway/mqtt/harness.ts'
+import { Clients, eventually, PERSISTENT } from '../../gateway/mqtt/harness.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { runWith, terminal } from '../../support/terminal.ts'
@@ -90,45 +88,9 @@ test('has the brokers check passwords, and reports a cluster that it cannot reac
     .toBe('no leader of cluster other is reachable')
 })
 
-/** Its hash selects the second of two shards. */
-const IN_SHARD = { clientId: 'device4' }
-
-async function twoGroups() {
+test('follows brokers that were restored to the time before a move', async () => {
   const properties = { mqttNodeTimeoutMs: '60000' }
   const cluster = await securedCluster({ brokers: 2, nodes: 1, flush: 'async', properties })
-  const admin = opened(new Admin({ namesrv: cluster.namesrv }))
-  /** Resolves when the proxy of `mqtt` publishes to the shard. */
-  async function spread(mqtt: Clients): Promise<void> {
-    allowShards()
-    await vi.waitFor(() => admin.call('broker-a', 'spreadMqtt', { brokerNames: ['broker-b'] }), eventually)
-    await (await mqtt.connect()).subscribe('unused')
-  }
-  return { cluster, spread }
-}
-
-test('keeps the order of a publisher whose proxy learns of a shard before that of the subscriber', async () => {
-  const { cluster, spread } = await twoGroups()
-  const learn = vi.spyOn(Shards.prototype, 'learn')
-  opened({ close: () => learn.mockRestore() })
-  const subscriber = await (await proxyOf(cluster.namesrv)).mqtt.connect()
-  await subscriber.subscribe('t')
-  const [late] = learn.mock.contexts
-  learn.mockRestore()
-  const delayed = vi.spyOn(present(late instanceof Shards ? late : undefined, 'a gateway'), 'learn').mockReturnValue()
-  const { mqtt } = await proxyOf(cluster.namesrv)
-  await spread(mqtt)
-  const device = await mqtt.connect(IN_SHARD)
-  await device.publish('t', 'in the shard')
-  await device.publish('t', 'in the holder', 2)
-  await device.publish('t', 'end')
-  const reports = delayed.mock.calls.length
-  await expect.poll(() => delayed.mock.calls.length, eventually).toBeGreaterThan(reports)
-  delayed.mockRestore()
-  expect(await subscriber.receiveUntil('end')).toEqual(['in the shard', 'in the holder'])
-})
-
-test('follows brokers that were restored to the time before a shard and a move', async () => {
-  const { cluster, spread } = await twoGroups()
   const old = await proxyOf(cluster.namesrv)
   await old.mqtt.connect()
   const copies = temporaryDirectory()
@@ -139,8 +101,6 @@ test('follows brokers that were restored to the time before a shard and a move',
     await cluster.ready()
   }
   await whileStopped((dir, copy) => copyTree(dir, copy))
-  await spread(old.mqtt)
-  // The move ends the shard.
   const args = ['cluster', 'place', 'mqtt', '--to-broker', 'broker-b', '-n', cluster.namesrv]
   expect((await runWith([clusterCommand])(args, terminal())).error).toBeUndefined()
   const before = await old.mqtt.connect()
@@ -151,11 +111,10 @@ test('follows brokers that were restored to the time before a shard and a move',
   await before.closed
 
   const { mqtt } = await proxyOf(cluster.namesrv)
-  await spread(mqtt)
   const subscriber = await old.mqtt.connect()
   await subscriber.subscribe('t')
-  const device = await mqtt.connect(IN_SHARD)
-  await device.publish('t', 'in the shard')
+  const device = await mqtt.connect()
+  await device.publish('t', 'restored')
   await device.publish('t', 'end', 2)
-  expect(await subscriber.receiveUntil('end')).toEqual(['in the shard'])
+  expect(await subscriber.receiveUntil('end')).toEqual(['restored'])
 })

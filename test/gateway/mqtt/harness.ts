@@ -1,6 +1,4 @@
 import { spawn, spawnSync } from 'node:child_process'
-import { onTestFinished, vi } from 'vitest'
-import { Placements } from '../../../src/broker/extensions/protocol-state/placements.ts'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -91,11 +89,4 @@ export async function startMosquitto(settings = ''): Promise<{ readonly address:
       rmSync(dir, { recursive: true, force: true })
     },
   }
-}
-
-/** Lets the cluster of this test open its first shards, as 0.1.0 did. Returns the function that ends this. */
-export function allowShards(): () => void {
-  const spy = vi.spyOn(Placements.prototype, 'hasHadShards').mockReturnValue(true)
-  onTestFinished(() => spy.mockRestore())
-  return () => spy.mockRestore()
 }

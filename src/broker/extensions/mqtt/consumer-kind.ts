@@ -1,25 +1,20 @@
 /** The sessions and shared subscriptions as one reader of the topic `MQTT`, which has consumed what the slowest of them has. */
 import { MQTT_TOPIC } from '../../../message/topic-name.ts'
 import type { ConsumerKind } from '../../foundation/progress/consumer-kind.ts'
-import type { Placements } from '../protocol-state/placements.ts'
 import type { MqttTable } from './table.ts'
 
 export interface MqttConsumersDeps {
   readonly mqttTable: Pick<MqttTable, 'sessions' | 'shares'>
-  readonly placements: Pick<Placements, 'ownShard'>
 }
 
 /** No consumer group can have this name. */
 const MQTT_SESSIONS = 'MQTT sessions'
 
-export function mqttConsumers({ mqttTable, placements }: MqttConsumersDeps): ConsumerKind {
+export function mqttConsumers({ mqttTable }: MqttConsumersDeps): ConsumerKind {
   return {
     readersOf: (topic) => (topic === MQTT_TOPIC ? [MQTT_SESSIONS] : []),
     nextOf({ group }, mustBeReplicated) {
       if (group !== MQTT_SESSIONS) return undefined
-      // Another broker group has the cursors into a shard.
-      if (mustBeReplicated && placements.ownShard !== undefined) return 0
-      // The positions of other shards are higher than any of this queue.
       let lowest = Infinity
       for (const { cursor, owner, subscriptions, inflight, assignments } of mqttTable.sessions.values()) {
         // The stored cursor of a connected session trails its deliveries, so it does not count as a backlog.

@@ -15,13 +15,12 @@ type MqttDeps = BasicDeps &
   Omit<MqttServicesDeps, 'table'> & {
     readonly mqttTable: MqttTable
     readonly progress: Pick<ConsumerProgress, 'register'>
-    readonly placements: Pick<Placements, 'holdingOf' | 'ownShard'>
+    readonly placements: Pick<Placements, 'holdingOf'>
     readonly topicDependents: Pick<TopicDependents, 'add'>
     readonly writeGuards: Pick<WriteGuards, 'afterMeasuring'>
   }
 
 function whyTopicIsNeeded({ placements, mqttTable }: MqttDeps): string | undefined {
-  if (placements.ownShard !== undefined) return 'while it is a shard; first run raftmq cluster place mqtt --no-spread'
   const hasState = mqttTable.isInUse && placements.holdingOf('mqtt').state !== 'vacant'
   return hasState ? 'while MQTT sessions or retained messages exist' : undefined
 }
@@ -45,7 +44,6 @@ export const mqttFeature = defineFeature({
       actions.some(({ kind }) => kind === 'publish') ? [MQTT_TOPIC] : [],
     ),
   ],
-  remains: ({ mqtt }) => mqtt.shardHost.remains,
   budgets: {
     mqttSessions: {
       size: 'mqttMaxSessionBytes',

@@ -9,10 +9,6 @@ import { keysOf } from '../../foundation/common/scopes.ts'
 import type { StateMachine } from '../../foundation/replication/state-machine.ts'
 import type { MqttHandlers } from './operations.ts'
 import { hasIdempotencyKey, type MqttAction } from './shapes.ts'
-import { ShardHost, type ShardHostDeps } from './shard-host.ts'
-import { ShardWatcher, type ShardWatcherDeps } from './shard-watcher.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
-import { PLACEMENT_TABLE } from '../protocol-state/placement-table.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Admitted, WritePath } from '../../messaging/produce/write-path.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
@@ -36,10 +32,7 @@ export type MqttServicesDeps = MqttQueueDeps &
   SequencerDeps &
   Pick<ShareDispatcherDeps, 'tasks'> &
   Omit<GatewayRegistryDeps, 'checked'> &
-  Omit<ShardHostDeps, 'queue' | 'rules'> &
-  Omit<ShardWatcherDeps, 'isActive' | 'onArrival'> &
-  Omit<SessionRulesDeps, 'queue' | 'shards'> & {
-    readonly cluster: Pick<Cluster, 'watch'>
+  Omit<SessionRulesDeps, 'queue'> & {
     readonly machine: Pick<StateMachine, 'appliedIndex'>
     readonly leadership: Pick<Leadership, 'isReady'>
     readonly writePath: WritePath
@@ -69,8 +62,6 @@ function bytesOf(action: MqttAction): number {
 
 export class MqttServices implements Lifecycle {
   readonly handlers: MqttHandlers
-  readonly shardHost: ShardHost
-  readonly #shards: ShardWatcher
   readonly #deps: MqttServicesDeps
   readonly #task: Task
   readonly #queue: MqttQueue
@@ -90,14 +81,11 @@ export class MqttServices implements Lifecycle {
     const sequencer = (this.#sequencer = new Sequencer(deps))
     this.#gateways = new GatewayRegistry({ ...deps, checked: (dead) => this.#sweep(dead) })
     const isActive = (): boolean => this.#isLeading
-    const shards = (this.#shards = new ShardWatcher({ ...deps, isActive, onArrival: () => this.#dispatchShares() }))
-    deps.cluster.watch(PLACEMENT_TABLE, () => shards.update())
-    this.#rules = new SessionRules({ ...deps, queue, shards })
-    this.shardHost = new ShardHost({ ...deps, queue, rules: this.#rules })
+    this.#rules = new SessionRules({ ...deps, queue })
     this.#due = new DueSessions({ ...deps, dueAtMs: (session) => this.#rules.dueAtMs(session) })
-    this.#shares = new ShareDispatcher({ ...deps, queue, shards, sequencer, isActive })
+    this.#shares = new ShareDispatcher({ ...deps, queue, sequencer, isActive })
     this.#dispatchShares = oncePerTurn(deps.clock, () => this.#shares.dispatch())
-    this.handlers = { ...queue.handlers, ...this.shardHost.handlers, ...this.#sessionHandlers() }
+    this.handlers = { ...queue.handlers, ...this.#sessionHandlers() }
   }
 
   readonly arrivalScope = keysOf(new Set([MQTT_TOPIC]))
@@ -116,7 +104,6 @@ export class MqttServices implements Lifecycle {
   roleChanged(): void {
     this.#gateways.reset()
     this.#shares.reset()
-    this.#shards.update()
     this.#due.reset()
     this.#updateSweeper()
   }
@@ -140,10 +127,11 @@ export class MqttServices implements Lifecycle {
     this.roleChanged()
   }
 
-  #sessionHandlers(): Omit<MqttHandlers, keyof MqttQueue['handlers'] | keyof ShardHost['handlers']> {
+  #sessionHandlers(): Omit<MqttHandlers, keyof MqttQueue['handlers']> {
     const { table, writePath, leadership, placements, clock } = this.#deps
     const { throttle } = writePath
-    const [queue, rules, shards] = [this.#queue, this.#rules, this.#shards]
+    const queue = this.#queue
+    const rules = this.#rules
     return {
       mqttConnect: async (request, context) => {
         placements.require('mqtt', 'write')
@@ -160,9 +148,6 @@ export class MqttServices implements Lifecycle {
         const previous = table.sessions.get(clientId)
         if (previous?.owner !== undefined && table.sessionOf(request) === undefined)
           await this.#gateways.evict(previous.owner)
-        // Learn the current ends of all shards, so that the client's new messages, and any will that this connect publishes, are ordered
-        // after the messages of its earlier connections.
-        await shards.refresh()
         await this.#submit(
           clientId,
           clientId.length + (willAction === undefined ? 0 : bytesOf(willAction)),
@@ -177,11 +162,10 @@ export class MqttServices implements Lifecycle {
         this.#updateSweeper()
         const session = table.sessionOf(request)
         if (session === undefined) throw takenOver()
-        const { username, isResumed, expirySeconds, cursor, cursors } = session
+        const { username, isResumed, expirySeconds, cursor } = session
         const [subscriptions, inflight] = [[...session.subscriptions.values()], [...session.inflight.values()]]
         const generation = [placements.holderOf('mqtt').epoch, this.#deps.machine.appliedIndex] as const
-        const queues = { end: queue.end, shards: shards.view }
-        return { username, isResumed, expirySeconds, cursor, cursors, subscriptions, inflight, generation, ...queues }
+        return { username, isResumed, expirySeconds, cursor, subscriptions, inflight, generation, end: queue.end }
       },
 
       mqttUpdate: (request, context, done) => {
@@ -199,7 +183,7 @@ export class MqttServices implements Lifecycle {
           publishes++
           publishedBytes += bytesOf(action)
         }
-        const enqueue = (admitted: Admitted | undefined): void =>
+        const submit = (admitted: Admitted | undefined): void =>
           this.#sequencer.submit({
             clientId,
             isKeyed,
@@ -219,12 +203,11 @@ export class MqttServices implements Lifecycle {
               const starts = (subscribes ? actions : []).flatMap((action) => {
                 if (action.kind !== 'subscribe') return []
                 const subscription = session.subscriptions.get(action.subscription.filter)
-                return { from: subscription?.from ?? end, starts: subscription?.starts }
+                return { from: subscription?.from ?? end }
               })
               const result = {
                 rejections: session.rejections,
                 starts,
-                shards: subscribes ? shards.view : undefined,
                 end,
                 batchLimit: throttle.batchLimit(context, MQTT_TOPIC),
               }
@@ -238,13 +221,6 @@ export class MqttServices implements Lifecycle {
               })
             },
           })
-        const submit = (admitted: Admitted | undefined): void => {
-          // Learn the current ends of all shards first, so that a new subscription does not match a message that was acknowledged before
-          // it.
-          const refreshed = subscribes ? shards.refresh() : undefined
-          if (refreshed === undefined) enqueue(admitted)
-          else void refreshed.then(() => enqueue(admitted))
-        }
         if (publishes === 0) submit(undefined)
         else {
           const usage = { topic: MQTT_TOPIC, messages: publishes, bytes: publishedBytes }
@@ -259,7 +235,6 @@ export class MqttServices implements Lifecycle {
         placements.require('mqtt', 'write')
         const session = table.sessionOf(request)
         if (session === undefined) return leadership.readBarrier().then(() => undefined)
-        if (session.will !== undefined && request.discardsWill !== true) await shards.refresh()
         await this.#submit(session.clientId, 0, (entry) => rules.disconnect(entry, request))
         return undefined
       },
@@ -291,7 +266,7 @@ export class MqttServices implements Lifecycle {
           }
           const events = await this.#gateways.poll(gateway, receipt, pollDeadline(context, waitMs, clock.monotonicMs()))
           this.#updateSweeper()
-          return { end: queue.end, shards: shards.view, nowMs: clock.nowMs(), ...events }
+          return { end: queue.end, nowMs: clock.nowMs(), ...events }
         }),
     }
   }

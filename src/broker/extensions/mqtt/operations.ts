@@ -28,23 +28,10 @@ import {
   MqttMessage,
   MqttRejection,
   MqttSessionState,
-  MqttShards,
   MqttStart,
   positions,
   seconds,
 } from './shapes.ts'
-import { isTopicConfig } from '../../foundation/metadata/topics.ts'
-import { Attempt } from '../protocol-state/shapes.ts'
-
-const outcomes = {
-  rejections: pairs(isCount, MqttRejection),
-  /** The request's messages are before this queue offset. */
-  end: isCount,
-  /** Under a quota: how much the next request should publish at most. */
-  batchLimit: maybe(shape({ messages: isCount, bytes: isCount })),
-}
-/** For a read of a shard other than the holder's. */
-const ofShard = { shard: maybe(isCount) }
 
 export const mqttOperations = defineOperations({
   /** Creates, resumes or takes over the user's session of `clientId`. `BROKER_REJECTED`: a quota is exceeded. */
@@ -64,55 +51,25 @@ export const mqttOperations = defineOperations({
   }),
   /**
    * Applies the actions of a connection atomically, and only once for each `sequence`. Each action is authorized separately, and
-   * `rejections` refers to them by their position in `actions`. `starts` has one item for each subscription. `after` has the positions in
-   * other shards that subscribers must read before these publishes. Fails with `BROKER_NOT_FOUND` if the session was taken over.
+   * `rejections` refers to them by their position in `actions`. `starts` has one item for each subscription.
+   * Fails with `BROKER_NOT_FOUND` if the session was taken over.
    */
   mqttUpdate: operation({
     request: shape({
       ...mqttConnection,
       sequence: isCount,
       actions: arrayOf(MqttAction, 4_096),
-      after: maybe(positions),
     }),
-    result: shape({ ...outcomes, starts: arrayOf(MqttStart), shards: maybe(MqttShards) }),
+    result: shape({
+      rejections: pairs(isCount, MqttRejection),
+      starts: arrayOf(MqttStart),
+      /** The request's messages are before this queue offset. */
+      end: isCount,
+      /** Under a quota: how much the next request should publish at most. */
+      batchLimit: maybe(shape({ messages: isCount, bytes: isCount })),
+    }),
     runsOn: 'leader',
     ...byHandler('a session of the connection, and the permission for each action'),
-  }),
-  /**
-   * Stores publishes in a shard, only once for each `sendId`. Fails with `BROKER_QUEUE_MOVED`, without storing them, if the shard accepts
-   * no more messages, and with `BROKER_NOT_FOUND` if a later connection of the client (`generation`) has published here.
-   */
-  mqttPublish: operation({
-    request: shape({
-      shard: isCount,
-      clientId: field.clientId,
-      generation: Attempt,
-      sendId: field.name,
-      after: positions,
-      messages: arrayOf(MqttMessage, 4_096),
-    }),
-    result: shape(outcomes),
-    runsOn: 'leader',
-    ...byHandler('the permission for each message'),
-  }),
-  /**
-   * The holder asks a shard for the end of its queue, and waits up to `waitMs` while that is still `queueOffset`. With `closing`, it also
-   * asks whether the end is final, and whether `groups` or the shard's own consumer groups have unread messages. The shard shows `remedy`
-   * to an operator who asks why it has not closed yet.
-   */
-  mqttPollShard: operation({
-    request: shape({
-      shard: isCount,
-      queueOffset: isCount,
-      waitMs: isInteger,
-      /** The holder's topic, whose settings a new shard gets. */
-      config: maybe(isTopicConfig),
-      closing: maybe(shape({ groups: arrayOf(field.name, field.LIST_LENGTH_MAX), remedy: maybe(field.shortText) })),
-    }),
-    result: shape({ start: isCount, end: isCount, isSealed: isBoolean, isUnread: isBoolean }),
-    runsOn: 'leader',
-    isInternal: true,
-    permissions: noPermissions,
   }),
   /**
    * A page of the sessions whose key contains `search`, in any case. Absent unless this group holds the sessions. `key` names a row of
@@ -155,7 +112,7 @@ export const mqttOperations = defineOperations({
       ...mqttConnection,
       discardsWill: maybe(isBoolean),
       expirySeconds: maybe(seconds),
-      /** One for each shard, the holder's included. */
+      /** The session's cursor. It is a list because 0.2.0 had one for each shard. */
       cursors: maybe(positions),
     }),
     result: none,
@@ -179,7 +136,6 @@ export const mqttOperations = defineOperations({
   /** Reads the MQTT queue. At its end, waits up to `waitMs`. With `filters`, it may skip messages that match none of them. */
   mqttRead: operation({
     request: shape({
-      ...ofShard,
       queueOffset: isCount,
       waitMs: maybe(isInteger),
       filters: maybe(arrayOf(field.mqttString, field.LIST_LENGTH_MAX)),
@@ -191,7 +147,7 @@ export const mqttOperations = defineOperations({
   }),
   /** The records at the first few `queueOffsets`; undefined for one that no longer exists. */
   mqttFetch: operation({
-    request: shape({ ...ofShard, queueOffsets: arrayOf(isCount, 1_024) }),
+    request: shape({ queueOffsets: arrayOf(isCount, 1_024) }),
     result: shape({ records: arrayOf(maybe(bytes)) }),
     runsOn: 'leader',
     isInternal: true,

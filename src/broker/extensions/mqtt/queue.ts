@@ -10,7 +10,6 @@ import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import { topicConfig } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { MqttHandlers } from './operations.ts'
 import { recordsIn } from './records.ts'
 import type { MqttTable } from './table.ts'
@@ -19,12 +18,11 @@ import type { Placements } from '../protocol-state/placements.ts'
 
 export interface MqttQueueDeps {
   readonly table: MqttTable
-  readonly store: Pick<MessageStore, 'nextQueueOffset' | 'queueBounds' | 'logical'>
+  readonly store: Pick<MessageStore, 'nextQueueOffset' | 'logical'>
   readonly corruptMessages: Pick<CorruptMessages, 'pull' | 'isUnrecoverable' | 'recordSkipped'>
   readonly autoCreate: Pick<AutoCreate, 'topic'>
   readonly polls: Pick<LongPolls, 'wait'>
-  readonly placements: Pick<Placements, 'reading' | 'allows' | 'ownShard'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly placements: Pick<Placements, 'reading' | 'allows'>
   readonly clock: Clock
 }
 
@@ -42,8 +40,8 @@ export class MqttQueue {
   readonly #deps: MqttQueueDeps
 
   readonly handlers: Pick<MqttHandlers, 'mqttRead' | 'mqttFetch' | 'mqttListRetained'> = {
-    mqttRead: ({ shard, queueOffset, waitMs = 0, filters }, context) =>
-      this.#reading(shard, async () => {
+    mqttRead: ({ queueOffset, waitMs = 0, filters }, context) =>
+      this.#deps.placements.reading('mqtt', async () => {
         const deadlineMs = pollDeadline(context, waitMs, this.#deps.clock.monotonicMs())
         if (queueOffset >= this.end && waitMs > 0)
           await this.#deps.polls.wait({ topics: [MQTT_TOPIC], queueId: 0, queueOffset, deadlineMs })
@@ -53,17 +51,13 @@ export class MqttQueue {
         return { slices, nextQueueOffset, end: this.end }
       }),
 
-    mqttFetch: ({ shard, queueOffsets }) =>
-      this.#reading(shard, async () => {
+    mqttFetch: ({ queueOffsets }) =>
+      this.#deps.placements.reading('mqtt', async () => {
         const records: (Buffer | undefined)[] = []
         let bytes = 0
         for (const queueOffset of queueOffsets) {
           if (bytes >= READ_BYTES) break
-          // A shard that has lost the end of its queue is closed. Its missing messages are reported as deleted, so that no delivery waits
-          // for them.
-          if (queueOffset >= this.end && this.#deps.placements.ownShard?.state === 'closing')
-            await this.#deps.leadership.readBarrier()
-          else if (queueOffset >= this.end)
+          if (queueOffset >= this.end)
             throw brokerError('BROKER_NOT_LEADER', `message ${queueOffset} is not applied yet`)
           const record = this.#deps.table.retained.recordAt(queueOffset) ?? (await this.read(queueOffset, 1)).slices[0]
           records.push(record)
@@ -89,32 +83,10 @@ export class MqttQueue {
     return this.#deps.store.nextQueueOffset(MQTT_TOPIC, 0)
   }
 
-  /** The queue offset of the first message that retention has left. */
-  get start(): number {
-    return this.#deps.store.queueBounds(MQTT_TOPIC, 0)?.min ?? 0
-  }
-
-  /**
-   * Runs a read of the holder's queue or of a shard, and checks afterwards that the queue is still here. A move may delete it during the
-   * read, which would look like an empty result.
-   */
-  async #reading<Result>(shard: number | undefined, read: () => Promise<Result>): Promise<Result> {
-    const { placements } = this.#deps
-    if (shard === undefined) return placements.reading('mqtt', read)
-    const result = this.#serves(shard) ? await read() : undefined
-    if (result !== undefined && this.#serves(shard)) return result
-    throw brokerError('BROKER_BUSY', `this node does not have the messages of MQTT shard ${shard}`)
-  }
-
-  #serves(shard: number): boolean {
-    const own = this.#deps.placements.ownShard
-    return own?.id === shard && own.state !== 'consumed'
-  }
-
   /** Creates the topic if it is missing. Rejects with `BROKER_ILLEGAL_OPERATION` if it has another number of queues. */
-  async create(config = topicConfig(MQTT_TOPIC, { readQueueNums: 1, writeQueueNums: 1 })): Promise<void> {
-    const { placements } = this.#deps
-    if (!placements.allows('mqtt', 'write') && placements.ownShard?.state !== 'open') return
+  async create(): Promise<void> {
+    if (!this.#deps.placements.allows('mqtt', 'write')) return
+    const config = topicConfig(MQTT_TOPIC, { readQueueNums: 1, writeQueueNums: 1 })
     const topic = await this.#deps.autoCreate.topic(config, BROKER_OWNER)
     if (topic.writeQueueNums === 1 && topic.readQueueNums === 1) return
     const message = `topic ${MQTT_TOPIC} has ${topic.writeQueueNums} queues, but MQTT needs exactly one; update or delete the topic`

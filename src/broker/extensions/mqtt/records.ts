@@ -19,7 +19,6 @@ import {
   recordSysFlag,
 } from '../../../message/record.ts'
 import { SysFlag } from '../../../message/sys-flag.ts'
-import { positionOf, type Positions, queueOffsetOf, shardOf } from './positions.ts'
 import type { MqttMessage, Qos } from './shapes.ts'
 import { isReserved, isTopicName } from './topics.ts'
 
@@ -37,10 +36,7 @@ const Name = {
   /** JSON, because RocketMQ properties have no order, duplicates or empty values. */
   userProperties: 'MQTT_USER_PROPERTIES',
   headerBytes: MQTT_HEADER_PROPERTY,
-  /**
-   * A list of `shard:queueOffset`. The publisher's earlier messages in other shards lie before these positions. Unlike the other fields, it
-   * is never moved into a header in the body.
-   */
+  /** Only in messages that were stored while the cluster had shards. */
   after: MQTT_AFTER_PROPERTY,
 } as const
 
@@ -134,14 +130,6 @@ export function retainedProperties(topic: string, { qos, clientId, others }: Ret
   return Buffer.from(implied + pair(Name.retain, 'true') + others)
 }
 
-/** To be appended to the properties of `encodeMessage`. */
-export function afterProperty(positions: Positions = []): string {
-  const texts = positions.flatMap((one) => (queueOffsetOf(one) === 0 ? [] : `${shardOf(one)}:${queueOffsetOf(one)}`))
-  return texts.length === 0 ? '' : pair(Name.after, texts.join())
-}
-
-const NO_POSITIONS: Positions = []
-
 /** The records in the result of a read. */
 export function* recordsIn(slices: readonly Buffer[]): Generator<Buffer, void, void> {
   for (const slice of slices)
@@ -159,17 +147,12 @@ export class MqttRecord {
   readonly username: string
   /** Infinity if the message never expires. */
   readonly expiresAtMs: number
-  readonly storedMs: number
-  readonly #after: string | undefined
   readonly #fields: ReadonlyMap<string, string>
   readonly #body: Buffer
   readonly #sysFlag: number
-  #positions: Positions | undefined
 
   constructor(record: Buffer) {
-    const { topic, fields, properties, body } = mqttContentOf(record)
-    this.#after = properties.get(Name.after)
-    this.storedMs = recordStoreTimestampMs(record, 0)
+    const { topic, fields, body } = mqttContentOf(record)
     const qos = fields.get(Name.qos)
     const expiry = fields.get(Name.expirySeconds) ?? ''
     this.queueOffset = recordQueueOffset(record, 0)
@@ -177,19 +160,10 @@ export class MqttRecord {
     this.clientId = (recordSysFlag(record, 0) & SysFlag.fromMqtt) === 0 ? undefined : fields.get(Name.clientId)
     this.username = fields.get(Name.username) ?? ''
     this.topic = isTopicName(topic) && !isReserved(topic, this.clientId) ? topic : undefined
-    this.expiresAtMs = /^\d{1,10}$/.test(expiry) ? this.storedMs + 1_000 * Number(expiry) : Infinity
+    this.expiresAtMs = /^\d{1,10}$/.test(expiry) ? recordStoreTimestampMs(record, 0) + 1_000 * Number(expiry) : Infinity
     this.#fields = fields
     this.#body = body
     this.#sysFlag = recordSysFlag(record, 0)
-  }
-
-  /** The positions that a reader must have passed before it takes this message. Only MQTT connections can set them. */
-  get after(): Positions {
-    if (this.#after === undefined || (this.#sysFlag & SysFlag.fromMqtt) === 0) return NO_POSITIONS
-    return (this.#positions ??= this.#after.split(',').map((text) => {
-      const [shard, queueOffset] = text.split(':')
-      return positionOf(Number(shard), Number(queueOffset))
-    }))
   }
 
   get isEmpty(): boolean {

@@ -22,8 +22,7 @@ import { isWritable, type Topics } from '../../foundation/metadata/topics.ts'
 import { bornHost, lastProperty, type PreparedSend } from '../../messaging/produce/send-validator.ts'
 import type { WritePath } from '../../messaging/produce/write-path.ts'
 import type { MqttQueue } from './queue.ts'
-import type { Positions } from './positions.ts'
-import { afterProperty, type EncodedMessage, encodeMessage, type Publisher } from './records.ts'
+import { type EncodedMessage, encodeMessage, type Publisher } from './records.ts'
 import type { Entry } from './sequencer.ts'
 import {
   inflightBytes,
@@ -46,8 +45,6 @@ import { TableRows } from '../../foundation/metadata/table-rows.ts'
 export interface SessionRulesDeps {
   readonly table: MqttTable
   readonly queue: Pick<MqttQueue, 'end'>
-  /** See `ShardWatcher`. */
-  readonly shards: { readonly ends: Positions; starts(): Positions | undefined }
   readonly topics: Pick<Topics, 'get'>
   readonly authorizer: Pick<Authorizer, 'isEnforced' | 'require' | 'restrictedTopics' | 'scopeOf'>
   readonly identity: Pick<BrokerIdentity, 'storeHost'>
@@ -166,8 +163,6 @@ export class SessionRules {
     const session = table.sessionOf(request)
     if (session === undefined) throw takenOver()
     if (request.sequence <= session.sequence) return
-    const starts = request.actions.some(({ kind }) => kind === 'subscribe') ? this.#deps.shards.starts() : undefined
-    const after = afterProperty(request.after)
     const refusal = entry.reserve({
       mqttDeliveries: sumOf(request.actions, (action) => inflightGrowth(session, action)),
     })
@@ -185,7 +180,7 @@ export class SessionRules {
         if (message.qos === 2 && (unreleased.get(packetId) ?? session.unreleased.has(packetId))) continue
         if (message.qos === 2 && entry.reserve({ mqttDeliveries: PACKET_ID_BYTES }) !== undefined)
           rejection = 'quotaExceeded'
-        else rejection = this.#publish(entry, action, this.preparePublish(message, publisher, after, context))
+        else rejection = this.#publish(entry, action, this.#preparePublish(message, publisher, context))
         if (message.qos === 2 && (rejection === undefined || rejection === 'notRetained')) {
           unreleased.set(packetId, true)
           changes.push({ kind: 'stored', packetId })
@@ -195,8 +190,7 @@ export class SessionRules {
         rejection = this.#admitSubscription(entry, session, subscription.filter, added, context)
         // The messages of entries in flight are concurrent with the subscription, and may match it.
         const from = queue.end + entry.records.size()
-        if (rejection === undefined)
-          changes.push({ kind: 'subscribe', subscription: { ...subscription, from, starts } })
+        if (rejection === undefined) changes.push({ kind: 'subscribe', subscription: { ...subscription, from } })
       } else {
         if (action.kind === 'release') unreleased.set(action.packetId, false)
         changes.push(shortForm(action))
@@ -287,21 +281,15 @@ export class SessionRules {
     return undefined
   }
 
-  /** The record for a client's message, or the reason why it is refused. `after` is from `afterProperty`. */
-  preparePublish(
-    message: MqttMessage,
-    publisher: Publisher,
-    after: string,
-    context: RequestContext,
-  ): PreparedSend | MqttRejection {
+  /** The record for a client's message, or the reason why it is refused. */
+  #preparePublish(message: MqttMessage, publisher: Publisher, context: RequestContext): PreparedSend | MqttRejection {
     const { authorizer, topics, uniqueId } = this.#deps
     const topic = topics.get(MQTT_TOPIC)
     // The topic's write permission is checked here. Other producers learn it from their routes, but MQTT clients do not use routes.
     if (topic === undefined || !isWritable(topic)) return 'notAuthorized'
     if (isReserved(message.topic, publisher.clientId)) return 'notAuthorized'
     if (authorizer.isEnforced && !this.#isAllowed(context, onMqttTopic(message.topic, 'Pub'))) return 'notAuthorized'
-    const { properties, body } = encodeMessage(message, publisher, uniqueId())
-    const send = this.#prepare({ properties: properties + after, body }, bornHost(context.session))
+    const send = this.#prepare(encodeMessage(message, publisher, uniqueId()), bornHost(context.session))
     if (send instanceof Error) return errorCode(send) === 'BROKER_MESSAGE_ILLEGAL' ? 'quotaExceeded' : 'notAuthorized'
     return send
   }
@@ -350,7 +338,7 @@ export class SessionRules {
     if (will === undefined) return
     const { identity, writePath, warnings } = this.#deps
     const send = this.#prepare(
-      { properties: will.properties + afterProperty(this.#deps.shards.ends), body: Buffer.from(will.body, 'base64') },
+      { properties: will.properties, body: Buffer.from(will.body, 'base64') },
       identity.storeHost,
     )
     entry.changes.push(['dropWill', clientId])

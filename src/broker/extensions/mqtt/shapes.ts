@@ -44,21 +44,13 @@ export const MqttMessage = shape({
 })
 export type MqttMessage = Guarded<typeof MqttMessage>
 
-/** Whether any shard may store the message. QoS 2, retained and deduplicated messages need state that only the holder has. */
-export const isSpreadable = ({ qos: level, retain, userProperties }: MqttMessage): boolean =>
-  level < 2 && !retain && !hasIdempotencyKey(userProperties)
-
 export const hasIdempotencyKey = (userProperties: MqttMessage['userProperties']): boolean =>
   userProperties?.some(([name]) => name === PropertyName.IDEMPOTENCY_KEY) === true
 
-/** The shards besides the holder's own. Those with an id up to `lastId` that are not listed have ended. */
-export const MqttShards = shape({
-  lastId: isCount,
-  list: arrayOf(shape({ id: isCount, brokerName: isString, isClosing: isBoolean, end: isCount, endAtMs: isNumber })),
-})
-export type MqttShards = Guarded<typeof MqttShards>
+/** Only a holder of an earlier release reports shards. A gateway cannot read them, so it must refuse its clients. */
+const MqttShards = shape({ list: arrayOf(shape({ brokerName: isString })) })
 
-/** A subscription matches the messages from the queue offset `from` of the holder's queue on, and from `starts` in other shards. */
+/** A subscription matches the messages from the queue offset `from` on. `starts` is left from former shards. */
 export const MqttStart = shape({ from: isCount, starts: maybe(positions) })
 export type MqttStart = Guarded<typeof MqttStart>
 
@@ -110,7 +102,7 @@ const Deliver = shape({
 /** From the client: `release` is PUBREL, `received` is PUBREC, and `complete` is PUBACK or PUBCOMP. */
 const Acknowledge = shape({ kind: literal('release', 'received', 'complete'), packetId })
 
-/** The session needs nothing before this position in its shard. */
+/** The session needs nothing before this position. Only earlier releases send it. */
 const Advance = shape({ kind: literal('advance'), cursor: isCount })
 
 export const MqttAction = either(
@@ -131,9 +123,8 @@ export const MqttSessionState = shape({
   subscriptions: arrayOf(MqttSubscription),
   /** Matching messages before this queue offset are acknowledged or in `inflight`. */
   cursor: isCount,
-  cursors: maybe(positions),
   inflight: arrayOf(MqttDelivery),
-  /** Higher for each later connection of the client: the holder's epoch, and an index of its log. */
+  /** The holder's epoch, and an index of its log. A gateway of 0.2.0 rejects a result without it. */
   generation: Attempt,
   shards: maybe(MqttShards),
   /** The end of the queue. */

@@ -1,8 +1,6 @@
 /** On the leader: assigns the messages of each shared subscription (a *share*) to its connected members, round-robin (MQTT 5 §4.8.2). */
 import { type Clock, nextTurn } from '../../../lib/clock.ts'
 import { forEachPaced, pace } from '../../../lib/pacing.ts'
-import { awaitedQueueOffset, cursorIn, positionOf, shardOf } from './positions.ts'
-import type { ShardQueue, ShardWatcher } from './shard-watcher.ts'
 import type { MqttQueue } from './queue.ts'
 import { MqttRecord, recordsIn } from './records.ts'
 import type { Sequencer } from './sequencer.ts'
@@ -14,7 +12,6 @@ import type { Task } from '../../foundation/tasks/task.ts'
 export interface ShareDispatcherDeps {
   readonly table: MqttTable
   readonly queue: MqttQueue
-  readonly shards: Pick<ShardWatcher, 'all'>
   readonly sequencer: Sequencer
   /** Whether this node leads the group that holds the MQTT state. */
   readonly isActive: () => boolean
@@ -23,21 +20,22 @@ export interface ShareDispatcherDeps {
 }
 
 interface Progress {
-  /** By shard: no message from the share's cursor up to this queue offset matches. */
-  readonly scanned: Map<number, number>
+  /** No message from the share's cursor up to this queue offset matches. */
+  scanned: number
   turn: number
   isRunning: boolean
-  /** Something may have changed since the current pass over the shards began. */
+  /** Something may have changed since the current step began. */
   isStale: boolean
 }
 
-type Queue = Omit<ShardQueue, 'endAtMs'>
-
-type Heading = Pick<MqttRecord, 'queueOffset' | 'after' | 'storedMs'> & { readonly topic: string }
+interface Heading {
+  readonly queueOffset: number
+  readonly topic: string
+}
 
 function headingOf(record: Buffer): Heading {
-  const { queueOffset, topic = '', after, storedMs } = new MqttRecord(record)
-  return { queueOffset, topic, after, storedMs }
+  const { queueOffset, topic = '' } = new MqttRecord(record)
+  return { queueOffset, topic }
 }
 
 interface Topics {
@@ -64,7 +62,7 @@ export class ShareDispatcher {
   readonly #task: Task
   /** Keyed by the member set, which lives as long as its share. */
   #progress = new WeakMap<ReadonlySet<Session>, Progress>()
-  /** Recent topics by position, so that a message is decoded once for all shares. */
+  /** Recent topics by queue offset, so that a message is decoded once for all shares. */
   readonly #topics = new Map<number, Heading>()
   #cacheBytes = 0
   #dispatch: 'idle' | 'running' | 'repeat' = 'idle'
@@ -95,7 +93,7 @@ export class ShareDispatcher {
   }
 
   #start(key: string, members: ReadonlySet<Session>): void {
-    const progress = this.#progress.get(members) ?? { scanned: new Map(), turn: 0, isRunning: false, isStale: false }
+    const progress = this.#progress.get(members) ?? { scanned: 0, turn: 0, isRunning: false, isStale: false }
     progress.isStale = true
     if (progress.isRunning) return
     this.#progress.set(members, progress)
@@ -107,39 +105,30 @@ export class ShareDispatcher {
   }
 
   async #run(key: string, members: ReadonlySet<Session>, progress: Progress): Promise<void> {
-    const { queue, shards } = this.#deps
     progress.isRunning = true
     try {
       while (progress.isStale) {
         progress.isStale = false
-        if (await this.#step(key, members, progress, 0, queue)) progress.isStale = true
-        for (const [id, shard] of shards.all)
-          if (shard.isReachable && (await this.#step(key, members, progress, id, shard))) progress.isStale = true
+        if (await this.#step(key, members, progress)) progress.isStale = true
       }
     } finally {
       progress.isRunning = false
     }
   }
 
-  /** Assigns the next messages of one shard. Returns false if there was nothing to do. */
-  async #step(
-    key: string,
-    members: ReadonlySet<Session>,
-    progress: Progress,
-    shard: number,
-    queue: Queue,
-  ): Promise<boolean> {
-    const { table, sequencer, isActive, clock } = this.#deps
+  /** Assigns the next messages. Returns false if there was nothing to do. */
+  async #step(key: string, members: ReadonlySet<Session>, progress: Progress): Promise<boolean> {
+    const { table, queue, sequencer, isActive, clock } = this.#deps
     const share = table.shares.get(key)
     if (!isActive() || table.members.get(key) !== members || share === undefined) return false
-    const scanned = scannedIn(share, progress, shard)
+    const scanned = scannedIn(share, progress)
     if (share.returned.length === 0 && scanned >= queue.end) return false
     const slots = slotsOf(members, progress.turn)
     if (slots.length === 0) return false
-    const topics = await this.#topicsFrom(shard, queue, scanned, plainFilter(filterOfShare(key)), slots.length)
-    const change = this.#plan(key, share, slots, progress, shard, topics)
+    const topics = await this.#topicsFrom(scanned, plainFilter(filterOfShare(key)), slots.length)
+    const change = this.#plan(key, share, slots, progress, topics)
     if (change === undefined) {
-      if (scannedIn(share, progress, shard) === scanned) return false
+      if (scannedIn(share, progress) === scanned) return false
       await nextTurn(clock)
       return true
     }
@@ -160,7 +149,6 @@ export class ShareDispatcher {
     share: Share,
     slots: readonly Session[],
     progress: Progress,
-    shard: number,
     { topics, next }: Topics,
   ): Change | undefined {
     const free = [...slots]
@@ -175,70 +163,56 @@ export class ShareDispatcher {
     const isBlocked = !share.returned.every(([queueOffset, bytes]) => assign(queueOffset, Math.min(bytes, bytesMax)))
     const filter = plainFilter(filterOfShare(key))
     let end = next
-    for (const heading of topics) {
-      const { queueOffset, topic } = heading
+    for (const { queueOffset, topic } of topics) {
       if (topic === '' || !matches(filter, topic)) continue
-      if (isBlocked || !this.#isDue(heading, share, progress) || !assign(positionOf(shard, queueOffset), 0)) {
+      if (isBlocked || !assign(queueOffset, 0)) {
         end = queueOffset
         break
       }
     }
-    const cursor = cursorIn(share, shard)
+    const { cursor } = share
     if (messages.length === 0) {
-      progress.scanned.set(shard, end)
+      progress.scanned = end
       if (end - cursor < CURSOR_LAG_MAX) return undefined
     }
     progress.turn += messages.length
-    return ['assign', key, positionOf(shard, cursor), positionOf(shard, end), messages]
-  }
-
-  /** Whether the earlier messages of its publisher in other shards have been assigned. */
-  #isDue({ after, storedMs }: Heading, share: Share, progress: Progress): boolean {
-    const { queue, shards, clock } = this.#deps
-    return after.every((position) => {
-      const shard = shardOf(position)
-      const known = shard === 0 ? { end: queue.end, endAtMs: clock.nowMs() } : shards.all.get(shard)
-      return known === undefined || scannedIn(share, progress, shard) >= awaitedQueueOffset(position, storedMs, known)
-    })
+    return ['assign', key, cursor, end, messages]
   }
 
   /** One read at a time: the shares that wait for the same messages then find them in the cache. */
-  #topicsFrom(shard: number, queue: Queue, from: number, filter: string, wanted: number): Promise<Topics> {
-    const { clock } = this.#deps
+  #topicsFrom(from: number, filter: string, wanted: number): Promise<Topics> {
+    const { queue, clock } = this.#deps
     const topics = this.#lastRead.then(async () => {
       await pace(clock, START_UNITS + Math.min(SCAN_COUNT, Math.max(0, queue.end - from)) * matchUnits(filter, ''))
-      return queue.end - from > SCAN_COUNT
-        ? this.#findTopics(queue, from, filter, wanted)
-        : this.#readTopics(shard, queue, from)
+      return queue.end - from > SCAN_COUNT ? this.#findTopics(from, filter, wanted) : this.#readTopics(from)
     })
     this.#lastRead = topics.catch(() => undefined)
     return topics
   }
 
   /** Searches the index instead of reading every message. A share that is far behind gains nothing from the cache of the others. */
-  async #findTopics(queue: Queue, from: number, filter: string, wanted: number): Promise<Topics> {
+  async #findTopics(from: number, filter: string, wanted: number): Promise<Topics> {
     const count = Math.min(SCAN_COUNT, Math.max(ASSIGNMENTS_MAX, wanted))
-    const { slices, nextQueueOffset } = await queue.readMatching(from, [filter], count)
+    const { slices, nextQueueOffset } = await this.#deps.queue.readMatching(from, [filter], count)
     return { topics: Array.from(recordsIn(slices), headingOf), next: nextQueueOffset }
   }
 
-  async #readTopics(shard: number, queue: Queue, from: number): Promise<Topics> {
+  async #readTopics(from: number): Promise<Topics> {
     const topics: Heading[] = []
-    const first = positionOf(shard, from)
-    for (let next; topics.length < SCAN_COUNT && (next = this.#topics.get(first + topics.length)) !== undefined; )
+    for (let next; topics.length < SCAN_COUNT && (next = this.#topics.get(from + topics.length)) !== undefined; )
       topics.push(next)
     if (topics.length > 0) return { topics, next: from + topics.length }
-    const { slices, nextQueueOffset } = await queue.read(from, SCAN_COUNT)
-    for (const [position, { topic }] of this.#topics) {
+    const { slices, nextQueueOffset } = await this.#deps.queue.read(from, SCAN_COUNT)
+    for (const [queueOffset, { topic }] of this.#topics) {
       if (this.#cacheBytes <= CACHE_BYTES) break
-      this.#topics.delete(position)
+      this.#topics.delete(queueOffset)
       this.#cacheBytes -= TOPIC_BYTES + topic.length
     }
     for (const heading of Array.from(recordsIn(slices), headingOf)) {
-      const position = positionOf(shard, heading.queueOffset)
+      const { queueOffset } = heading
       topics.push(heading)
-      if (!this.#topics.has(position)) this.#cacheBytes += TOPIC_BYTES + heading.topic.length
-      this.#topics.set(position, heading)
+      if (!this.#topics.has(queueOffset)) this.#cacheBytes += TOPIC_BYTES + heading.topic.length
+      this.#topics.set(queueOffset, heading)
     }
     return { topics, next: nextQueueOffset }
   }
@@ -249,8 +223,7 @@ export class ShareDispatcher {
   }
 }
 
-const scannedIn = (share: Share, { scanned }: Progress, shard: number): number =>
-  Math.max(scanned.get(shard) ?? 0, cursorIn(share, shard))
+const scannedIn = ({ cursor }: Share, { scanned }: Progress): number => Math.max(scanned, cursor)
 
 /** The member for each of the next messages: round robin among those with capacity. */
 function slotsOf(members: ReadonlySet<Session>, turn: number): Session[] {

@@ -62,7 +62,7 @@ interface SessionFields extends Attachment {
   rejections: Rejections
   detachedAtMs: number
   cursor: number
-  /** In the other shards. */
+  /** In former shards (`positions.ts`). */
   cursors?: Positions
   lastSerial: number
 }

@@ -2,29 +2,53 @@
  * Records which broker group holds the MQTT state and which the JMS state. Each of the two is called a placement, and exists once in a
  * cluster. The feature `state-moves` moves them between groups.
  */
-import { defineFeature } from '../../foundation/api/feature.ts'
+import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { Holdings, type HoldingsDeps } from './holdings.ts'
-import { protocolStateOperations } from './operations.ts'
-import { placementCommands, PlacementTable } from './placement-table.ts'
+import { PLACEMENT_TABLE, PlacementTable } from './placement-table.ts'
 import { Placements, type PlacementsDeps } from './placements.ts'
 import { PLACEMENT_NAMES } from './shapes.ts'
+
+type ProtocolStateDeps = PlacementsDeps &
+  Pick<BasicDeps, 'listen' | 'clock'> & {
+    readonly placementTable: Pick<PlacementTable, 'unsupported'>
+    readonly cluster: Pick<Cluster, 'watch'>
+    readonly queueLocations: Pick<QueueLocations, 'singleTopics'>
+    readonly fatal: (error: Error) => void
+  }
+
+/**
+ * Startup checks only the stored tables, but shards can also arrive through the log or from another group. A follower
+ * continues, because it may be replaying the history of shards that have been closed since.
+ */
+function refuseToLeadWithShards({
+  placementTable,
+  leadership,
+  cluster,
+  listen,
+  clock,
+  fatal,
+}: ProtocolStateDeps): void {
+  const check = (): void => {
+    const error = leadership.isReady ? placementTable.unsupported() : undefined
+    // The other listeners must get this event before they are closed.
+    if (error !== undefined) clock.endOfTurn(() => fatal(error))
+  }
+  listen({ roleChanged: check })
+  cluster.watch(PLACEMENT_TABLE, check)
+}
 
 export const protocolStateFeature = defineFeature({
   directory: 'extensions/protocol-state',
   featureLevel: 1,
-  operations: protocolStateOperations,
   tables: (deps: HoldingsDeps) => ({ placementTable: new PlacementTable(), holdings: new Holdings(deps) }),
-  services(deps: PlacementsDeps & { readonly queueLocations: Pick<QueueLocations, 'singleTopics'> }) {
+  services(deps: ProtocolStateDeps) {
     const placements = new Placements(deps)
     deps.queueLocations.singleTopics = placements
+    refuseToLeadWithShards(deps)
     return { placements }
   },
-  handlers: ({ proposals }) => ({
-    async reportShard({ id, state }) {
-      await proposals.command(placementCommands.advanceShard(id, state))
-    },
-  }),
   metrics: [
     {
       name: 'raftmq_placement_state',

@@ -1,6 +1,7 @@
 /** The cluster-wide table of placements: the holder of each, as far as that group has reported it, and the group that should hold it. */
 import { assert } from '../../../lib/assert.ts'
 import { command, commandHandlers, defineCommands, isAnyNumber } from '../../foundation/common/commands.ts'
+import { brokerError } from '../../foundation/common/errors.ts'
 import { isString } from '../../../lib/guards.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { RowTable } from '../../foundation/metadata/table-rows.ts'
@@ -13,7 +14,7 @@ export const placementCommands = defineCommands(PLACEMENT_TABLE, {
   report: command<[name: PlacementName, holder: Holder]>(PlacementName, Holder),
   /** Sets the group that should hold it. */
   target: command<[name: PlacementName, brokerName: string]>(PlacementName, isString),
-  /** Opens a shard, unless the group has a part in the placement or a limit is reached. */
+  /** Opens a shard. Only earlier releases propose this command and the next, but their logs must still be applied. */
   addShard: command<[name: PlacementName, brokerName: string]>(PlacementName, isString).from((brokerName: string) => [
     'mqtt',
     brokerName,
@@ -23,6 +24,16 @@ export const placementCommands = defineCommands(PLACEMENT_TABLE, {
     (id: number, state: Shard['state'] | 'deleted') => ['mqtt', id, state],
   ),
 })
+
+/** `BROKER_UNSUPPORTED` if there are shards, because subscribers would miss their messages. */
+export function refusalOfShards(shards: readonly Pick<Shard, 'brokerName'>[] = []): Error | undefined {
+  if (shards.length === 0) return undefined
+  return brokerError(
+    'BROKER_UNSUPPORTED',
+    `the cluster has MQTT shards in ${shards.map(({ brokerName }) => brokerName).join(', ')}, which this version does not ` +
+      'support; with RaftMQ 0.2.0, run "raftmq cluster place mqtt --no-spread", and upgrade once "raftmq cluster place" lists none',
+  )
+}
 
 export class PlacementTable extends RowTable<Placement> implements ReplicatedTable {
   readonly name = PLACEMENT_TABLE
@@ -43,6 +54,10 @@ export class PlacementTable extends RowTable<Placement> implements ReplicatedTab
 
   get(name: PlacementName): Placement | undefined {
     return this.stored.get(name)
+  }
+
+  unsupported(): Error | undefined {
+    return refusalOfShards(this.get('mqtt')?.shards)
   }
 
   readonly apply = commandHandlers(placementCommands, {

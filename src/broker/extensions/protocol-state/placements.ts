@@ -7,7 +7,7 @@ import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { Holding, Holdings } from './holdings.ts'
 import type { PlacementTable } from './placement-table.ts'
-import type { Holder, Placement, PlacementName, Shard } from './shapes.ts'
+import type { Holder, Placement, PlacementName } from './shapes.ts'
 
 export interface PlacementsDeps {
   readonly holdings: Holdings
@@ -42,21 +42,6 @@ export class Placements implements TopicLocator {
     const { placementTable, cluster } = this.#deps
     const founder = cluster.founder ?? ''
     return placementTable.get(name) ?? { brokerName: founder, epoch: 0, origin: founder, target: founder }
-  }
-
-  /** Only such a cluster may add shards, because they have shown no gain (decision 48). */
-  hasHadShards(): boolean {
-    return (this.#deps.placementTable.get('mqtt')?.lastShardId ?? 0) > 0
-  }
-
-  /**
-   * The MQTT shard that this group stores, if any. A group has only one MQTT queue, so it cannot act as a shard while that queue still
-   * contains a copy of the holder's.
-   */
-  get ownShard(): Shard | undefined {
-    const { placementTable, options } = this.#deps
-    const shard = placementTable.get('mqtt')?.shards?.find(({ brokerName }) => brokerName === options.brokerName)
-    return shard !== undefined && this.holdingOf('mqtt').state === 'vacant' ? shard : undefined
   }
 
   /** Whether this node has accepted a change of the state since it started. */

@@ -22,15 +22,11 @@ export type Attempt = Guarded<typeof Attempt>
 
 export const compareAttempts = (a: Attempt, b: Attempt = [0, 0]): number => a[0] - b[0] || a[1] - b[1]
 
-/** Bounds the number of positions that every message and subscription carries, which is one for each shard. */
+/** The limits with which earlier releases added shards: at a time, and in the life of a cluster. */
 export const SHARDS_MAX = 15
-/** A shard's id is a part of the positions of its messages, so it is never used again. */
 export const SHARD_ID_MAX = 1_023
 
-/**
- * A group that stores MQTT messages besides the holder. It is `open` to publishes, `closing` until its messages have been received, and
- * `consumed` until it has deleted them.
- */
+/** A group in which an earlier release stored MQTT messages besides the holder (decision 48). */
 export const Shard = shape({ id: isCount, brokerName: isString, state: literal('open', 'closing', 'consumed') })
 export type Shard = Guarded<typeof Shard>
 

@@ -8,7 +8,7 @@ import { type MoveTargetDeps, moveTargetHandlers } from './move-target.ts'
 import { Mover, type MoverDeps } from './mover.ts'
 import { stateMoveOperations } from './operations.ts'
 import { placementCommands } from '../protocol-state/placement-table.ts'
-import { PLACEMENT_NAMES, SHARD_ID_MAX, SHARDS_MAX } from '../protocol-state/shapes.ts'
+import { PLACEMENT_NAMES } from '../protocol-state/shapes.ts'
 import { trusted } from '../../foundation/common/commands.ts'
 import { QueueState, type QueueStateDeps } from '../../messaging/queue-state/queue-state.ts'
 
@@ -20,13 +20,11 @@ export type StateMoveDeps = Pick<BasicDeps, 'listen'> &
     readonly queueCopier: QueueCopier
   }
 
-const illegal = (message: string): Error => brokerError('BROKER_ILLEGAL_OPERATION', message)
-
 function requireActive(brokerGroups: Pick<BrokerGroups, 'get'>, brokerName: string): void {
   const state = brokerGroups.get(brokerName)?.state
   if (state === 'active') return
   const reason = state === undefined ? 'is not a broker group of this cluster' : `is ${state}`
-  throw illegal(`${brokerName} ${reason}; choose an active group`)
+  throw brokerError('BROKER_ILLEGAL_OPERATION', `${brokerName} ${reason}; choose an active group`)
 }
 
 export const stateMoveFeature = defineFeature({
@@ -46,7 +44,7 @@ export const stateMoveFeature = defineFeature({
       stateMoveTarget: moveTargetHandlers(deps, copier),
     }
   },
-  handlers: ({ placements, stateMover, stateMoveTarget, brokerGroups, proposals, otherGroups }) => ({
+  handlers: ({ placements, stateMover, stateMoveTarget, brokerGroups, proposals }) => ({
     ...stateMoveTarget,
     async place({ name, brokerName }) {
       requireActive(brokerGroups, brokerName)
@@ -55,37 +53,6 @@ export const stateMoveFeature = defineFeature({
           (command) => proposals.command(command),
         ),
       )
-    },
-    async spreadMqtt({ brokerNames }) {
-      const listed = placements.listed('mqtt')
-      const { shards = [] } = listed
-      const isOpen = (name: string): boolean =>
-        placements.listed('mqtt').shards?.find(({ brokerName }) => brokerName === name)?.state === 'open'
-      const added = [...new Set(brokerNames)].filter((name) => name !== listed.brokerName && !isOpen(name))
-      if (added.length > 0 && !placements.hasHadShards())
-        throw illegal(
-          `cannot add an MQTT shard in ${added.join(', ')}: only a cluster that has used shards can add them; ` +
-            'to give MQTT a group of its own, see raftmq cluster place mqtt --to-broker',
-        )
-      for (const name of added) {
-        requireActive(brokerGroups, name)
-        if (name === listed.target) throw illegal(`the MQTT state is moving to ${name}; wait until it has arrived`)
-        if (shards.some(({ brokerName }) => brokerName === name))
-          throw illegal(`the earlier shard in ${name} is still closing; see raftmq cluster drain ${name} --dry-run`)
-        await otherGroups.call(name, stateMoveOperations.checkShardGroup, {})
-      }
-      const closed = shards.filter(({ brokerName }) => !brokerNames.includes(brokerName))
-      const commands = [
-        placementCommands.report('mqtt', listed),
-        ...added.map((name) => placementCommands.addShard(name)),
-        ...closed.map(({ id }) => placementCommands.advanceShard(id, 'closing')),
-      ]
-      await Promise.all(commands.map((command) => proposals.command(command)))
-      const missing = added.find((name) => !isOpen(name))
-      if (missing !== undefined)
-        throw illegal(
-          `${missing} was not added; a cluster can have ${SHARDS_MAX} shards at a time, and ${SHARD_ID_MAX} in all`,
-        )
     },
     listPlacements: () => ({
       placements: PLACEMENT_NAMES.map((name) => ({

@@ -1,5 +1,4 @@
 /** The target's side of a move. It only stores what the source sends (`mover.ts`). */
-import { MQTT_TOPIC } from '../../../message/topic-name.ts'
 import { decodeRecords } from '../../../message/record.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
@@ -67,18 +66,6 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
       })
     },
 
-    async checkShardGroup() {
-      await leadership.readBarrier()
-      if (placements.holdingOf('mqtt').state !== 'vacant')
-        throw brokerError(
-          'BROKER_ILLEGAL_OPERATION',
-          `${brokerName} still has a copy of the MQTT state; try again later`,
-        )
-      const isUsable =
-        holdings.placementOf(MQTT_TOPIC) === 'mqtt' && (deps.store.queueBounds(MQTT_TOPIC, 0)?.max ?? 0) === 0
-      if (!isUsable) throw inTheWay(MQTT_TOPIC)
-    },
-
     async copyPlacedRows(part) {
       receiving(part)
       return proposals.command(holdingCommands.import(part))
@@ -102,10 +89,6 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
     if (deps.placementTable.get(name)?.epoch !== epoch - 1)
       throw busy(`${brokerName} does not have the current cluster-wide metadata`)
     if (own !== undefined && own.state !== 'vacant') throw busy(`${brokerName} has not discarded an earlier copy yet`)
-    if (name === 'mqtt' && placements.ownShard !== undefined)
-      throw busy(
-        `${brokerName} is an MQTT shard until its messages are received; see raftmq cluster drain ${brokerName} --dry-run`,
-      )
     const used = placements.topicsOf(name).find((topic) => (deps.store.queueBounds(topic, 0)?.max ?? 0) > 0)
     if (used !== undefined) throw inTheWay(used)
     const [leftover] = holdings.movable(name).leftovers?.keys() ?? []

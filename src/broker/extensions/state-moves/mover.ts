@@ -14,7 +14,6 @@ import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import type { Command, Proposals } from '../../foundation/common/ports.ts'
-import { protocolStateOperations } from '../protocol-state/operations.ts'
 import { dropExcessDependents } from '../../foundation/limits/dependents.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
@@ -142,18 +141,9 @@ export class Mover implements Lifecycle {
       return isDue ? proposals.command(placementCommands.report(name, placements.listed(name))) : undefined
     }
     const isActive = (brokerName: string): boolean => brokerGroups.get(brokerName)?.state === 'active'
-    const { shards = [] } = row
-    for (const { id, brokerName, state } of shards) {
-      if (brokerGroups.get(brokerName)?.state === 'removed')
-        return proposals.command(placementCommands.advanceShard(id, 'deleted'))
-      // A group has only one MQTT queue, so its shard must be closed before the holder's queue can move there.
-      if (state === 'open' && (!isActive(brokerName) || brokerName === row.target))
-        return proposals.command(placementCommands.advanceShard(id, 'closing'))
-    }
     if (!isActive(row.target)) {
       const active = brokerGroups.namesIn('active').toSorted()
-      const free = active.filter((one) => !shards.some(({ brokerName }) => brokerName === one))
-      const next = [row.brokerName, ...free, ...active].find(isActive)
+      const next = [row.brokerName, ...active].find(isActive)
       return next === undefined ? undefined : proposals.command(placementCommands.target(name, next))
     }
     if (brokerGroups.get(row.brokerName)?.state !== 'removed') return undefined
@@ -192,7 +182,6 @@ export class Mover implements Lifecycle {
     // The cluster lists this group as the holder, so it had completed the move. It has since lost that entry with the end of its log, which
     // is possible in an asynchronous durability mode.
     if (state === 'receiving' && row.epoch === epoch) return change({ state: 'held' })
-    if (state === 'vacant' && name === 'mqtt') return this.#stepOfShard(holding)
     if (state === 'vacant' || state === 'receiving') return undefined
     if (state === 'held') {
       if (epoch > row.epoch)
@@ -235,20 +224,6 @@ export class Mover implements Lifecycle {
         throw error
       },
     )
-  }
-
-  #stepOfShard(holding: Holding): Promise<unknown> | undefined {
-    const { placements, holdings, cluster, proposals } = this.#deps
-    const shard = placements.ownShard
-    if (shard === undefined) return undefined
-    // A row that is left from an earlier move would keep the MQTT queue closed (`closesQueue`), so it is deleted.
-    if (shard.state !== 'consumed')
-      return holdings.get('mqtt') && proposals.command(holdings.commandToChange('mqtt', undefined))
-    if (placements.topicsOf('mqtt').length > 0) return this.#change('mqtt', { ...holding, state: 'discarding' })
-    return cluster.call(protocolStateOperations.reportShard, { id: shard.id, state: 'deleted' }).then(() => {
-      if (placements.ownShard?.id === shard.id) throw busy('the cluster-wide metadata has not arrived yet')
-      return undefined
-    })
   }
 
   /**

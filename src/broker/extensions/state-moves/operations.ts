@@ -6,7 +6,7 @@ import { noPermissions, onCluster } from '../../foundation/api/permissions.ts'
 import { none } from '../../foundation/api/shapes.ts'
 import { isTopicConfig } from '../../foundation/metadata/topics.ts'
 import { CopyPosition } from '../../foundation/replication/queue-copier.ts'
-import { Attempt, Holder, PlacementName, PlacementStatus, SHARDS_MAX } from '../protocol-state/shapes.ts'
+import { Attempt, Holder, PlacementName, PlacementStatus } from '../protocol-state/shapes.ts'
 
 const internal = { isInternal: true, permissions: noPermissions } as const
 /** The target refuses the steps of any but the current move and attempt with `BROKER_ILLEGAL_OPERATION`. */
@@ -24,18 +24,6 @@ export const stateMoveOperations = defineOperations({
     audit: ({ name, brokerName }) => ['placement changed', { placement: name, brokerName }],
   }),
 
-  /** Names the groups that should store MQTT messages besides the holder. The shards of other groups close. */
-  spreadMqtt: operation({
-    request: shape({ brokerNames: arrayOf(field.name, SHARDS_MAX + 1) }),
-    result: none,
-    runsOn: 'cluster',
-    isPublic: true,
-    needsAdminAccount: true,
-    permissions: onCluster('Update'),
-    audit: ({ brokerNames }) => ['MQTT shards changed', { brokerNames }],
-  }),
-  /** Fails with `BROKER_ILLEGAL_OPERATION` if this group cannot become a shard. */
-  checkShardGroup: operation({ request: shape({}), result: none, runsOn: 'leader', ...internal }),
   listPlacements: operation({
     request: shape({}),
     result: shape({ placements: arrayOf(PlacementStatus) }),

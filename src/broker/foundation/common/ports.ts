@@ -178,6 +178,8 @@ export interface ReplicatedTable extends TableListener {
    * A POP retry topic is fenced for `group` if the topic that it popped is.
    */
   isFenced?(topic: string, group: string): boolean
+  /** The error if the rows need a feature that has been removed. A node then refuses to open its data directory. */
+  unsupported?(): Error | undefined
   readonly apply: Apply
   /** The rows changed since the last call, for incremental snapshots. `undefined` marks a deleted row. */
   takeChanges(): ReadonlyMap<string, unknown>

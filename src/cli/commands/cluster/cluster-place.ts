@@ -1,16 +1,14 @@
 /** `raftmq cluster place`: shows or changes which broker group holds the MQTT and JMS state. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Argument, type Command, Option } from 'commander'
+import { Argument, type Command } from 'commander'
 import {
   PLACEMENT_NAMES,
   type PlacementName,
   type PlacementStatus,
-  type Shard,
 } from '../../../broker/extensions/protocol-state/shapes.ts'
 import { stateMoveOperations } from '../../../broker/extensions/state-moves/operations.ts'
 import { callOperation, checkedResult, describeClusters } from '../../../client/admin/base/cluster.ts'
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
-import { present } from '../../../lib/assert.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import {
   clientCommand,
@@ -26,7 +24,6 @@ import {
 
 interface PlaceFlags extends ClientFlags {
   readonly toBroker?: string
-  readonly spread?: readonly string[] | false
   readonly wait: boolean
 }
 
@@ -38,23 +35,10 @@ export function addPlaceCommand(cluster: Command, io: ClientIo): void {
   clientCommand(cluster, 'place', 'show or change the broker group that holds the MQTT or JMS state')
     .addArgument(new Argument('[state]', 'the state to show or move').choices(PLACEMENT_NAMES))
     .option('--to-broker <name>', 'move it to this broker group')
-    .addOption(
-      new Option('--spread <brokers>', 'change the MQTT shards of a cluster that has used them')
-        .argParser((text) => text.split(','))
-        .hideHelp(),
-    )
-    .option('--no-spread', 'close the MQTT shards of a cluster from 0.1.0')
     .option('--no-wait', 'return once the move is recorded; it continues without this command either way')
     .action((name: PlacementName | undefined, flags: PlaceFlags) =>
       withConnection(flags, io, async (connection) => {
-        const { toBroker: to, spread } = flags
-        if (spread !== undefined) {
-          if (name !== 'mqtt' || to !== undefined)
-            throw new Error(
-              'only mqtt can be spread, and not together with --to-broker: raftmq cluster place mqtt --spread <brokers>',
-            )
-          return spreadMqtt(connection, io, flags, spread || [])
-        }
+        const { toBroker: to } = flags
         if (to === undefined) return show(connection, io, flags, name)
         if (name === undefined) throw new Error(`name the state to move to ${to}: ${PLACEMENT_NAMES.join(' or ')}`)
         await callOperation(connection, await connection.brokerOf(to), stateMoveOperations.place.name, {
@@ -70,27 +54,6 @@ export function addPlaceCommand(cluster: Command, io: ClientIo): void {
     )
 }
 
-async function spreadMqtt(
-  connection: AdminConnection,
-  io: ClientIo,
-  flags: ClientFlags,
-  brokerNames: readonly string[],
-): Promise<void> {
-  const members = brokerNames.length > 0 ? brokerNames.slice(0, 1) : (await describeClusters(connection)).map(memberOf)
-  if (members.length !== 1)
-    throw new Error(`${members.length} RaftMQ clusters have responded; name the holder of one: --spread <broker>`)
-  const broker = await connection.brokerOf(members[0] ?? '')
-  await callOperation(connection, broker, stateMoveOperations.spreadMqtt.name, { brokerNames })
-  const { brokerName, shards = [] } = present(
-    (await placementsAt(connection, members[0] ?? '')).find(({ name }) => name === 'mqtt'),
-    'the placement mqtt',
-  )
-  const line = `MQTT messages are stored in ${[brokerName, ...shards.map(shardLabel)].join(', ')}`
-  await reportChange(io, flags, line, { command: 'cluster place', name: 'mqtt', brokerName, shards })
-}
-
-const shardLabel = ({ brokerName, state }: Shard): string => (state === 'open' ? brokerName : `${brokerName} (closing)`)
-
 /** A group that can answer for its cluster. */
 const memberOf = ({ groups }: Awaited<ReturnType<typeof describeClusters>>[number]): string =>
   groups.find(({ isCurrent, state }) => isCurrent && state !== 'removed')?.name ?? ''
@@ -103,12 +66,12 @@ async function placementsAt(connection: AdminConnection, broker: string): Promis
 
 /** Adds the view of the holder, which knows how far a move has come. */
 async function withProgress(connection: AdminConnection, listed: PlacementStatus) {
-  const { name, brokerName, target, shards = [] } = listed
+  const { name, brokerName, target } = listed
   const { state, problem } = await placementsAt(connection, brokerName).then(
     (all) => all.find((one) => one.name === name) ?? listed,
     (error: unknown) => ({ state: undefined, problem: `${brokerName} does not respond: ${errorMessage(error)}` }),
   )
-  return { name, brokerName, movingTo: target === brokerName ? undefined : target, state, problem, shards }
+  return { name, brokerName, movingTo: target === brokerName ? undefined : target, state, problem }
 }
 
 async function show(
@@ -126,19 +89,15 @@ async function show(
   }
   if (rows.length === 0) throw new Error('no RaftMQ broker group that belongs to a cluster has responded')
   if (flags.json === true) return printJson(io, rows)
-  const cells = rows.map(({ clusterName, name, brokerName, movingTo = '', state = '', problem = '', shards }) => [
+  const cells = rows.map(({ clusterName, name, brokerName, movingTo = '', state = '', problem = '' }) => [
     clusterName,
     name,
     brokerName,
     state,
     movingTo,
-    shards.map(shardLabel).join(', '),
     problem,
   ])
-  await printReport(
-    io,
-    formatTable(['cluster', 'placement', 'holder', 'state', 'moving to', 'spread over', 'problem'], cells),
-  )
+  await printReport(io, formatTable(['cluster', 'placement', 'holder', 'state', 'moving to', 'problem'], cells))
 }
 
 async function untilMoved(connection: AdminConnection, io: ClientIo, name: PlacementName, to: string): Promise<void> {
