@@ -367,7 +367,6 @@ describe('config', () => {
       'request rejected with SYSTEM_ERROR: a name server has no foo',
     )
     expect((await run('config', 'set', 'what')).error).toContain('It must have the form key=value.')
-    expect((await run('config', 'set', 'foo=1')).error).toContain('specify --broker or --name-servers')
     expect((await run('config', 'show', '--broker', 'nope')).error).toBe('no broker group nope is registered')
   })
 })

@@ -75,9 +75,6 @@ const WITHOUT_CONFIRMATION = {
   'is the raw interface, whose effect is unknown': ['call'],
 }
 
-/** Their `--broker` is an alternative to `--name-servers`. */
-const CONFIG_COMMANDS = ['config show', 'config set']
-
 function leavesOf(command: Command, name: string): (readonly [string, Command])[] {
   const children = command.createHelp().visibleCommands(command)
   if (children.length === 0) return [[name, command]]
@@ -120,9 +117,8 @@ test.each(['--check', '--status', '--confirm', '--preview', '--plan', '--to'])('
   expect(having(flag)).toEqual([])
 })
 
-const isOddBroker = ({ long, mandatory, description }: Option, name: string): boolean =>
-  long === '--broker' &&
-  (mandatory || (!/\(default: (?:all|the only one)\)$/.test(description) && !CONFIG_COMMANDS.includes(name)))
+const isOddBroker = ({ long, mandatory, description }: Option): boolean =>
+  long === '--broker' && (mandatory || !/\(default: (?:all|the only one)\)$/.test(description))
 
 test('--broker is never required, and omitting it means all groups, of which there may have to be only one', () => {
   expect(where(isOddBroker)).toEqual([])

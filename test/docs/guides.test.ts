@@ -122,8 +122,6 @@ async function problemOf(line: string, isComplete: boolean): Promise<string | un
     if (option === undefined && flag !== '--help') return `no option ${flag}`
   }
   if (!isComplete) return undefined
-  if (/^raftmq config (?:show|set) (?!.*--(?:broker|name-servers))/.test(`${line} `))
-    return 'omitting --broker requires --name-servers'
   prepare(program)
   // This hook precedes those of the commands, which connect to a cluster.
   program.hook('preAction', () => Promise.reject(PARSED))
@@ -160,7 +158,6 @@ describe('the command tree', () => {
   test.each([
     ['raftmq member transfer-leader', true, "required option '--to-node"],
     ['raftmq member transfer-leader --to n1', false, 'no option --to'],
-    ['raftmq config set a=1', true, 'omitting --broker'],
     ['raftmq topic alter', false, 'no command alter'],
     ['raftmq topic show', true, 'missing required argument'],
     ['raftmq topic create T --max-age soon', true, 'is invalid'],

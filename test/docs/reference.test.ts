@@ -32,7 +32,7 @@ test('the options page matches the option tables', async () => {
     '- *replicated*: the group has [one value](../concepts/deletion.md#settings). Change it with `raftmq config set` or, unless it then keeps fewer messages, in the files of all members.',
     '- *group*: must be the same on all nodes of a broker group. The leader warns about differences.',
     '- *process*: can differ between nodes.',
-    '- *live*: can be changed at runtime with `raftmq config set --broker NAME KEY=VALUE`. Omit `--broker` for name servers.',
+    '- *live*: can be changed at runtime with `raftmq config set KEY=VALUE`. Add `--broker NAME` for one broker group, or `--name-servers`.',
     '',
     '## Broker options',
     '',

@@ -8,6 +8,7 @@ import { register as acl } from '../../../src/cli/commands/access/acl.ts'
 import { register as audit } from '../../../src/cli/commands/access/audit.ts'
 import { register as clean } from '../../../src/cli/commands/cluster/clean.ts'
 import { register as cluster } from '../../../src/cli/commands/cluster/cluster.ts'
+import { register as configCommand } from '../../../src/cli/commands/cluster/config.ts'
 import { register as doctor } from '../../../src/cli/commands/cluster/doctor.ts'
 import { register as consumerGroup } from '../../../src/cli/commands/messages/group.ts'
 import { register as message } from '../../../src/cli/commands/messages/message.ts'
@@ -49,6 +50,7 @@ const commands = runWith([
   audit,
   clean,
   cluster,
+  configCommand,
   doctor,
   status,
   consumerGroup,

@@ -157,8 +157,9 @@ export class GroupSettings implements Lifecycle {
       )
       .join('; ')
     if (text !== '' && text !== this.#warning) {
+      // `config set` leaves stopping the writes to `cluster drain`.
       const changes = overridden.flatMap(({ key, own }) =>
-        own.isDefault || !isLiveSetting(key) ? [] : `${key}=${own.value}`,
+        own.isDefault || !isLiveSetting(key) || key === 'brokerPermission' ? [] : `${key}=${own.value}`,
       )
       const command = commandText(['raftmq', 'config', 'set', ...changes, '--broker', configuration.options.brokerName])
       const remedy = changes.length === 0 ? 'see docs/concepts/deletion.md' : `if the file is right, run: ${command}`

@@ -420,6 +420,15 @@ test('a maximum age that a group cannot provide is refused, or else honoured', {
   )
   await groups.call(A, 'updateConfig', { text: 'fileReservedTime=48' })
 
+  const [, remedy = ''] =
+    /"raftmq (.*?)"/.exec(String((await groups.run('topic create Long --max-age 7d')).error)) ?? []
+  expect((await groups.run(remedy)).notes).toMatch(/^broker-.: fileReservedTime=168/)
+  expect((await groups.run('config set fileReservedTime=168')).notes).toMatch(
+    /^broker-., broker-.: fileReservedTime=168/,
+  )
+  expect((await groups.run('topic create Long --max-age 7d')).error).toBeUndefined()
+  expect((await groups.run('config show')).error).toContain('choose it with --broker')
+
   await groups.stop(A)
   await groups.start(A, { fileReservedTime: '0', mappedFileSizeCommitLog: '65536' })
   const orders = new Topic(groups, 'Orders')
