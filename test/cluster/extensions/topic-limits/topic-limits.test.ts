@@ -1,6 +1,7 @@
 /** Limits per topic and purges, from the side of operators, tenants and consumers, on secured groups. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
+import { LogGuard } from '../../../../src/broker/extensions/topic-limits/log-guard.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { PopConsumer, Producer, PushConsumer } from '../../../../src/client/index.ts'
 import type { TopicLimits } from '../../../../src/client/admin/topics/topic-limits.ts'
@@ -420,22 +421,24 @@ test('a maximum age that a group cannot provide is refused, or else honoured', {
   )
   await groups.call(A, 'updateConfig', { text: 'fileReservedTime=48' })
 
-  const [, remedy = ''] =
-    /"raftmq (.*?)"/.exec(String((await groups.run('topic create Long --max-age 7d')).error)) ?? []
-  expect((await groups.run(remedy)).notes).toMatch(/^broker-.: fileReservedTime=168/)
-  expect((await groups.run('config set fileReservedTime=168')).notes).toMatch(
-    /^broker-., broker-.: fileReservedTime=168/,
-  )
-  expect((await groups.run('topic create Long --max-age 7d')).error).toBeUndefined()
-  expect((await groups.run('config show')).error).toContain('choose it with --broker')
-
   await groups.stop(A)
-  await groups.start(A, { fileReservedTime: '0', mappedFileSizeCommitLog: '65536' })
+  await groups.start(A, { mappedFileSizeCommitLog: '65536' })
+  // Skips the check, as a drain does that moves a static queue into a group with a shorter retention.
+  const check = vi.spyOn(LogGuard.prototype, 'olderThan').mockReturnValue([])
+  await groups.call(A, 'updateConfig', { text: 'fileReservedTime=0' }).finally(() => check.mockRestore())
   const orders = new Topic(groups, 'Orders')
   for (let n = 0; n < 20; n++) await orders.send('x'.repeat(10_000), { properties: '' })
   await groups.call(A, 'deleteExpiredSegments', {})
   expect((await orders.storage()).messages).toBe(20)
-  expect((await groups.run('doctor')).out).toContain('broker-a keeps its whole log for 2d')
+  const { out } = await groups.run('doctor')
+  expect(out).toContain('broker-a keeps its whole log for 2d')
+
+  const follow = (advice: unknown) => succeeds(groups, /"raftmq (config set .*?)"/.exec(String(advice))?.[1] ?? '')
+  expect(await follow(out)).toContain('broker-a: fileReservedTime=48')
+  expect(await follow((await groups.run('topic create Long --max-age 7d')).error)).toContain('fileReservedTime=168')
+  await succeeds(groups, 'config set fileReservedTime=200')
+  await succeeds(groups, 'topic create Longer --max-age 200h')
+  expect((await groups.run('config show')).error).toContain('choose it with --broker')
 })
 
 test('the log expires counted messages, but keeps protected ones', { timeout }, async () => {
