@@ -426,6 +426,8 @@ test('a maximum age that a group cannot provide is refused, or else honoured', {
   // Skips the check, as a drain does that moves a static queue into a group with a shorter retention.
   const check = vi.spyOn(LogGuard.prototype, 'olderThan').mockReturnValue([])
   await groups.call(A, 'updateConfig', { text: 'fileReservedTime=0' }).finally(() => check.mockRestore())
+  // A change of the topics discards what the guard may have cached meanwhile.
+  await groups.call(A, 'updateTopics', { topics: [topicConfig('Other')] })
   const orders = new Topic(groups, 'Orders')
   for (let n = 0; n < 20; n++) await orders.send('x'.repeat(10_000), { properties: '' })
   await groups.call(A, 'deleteExpiredSegments', {})
