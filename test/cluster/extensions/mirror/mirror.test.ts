@@ -159,7 +159,7 @@ test('offsets follow the source backwards, unless the group consumes the copy', 
   for (const offset of [2, 1]) {
     await source.commit('orders', 'stays', offset)
     await poll(() => standby.offsetOf('orders', 'stays')).toBe(offset)
-    await standby.succeed(`mirror create dr --from ${source.namesrv} -t orders`)
+    await standby.succeed(`mirror set dr --from ${source.namesrv} -t orders`)
   }
   expect(await standby.offsetOf('orders', 'moved')).toBe(10)
   await standby.succeed('mirror delete dr --yes')
