@@ -33,6 +33,7 @@ const simulation = [
   { name: 'sim', args: ['--campaign', '--scope', 'deletion', '--seeds', '500'] },
   { name: 'sim', args: ['--campaign', '--scope', 'starvation', '--seeds', '100'] },
   { name: 'sim', args: ['--campaign', '--scope', 'liveness', '--seeds', '100'] },
+  { name: 'sim', args: ['--campaign', '--scope', 'space', '--seeds', '100'] },
   { name: 'test', args: ['test/sim/tier-objects'], env: { TIER_OBJECTS: '100000' } },
   { name: 'sim', args: ['--campaign', '--scope', 'backup', '--seeds', '300'] },
   { name: 'sim', args: ['--campaign', '--scope', 'slaves', '--seeds', '300'] },

@@ -35,6 +35,7 @@ const chunkSeeds: Readonly<Record<Scope, number>> = {
   deletion: 1,
   starvation: 1,
   liveness: 1,
+  space: 1,
   backup: 1,
   slaves: 1,
 }
@@ -49,6 +50,7 @@ const shrinkRuns: Readonly<Record<Scope, number>> = {
   deletion: 30,
   starvation: 1,
   liveness: 1,
+  space: 1,
   backup: 30,
   slaves: 30,
 }

@@ -20,7 +20,7 @@ const command = harnessCommand(
 )
   .option('--only <text>', 'run only mutants whose name contains the text')
   .option(
-    '--scope <core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation|liveness|backup|slaves>',
+    '--scope <core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation|liveness|space|backup|slaves>',
     'run only mutants of this scope',
   )
   .option('--survey <n>', 'run this many seeds per mutant and report how many detect it', argument(integer(1)))
@@ -39,6 +39,7 @@ const CHUNK_SEEDS = {
   deletion: 1,
   starvation: 1,
   liveness: 1,
+  space: 1,
   backup: 1,
   slaves: 1,
 } as const

@@ -12,6 +12,7 @@ import type { RunSeed } from './seed-run.ts'
 import { runStarvationSeed } from './starvation/run-seed.ts'
 import { runLivenessSeed } from './liveness/run-seed.ts'
 import { runTierSeed } from './tier/run-seed.ts'
+import { runSpaceSeed } from './space/run-seed.ts'
 
 export const scopes = {
   core: runCoreSeed,
@@ -24,6 +25,7 @@ export const scopes = {
   deletion: runDeletionSeed,
   starvation: runStarvationSeed,
   liveness: runLivenessSeed,
+  space: runSpaceSeed,
   backup: runBackupSeed,
   slaves: runSlavesSeed,
 } satisfies Record<string, RunSeed>

@@ -90,6 +90,7 @@ function mapScopes(of: (scope: Scope) => ScopeTally): Tally {
     deletion: emptyTally,
     starvation: emptyTally,
     liveness: emptyTally,
+    space: emptyTally,
     backup: emptyTally,
     slaves: emptyTally,
     ...tally,

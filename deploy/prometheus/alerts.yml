@@ -117,6 +117,16 @@ groups:
           summary: The disk of {{ $labels.node_id }} {{ $labels.node }} is {{ $value | humanizePercentage }} full
           description: Add space or lower fileReservedTime. On a full disk, sends are rejected.
           runbook_url: docs/operations/runbook.md#raftmqdiskspacelow
+      - alert: RaftmqDiskFillingUp
+        expr: min by (cluster, node_id) (raftmq_disk_full_in_seconds) < 86400
+        for: 10m
+        annotations:
+          summary: "{{ $labels.node_id }} will reject sends for lack of disk space in {{ $value | humanizeDuration }}"
+          description: >-
+            {{ range printf "topk(1, raftmq_held_bytes{cluster='%s',node_id='%s'})" $labels.cluster $labels.node_id | query -}}
+            {{ or .Labels.consumer_group "The lack of a consumer" }} holds {{ .Value | humanize }}B of {{ .Labels.topic }}.
+            {{ with .Labels.release }}To give them up, run "{{ . }}". {{ end }}{{ end }}Run "raftmq doctor" for all causes.
+          runbook_url: docs/operations/runbook.md#raftmqdiskfillingup
       - alert: RaftmqUnconsumedMessagesDeleted
         expr: time() - max by (cluster, node_id, topic, consumer_group) (raftmq_unconsumed_deleted_timestamp_seconds) < 3600
         annotations:

@@ -9,6 +9,7 @@ import { recoveryMutants } from './recovery-mutants.ts'
 import { starvationMutants } from './starvation-mutants.ts'
 import { livenessMutants } from './liveness-mutants.ts'
 import { tierMutants } from './tier-mutants.ts'
+import { spaceMutants } from './space-mutants.ts'
 
 export const mutants: readonly Mutant[] = [
   ...coreMutants,
@@ -19,6 +20,7 @@ export const mutants: readonly Mutant[] = [
   ...deletionMutants,
   ...starvationMutants,
   ...livenessMutants,
+  ...spaceMutants,
   ...recoveryMutants,
 ]
 
@@ -34,6 +36,7 @@ export const seedsMax: Readonly<Record<Scope, number>> = {
   deletion: 100,
   starvation: 20,
   liveness: 20,
+  space: 20,
   backup: 30,
   slaves: 30,
 }

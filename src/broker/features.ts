@@ -30,6 +30,7 @@ import type { LiveConfiguration } from './foundation/config/live-configuration.t
 import type { BrokerOptions } from './foundation/config/options.ts'
 import type { ClusterMembershipDeps } from './foundation/cluster/cluster-membership.ts'
 import { clusterFeature } from './foundation/cluster/feature.ts'
+import { carryFeature } from './extensions/carry/feature.ts'
 import { compactionFeature } from './extensions/compaction/feature.ts'
 import { consumeFeature } from './messaging/consume/feature.ts'
 import type { OffsetInheritanceDeps } from './messaging/consume/offset-inheritance.ts'
@@ -116,6 +117,7 @@ export const features = [
   deduplicationFeature,
   maintenanceFeature,
   compactionFeature,
+  carryFeature,
   topicLimitFeature,
   tierFeature,
   drainFeature,

@@ -10,6 +10,9 @@ export const RETRY_TOPIC_PREFIX = '%RETRY%'
 export const DLQ_TOPIC_PREFIX = '%DLQ%'
 /** Stores the messages of all MQTT topics, in one queue. */
 export const MQTT_TOPIC = 'MQTT'
+
+/** The default topic of `raftmq bench`. */
+export const BENCH_TOPIC = 'RaftmqBench'
 export const SYSTEM_TOPIC_PREFIX = 'rmq_sys_'
 /** Followed by the name of a broker group: the messages that wait to be handed to it. */
 export const OUTBOX_TOPIC_PREFIX = 'rmq_sys_outbox_'

@@ -36,7 +36,7 @@ import { BatchCache } from './consumequeue/batch-cache.ts'
 import { bytesBefore } from './consumequeue/queue-bytes.ts'
 import { LogicalQueues } from './logical/logical-queues.ts'
 import { Field } from './logical/name-table.ts'
-import type { Floors, OlderMessages, OlderRead } from './older-messages.ts'
+import { chained, type Floors, type OlderMessages, type OlderRead } from './older-messages.ts'
 import type { CorruptRange } from './segment/corrupt-ranges.ts'
 import { type ClockStep, Timeline } from './common/clock-steps.ts'
 import { emptyResult, type PullRequest, type PullResult, QueuePull } from './consumequeue/consume-queue-pull.ts'
@@ -110,6 +110,8 @@ export class MessageStore {
   })
   /** Called while a delayed, timer or half message is applied. The record is valid only during the call. */
   onPending: ((record: Buffer) => void) | undefined
+  /** The error for a read before the log start, while the providers may not know all that they will have there. */
+  olderRefusal: () => Error | undefined = () => undefined
   readonly #deps: MessageStoreDeps
   readonly #log: LogSource
   readonly #clock: Clock
@@ -320,6 +322,8 @@ export class MessageStore {
     const min = request.isLocal === true ? queue.min : this.#visibleMin(queue)
     const { queueOffset } = request
     if (next === 0) return emptyResult('noMessageInQueue', 0, 0, 0)
+    const refusal = queueOffset < queue.min ? this.olderRefusal() : undefined
+    if (refusal !== undefined) return Promise.reject(refusal)
     if (queueOffset < min) return emptyResult('tooSmall', min, min, next)
     if (queueOffset === next) return emptyResult('overflowOne', queueOffset, min, next)
     if (queueOffset > next) return emptyResult('overflowBadly', next, min, next)
@@ -338,6 +342,7 @@ export class MessageStore {
       if ((queue.isRemoved || queueOffset < queue.min) && this.#olderOf(request.topic) !== undefined)
         return this.pull(request)
       if (queue.isRemoved) return value
+      if (queueOffset < queue.min && this.olderRefusal() !== undefined) return this.pull(request)
       const minQueueOffset = this.#visibleMin(queue)
       return minQueueOffset === value.minQueueOffset ? value : { ...value, minQueueOffset }
     })
@@ -591,8 +596,10 @@ export class MessageStore {
   }
 
   #olderOf(topic: string): OlderMessages | undefined {
-    for (const provider of this.#providers) if (provider.keeps(topic)) return provider
-    return undefined
+    let older: OlderMessages | undefined
+    for (const provider of this.#providers)
+      if (provider.keeps(topic)) older = older === undefined ? provider : chained(older, provider)
+    return older
   }
 
   #visibleMin({ topic, queueId, min, next }: ConsumeQueue): number {

@@ -22,7 +22,7 @@ export type OlderRead = Pick<PullResult, 'slices' | 'count' | 'bytes' | 'nextQue
  * because readers skip whatever it omits.
  */
 export interface OlderMessages {
-  /** Hot path: called for every pull. At most one provider keeps a topic. */
+  /** Hot path: called for every pull. Of two providers that keep a topic, the first has the older messages. */
   keeps(topic: string): boolean
   /** The lowest queueOffset that it may have. Ignored if it is above the local minimum. */
   minQueueOffset(topic: string, queueId: number): number
@@ -46,3 +46,34 @@ export interface OlderMessages {
 
 /** The queueOffset below which a queue's messages are hidden, wherever they are stored. Hot path. */
 export type Floors = (topic: string, queueId: number) => number
+
+/** One provider made of two, such as for a topic that became tiered after some of its messages were carried. */
+export function chained(first: OlderMessages, second: OlderMessages): OlderMessages {
+  function partsOf(range: QueueRange): (readonly [OlderMessages, QueueRange])[] {
+    const split = Math.min(range.end, Math.max(range.from, second.minQueueOffset(range.topic, range.queueId)))
+    const parts = [[first, { ...range, end: split }] as const, [second, { ...range, from: split }] as const]
+    return parts.filter(([, { from, end }]) => from < end)
+  }
+
+  async function search(range: QueueRange, ask: (one: OlderMessages, part: QueueRange) => Promise<number | undefined>) {
+    let found: number | undefined
+    for (const [one, part] of partsOf(range)) found ??= await ask(one, part)
+    return found
+  }
+
+  return {
+    keeps: () => true,
+    minQueueOffset: (topic, queueId) =>
+      Math.min(first.minQueueOffset(topic, queueId), second.minQueueOffset(topic, queueId)),
+    read(request, end) {
+      const start = second.minQueueOffset(request.topic, request.queueId)
+      return request.queueOffset < start ? first.read(request, Math.min(end, start)) : second.read(request, end)
+    },
+    bytes: (range) => partsOf(range).reduce((sum, [one, part]) => sum + (one.bytes?.(part) ?? 0), 0),
+    count: (range) => partsOf(range).reduce((sum, [one, part]) => sum + (one.count?.(part) ?? part.end - part.from), 0),
+    firstTime: (range, isForReport) => search(range, (one, part) => one.firstTime(part, isForReport)),
+    firstAtTime: (range, timestampMs) => search(range, (one, part) => one.firstAtTime(part, timestampMs)),
+    byKey: async (query, accept) => [...(await first.byKey(query, accept)), ...(await second.byKey(query, accept))],
+    recordAt: async (offset, owner) => (await first.recordAt(offset, owner)) ?? second.recordAt(offset, owner),
+  }
+}

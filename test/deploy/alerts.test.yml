@@ -27,6 +27,8 @@ tests:
         values: 1000x20 300000000x30
       - series: 'raftmq_disk_used_ratio{cluster="c",node_id="a",node="n0"}'
         values: 0.5x20 0.82x30
+      - series: 'raftmq_disk_full_in_seconds{cluster="c",node_id="a",node="n0"}'
+        values: 900000x20 7200x30
       - series: 'raftmq_unconsumed_deleted_timestamp_seconds{cluster="c",node_id="a",node="n0",topic="t",consumer_group="g"}'
         values: _x28 1680x30
       - series: 'raftmq_topic_rejected_messages_total{cluster="c",node_id="a",node="n0",topic="t",limit="backlog"}'
@@ -108,6 +110,9 @@ tests:
         eval_time: 35m
         exp_samples: [{ labels: "{}", value: 1 }]
       - expr: count(ALERTS{alertstate="firing",alertname="RaftmqFollowerLagging"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqDiskFillingUp"})
         eval_time: 35m
         exp_samples: [{ labels: "{}", value: 1 }]
       - expr: count(ALERTS{alertstate="firing",alertname="RaftmqDiskSpaceLow"})
@@ -251,3 +256,18 @@ tests:
       - expr: count(ALERTS{alertstate="firing",alertname="RaftmqStaticTopicStuck"})
         eval_time: 35m
         exp_samples: [{ labels: "{}", value: 1 }]
+  - interval: 1m
+    input_series:
+      - series: 'raftmq_disk_full_in_seconds{cluster="c",node_id="a",node="n0"}'
+        values: 7200x20
+      - series: 'raftmq_held_bytes{cluster="c",node_id="a",topic="t",consumer_group="g",release="raftmq group reset g --topic t --to-last"}'
+        values: 5000000000x20
+    alert_rule_test:
+      - alertname: RaftmqDiskFillingUp
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { cluster: c, node_id: a, severity: warning }
+            exp_annotations:
+              summary: a will reject sends for lack of disk space in 2h 0m 0s
+              description: g holds 5GB of t. To give them up, run "raftmq group reset g --topic t --to-last". Run "raftmq doctor" for all causes.
+              runbook_url: docs/operations/runbook.md#raftmqdiskfillingup

@@ -4,7 +4,7 @@ import { userCommands } from '../../src/broker/foundation/auth/users.ts'
 import { brokerGroupCommands } from '../../src/broker/foundation/cluster/broker-groups.ts'
 import { clusterCommands } from '../../src/broker/foundation/cluster/cluster-state.ts'
 import { chargedTo, type Command } from '../../src/broker/foundation/common/ports.ts'
-import { compactionCommands, survivorsEntry } from '../../src/broker/extensions/compaction/table.ts'
+import { compactionCommands, survivorsEntry, survivorDraft } from '../../src/broker/extensions/compaction/table.ts'
 import { addedQueueCommands } from '../../src/broker/messaging/consume/added-queues.ts'
 import { sendsCommands } from '../../src/broker/messaging/deduplication/sends-table.ts'
 import { appliedCommands } from '../../src/broker/management/definitions/applied-table.ts'
@@ -65,6 +65,7 @@ import { SysFlag } from '../../src/message/sys-flag.ts'
 import { detachedTables } from '../support/tables.ts'
 import { deletedQueueCommands } from '../../src/broker/messaging/consume/deleted-queues.ts'
 import { silenceCommands } from '../../src/broker/foundation/leases/silences.ts'
+import { carryCommands } from '../../src/broker/extensions/carry/table.ts'
 
 const NOW_MS = 1_700_000_000_000
 const [A, B] = ['broker-a', 'broker-b']
@@ -398,6 +399,17 @@ function storage(log: Log): void {
   log.withRecords(compactionCommands.replace(queue, String(epoch), 'next', { from: 0, next: 5 }), drafts)
   const progress = { cleaned: 5, cleanedMs: NOW_MS, graceEnd: 5, graceFromMs: NOW_MS, markersFrom: 1 }
   log.add(compactionCommands.progress(queue, { ...progress, epoch, version: 'next', start: 0, end: 5 }))
+
+  const carried = { topic: 'T', queueId: 0 }
+  const pageOf = (queueOffset: number) => [
+    survivorDraft({ ...record, ...carried, queueOffset, storeTimestampMs: NOW_MS }),
+  ]
+  const condition = { ...carried, expected: 'opened', version: 'next', logStart: 0 }
+  const page = { from: 0, next: 1, agesFromMs: NOW_MS, origins: [64], listings: [['%LMQ%a', 0, 0] as const] }
+  log.add(carryCommands.open('T', 0, 'opened'))
+  log.withRecords(carryCommands.replace({ ...condition, ...page }, null), pageOf(0))
+  log.withRecords(carryCommands.advance({ ...carried, queueOffset: 5 }, 1), pageOf(3))
+  log.add(carryCommands.open('T', 1, 'opened'), carryCommands.close('T', 1))
 
   const version = log.add(floorCommands.open(['T']))
   log.add(floorCommands.raise([{ topic: 'T', version, floors: [[0, 2]], counts: [['age', [['T', 'g', 2]]]] }]))

@@ -18,6 +18,19 @@ export function hasExpired(maxAgeMs: number, ageMs: number): boolean {
   return ageMs + CLOCK_TOLERANCE_MS >= maxAgeMs
 }
 
+/** The indexes, the active segment and the space reserved for consumers may take the rest of a disk. */
+const LIVE_FRACTION_MIN = 1 / 2
+/** Retention decides once a second, and must first carry the live messages of the oldest segments. */
+const RECLAIM_MS = 5_000
+
+/** The converse of `RemovalChecker`: a healthy group may keep rejecting sends for lack of space only if live data fills it. */
+export function checkRejection(state: { liveBytes: number; capacityBytes: number; rejectedForMs: number }): void {
+  const { liveBytes, capacityBytes, rejectedForMs } = state
+  if (liveBytes >= capacityBytes * LIVE_FRACTION_MIN || rejectedForMs <= RECLAIM_MS) return
+  const usage = `only ${liveBytes} of ${capacityBytes} bytes must be kept`
+  throw new Violation('rejection', `sends have been rejected for ${Math.round(rejectedForMs)} ms, although ${usage}`)
+}
+
 interface Account {
   readonly sentMs: number
   readonly queueOffset: number
@@ -34,6 +47,7 @@ export class RemovalChecker {
   /** By id. A delivery can precede the acknowledgement of its send. */
   readonly #consumers = new Map<string, Set<string>>()
   #purgedTo = 0
+  #wasDiskFull = false
 
   /** `where` names the queue in error messages. */
   constructor(where: string, groups: readonly string[]) {
@@ -80,6 +94,7 @@ export class RemovalChecker {
    * because that is allowed only once it is consumed or waits in a retry topic.
    */
   checkMinimum(minimum: number, policy: RemovalPolicy, nowMs: number): void {
+    this.#wasDiskFull = policy.wasDiskFull
     for (const [id, account] of this.#accounts) {
       if (account.queueOffset >= minimum) continue
       account.isRemoved = true
@@ -94,7 +109,9 @@ export class RemovalChecker {
 
   /** Checks a read of the whole queue, by queue offset. Call `checkMinimum` with a later minimum first. */
   checkStored(stored: ReadonlyMap<number, string>): void {
-    for (const [id, { queueOffset, isRemoved }] of this.#accounts) {
+    for (const [id, { queueOffset, isRemoved, owed }] of this.#accounts) {
+      // A full disk also removes the consumed messages that follow a carried one.
+      if (this.#wasDiskFull && owed.size === 0 && !stored.has(queueOffset)) continue
       if (isRemoved || queueOffset < this.#purgedTo || stored.get(queueOffset) === id) continue
       throw new Violation('loss', `acknowledged message ${id} is missing from ${this.#where} at ${queueOffset}`)
     }

@@ -34,6 +34,7 @@ export function Storage({ broker: { broker, nodes } }: { readonly broker: Broker
             </Warning>
           ),
       )}
+      {query.data?.disk && <HeldMessages {...query.data.disk} />}
       <Panel title={t('Disks')}>
         <DataTable
           rows={nodes}
@@ -72,6 +73,44 @@ export function Storage({ broker: { broker, nodes } }: { readonly broker: Broker
       </Panel>
       <Panel title={t('Retention')}>
         <Loaded query={query}>{(report) => <Findings {...report} />}</Loaded>
+      </Panel>
+    </>
+  )
+}
+
+function HeldMessages({ fullInMs, keptBytes, capacityBytes, holders, obstacle }: NonNullable<RetentionReport['disk']>) {
+  const kept = t('{kept} of the {capacity} for the log cannot be deleted.', {
+    kept: bytes(keptBytes),
+    capacity: bytes(capacityBytes),
+  })
+  const reasons = {
+    unconsumed: t('Not consumed yet'),
+    popped: t('Popped, not acknowledged'),
+    protected: t('Protected consumer groups'),
+    outbox: t('Waiting for another broker group'),
+  }
+  return (
+    <>
+      {fullInMs !== null && (
+        <Warning
+          title={fullInMs === 0 ? t('Disk full') : t('The disk will be full in {time}', { time: duration(fullInMs) })}
+        >
+          {kept} {obstacle !== null && `${t('Cause')}: ${obstacle}`}
+        </Warning>
+      )}
+      <Panel title={t('Held messages')}>
+        <DataTable
+          rows={holders}
+          rowKey={({ topic, group }) => `${topic}@${group}`}
+          empty={<div className="panel-footer">{kept}</div>}
+          columns={[
+            { header: t('Topic'), kind: 'nowrap', cell: ({ topic }) => topic },
+            { header: t('Consumer group'), kind: 'nowrap', cell: ({ group }) => groupLabel(group) },
+            { header: t('Cause'), kind: 'nowrap', cell: ({ reason }) => reasons[reason] },
+            { header: t('Size'), kind: 'number', cell: (holder) => bytes(holder.bytes) },
+            { header: t('To give them up'), cell: ({ release }) => <code>{release || NONE}</code> },
+          ]}
+        />
       </Panel>
     </>
   )

@@ -1,4 +1,5 @@
-import { type ClientIo, formatBytes, printStatus } from './client-io.ts'
+import { type ClientIo, printStatus } from './client-io.ts'
+import { formatBytes } from '../../lib/format-bytes.ts'
 
 const PERIOD_MS = 1_000
 

@@ -301,6 +301,26 @@ export const RetentionReport = z.object({
     .array(z.object({ topic: text, maxAgeMs: number }))
     .describe('Topics for which the log is kept longer than fileReservedTime.'),
   pinnedBy: text.nullable().describe('The topic whose protected messages keep segments that are due for deletion.'),
+  disk: z
+    .object({
+      fullInMs: number.nullable().describe('When sends will be rejected at the recent rate; 0 while they are.'),
+      keptBytes: number.describe('The part of the log that cannot be deleted.'),
+      capacityBytes: number.describe('The size of the log at which sends are rejected.'),
+      holders: z
+        .array(
+          z.object({
+            topic: text,
+            group: text,
+            reason: z.enum(['unconsumed', 'popped', 'protected', 'outbox']),
+            bytes: number,
+            release: text.describe('The command that gives the messages up; empty for an outbox.'),
+          }),
+        )
+        .describe('The ten that hold most.'),
+      obstacle: text.nullable().describe('What else keeps segments.'),
+    })
+    .nullable()
+    .describe('Null while the log is small for its disk.'),
 })
 export type RetentionReport = z.infer<typeof RetentionReport>
 

@@ -102,12 +102,17 @@ export const clusterHandlers = {
       name,
       await callOperation(connection, group, name, {}, { timeoutMs: REPORT_TIMEOUT_MS }),
     )
+    const { disk } = report
     return {
       threatened: report.threatened.map(({ inMs = null, ...row }) => ({ inMs, ...row })),
       deleted: report.deleted.map(({ causes, ...row }) => ({ causes: [...causes], ...row })),
       full: report.full.map(({ topic, limit }) => ({ topic, limit })),
       overlong: [...report.overlong],
       pinnedBy: report.pinnedBy ?? null,
+      disk:
+        disk === undefined
+          ? null
+          : { ...disk, fullInMs: disk.fullInMs ?? null, obstacle: disk.obstacle ?? null, holders: [...disk.holders] },
     }
   },
 

@@ -31,6 +31,7 @@ import { intersect } from './intersect.ts'
 import { type LogicalIndex, subjectOf, type TouchedName } from './logical-index.ts'
 import { bytesOfName, Field, type Parent } from './name-table.ts'
 import type { Entries } from './run-file.ts'
+import { partitionPoint } from '../../lib/partition-point.ts'
 
 export interface LogicalQueueState {
   readonly name: string
@@ -40,6 +41,17 @@ export interface LogicalQueueState {
   /** Exclusive. */
   readonly max: number
   readonly lastStoredMs: number
+}
+
+/** A message of a logical queue that outlives its segment, and so its entry in the index. */
+export interface CarriedEntry {
+  readonly queueOffset: number
+  /** Its position in the queue that stores it. */
+  readonly topic: string
+  readonly queueId: number
+  readonly inParent: number
+  /** At least its store time. */
+  readonly latestMs: number
 }
 
 interface ReadLimits {
@@ -70,6 +82,7 @@ export interface LogicalQueuesDeps {
   /** See `MessageStore`. */
   readonly store: {
     readonly endOffset: number
+    olderRefusal(): Error | undefined
     queueIds(topic: string): number[]
     queueBounds(topic: string, queueId: number): { readonly min: number; readonly max: number } | undefined
     localMin(topic: string, queueId: number): number
@@ -83,14 +96,22 @@ export interface LogicalQueuesDeps {
 
 /** Bounds the work of one read. */
 const ENTRIES_MAX = 4_096
+const CARRIED_READS_MAX = 32
 const SEARCHES_MAX = 2_048
 const SKIPPED_BYTES_MAX = 16 * 1024 * 1024
 /** `list` returns early after this many rows of other topics. */
 const LISTED_ROWS_MAX = 262_144
 
+/** The cursors of `list` from here on count carried names instead of rows. */
+const CARRIED_CURSOR = 2 ** 30
+
 const isMarkedLost = (error: unknown): boolean => errorCode(error) === 'STORE_LOST'
 
 export class LogicalQueues {
+  /** By name, in queue order. */
+  carried: ReadonlyMap<string, readonly CarriedEntry[]> = new Map()
+  /** The number of those entries by topic. */
+  carriedCounts: ReadonlyMap<string, number> = new Map()
   readonly #deps: LogicalQueuesDeps
   /** By topic: the sum of its queues' minimums when its names were last trimmed. */
   #trimmed = { index: undefined as LogicalIndex | undefined, sums: new Map<string, number>() }
@@ -102,7 +123,19 @@ export class LogicalQueues {
   /** Undefined if the name has no messages. Needs no I/O. */
   state(name: string): LogicalQueueState | undefined {
     const row = this.#deps.index().names.find(name)
-    return row === undefined ? undefined : this.#stateOf(row, name)
+    if (row !== undefined) return this.#stateOf(row, name)
+    const first = this.carried.get(name)?.[0]
+    const last = this.carried.get(name)?.at(-1)
+    if (first === undefined || last === undefined) return undefined
+    return { name, topic: first.topic, min: first.queueOffset, max: last.queueOffset + 1, lastStoredMs: last.latestMs }
+  }
+
+  /** The topic that stores all messages of the name; undefined if there are several, or no messages. */
+  soleTopicOf(name: string): string | undefined {
+    const { names } = this.#deps.index()
+    const row = names.find(name)
+    const topic = row !== undefined && names.isMixed(row) ? undefined : this.state(name)?.topic
+    return this.carried.get(name)?.some((entry) => entry.topic !== topic) === true ? undefined : topic
   }
 
   /** The queueOffset of the next message. For a name without messages, it lies above all that the name has ever had. */
@@ -110,6 +143,12 @@ export class LogicalQueues {
     return this.#deps.index().next(name)
   }
 
+  /** Whether the topic stores messages of any logical queue. */
+  isParent(topic: string): boolean {
+    return this.count(topic) > 0 || this.carriedCounts.has(topic)
+  }
+
+  /** Without the queues that have only carried messages. */
   count(topic?: string): number {
     const { names } = this.#deps.index()
     return topic === undefined ? names.count : (names.parents.get(topic)?.count ?? 0)
@@ -133,13 +172,29 @@ export class LogicalQueues {
     const { names } = this.#deps.index()
     const { topic, cursor = 0, limit } = page
     const queues: LogicalQueueState[] = []
+    if (cursor >= CARRIED_CURSOR) return this.#listCarried(topic, cursor - CARRIED_CURSOR, limit)
     let row = this.count(topic) === 0 ? names.end : cursor
     for (; row < names.end && row < cursor + LISTED_ROWS_MAX && queues.length < limit; row++) {
       const parent = names.parentOf(row)
       if (parent !== undefined && (topic === undefined || parent.topic === topic))
         queues.push(this.#stateOf(row, names.nameOf(row)))
     }
-    return { queues, cursor: row < names.end ? row : undefined }
+    if (row < names.end) return { queues, cursor: row }
+    return { queues, cursor: this.carried.size > 0 ? CARRIED_CURSOR : undefined }
+  }
+
+  /** The queues that have only carried messages. */
+  #listCarried(topic: string | undefined, from: number, limit: number): ReturnType<LogicalQueues['list']> {
+    const { names } = this.#deps.index()
+    const queues: LogicalQueueState[] = []
+    let at = -1
+    for (const name of this.carried.keys()) {
+      if (++at < from) continue
+      if (queues.length >= limit || at >= from + ENTRIES_MAX) return { queues, cursor: CARRIED_CURSOR + at }
+      const state = names.find(name) === undefined ? this.state(name) : undefined
+      if (state !== undefined && (topic === undefined || state.topic === topic)) queues.push(state)
+    }
+    return { queues, cursor: undefined }
   }
 
   /** The queues that have received messages since the last call. */
@@ -152,6 +207,43 @@ export class LogicalQueues {
    * `STORE_CLOSED` while a snapshot is installed.
    */
   async read(request: ReadLimits & { readonly name: string }): Promise<LogicalRead> {
+    const { store } = this.#deps
+    const indexed = await this.#readIndex(request)
+    // Checked afterwards, because the index skips the messages that leave the log during a read.
+    const all = this.carried.get(request.name) ?? []
+    const at = partitionPoint(all, ({ queueOffset }) => queueOffset < request.queueOffset)
+    const entries = all.slice(at, at + entriesFor(request))
+    const count = 1 + entries.findLastIndex(({ topic, queueId, inParent }) => inParent < store.localMin(topic, queueId))
+    return count === 0 ? indexed : this.#readCarried(entries.slice(0, Math.min(count, CARRIED_READS_MAX)), request)
+  }
+
+  async #readCarried(entries: readonly CarriedEntry[], limits: ReadLimits): Promise<LogicalRead> {
+    const index = this.#current()
+    const messages: { queueOffset: number; record: Buffer }[] = []
+    let nextQueueOffset = limits.queueOffset
+    let bytes = 0
+    for (const { queueOffset, topic, queueId, inParent } of entries) {
+      const { slices } = await this.#deps.store.pull({
+        topic,
+        queueId,
+        queueOffset: inParent,
+        maxCount: 1,
+        maxBytes: 1,
+      })
+      this.#current(index)
+      const record = slices.find((one) => recordQueueOffset(one, 0) === inParent)
+      if (record !== undefined) {
+        bytes += record.length
+        const isFull = messages.length > 0 && (messages.length >= limits.maxCount || bytes > limits.maxBytes)
+        if (isFull || limits.mayExamine?.(record) === false) break
+        if (limits.accept?.(record) !== false) messages.push({ queueOffset, record: Buffer.from(record) })
+      }
+      nextQueueOffset = queueOffset + 1
+    }
+    return { messages, nextQueueOffset, lost: 0 }
+  }
+
+  async #readIndex(request: ReadLimits & { readonly name: string }): Promise<LogicalRead> {
     const index = this.#current()
     const { names, runs } = index
     const nothing = { messages: [], nextQueueOffset: request.queueOffset, lost: 0 }
@@ -234,7 +326,7 @@ export class LogicalQueues {
     const { topic: name, queueOffset } = request
     const state = this.state(name)
     // A consumer of a queue that has been forgotten keeps its offset, above which the next message will be.
-    if (state === undefined && queueOffset > 0 && queueOffset <= this.nextQueueOffset(name))
+    if (queueOffset > (state?.max ?? 0) && queueOffset <= this.nextQueueOffset(name))
       return emptyResult('overflowOne', queueOffset, queueOffset, queueOffset)
     if (state === undefined) return emptyResult('noSuchQueue', 0, 0, 0)
     const { min, max } = state
@@ -364,6 +456,8 @@ export class LogicalQueues {
 
   /** The index, unless a snapshot is replacing it or has replaced `expected`. All messages would then appear to be deleted. */
   #current(expected = this.#deps.index()): LogicalIndex {
+    const refusal = this.#deps.store.olderRefusal()
+    if (refusal !== undefined) throw refusal
     if (!this.#deps.isSuspended() && expected === this.#deps.index()) return expected
     throw storeErrors.create('STORE_CLOSED', 'this node is installing a snapshot')
   }
@@ -373,7 +467,7 @@ export class LogicalQueues {
     return {
       name,
       topic: names.parentOf(row)?.topic ?? '',
-      min: names.get(row, Field.min),
+      min: Math.min(names.get(row, Field.min), this.carried.get(name)?.[0]?.queueOffset ?? Infinity),
       max: names.get(row, Field.next),
       lastStoredMs: names.get(row, Field.lastStoredMs),
     }

@@ -1,6 +1,7 @@
-/** The check of `raftmq doctor` for unconsumed messages that were or will be deleted, and for full topics. */
+/** The check of `raftmq doctor` for unconsumed messages that were or will be deleted, full topics and filling disks. */
 import type { RetentionReport } from '../../broker/extensions/topic-limits/operations.ts'
 import { formatDuration } from '../../lib/durations.ts'
+import { formatBytes } from '../../lib/format-bytes.ts'
 
 export interface ObservedRetention {
   readonly broker: string
@@ -16,6 +17,9 @@ interface RetentionFinding {
 
 const GUIDE = '(docs/operations/retention.md)'
 const LISTED_MAX = 10
+/** A disk is reported if it will be full within this time, or if this much of it cannot be deleted. */
+const FULL_WITHIN_MS = 24 * 3_600_000
+const KEPT_FRACTION = 3 / 4
 
 const REASONS = {
   age: 'the maximum age of the topic',
@@ -51,6 +55,7 @@ export function* retention({
     }
     const messages = ({ topic, group, messages: count }: { topic: string; group: string; messages: number }): string =>
       `${count} ${count === 1 ? 'message' : 'messages'} of ${topic} in ${broker} that ${group === '' ? 'no consumer group has' : `${group} has not`} consumed`
+    if (report.disk !== undefined) yield* fillingDisk(broker, report.disk)
     yield* listed(report.threatened, (threat) => {
       const when = threat.inMs === undefined || threat.inMs < 1_000 ? 'soon' : `in ${formatDuration(threat.inMs)}`
       return warning(
@@ -84,6 +89,36 @@ export function* retention({
         `Consume or purge those messages: "raftmq topic show ${report.pinnedBy}" names the consumer group ${GUIDE}.`,
       )
   }
+}
+
+function* fillingDisk(broker: string, disk: NonNullable<RetentionReport['disk']>): Iterable<RetentionFinding> {
+  const { fullInMs = Infinity, keptBytes, capacityBytes, holders, obstacle } = disk
+  if (fullInMs > FULL_WITHIN_MS && keptBytes < capacityBytes * KEPT_FRACTION) return
+  const trend = fullInMs > FULL_WITHIN_MS ? 'has little room left' : `will reject sends in about ${roughly(fullInMs)}`
+  const kept = `${formatBytes(keptBytes)} of the ${formatBytes(capacityBytes)} for its log cannot be deleted`
+  yield {
+    severity: fullInMs === 0 ? 'error' : 'warning',
+    problem: `${broker} ${fullInMs === 0 ? 'rejects sends' : trend}: ${kept}`,
+    fix:
+      obstacle === undefined
+        ? 'Add disk space, or release held messages (docs/operations/deployment.md#disk-space).'
+        : `Add disk space. Its segments are kept because ${obstacle}`,
+  }
+  for (const { topic, group, reason, bytes, release } of holders) {
+    if (bytes < keptBytes / 100) break
+    const size = `${formatBytes(bytes)} in ${broker}`
+    if (reason === 'outbox') yield warning(`messages for broker group ${group} hold ${size}`, `Start ${group}.`)
+    else
+      yield warning(
+        `${group === '' ? `${topic}, which has no consumers,` : `${group}, with ${reason} messages of ${topic},`} holds ${size}`,
+        `Consume them, or give them up: ${release}`,
+      )
+  }
+}
+
+function roughly(ms: number): string {
+  const unitMs = [3_600_000, 60_000].find((one) => ms >= 2 * one) ?? 1_000
+  return formatDuration(Math.ceil(ms / unitMs) * unitMs)
 }
 
 function* listed<Item>(items: readonly Item[], describe: (item: Item) => RetentionFinding): Iterable<RetentionFinding> {

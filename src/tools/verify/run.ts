@@ -101,6 +101,11 @@ export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
     } finally {
       await audit.close()
       history.close()
+      // The offsets of this group would hold every later message of the user's topic.
+      if (deps.topic !== undefined)
+        await admin.deleteGroup(liveGroup).catch((error: unknown) => {
+          print(`failed to delete the consumer group: ${errorMessage(error)}; run: raftmq group delete ${liveGroup}`)
+        })
     }
     const { startMs, endMs, observed } = window
     const isComplete = readError === undefined

@@ -21,10 +21,11 @@ import type { CompactionBudget } from './budget.ts'
 import { OffsetMap } from './offset-map.ts'
 import { bytesFrom, type QueueSizes } from './queue-bytes.ts'
 import { PAGE_BYTES, QUEUE_UNITS, type Rewrite, type Rewriter } from './rewriter.ts'
-import { type CompactedQueue, compactionCommands, type CompactionTable, keyOf } from './table.ts'
+import { type CompactedQueue, compactionCommands, type CompactionTable } from './table.ts'
 import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import { isBug } from '../../foundation/tasks/failures.ts'
+import { keyOf } from './page-table.ts'
 
 export interface CleanerDeps {
   readonly compactionTable: CompactionTable

@@ -12,7 +12,8 @@ import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { PAGE_BYTES, QUEUE_UNITS } from './rewriter.ts'
 import type { Survivors } from './survivors.ts'
-import type { CompactionTable, Page } from './table.ts'
+import type { Page } from './page-table.ts'
+import type { CompactionTable } from './table.ts'
 
 export interface CompactedContentsDeps {
   readonly compactionTable: CompactionTable

@@ -166,7 +166,7 @@ function runOnLeader(
       const queue = advancedQueue(command)
       if (queue === undefined) return
       deps.polls.arrived(queue.topic, queue.queueId, queue.queueOffset)
-      if (leadership.isReady) changed(queue)
+      if (leadership.isReady && compactionTable.isCompacted(queue.topic)) changed(queue)
     },
     topicDeleted: (topic) => compactionBudget.forget(topic),
     close() {

@@ -5,7 +5,6 @@
 import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import type { MessageStore } from '../../../store/index.ts'
-import { brokerError } from '../../foundation/common/errors.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { CompactedCopies, Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
@@ -72,16 +71,18 @@ export class Keeper implements RewrittenMessages, CompactedCopies {
     this.#deps.compactionBudget.admitCopy(topic, bytes)
   }
 
+  isCompacted(topic: string): boolean {
+    return this.#deps.compactionTable.isCompacted(topic)
+  }
+
   markersFrom(queue: Queue): number {
     return this.#deps.compactionTable.queue(queue)?.markersFrom ?? 0
   }
 
   async appendSurvivors(queue: Queue, span: QueueSpan, messages: readonly Survivor[]): Promise<void> {
-    const { compactionTable, rewriter, counters, leadership, cleaner } = this.#deps
+    const { rewriter, counters, leadership, cleaner } = this.#deps
     const { topic, queueId } = queue
     const { term } = leadership
-    if (!compactionTable.isCompacted(topic))
-      throw brokerError('BROKER_INVALID_PARAMETER', `the page has gaps, but topic ${topic} is not compacted`)
     // Advancing the end of the queue empties its consume queue, so all earlier messages must be rewritten into pages first.
     const { epoch, end } = await rewriter.open(queue)
     await rewriter.rewrite(queue, epoch, { from: end, to: span.from })

@@ -18,8 +18,9 @@ import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messa
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import type { Page } from './page-table.ts'
 import type { Survivors } from './survivors.ts'
-import { type CompactedQueue, compactionCommands, type CompactionTable, type Page, survivorDraft } from './table.ts'
+import { type CompactedQueue, compactionCommands, type CompactionTable, survivorDraft } from './table.ts'
 
 export interface RewriterDeps {
   readonly compactionTable: CompactionTable

@@ -1,4 +1,4 @@
-/** Serves the part of each compacted queue that is in pages, on every node. */
+/** Serves the part of a queue that is in pages, on every node. */
 import { Lease } from '../../../lib/buffer-pool.ts'
 import { frameRecordsStart } from '../../../message/entry-frame.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
@@ -16,31 +16,41 @@ import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
-import type { CompactionTable, Page } from './table.ts'
+import type { Page, PageTable } from './page-table.ts'
+import type { CompactionTable } from './table.ts'
 
-export interface SurvivorsDeps {
-  readonly compactionTable: CompactionTable
+export interface PageReaderDeps {
   readonly store: Pick<MessageStore, 'frameAt'>
   readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
   readonly leadership: Pick<Leadership, 'isReady'>
 }
 
-export class Survivors implements OlderMessages {
-  readonly keeps: Scope
-  readonly #deps: SurvivorsDeps
+export interface SurvivorsDeps extends PageReaderDeps {
+  readonly compactionTable: CompactionTable
+}
+
+type Pages = Pick<PageTable<object, Page>, 'pages' | 'pageFrom'>
+
+/** A page may reach beyond the end of the range that is asked for, where the log has the messages too. */
+export abstract class PageReader implements Omit<OlderMessages, 'keeps' | 'minQueueOffset' | 'recordAt'> {
+  readonly #deps: PageReaderDeps
+  readonly #table: Pages
   readonly #reportedLost = new WeakSet<Page>()
 
-  constructor(deps: SurvivorsDeps) {
+  constructor(deps: PageReaderDeps, table: Pages) {
     this.#deps = deps
-    this.keeps = deps.compactionTable.isCompacted
+    this.#table = table
   }
 
-  minQueueOffset(topic: string, queueId: number): number {
-    return this.#deps.compactionTable.queue({ topic, queueId })?.start ?? 0
-  }
+  /**
+   * Whether this node knows all pages of `range`. A follower with a full disk deletes segments before it has applied the
+   * pages that replace them, and its readers must not skip those messages.
+   */
+  protected abstract isComplete(range: QueueRange): boolean
 
-  endQueueOffset(topic: string, queueId: number): number {
-    return this.#deps.compactionTable.queue({ topic, queueId })?.end ?? 0
+  /** The entry of a page as readers see it. It must not modify `frame`. */
+  protected restored(frame: Buffer): Buffer {
+    return frame
   }
 
   /** Reads from one page. */
@@ -70,9 +80,9 @@ export class Survivors implements OlderMessages {
 
   async firstAtTime(range: QueueRange, timestampMs: number): Promise<number | undefined> {
     for (let { from } = range; ; ) {
-      const pages = this.#deps.compactionTable.pages(range)
+      const pages = this.#table.pages(range)
       const page = pages.find(({ last, latestMs }) => last >= from && latestMs >= timestampMs)
-      if (page === undefined) return void this.#requireComplete(range)
+      if (page === undefined || page.first >= range.end) return void this.#requireComplete(range)
       const found = await this.#withPage({ ...range, from: Math.max(from, page.first) }, (frame, start) => {
         for (let at = start; at < frame.length; at += recordSize(frame, at))
           if (recordStoreTimestampMs(frame, at) >= timestampMs) return recordQueueOffset(frame, at)
@@ -86,7 +96,7 @@ export class Survivors implements OlderMessages {
   /** Exact for whole pages, and interpolated within one. */
   bytes({ from, end, ...queue }: QueueRange): number {
     let total = 0
-    for (const { first, last, bytes } of this.#deps.compactionTable.pages(queue)) {
+    for (const { first, last, bytes } of this.#table.pages(queue)) {
       const covered = Math.min(last + 1, end) - Math.max(first, from)
       if (covered > 0) total += Math.round((bytes * covered) / (last + 1 - first))
     }
@@ -96,14 +106,13 @@ export class Survivors implements OlderMessages {
   /** A page that `range` covers in part may be counted in full. */
   count({ from, end, ...queue }: QueueRange): number {
     let total = 0
-    for (const { first, last, count } of this.#deps.compactionTable.pages(queue))
+    for (const { first, last, count } of this.#table.pages(queue))
       total += Math.max(0, Math.min(count, Math.min(last + 1, end) - Math.max(first, from)))
     return total
   }
 
-  /** Survivors are in the log, so its key index and `MessageStore.recordAt` find them. */
+  /** Survivors are in the log, so its key index finds them. */
   byKey = (): Promise<readonly Buffer[]> => Promise.resolve([])
-  recordAt = (): Promise<undefined> => Promise.resolve(undefined)
 
   /** A copy of the records of `page`; undefined if the table no longer has it. */
   async recordsOf(queue: Queue, page: Page): Promise<Buffer | undefined> {
@@ -120,14 +129,16 @@ export class Survivors implements OlderMessages {
    */
   async #withPage<T>(range: QueueRange, use: (frame: Buffer, at: number, after: number) => T): Promise<T> {
     for (;;) {
-      const page = this.#deps.compactionTable.pageFrom(range, range.from)
-      if (page === undefined) return use(NO_FRAME, 0, this.#requireComplete(range))
+      const page = this.#table.pageFrom(range, range.from)
+      if (page === undefined || page.first >= range.end) return use(NO_FRAME, 0, this.#requireComplete(range))
       const lease = new Lease()
       const frame = await this.#frameOf(range, page, lease)
       if (frame === undefined) continue
       let at = recordsStart(frame)
       while (at < frame.length && recordQueueOffset(frame, at) < range.from) at += recordSize(frame, at)
-      const result = use(frame, at, page.last + 1)
+      let end = page.last < range.end ? frame.length : at
+      while (end < frame.length && recordQueueOffset(frame, end) < range.end) end += recordSize(frame, end)
+      const result = use(frame.subarray(0, end), at, Math.min(range.end, page.last + 1))
       lease.end()
       return result
     }
@@ -135,13 +146,13 @@ export class Survivors implements OlderMessages {
 
   /** Undefined if the page was replaced during the read, and empty if no replica has a valid copy. */
   async #frameOf(queue: Queue, page: Page, lease: Lease): Promise<Buffer | undefined> {
-    const { store, compactionTable, corruptMessages, leadership } = this.#deps
+    const { store, corruptMessages, leadership } = this.#deps
     const frame = await store.frameAt(page.offset, lease).catch((error: unknown) => {
       if (corruptMessages.isUnrecoverable(error)) return NO_FRAME
       throw error
     })
-    if (frame !== undefined && frame !== NO_FRAME) return frame
-    if (compactionTable.pageFrom(queue, page.first) !== page) return undefined
+    if (frame !== undefined && frame !== NO_FRAME) return this.restored(frame)
+    if (this.#table.pageFrom(queue, page.first) !== page) return undefined
     if (frame === undefined && !leadership.isReady) throw catchingUp(queue)
     if (!this.#reportedLost.has(page))
       corruptMessages.recordSkipped(queue.topic, { queueId: queue.queueId, queueOffset: page.first }, page.count)
@@ -149,14 +160,37 @@ export class Survivors implements OlderMessages {
     return NO_FRAME
   }
 
-  /**
-   * Returns the end of `range` if there is no survivor after the last page. A follower with a full disk deletes segments before it
-   * has applied the pages that replace them, and its readers must not skip those messages.
-   */
+  /** Returns the end of `range`, which has no further page. */
   #requireComplete(range: QueueRange): number {
-    const { topic, queueId, end } = range
-    if (end > this.endQueueOffset(topic, queueId) && !this.#deps.leadership.isReady) throw catchingUp(range)
-    return end
+    if (!this.isComplete(range) && !this.#deps.leadership.isReady) throw catchingUp(range)
+    return range.end
+  }
+}
+
+/** The pages of a compacted queue replace all its messages before their end. */
+export class Survivors extends PageReader implements OlderMessages {
+  readonly keeps: Scope
+  readonly #table: CompactionTable
+
+  constructor(deps: SurvivorsDeps) {
+    super(deps, deps.compactionTable)
+    this.#table = deps.compactionTable
+    this.keeps = deps.compactionTable.isCompacted
+  }
+
+  minQueueOffset(topic: string, queueId: number): number {
+    return this.#table.queue({ topic, queueId })?.start ?? 0
+  }
+
+  endQueueOffset(topic: string, queueId: number): number {
+    return this.#table.queue({ topic, queueId })?.end ?? 0
+  }
+
+  /** A survivor of compaction has a new offset, at which `MessageStore.recordAt` finds it. */
+  recordAt = (): Promise<undefined> => Promise.resolve(undefined)
+
+  protected isComplete({ topic, queueId, end }: QueueRange): boolean {
+    return end <= this.endQueueOffset(topic, queueId)
   }
 }
 
@@ -165,7 +199,7 @@ const NO_FRAME = Buffer.alloc(0)
 const recordsStart = (frame: Buffer): number => (frame === NO_FRAME ? 0 : frameRecordsStart(frame, 0))
 
 const catchingUp = ({ topic, queueId }: Queue): Error =>
-  busy(`this node does not have all compacted messages of queue ${queueId} of ${topic} yet`)
+  busy(`this node does not have all older messages of queue ${queueId} of ${topic} yet`)
 
 function matches(record: Buffer, { tagsCodes, accept }: PullRequest): boolean {
   const hasTag = tagsCodes?.has(tagsCode(findProperty(recordProperties(record, 0), PropertyName.TAGS)))

@@ -5,30 +5,16 @@
  */
 import { assert, present } from '../../../lib/assert.ts'
 import { isCount, isNumber, isObject, isString, struct, tupleOf } from '../../../lib/guards.ts'
-import { partitionPoint } from '../../../lib/partition-point.ts'
-import { frameOffset, frameRecordsStart } from '../../../message/entry-frame.ts'
 import { draftFrom } from '../../../message/real-destination.ts'
-import { type RecordDraft, recordQueueOffset, recordSize, recordStoreTimestampMs } from '../../../message/record.ts'
+import type { RecordDraft } from '../../../message/record.ts'
 import type { TableDeps } from '../../foundation/api/feature.ts'
 import { advanceQueue, type QueueStart, startOf } from '../../foundation/common/queue-commands.ts'
 import { command, commandHandlers, defineCommands, isAnyNumber } from '../../foundation/common/commands.ts'
 import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
-import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
 import { isCompacted, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import { indexedUnder, type Scope } from '../../foundation/common/scopes.ts'
-
-export interface Page {
-  /** The queue offsets of its first and last record. */
-  readonly first: number
-  readonly last: number
-  /** The CommitLog offset of its entry. */
-  readonly offset: number
-  readonly count: number
-  readonly bytes: number
-  /** The latest store time of its records. */
-  readonly latestMs: number
-}
+import { keyOf, type Page, pageFields, pageIn, PageTable } from './page-table.ts'
 
 export interface Progress {
   /** No two messages before this queue offset have the same key. */
@@ -60,7 +46,6 @@ export interface CompactionTableDeps extends Pick<TableDeps, 'applying'> {
 
 const TABLE = 'compaction'
 const EXEMPTION = { exempt: 'the topics budget covers the rows of each queue, and compactedMessages the further pages' }
-const NO_PAGES: readonly Page[] = []
 
 const progressFields = {
   cleaned: isCount,
@@ -76,18 +61,9 @@ const isQueueRow = struct<CompactedQueue>({
   start: isCount,
   end: isCount,
 })
-const isPage = struct<Page>({
-  first: isCount,
-  last: isCount,
-  offset: isCount,
-  count: isCount,
-  bytes: isCount,
-  latestMs: isNumber,
-})
+const isPage = struct<Page>(pageFields)
 type EncodedQueue = readonly [topic: string, queueId: number]
 const isQueue = tupleOf(isString, isCount)
-
-export const keyOf = ({ topic, queueId }: Queue): string => `${topic}@${queueId}`
 
 export const compactionCommands = defineCommands(TABLE, {
   /** Adds the queue's row. */
@@ -122,36 +98,17 @@ export const compactionCommands = defineCommands(TABLE, {
   advance: advanceQueue<[from: number]>(isAnyNumber),
 })
 
-export class CompactionTable extends RowTable<CompactedQueue | Page> implements ReplicatedTable {
+export class CompactionTable extends PageTable<CompactedQueue, Page> implements ReplicatedTable {
   readonly name = TABLE
   readonly budget = EXEMPTION
   readonly isCompacted: Scope
   readonly #deps: CompactionTableDeps
-  readonly #byTopic = this.stored.indexBy(keyPart(0))
-  /** By queue, in queue order. */
-  readonly #pages = new Map<string, Page[]>()
 
   constructor(deps: CompactionTableDeps) {
     super(EXEMPTION, { decode })
     this.#deps = deps
     const byPolicy = deps.topics.indexBy((topic) => (isCompacted(topic) ? 'compacted' : undefined))
     this.isCompacted = indexedUnder(byPolicy, 'compacted')
-  }
-
-  queue(queue: Queue): CompactedQueue | undefined {
-    const row = this.stored.get(keyOf(queue))
-    return row !== undefined && 'epoch' in row ? row : undefined
-  }
-
-  /** The array changes in place. */
-  pages(queue: Queue): readonly Page[] {
-    return this.#pages.get(keyOf(queue)) ?? NO_PAGES
-  }
-
-  /** The page with the first survivor at or after `queueOffset`. */
-  pageFrom(queue: Queue, queueOffset: number): Page | undefined {
-    const pages = this.pages(queue)
-    return pages[partitionPoint(pages, ({ last }) => last < queueOffset)]
   }
 
   readonly apply = commandHandlers(compactionCommands, {
@@ -175,23 +132,8 @@ export class CompactionTable extends RowTable<CompactedQueue | Page> implements 
     if (!this.isCompacted(queue.topic)) return
     const { index: epoch } = this.#deps.applying()
     const progress = { cleaned: start, cleanedMs: 0, graceEnd: 0, graceFromMs: 0, markersFrom: 0 }
-    this.#setPages(queue, { from: 0, next: Infinity }, undefined)
+    this.setPages(queue, { from: 0, next: Infinity }, undefined)
     this.stored.set(keyOf(queue), { ...progress, epoch, version: String(epoch), start, end: start })
-  }
-
-  forgetTopic(topic: string): void {
-    for (const key of this.#byTopic.get(topic)) {
-      this.stored.delete(key)
-      this.#pages.delete(key)
-    }
-  }
-
-  override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    super.load(rows)
-    this.#pages.clear()
-    for (const [key, row] of this.stored.entries())
-      if ('first' in row) this.#pagesOf(key.slice(0, key.lastIndexOf('@'))).push(row)
-    for (const pages of this.#pages.values()) pages.sort((a, b) => a.first - b.first)
   }
 
   /** It keeps the version, because it adds messages only after those that a `replace` in flight has read. */
@@ -202,24 +144,8 @@ export class CompactionTable extends RowTable<CompactedQueue | Page> implements 
   }
 
   #replace(queue: Queue, row: CompactedQueue, span: QueueSpan, frame: Buffer | undefined): void {
-    this.#setPages(queue, span, pageIn(present(frame, 'the frame of a page')))
+    this.setPages(queue, span, pageIn(present(frame, 'the frame of a page')))
     this.stored.set(keyOf(queue), { ...row, end: Math.max(row.end, span.next) })
-  }
-
-  #setPages(queue: Queue, { from, next }: QueueSpan, page: Page | undefined): void {
-    const key = keyOf(queue)
-    const pages = this.#pagesOf(key)
-    const at = partitionPoint(pages, ({ first }) => first < from)
-    const count = partitionPoint(pages, ({ first }) => first < next) - at
-    for (const { first } of pages.splice(at, count, ...(page ? [page] : []))) this.stored.delete(`${key}@${first}`)
-    if (page !== undefined) this.stored.set(`${key}@${page.first}`, page)
-    if (pages.length === 0) this.#pages.delete(key)
-  }
-
-  #pagesOf(key: string): Page[] {
-    let pages = this.#pages.get(key)
-    if (pages === undefined) this.#pages.set(key, (pages = []))
-    return pages
   }
 }
 
@@ -239,18 +165,6 @@ export function survivorsEntry(
     command: compactionCommands.advance({ topic, queueId, queueOffset: next }, from),
     drafts: messages.map(survivorDraft),
   }
-}
-
-function pageIn(frame: Buffer): Page | undefined {
-  const start = frameRecordsStart(frame, 0)
-  if (start >= frame.length) return undefined
-  let [count, last, latestMs] = [0, 0, -Infinity]
-  for (let at = start; at < frame.length; at += recordSize(frame, at), count++) {
-    last = recordQueueOffset(frame, at)
-    latestMs = Math.max(latestMs, recordStoreTimestampMs(frame, at))
-  }
-  const first = recordQueueOffset(frame, start)
-  return { first, last, offset: frameOffset(frame, 0), count, bytes: frame.length - start, latestMs }
 }
 
 function decode(value: unknown, key: string): CompactedQueue | Page {

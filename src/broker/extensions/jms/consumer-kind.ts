@@ -1,9 +1,17 @@
 /** The progress of JMS consumers. The committed offset of their group is only its first unacknowledged message. */
+import { compileSelector, type Selector } from '../../../filter/jms-selector.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import { pace } from '../../../lib/pacing.ts'
+import { decodeProperties } from '../../../message/properties.ts'
+import { recordBornTimestampMs, recordProperties } from '../../../message/record.ts'
 import type { ConsumerKind } from '../../foundation/progress/consumer-kind.ts'
 import { isTemporaryTopic } from '../../../message/topic-name.ts'
 import type { DestinationsTable } from './destinations-table.ts'
 
-export function jmsConsumers(table: Pick<DestinationsTable, 'backlogs' | 'subscriptions'>): ConsumerKind {
+/** Each term of a selector may scan a whole property. This converts that bound to the units of `pace`. */
+const COMPARISONS_PER_UNIT = 2_000
+
+export function jmsConsumers(table: Pick<DestinationsTable, 'backlogs' | 'subscriptions'>, clock: Clock): ConsumerKind {
   return {
     isTransient: isTemporaryTopic,
     *durableSubscriptions() {
@@ -11,6 +19,18 @@ export function jmsConsumers(table: Pick<DestinationsTable, 'backlogs' | 'subscr
         if (kind === 'durable') yield { topic, group }
     },
     nextOf: (queue) => table.backlogs.get(queue)?.next,
+    filterOf({ topic, group }) {
+      // The selector belongs to the subscription, because changing it discards the backlog.
+      const subscription = table.subscriptions.get(group)
+      if (subscription?.topic !== topic || subscription.selector === '') return undefined
+      let selector: Selector | undefined
+      return async (record) => {
+        const encoded = recordProperties(record, 0)
+        await pace(clock, 5 + (subscription.selector.length * encoded.length) / COMPARISONS_PER_UNIT)
+        selector ??= compileSelector(subscription.selector)
+        return selector({ properties: decodeProperties(encoded), bornTimestampMs: recordBornTimestampMs(record, 0) })
+      }
+    },
     unacknowledgedOf(queue) {
       const queueOffsets = table.backlogs.get(queue)?.unacknowledged
       return queueOffsets && { count: queueOffsets.size, first: queueOffsets.first() ?? Infinity, queueOffsets }

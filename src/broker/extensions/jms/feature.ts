@@ -75,7 +75,7 @@ export const jmsFeature = defineFeature({
     return { jmsTable }
   },
   services(deps: JmsDeps) {
-    deps.progress.register(jmsConsumers(deps.jmsTable))
+    deps.progress.register(jmsConsumers(deps.jmsTable, deps.clock))
     return { destinations: deps.listen(new DestinationServices({ ...deps, table: deps.jmsTable })) }
   },
   handlers: destinationHandlers,

@@ -66,6 +66,7 @@ export const liteFeature = defineFeature({
     const liteProgress = new LiteProgress(deps)
     deps.progress.register({
       countOf: (binding) => liteProgress.lagOf(binding),
+      filterOf: (queue) => liteProgress.filterOf(queue),
       stateOf: (queue, message) => liteProgress.stateOf(queue, message),
     })
     const recipients = new PopRecipients(deps, {

@@ -179,6 +179,28 @@ export class LiteProgress {
     return inParent < scanned ? passed : { state: 'waiting' }
   }
 
+  /** See `ConsumerKind.filterOf`. The group's offset stays at its slowest key, while it consumes the other keys. */
+  filterOf(queue: GroupQueue): ((record: Buffer) => boolean) | undefined {
+    const { groups, liteCursors } = this.#deps
+    const group = groups.get(queue.group)
+    if (boundTopicOf(group) !== queue.topic) return undefined
+    return (record) => {
+      const scanned = isWildcard(group) ? (liteCursors.get(queue)?.next[queue.queueId] ?? 0) : Infinity
+      return recordQueueOffset(record, 0) >= scanned || this.#isUnconsumed(queue, record)
+    }
+  }
+
+  /** A wildcard group must have scanned the record. */
+  #isUnconsumed(binding: Binding, record: Buffer): boolean {
+    const { liteKeys, groups, store } = this.#deps
+    const listing = keyIn(binding.topic, record)
+    if (listing === undefined) return false
+    const next = isWildcard(groups.get(binding.group))
+      ? (liteKeys.get(prefixOf(binding) + listing.key)?.next ?? Infinity)
+      : this.settledIn(binding, listing.key)
+    return listing.queueOffset >= next && store.logical.state(liteQueueName(binding.topic, listing.key)) !== undefined
+  }
+
   #storedIn(topic: string): number {
     const { store } = this.#deps
     return sumOf(store.queueIds(topic), (queueId) => store.queueBounds(topic, queueId)?.max ?? 0)
@@ -206,18 +228,12 @@ export class LiteProgress {
   async #advance(binding: Binding, queueId: number): Promise<void> {
     const { liteKeys, liteCursors, liteProposer, offsets, groups, store, corruptMessages, clock } = this.#deps
     const { topic, group } = binding
-    const [cursor, wildcard, prefix] = [liteCursors.get(binding), isWildcard(groups.get(group)), prefixOf(binding)]
+    const cursor = liteCursors.get(binding)
+    const wildcard = isWildcard(groups.get(group))
     const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
     const from = offsets.get(topic, group, queueId) ?? 0
     const end = wildcard ? (cursor?.next[queueId] ?? 0) : max
-    const isUnconsumed = (record: Buffer): boolean => {
-      const listing = keyIn(topic, record)
-      if (listing === undefined) return false
-      const next = wildcard
-        ? (liteKeys.get(prefix + listing.key)?.next ?? Infinity)
-        : this.settledIn(binding, listing.key)
-      return listing.queueOffset >= next && store.logical.state(liteQueueName(topic, listing.key)) !== undefined
-    }
+    const isUnconsumed = (record: Buffer): boolean => this.#isUnconsumed(binding, record)
     const spend = workMeter(clock)
     let to = wildcard && liteKeys.countOf(group) === 0 ? end : Math.max(from, min)
     // The reads start small, because the first message is often the one that held the offset before.

@@ -41,7 +41,7 @@ export const logicalQueueFeature = defineFeature({
     deps.retentionPolicy.addRule((topic, previous) => attributesProblem(deps, topic, previous))
     deps.writeGuards.chargeListings = (sends) => nameBudget.admit(sends)
     deps.topicDependents.add({
-      immovableState: (topic) => (deps.store.logical.count(topic) > 0 ? 'logical queues' : undefined),
+      immovableState: (topic) => (deps.store.logical.isParent(topic) ? 'logical queues' : undefined),
     })
     maintain(deps, nameBudget)
     return { nameBudget }

@@ -8,7 +8,7 @@ export interface MqttConsumersDeps {
 }
 
 /** No consumer group can have this name. */
-const MQTT_SESSIONS = 'MQTT sessions'
+export const MQTT_SESSIONS = 'MQTT sessions'
 
 export function mqttConsumers({ mqttTable }: MqttConsumersDeps): ConsumerKind {
   return {

@@ -8,8 +8,9 @@ import { MqttServices, type MqttServicesDeps } from './mqtt-services.ts'
 import { mqttOperations } from './operations.ts'
 import { MqttTable } from './table.ts'
 import type { Holdings } from '../protocol-state/holdings.ts'
-import { mqttConsumers } from './consumer-kind.ts'
+import { mqttConsumers, MQTT_SESSIONS } from './consumer-kind.ts'
 import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
+import { receivableFilter } from './receivable.ts'
 
 type MqttDeps = BasicDeps &
   Omit<MqttServicesDeps, 'table'> & {
@@ -35,6 +36,9 @@ export const mqttFeature = defineFeature({
   }),
   services(deps: MqttDeps) {
     deps.progress.register(mqttConsumers(deps))
+    deps.progress.register({
+      filterOf: ({ group }) => (group === MQTT_SESSIONS ? receivableFilter(deps.mqttTable, deps.clock) : undefined),
+    })
     deps.topicDependents.add({ whyNeeded: (topic) => (topic === MQTT_TOPIC ? whyTopicIsNeeded(deps) : undefined) })
     return { mqtt: deps.listen(new MqttServices({ ...deps, table: deps.mqttTable })) }
   },

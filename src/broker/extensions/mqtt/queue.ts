@@ -15,6 +15,7 @@ import { recordsIn } from './records.ts'
 import type { MqttTable } from './table.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { Placements } from '../protocol-state/placements.ts'
+import { recordQueueOffset } from '../../../message/record.ts'
 
 export interface MqttQueueDeps {
   readonly table: MqttTable
@@ -60,7 +61,8 @@ export class MqttQueue {
           if (queueOffset >= this.end)
             throw brokerError('BROKER_NOT_LEADER', `message ${queueOffset} is not applied yet`)
           const record = this.#deps.table.retained.recordAt(queueOffset) ?? (await this.read(queueOffset, 1)).slices[0]
-          records.push(record)
+          // A read from a gap between carried messages returns the next message.
+          records.push(record !== undefined && recordQueueOffset(record, 0) > queueOffset ? undefined : record)
           bytes += record?.length ?? 0
         }
         return { records }

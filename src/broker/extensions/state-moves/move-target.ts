@@ -58,11 +58,11 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
       })
     },
 
-    copyPlacedMessages({ topic, body, ...move }) {
+    copyPlacedMessages({ topic, body, span, ...move }) {
       const queue = { topic, queueId: 0 }
       return copier.exclusively(queue, () => {
         receiving(move, topic)
-        return topics.has(topic) ? copier.append(queue, decodeRecords(body)) : Promise.resolve(false)
+        return topics.has(topic) ? copier.append(queue, decodeRecords(body), span) : Promise.resolve(false)
       })
     },
 

@@ -74,7 +74,14 @@ export const stateMoveOperations = defineOperations({
 
   /** Appends records to the copy of the topic. Returns false unless they start at the end of that copy. */
   copyPlacedMessages: operation({
-    request: shape({ ...move, topic: field.name, body: field.payload }),
+    request: shape({
+      ...move,
+      topic: field.name,
+      body: field.payload,
+      /** The queue offsets that the records are from, if there are gaps between them. */
+      span: maybe(shape({ from: isCount, next: isCount })),
+    }),
+    addedFields: ['span'],
     result: isBoolean,
     runsOn: 'leader',
     ...internal,

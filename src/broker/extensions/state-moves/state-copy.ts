@@ -104,9 +104,10 @@ export class StateCopy {
           ...this.#move,
           topic,
           body: page.body,
+          ...(page.next > end + page.count && { span: { from: end, next: page.next } }),
         }))
       this.#continue(isStored)
-      end += page?.count ?? 0
+      end = page?.next ?? end
     }
   }
 

@@ -35,7 +35,7 @@ export type TopicLimitDeps = BasicDeps &
     readonly retryExpiry: RetryExpiry
     readonly store: MessageStore
     readonly retention: RetentionService
-    readonly logHolds: Pick<LogHolds, 'addPin'>
+    readonly logHolds: Pick<LogHolds, 'addSource'>
     readonly writeGuards: Pick<WriteGuards, 'room'>
     readonly queueFloors: QueueFloors
   }
@@ -69,12 +69,7 @@ export const topicLimitFeature = defineFeature({
     const parts = { contents: listen(new Contents(deps)), pendingCounts: listen(new PendingCounts(deps)) }
     const logGuard = new LogGuard({ ...deps, ...parts })
     retention.guard = logGuard
-    deps.logHolds.addPin({
-      reason: 'a topic that rejects sends at a limit has unconsumed messages in the oldest one; raftmq doctor names it',
-      // An abandoned consumer group must not hold back the log, and so stop the whole broker group, for longer than the log's retention.
-      offset: async (_wanted, expendable) =>
-        Math.max(expendable, (await logGuard.firstProtected())?.offset ?? Infinity),
-    })
+    deps.logHolds.addSource(logGuard)
     const gates = listen(new Gates({ ...deps, ...parts }))
     deps.writeGuards.room = gates
     const remover = listen(new Remover({ ...deps, ...parts }))

@@ -14,6 +14,7 @@ import { type Cause, largestCounts, type Unconsumed } from './deletions.ts'
 import type { Floors } from './floors.ts'
 import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import { countUnconsumed, protectedGroups } from './unconsumed.ts'
+import type { Hold, HoldQuery } from '../../foundation/progress/hold.ts'
 
 export interface LogGuardDeps {
   readonly floors: Pick<Floors, 'topicsThat'>
@@ -21,7 +22,7 @@ export interface LogGuardDeps {
   readonly contents: Contents
   readonly progress: ConsumerProgress
   readonly retentionPolicy: RetentionPolicy
-  readonly store: Pick<MessageStore, 'topics' | 'units' | 'queueOffsetAt'>
+  readonly store: Pick<MessageStore, 'topics' | 'queueOffsetAt'>
   readonly clock: Clock
 }
 
@@ -53,30 +54,33 @@ export class LogGuard {
     return this.#longest.ageMs
   }
 
-  /** The CommitLog offset of the first unconsumed message that a limit protects, and its topic. */
-  async firstProtected(): Promise<{ offset: number; topic: string } | undefined> {
-    const { floors, topics, progress, retentionPolicy, store, clock } = this.#deps
+  /** The unconsumed messages that a limit protects. */
+  async *holds({ includes }: HoldQuery): AsyncGenerator<Hold> {
+    const { floors, topics, progress, clock } = this.#deps
     const spend = workMeter(clock)
-    let first: { offset: number; topic: string } | undefined
     for (const topic of floors.topicsThat('rejects')) {
       const config = topics.get(topic)
-      if (config === undefined || retentionPolicy.keeperOf(config) !== undefined) continue
-      const backlog = await progress.slowest(topic, { basis: 'reported', groups: protectedGroups(progress, config) })
-      for (const { queueId, min } of backlog?.spans ?? []) {
-        const [unit] = await store.units(topic, queueId, { from: min, count: 1 })
-        if (unit !== undefined && unit.offset < (first?.offset ?? Infinity)) first = { offset: unit.offset, topic }
-        await spend(READ_UNITS)
+      const spans = progress.spans(topic).filter(({ queueId }) => includes(topic, queueId))
+      for (const group of config === undefined || spans.length === 0 ? [] : protectedGroups(progress, config)) {
+        for (const { queueId } of spans) yield { ...progress.holdOf({ topic, group, queueId }), reason: 'protected' }
+        await spend(3 * spans.length)
       }
       await spend(READ_UNITS)
     }
-    return first
+  }
+
+  /** Like `count`, for carried messages. */
+  readonly countCarried = async (topic: string, spans: readonly Span[], isExpired: boolean) => {
+    const counts = await countUnconsumed(this.#deps.progress, topic, spans)
+    return counts.length === 0 ? undefined : ([isExpired ? 'retention' : 'disk', counts] satisfies [Cause, Unconsumed])
   }
 
   /** The unconsumed messages that a move of the log start deletes. Undefined if there are none. */
-  async count({ from, to, isForced }: LogDeletion): Promise<readonly [Cause, Unconsumed] | undefined> {
+  async count({ from, to, isForced, held }: LogDeletion): Promise<readonly [Cause, Unconsumed] | undefined> {
     const { topics, contents, progress, retentionPolicy, store, clock } = this.#deps
     const spend = workMeter(clock)
     const counts: Unconsumed[number][] = []
+    const carried = new Map(held.map((queue) => [`${queue.topic}@${queue.queueId}`, queue]))
     for (const topic of Array.from(store.topics())) {
       const config = topics.get(topic)
       if (config === undefined || retentionPolicy.keeperOf(config) !== undefined) continue
@@ -86,7 +90,9 @@ export class LogGuard {
         // An earlier move has counted what lies before `from`, although the queues may not have dropped it yet.
         const min = await store.queueOffsetAt(topic, queueId, from, span)
         const max = await store.queueOffsetAt(topic, queueId, to, { min, max: span.max })
-        if (min < max) spans.push({ queueId, min, max })
+        const inRange = { queueId, min, max }
+        for (const deleted of carried.get(`${topic}@${queueId}`)?.outside(inRange) ?? [inRange])
+          if (deleted.min < deleted.max) spans.push(deleted)
         await spend(READ_UNITS)
       }
       for (const count of await countUnconsumed(progress, topic, spans)) counts.push(count)

@@ -17,6 +17,7 @@ import { defineOperations, operation } from '../../foundation/api/operation.ts'
 import { noPermissions, onCluster, onNamed, onTopic } from '../../foundation/api/permissions.ts'
 import { noFields, none } from '../../foundation/api/shapes.ts'
 import { Cause } from './deletions.ts'
+import { Forecast } from '../../foundation/maintenance/disk-forecast.ts'
 
 const Limit = literal('age', 'bytes', 'backlog')
 const Policy = literal(...LIMIT_POLICIES)
@@ -63,6 +64,8 @@ export const RetentionReport = shape({
   overlong: arrayOf(shape({ topic: isString, maxAgeMs: isNumber })),
   /** The topic whose protected messages keep segments that are due for deletion. */
   pinnedBy: maybe(isString),
+  /** Absent while the log is small for its disk. */
+  disk: maybe(Forecast),
 })
 export type RetentionReport = Guarded<typeof RetentionReport>
 

@@ -15,6 +15,8 @@ import type { RetentionReport, TopicStorage } from './operations.ts'
 import { type Backlog, type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import type { PendingCounts } from './pending.ts'
 import { protectedGroups } from './unconsumed.ts'
+import { sumOf } from '../../foundation/common/budgets.ts'
+import type { DiskForecast } from '../../foundation/maintenance/disk-forecast.ts'
 
 export interface ReportsDeps {
   readonly topics: Pick<Topics, 'get'>
@@ -25,8 +27,9 @@ export interface ReportsDeps {
   readonly pendingCounts: Pick<PendingCounts, 'of'>
   readonly logGuard: LogGuard
   readonly retentionPolicy: RetentionPolicy
-  readonly retention: Pick<RetentionService, 'nowMs' | 'threatenedOffset' | 'dueOffset'>
-  readonly store: Pick<MessageStore, 'topics' | 'queueOffsetAt'>
+  readonly retention: Pick<RetentionService, 'nowMs' | 'threatenedOffset' | 'blocker'>
+  readonly diskForecast: Pick<DiskForecast, 'measure'>
+  readonly store: Pick<MessageStore, 'topics' | 'queueOffsetAt' | 'gapsIn'>
   readonly clock: Clock
 }
 
@@ -51,13 +54,15 @@ export class Reports {
     const { topicName: topic } = config
     const { maxAgeMs: ownAgeMs, discards: _discards, rejects, ...limits } = limitsOf(config)
     const spans = contents.spans(topic)
+    const hasNoKeeper = retentionPolicy.keeperOf(config) === undefined
+    const gaps = hasNoKeeper ? sumOf(spans, (span) => this.#deps.store.gapsIn(topic, span.queueId, span)) : 0
     const maxAgeMs = retentionPolicy.maxAgeMs(config)
     const backlog = rejects
       ? await progress.slowest(topic, { basis: 'receivable', spans, groups: protectedGroups(progress, config) })
       : undefined
     return {
       topic,
-      messages: messagesIn(spans),
+      messages: messagesIn(spans) - gaps,
       ...(await contents.sizeOf(topic, spans)),
       keeper: retentionPolicy.keeperOf(config)?.name,
       oldestMs: await this.#oldestMs(topic, spans),
@@ -92,7 +97,6 @@ export class Reports {
           : await progress.slowest(topic, { basis: 'receivable', groups: protectedGroups(progress, config) })
       full.push({ topic, limit, group: slowest?.group })
     }
-    const pin = await logGuard.firstProtected()
     return {
       threatened: threatened
         .sort((a, b) => (a.inMs ?? 0) - (b.inMs ?? 0) || b.messages - a.messages)
@@ -100,7 +104,8 @@ export class Reports {
       deleted: latest(deletions.all().filter(({ lastMs }) => clock.nowMs() - lastMs < DELETED_WITHIN_MS)),
       full: full.slice(0, LISTED_MAX),
       overlong: logGuard.olderThan(retentionPolicy.logAgeMs).slice(0, LISTED_MAX),
-      pinnedBy: pin !== undefined && pin.offset < retention.dueOffset ? pin.topic : undefined,
+      pinnedBy: retention.blocker?.reason === 'protected' ? retention.blocker.topic : undefined,
+      disk: await this.#deps.diskForecast.measure(),
     }
   }
 

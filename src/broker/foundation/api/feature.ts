@@ -58,7 +58,7 @@ export interface Lifecycle {
 }
 
 /** Passes a change in one table on to all others, within the same entry. */
-export type Cascades = Required<Omit<TableListener, 'forgetTopic' | 'queueRestarted'>> & {
+export type Cascades = Required<Omit<TableListener, 'forgetTopic' | 'queueRestarted' | 'logicalQueuesRemoved'>> & {
   /** `row` is undefined if the topic did not exist. `readers` are the groups whose offsets restart at 0. */
   deleteTopic(this: void, topic: string, row: TopicQueueCount | undefined, readers: readonly string[]): void
 }

@@ -128,6 +128,8 @@ export interface TableListener {
   forgetTopic?(topic: string, readers: TopicReaders): void
   /** The queue was emptied (`restartQueue`), and its next message gets `queueOffset`. */
   queueRestarted?(start: { readonly topic: string; readonly queueId: number; readonly queueOffset: number }): void
+  /** The logical queues no longer list their messages before `max` (`removeLogicalQueues`). */
+  logicalQueuesRemoved?(queues: readonly (readonly [name: string, max: number])[]): void
   forgetGroup?(group: string, withOffsets: boolean): void
   offsetReset?(queue: { readonly topic: string; readonly group: string; readonly queueId: number }): void
 }

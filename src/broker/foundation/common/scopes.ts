@@ -22,6 +22,12 @@ export const indexedUnder =
   (topic) =>
     index.has(value, topic)
 
+/** The topics under which a secondary index has rows. */
+export const valuesOf =
+  (index: Pick<SetMap, 'count'>): Scope =>
+  (topic) =>
+    index.count(topic) > 0
+
 /** `prefixes` may grow later. */
 export const withPrefix =
   (prefixes: readonly string[]): Scope =>

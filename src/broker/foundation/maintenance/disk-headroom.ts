@@ -57,6 +57,16 @@ export class DiskHeadroom {
     this.#limitOffset = this.#checkedOffset + availableBytes
   }
 
+  /** Lets the log grow by `bytes` more until the next check. */
+  extend(bytes: number): void {
+    if (!this.isExhausted) this.#limitOffset += bytes
+  }
+
+  /** What sends may still append. */
+  get availableBytes(): number {
+    return Math.max(0, this.#limitOffset - this.#endOffset())
+  }
+
   /** Whether sends must be rejected. */
   get isExhausted(): boolean {
     return this.#endOffset() >= this.#limitOffset

@@ -4,17 +4,18 @@ import { type CommitLog, DEFAULT_RETENTION_OPTIONS } from '../../../store/index.
 import { type BasicDeps, defineFeature } from '../api/feature.ts'
 import type { BrokerOptions } from '../config/options.ts'
 import { LogStartTable } from '../metadata/log-start-table.ts'
-import type { RetentionPolicy } from '../metadata/topic-limits.ts'
-import type { Topics } from '../metadata/topics.ts'
-import type { ConsumerProgress } from '../progress/consumer-progress.ts'
 import { type BackupDeps, Backups } from './backups.ts'
 import { CorruptionRepair, type CorruptionRepairDeps } from './corruption-repair.ts'
+import { DiskForecast, type DiskForecastDeps } from './disk-forecast.ts'
+import { HeldMessages, type HeldMessagesDeps } from './held-messages.ts'
 import { LostEntries, type LostEntriesDeps } from './lost-entries.ts'
 import { maintenanceOperations } from './operations.ts'
 import { RetentionService, type RetentionServiceDeps } from './retention-service.ts'
 import { LogHolds } from './log-holds.ts'
 
 export type MaintenanceDeps = BasicDeps &
+  HeldMessagesDeps &
+  Omit<DiskForecastDeps, 'retention' | 'heldMessages'> &
   Pick<RetentionServiceDeps, 'state' | 'isInstallingSnapshot' | 'leadership' | 'peers' | 'fatal' | 'tasks'> &
   Pick<RetentionServiceDeps, 'leaseSilences' | 'featureLevel'> &
   Pick<CorruptionRepairDeps & LostEntriesDeps, 'peers' | 'store'> &
@@ -25,9 +26,6 @@ export type MaintenanceDeps = BasicDeps &
       'setHealth'
     >
     readonly groupSettings: RetentionServiceDeps['groupSettings']
-    readonly progress: Pick<ConsumerProgress, 'firstUnconsumed'>
-    readonly retentionPolicy: Pick<RetentionPolicy, 'keeperOf'>
-    readonly topics: Pick<Topics, 'get'>
     readonly logStart: LogStartTable
     readonly logHolds: LogHolds
     readonly options: BrokerOptions
@@ -41,19 +39,12 @@ export const maintenanceFeature = defineFeature({
   tables: () => ({ logStart: new LogStartTable() }),
   services(deps: MaintenanceDeps) {
     const { state, replica, options, logStart: table, listen, log: logger } = deps
+    const heldMessages = new HeldMessages(deps)
     const retention = new RetentionService({
       ...deps,
       table,
       logger,
-      firstUnconsumed: (before) =>
-        deps.progress.firstUnconsumed({
-          before,
-          // Their keeper holds the log until it has their messages.
-          ignores(topic) {
-            const config = deps.topics.get(topic)
-            return config !== undefined && deps.retentionPolicy.keeperOf(config) !== undefined
-          },
-        }),
+      heldMessages,
       status: () => replica.status(),
       startMoved: () => replica.logCompacted(),
       options: () => ({
@@ -76,11 +67,35 @@ export const maintenanceFeature = defineFeature({
     })
     const lost = new LostEntries({ ...deps, log: state.log, logger })
     listen(new CorruptionRepair({ ...deps, log: state.log, lost, logger }))
-    return { retention, backups: listen(new Backups({ ...deps, openBackup: state.openBackup })) }
+    const diskForecast = new DiskForecast({ ...deps, retention, heldMessages })
+    return { retention, diskForecast, backups: listen(new Backups({ ...deps, openBackup: state.openBackup })) }
   },
   handlers: ({ retention, backups }) => ({
     deleteExpiredSegments: () => retention.decide(true),
     cleanUp: () => undefined,
     ...backups.handlers,
   }),
+  metrics: [
+    {
+      name: 'raftmq_disk_full_in_seconds',
+      type: 'gauge',
+      help: 'On the leader: when sends will be rejected for lack of space at the recent rate. Absent if the disk is not filling up',
+      samples({ diskForecast, leadership }) {
+        const fullInMs = leadership.isReady ? diskForecast.latest?.fullInMs : undefined
+        return fullInMs === undefined ? [] : [{ value: fullInMs / 1_000 }]
+      },
+    },
+    {
+      name: 'raftmq_held_bytes',
+      type: 'gauge',
+      help:
+        'On the leader: the log that a `consumer_group` holds in a `topic`, with the `reason` and the command to `release` it. ' +
+        'Only the ten largest, once the log takes a tenth of its space',
+      samples: ({ diskForecast, leadership }) =>
+        (leadership.isReady ? (diskForecast.latest?.holders ?? []) : []).map(({ group, bytes, ...labels }) => ({
+          labels: { ...labels, consumer_group: group },
+          value: bytes,
+        })),
+    },
+  ],
 })

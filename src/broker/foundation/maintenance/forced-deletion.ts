@@ -11,6 +11,8 @@ export interface LogUsage {
   readonly segments: readonly { readonly startOffset: number; readonly endOffset: number }[]
   /** Total bytes of messages rewritten so far. */
   readonly rewrittenBytes: number
+  /** The size of the messages that a round would carry. */
+  readonly heldBytes: () => Promise<number>
   /** Free space on the log's disk. */
   readonly freeBytes: number
 }
@@ -22,12 +24,14 @@ export class ForcedDeletion {
   #rewrittenBytes = 0
 
   /** Segments that end at or before the returned offset may be deleted. */
-  deletableOffset({ segments, rewrittenBytes, freeBytes }: LogUsage): number {
+  async deletableOffset({ segments, rewrittenBytes, heldBytes, freeBytes }: LogUsage): Promise<number> {
     const first = segments[0]
     const last = segments.at(-1)
     if (first === undefined || last === undefined || first.endOffset <= this.#end) return this.#end
     // The round is complete: the log contains only messages rewritten during it and messages appended since.
-    const rewritten = rewrittenBytes - this.#rewrittenBytes
+    const pending = rewrittenBytes - this.#rewrittenBytes
+    // Held messages have their own bound (`carry-policy.ts`), but together with pending ones they can fill the log.
+    const rewritten = pending === 0 ? 0 : pending + (await heldBytes())
     const others = last.endOffset - first.startOffset - rewritten
     if (rewritten > others && others < freeBytes) return this.#end
     this.#end = last.endOffset

@@ -2,6 +2,9 @@
  * What keeps segments of the log that retention would otherwise delete. Only the leader asks. A hold that cannot tell what it needs
  * must reject, and nothing is deleted then.
  */
+import type { HeldQueue, Hold, HoldQuery } from '../progress/hold.ts'
+import type { Span } from '../progress/subscription-matches.ts'
+import type { Queue } from '../replication/queue-copier.ts'
 
 /** Messages that must outlive their segment, and are written to the end of the log before it is deleted. */
 export interface RewrittenMessages {
@@ -12,10 +15,51 @@ export interface RewrittenMessages {
   rewriteBefore(offset: number): Promise<number>
 }
 
-/** Messages that are being delivered, and cannot be rewritten. */
-export interface MessagesInFlight {
-  /** The offset of the oldest one, or Infinity. `needsSpace`: a disk is filling up. */
-  pinnedOffset(needsSpace: boolean): Promise<number>
+/** Needs messages at their queue offsets. */
+export interface HoldSource {
+  holds(query: HoldQuery): AsyncIterable<Hold> | Iterable<Hold>
+}
+
+/** An entry of the log with carried messages of one queue. */
+export interface CarriedSpan {
+  /** The queue offsets of its first and last message. */
+  readonly first: number
+  readonly last: number
+  readonly offset: number
+  readonly count: number
+  readonly bytes: number
+  /** The time from which the original segment of its last message aged. */
+  readonly agesFromMs: number
+}
+
+export interface CarryPlan {
+  /** The log before this offset is to be deleted. With 0, pages are only dropped. */
+  readonly before: number
+  /** The log start when `queues` were selected. */
+  readonly logStart: number
+  /** Whatever they do not hold is dropped. */
+  readonly queues: readonly HeldQueue[]
+  readonly reservedMs: number
+  /** Pages that age from an earlier time have expired. */
+  readonly expiredMs: number
+  readonly agesFromMs: (offset: number) => number
+  /** What the entry that drops these messages records about the unconsumed ones. */
+  readonly count: (topic: string, spans: readonly Span[], isExpired: boolean) => Promise<unknown>
+}
+
+/** Writes held messages to the end of the log, where they keep their queue offsets, so that their segments can go. */
+export interface Carrier {
+  /** False below its feature level, and while its table is full. */
+  readonly takesMessages: boolean
+  readonly writtenBytes: number
+  /** The queues that have pages. */
+  queues(): Iterable<Queue>
+  /** In queue order. */
+  pages(queue: Queue): readonly CarriedSpan[]
+  /** The queueOffset before which everything that `held` needs of the log is in pages too. */
+  carriedTo(held: HeldQueue): number
+  /** A queue that fails is reported, and keeps holding its segments. */
+  carry(plan: CarryPlan): Promise<void>
 }
 
 /** Holds back the log start until a feature has taken over a range, also under disk pressure. Sends are then rejected. */
@@ -24,25 +68,24 @@ export interface RetentionPin {
   readonly reason: string
   /** Asked after the other pins, and only about what they release, because its answer is costly and soon out of date. */
   readonly isFinalCheck?: boolean
-  /**
-   * The lowest CommitLog offset that must be kept, or Infinity. `wanted` is the log start that is due. `expendable` is the end of the
-   * expired segments if a disk is nearly full, and otherwise 0.
-   */
-  offset(wanted: number, expendable: number): number | Promise<number>
+  /** The lowest CommitLog offset that must be kept, or Infinity. `wanted` is the log start that is due. */
+  offset(wanted: number): number | Promise<number>
 }
 
 /** Holds of one kind are asked in the order in which they were added. */
-export class LogHolds implements RewrittenMessages, MessagesInFlight {
+export class LogHolds implements RewrittenMessages, HoldSource {
+  /** Without one, a held message keeps its segment and all later ones. */
+  carrier: Carrier | undefined
   readonly #rewritten: RewrittenMessages[] = []
-  readonly #inFlight: MessagesInFlight[] = []
+  readonly #sources: HoldSource[] = []
   readonly #pins: RetentionPin[] = []
 
   addRewritten(messages: RewrittenMessages): void {
     this.#rewritten.push(messages)
   }
 
-  addInFlight(messages: MessagesInFlight): void {
-    this.#inFlight.push(messages)
+  addSource(source: HoldSource): void {
+    this.#sources.push(source)
   }
 
   addPin(pin: RetentionPin): void {
@@ -66,20 +109,19 @@ export class LogHolds implements RewrittenMessages, MessagesInFlight {
     return kept
   }
 
-  async pinnedOffset(needsSpace: boolean): Promise<number> {
-    let lowest = Infinity
-    for (const messages of this.#inFlight) lowest = Math.min(lowest, await messages.pinnedOffset(needsSpace))
-    return lowest
+  async *holds(query: HoldQuery): AsyncGenerator<Hold> {
+    for (const source of this.#sources) yield* source.holds(query)
   }
 
   /** See `RetentionPin.offset`. */
-  async lowestPin(wanted: number, expendable: number): Promise<{ offset: number; reason: string } | undefined> {
+  async lowestPin(wanted: number, withFinalChecks = true): Promise<{ offset: number; reason: string } | undefined> {
     let lowest: { offset: number; reason: string } | undefined
     for (const pin of this.#pins.toSorted(
       (a, b) => Number(a.isFinalCheck ?? false) - Number(b.isFinalCheck ?? false),
     )) {
+      if (pin.isFinalCheck === true && !withFinalChecks) break
       const due = pin.isFinalCheck === true ? Math.min(wanted, lowest?.offset ?? Infinity) : wanted
-      const offset = await pin.offset(due, expendable)
+      const offset = await pin.offset(due)
       if (offset < (lowest?.offset ?? Infinity)) lowest = { offset, reason: pin.reason }
     }
     return lowest

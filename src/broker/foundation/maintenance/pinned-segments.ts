@@ -5,7 +5,7 @@
 import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
-import type { UnconsumedMessage } from '../progress/consumer-progress.ts'
+import type { OldestHold } from './held-messages.ts'
 
 /** The constraints on deletion. Numbers are CommitLog offsets. */
 interface DeletionLimits {
@@ -13,8 +13,7 @@ interface DeletionLimits {
   readonly firstEnd: number
   /** Whether unexpired segments may be deleted (`cleanFileForciblyEnable`). */
   readonly isForcible: boolean
-  /** The first unconsumed message, if only consumed segments may be deleted before they expire. */
-  readonly unconsumed: UnconsumedMessage | undefined
+  readonly hold: OldestHold | undefined
   /** The offset replicated to all members that retention waits for. */
   readonly replicated: number
   /** The limit from `ForcedDeletion`. */
@@ -34,21 +33,18 @@ const reasons: readonly Reason[] = [
   ],
   [({ isForcible }) => !isForcible, 'they have not expired, and cleanFileForciblyEnable is false'],
   [
-    ({ unconsumed, firstEnd }) => unconsumed !== undefined && unconsumed.offset < firstEnd,
-    'they have not expired, and have unconsumed messages; sends are rejected when the disk is full',
+    ({ hold, pin, firstEnd }) => (hold?.offset ?? Infinity) < firstEnd && (pin?.offset ?? Infinity) >= firstEnd,
+    'they have unconsumed messages, and sends are rejected when the disk is full; raftmq doctor says how to release them',
   ],
   [
     ({ forcedLimit, firstEnd }) => forcedLimit < firstEnd,
-    'almost the whole log consists of pending timer messages; use a larger disk',
+    'almost the whole log consists of pending timer messages or other messages that must be kept; use a larger disk',
   ],
   [
     ({ replicated, firstEnd }) => replicated < firstEnd,
     'a member has not replicated them yet, and is waited for up to 10 minutes',
   ],
-  [
-    ({ pending, firstEnd }) => pending < firstEnd,
-    'they contain pending messages that could not be rewritten yet, or that wait for another broker group',
-  ],
+  [({ pending, firstEnd }) => pending < firstEnd, 'they contain pending messages that could not be rewritten yet'],
 ]
 
 export class PinnedSegments {
@@ -59,13 +55,18 @@ export class PinnedSegments {
     this.#warnings = new RateLimitedLogger(deps)
   }
 
+  /** Why no segment could be deleted at the last check, although the disk was nearly full. */
+  get reason(): string | undefined {
+    return this.#last
+  }
+
   /** Called at every retention check. Warns only if the same reason holds twice in a row. */
   check(arePinned: boolean, log: DeletionLimits): void {
     const pinned = log.pin !== undefined && log.pin.offset < log.firstEnd ? log.pin.reason : undefined
     const reason = arePinned ? (reasons.find(([applies]) => applies(log))?.[1] ?? pinned) : undefined
     if (reason !== undefined && reason === this.#last) {
       this.#warnings.warn(
-        { ...log.unconsumed, offset: log.firstEnd },
+        { ...log.hold, offset: log.firstEnd },
         `the disk is filling up, but no segment can be deleted: ${reason}`,
       )
     }

@@ -24,9 +24,10 @@ import type { Proposals } from '../common/ports.ts'
 import { logStartCommands, type LogStartTable } from '../metadata/log-start-table.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { PeerServices } from '../peers/peers.ts'
-import type { UnconsumedMessage } from '../progress/consumer-progress.ts'
+import type { HeldQueue } from '../progress/hold.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { GroupSettings } from '../settings/group-settings.ts'
+import { chooseCarry, REWRITE_FRACTION } from './carry-policy.ts'
 import { reservedHeadroom, DiskHeadroom, type DiskOptions } from './disk-headroom.ts'
 import { ForcedDeletion } from './forced-deletion.ts'
 import {
@@ -41,11 +42,12 @@ import {
   afterDeletion,
   usedDisks,
 } from './group-disks.ts'
+import type { HeldMessages, HoldRules, OldestHold } from './held-messages.ts'
 import { LogStartMover } from './log-start-mover.ts'
 import { PinnedSegments } from './pinned-segments.ts'
 import { ReplicaProgress, type ReplicaProgressDeps } from './replica-progress.ts'
 import { ReserveManager } from './reserve-manager.ts'
-import type { LogHolds } from './log-holds.ts'
+import type { CarryPlan, LogHolds } from './log-holds.ts'
 import type { Tasks } from '../tasks/tasks.ts'
 import type { Task } from '../tasks/task.ts'
 
@@ -64,8 +66,7 @@ export interface RetentionServiceDeps extends ReplicaProgressDeps {
   readonly groupSettings: Pick<GroupSettings, 'isKnown'>
   readonly peers: PeerServices
   readonly logHolds: LogHolds
-  /** See `ConsumerProgress.firstUnconsumed`. */
-  readonly firstUnconsumed: (before: number) => Promise<UnconsumedMessage | undefined>
+  readonly heldMessages: Pick<HeldMessages, 'select' | 'oldest' | 'bytesOf'>
   /** The current leader and, on the leader, the followers' progress. */
   readonly status: () => Pick<ReplicaStatus, 'leader' | 'members' | 'progress'>
   /** Notifies Raft that a prefix of the log was deleted. */
@@ -82,6 +83,8 @@ export interface LogDeletion {
   readonly from: number
   readonly to: number
   readonly isForced: boolean
+  /** What they hold has been carried, and is not deleted. */
+  readonly held: readonly HeldQueue[]
 }
 
 /** What the limits of topics add to the retention of the log. */
@@ -90,6 +93,7 @@ export interface RetentionGuard {
   readonly neededAgeMs: number
   /** What the entry that moves the log start records about the messages that it deletes, if anything. */
   count(deletion: LogDeletion): Promise<unknown>
+  readonly countCarried: CarryPlan['count']
 }
 
 /** The peer RPC that returns a node's disk usage. */
@@ -99,8 +103,8 @@ const PERIOD_MS = 10_000
 /** The period under disk pressure. Gigabytes can arrive in ten seconds, and a full disk blocks even deletion. */
 const PRESSURE_PERIOD_MS = 1_000
 const TIMEOUT_MS = 2_000
-/** The fraction of the free space that rewritten messages may use before segments are deleted. */
-const REWRITE_FRACTION = 1 / 4
+/** Most pops and outboxes end within seconds. While the disk has room, they are waited for before they are carried. */
+const CARRY_AFTER_MS = 60_000
 /** Once the disk usage is this close to forced deletion, that fraction of the segments counts as threatened. */
 const THREATENED_RATIO = 0.1
 const THREATENED_FRACTION = 1 / 4
@@ -125,7 +129,12 @@ export class RetentionService {
   readonly #headroom: DiskHeadroom
   /** The group's disk usage at the leader's last check. */
   #knownDisks: KnownDisks | undefined
-  #dueOffset = 0
+  /** The hold that kept segments which were due at the last check, and since when some hold has. */
+  #blocker: OldestHold | undefined
+  #blockedSinceMs: number | undefined
+  /** The size of the held messages in the oldest segment, if they are to be carried. */
+  #carryBytes = 0
+  #isFull = false
   /** The usage of this node's log disk at the last check. */
   #logUsedRatio = 1
   /** See `DiskOptions.rejectUsedRatio`. */
@@ -189,8 +198,21 @@ export class RetentionService {
       // The decision in progress is not a manual one, so wait for it and then run another.
       await this.#deciding
     }
-    this.#deciding = this.#decide(isManual).finally(() => (this.#deciding = undefined))
+    this.#deciding = this.#decideWhileCarrying(isManual).finally(() => (this.#deciding = undefined))
     await this.#deciding
+  }
+
+  /** Moving a dense backlog frees nothing until it is complete, so its segments follow each other without a pause. */
+  async #decideWhileCarrying(isManual: boolean): Promise<void> {
+    const { logHolds, table } = this.#deps
+    for (;;) {
+      const { offset } = table
+      const writtenBytes = logHolds.carrier?.writtenBytes
+      await this.#decide(isManual)
+      if (!this.#isFull || table.offset === offset || logHolds.carrier?.writtenBytes === writtenBytes) return
+      await this.#mover.whenIdle()
+      if (this.#isClosed) return
+    }
   }
 
   async #decide(isManual: boolean): Promise<void> {
@@ -198,13 +220,18 @@ export class RetentionService {
     this.#isUnderPressure = !leadership.isReady || !this.#deps.groupSettings.isKnown
     if (this.#isUnderPressure) {
       this.#knownDisks = undefined
+      this.#blocker = undefined
       return this.#updateLocalHeadroom()
     }
     try {
-      const offset = await this.#desiredLogStart(isManual)
+      const { term } = leadership
+      const { offset, held } = await this.#desiredLogStart(isManual)
       if (offset > this.#deps.table.offset) {
         const isForced = offset > this.#expiredOffset
-        const deleted = this.guard && (await this.guard.count({ from: this.#deps.table.offset, to: offset, isForced }))
+        const deleted =
+          this.guard && (await this.guard.count({ from: this.#deps.table.offset, to: offset, isForced, held }))
+        // Another leader may have changed what is held or carried since it was checked.
+        if (leadership.term !== term) return
         await proposals.command(logStartCommands.move(offset, deleted))
         if (isForced)
           logger.warn(
@@ -219,9 +246,24 @@ export class RetentionService {
     }
   }
 
-  /** On the leader: the log start that was due at the last check, whether or not something held it back. */
-  get dueOffset(): number {
-    return this.#dueOffset
+  /** On the leader: the hold that kept segments which were due at the last check. */
+  get blocker(): OldestHold | undefined {
+    return this.#blocker
+  }
+
+  /** On the leader: what the forecast of a full disk starts from; undefined before the first check of the disks. */
+  get outlook() {
+    const { forceUsedRatio, reservedMs } = this.#deps.options()
+    if (this.#knownDisks === undefined) return undefined
+    const availableBytes = this.rejectsSends ? 0 : this.#headroom.availableBytes
+    const rules = { ...this.#holdRules(), needsSpace: true, isFull: true }
+    return { availableBytes, rules, reservedMs, isForcible: forceUsedRatio < 1, obstacle: this.#pinned.reason }
+  }
+
+  /** Whether this node has deleted segments on its leader's word, before applying the entries that carried their messages. */
+  get isAheadOfLog(): boolean {
+    const { state, table } = this.#deps
+    return Math.max(this.#mover.offset, state.store.logStart) > table.offset
   }
 
   /** On the leader: the end of the segments that a filling disk will delete first, consumed or not; 0 while there is enough space. */
@@ -259,22 +301,94 @@ export class RetentionService {
 
   /** Whether segments are due for deletion, or would be if this node were the leader. */
   async #hasDeletableSegments(): Promise<boolean> {
-    const { state, table, options } = this.#deps
+    const { state, table, options, heldMessages } = this.#deps
     if (this.#mover.offset > state.log.start.offset) return true
     if (this.#mover.isSpared) return false
     const input = this.#retentionInput(fullerRatio(await this.#ownDisks()))
-    const { offset } = await this.#deletable({ ...input, replicatedOffset: Infinity }, options())
-    return offset > table.offset
+    const due = retentionOffset({ ...input, replicatedOffset: Infinity }, options()) ?? 0
+    if (due <= table.offset) return false
+    const hold = await heldMessages.oldest(await heldMessages.select(due, { ...this.#holdRules(), isFull: true }))
+    return this.#endsUpTo(Math.min(due, hold?.offset ?? due)).length > 0
   }
 
-  /** The end of the segments that may be deleted, and the unconsumed message that limits it, if any. */
-  async #deletable(input: RetentionInput, options: DiskOptions) {
-    const offset = retentionOffset(input, options) ?? 0
-    const isLimited = !options.deletesUnconsumed && offset > Math.max(this.#expiredOffset, this.#deps.table.offset)
-    const unconsumed = isLimited ? await this.#deps.firstUnconsumed(offset) : undefined
-    if (unconsumed === undefined) return { offset, unconsumed }
-    const replicatedOffset = Math.min(input.replicatedOffset, unconsumed.offset)
-    return { offset: retentionOffset({ ...input, replicatedOffset }, options) ?? 0, unconsumed }
+  /** The end offsets of the sealed segments between the log start and `offset`. */
+  #endsUpTo(offset: number): number[] {
+    const { state, table } = this.#deps
+    const ends = state.log.segments().map(({ endOffset }) => endOffset)
+    return ends.slice(0, -1).filter((end) => end > table.offset && end <= offset)
+  }
+
+  #holdRules(): HoldRules {
+    const options = this.#deps.options()
+    return {
+      expiredOffset: this.#expiredOffset,
+      expiredMs: this.nowMs() - options.reservedMs,
+      keepsUnconsumed: !options.deletesUnconsumed,
+      needsSpace: this.#isUnderPressure || this.#headroom.isExhausted,
+      isFull: this.#isFull,
+    }
+  }
+
+  /** The space that sends must leave for carrying the held messages of the oldest segment. */
+  async #bytesToCarry(usedRatio: number): Promise<number> {
+    const { options } = this.#deps
+    const [firstEnd] = this.#endsUpTo(Infinity)
+    const isNear = usedRatio > options().maxUsedRatio || this.#headroom.isHalfUsed
+    if (!isNear || firstEnd === undefined || options().forceUsedRatio >= 1) return 0
+    return this.#heldBytes(firstEnd)
+  }
+
+  /** The size of what would be carried out of the log before an offset. */
+  async #heldBytes(before: number): Promise<number> {
+    const { heldMessages, logHolds } = this.#deps
+    if (logHolds.carrier?.takesMessages !== true) return 0
+    return heldMessages.bytesOf(await heldMessages.select(before, this.#holdRules()), before)
+  }
+
+  /**
+   * Carries held messages out of the segments before `due` if they keep the oldest one, and drops the carried messages that
+   * have expired. Resolves with the offset up to which no hold remains.
+   */
+  async #release(due: number, deletableEnd: number, rules: HoldRules, freeBytes: number): Promise<number> {
+    const { heldMessages, logHolds, table, state, clock, options } = this.#deps
+    const { offset: logStart } = table
+    // The minimums of the queues change while the log start is moving.
+    const carrier = state.store.logStart < logStart ? undefined : logHolds.carrier
+    const queues = await heldMessages.select(due > logStart ? due : 0, rules)
+    const free = Math.min(due, (await heldMessages.oldest(queues))?.offset ?? due)
+    const isBlocked = due > logStart && this.#endsUpTo(free).length === 0
+    this.#blockedSinceMs = free < due ? (this.#blockedSinceMs ?? clock.monotonicMs()) : undefined
+    if (carrier === undefined || queues.length === 0) return free
+
+    let before = 0
+    if (isBlocked) {
+      const pin = await logHolds.lowestPin(due, false)
+      const dueEnds = this.#endsUpTo(Math.min(due, pin?.offset ?? due))
+      const heldBytes = async (end: number): Promise<number> =>
+        heldMessages.bytesOf(end > due ? await heldMessages.select(end, rules) : queues, end)
+      const isTime = rules.isFull || clock.monotonicMs() - (this.#blockedSinceMs ?? 0) >= CARRY_AFTER_MS
+      const choice = await chooseCarry({
+        logStart,
+        dueEnds,
+        deletableEnd,
+        freeBytes: isTime ? freeBytes : 0,
+        heldBytes,
+      })
+      before = choice?.before ?? 0
+      // These writes use the space that was reserved for them, not that of sends.
+      this.#headroom.extend(Math.min(choice?.bytes ?? 0, this.#carryBytes))
+    }
+    const { segments, nowMs } = this.#retentionInput(0)
+    await carrier.carry({
+      before,
+      logStart,
+      queues,
+      reservedMs: options().reservedMs,
+      expiredMs: rules.expiredMs,
+      agesFromMs: (offset) => segments.find(({ endOffset }) => endOffset > offset)?.lastTimestampMs ?? nowMs,
+      count: this.guard?.countCarried ?? (() => Promise.resolve(undefined)),
+    })
+    return Math.max(free, before)
   }
 
   /** RocketMQ DefaultMessageStore.CleanCommitLogService.isSpaceToDelete. */
@@ -320,8 +434,8 @@ export class RetentionService {
   /**
    * The desired log start, given disk usage, the progress of followers and consumers, and pending messages in old segments.
    */
-  async #desiredLogStart(isManual: boolean): Promise<number> {
-    const { clock, options, state, status, table } = this.#deps
+  async #desiredLogStart(isManual: boolean): Promise<{ offset: number; held: readonly HeldQueue[] }> {
+    const { clock, options, state, status, table, heldMessages } = this.#deps
     const others = status()
     const checkMs = clock.monotonicMs()
     // Cap the elapsed time: a leader that was paused, or was not leading, observed no stalls in between.
@@ -343,44 +457,58 @@ export class RetentionService {
     }
     const { freeBytes } = (await state.directory.space()).log
     const forcedOffset = isForced
-      ? this.#forcedDeletion.deletableOffset({
+      ? await this.#forcedDeletion.deletableOffset({
           segments,
           rewrittenBytes: this.#deps.logHolds.rewrittenBytes,
+          heldBytes: () => this.#heldBytes(state.store.endOffset),
           freeBytes,
         })
       : undefined
+    this.#carryBytes = await this.#bytesToCarry(needed)
     await this.#updateHeadroom(disks, forcedOffset)
     // Disk pressure never deletes entries that a voter still needs. Expiry may, and that voter then gets a snapshot.
     const heldIndex = this.#progress.replicatedIndex(others, isUrgent(needed, options()) || this.#headroom.isExhausted)
     const replicated = segments.findLast(({ lastIndex }) => lastIndex <= heldIndex)?.endOffset ?? 0
     const forcedLimit = forcedOffset ?? replicated
     const replicatedOffset = Math.min(replicated, forcedLimit)
-    const { offset, unconsumed } = await this.#deletable({ ...input, replicatedOffset }, chosen)
+    const due = retentionOffset({ ...input, replicatedOffset }, chosen) ?? 0
     const isFull = isForced || this.#headroom.isExhausted
+    this.#isFull = isFull
     this.#progress.record(isFull)
-    this.#dueOffset = offset
+    // Like segments, carried messages expire only at `deleteWhen` while the disks have room.
+    const isDeletionTime = isForced || this.#isUnderPressure || chosen.deleteHours.includes(input.hour)
+    const rules = { ...this.#holdRules(), ...(!isDeletionTime && { expiredMs: -Infinity }) }
+    const deletableEnd = Math.max(rules.expiredOffset, isForced ? (this.#endsUpTo(replicated).at(-1) ?? 0) : 0)
+    const released = await this.#release(
+      due,
+      deletableEnd,
+      rules,
+      Math.min(
+        freeBytes,
+        availableForLog(disks, () => 0),
+      ),
+    )
+    const offset = this.#endsUpTo(released).at(-1) ?? 0
     const pending = offset > table.offset ? await this.#rewriteBefore(offset, freeBytes) : Infinity
     // A consumer may have been reset while messages were rewritten.
-    const rechecked = await this.#deletable(
-      { ...input, replicatedOffset, coveredOffset: Math.min(offset, pending) },
-      chosen,
-    )
+    const held = due > table.offset ? await heldMessages.select(due, rules) : []
+    const hold = await heldMessages.oldest(held)
+    this.#blocker = hold !== undefined && hold.offset < due ? hold : undefined
     // Last, so that little can change between a pin's answer and the proposal.
-    const pin =
-      offset > table.offset ? await this.#deps.logHolds.lowestPin(offset, isFull ? this.#expiredOffset : 0) : undefined
-    const coveredOffset = Math.min(rechecked.offset, pin?.offset ?? Infinity)
+    const pin = due > table.offset ? await this.#deps.logHolds.lowestPin(offset, offset > table.offset) : undefined
+    const coveredOffset = Math.min(offset, pending, hold?.offset ?? Infinity, pin?.offset ?? Infinity)
     const kept = retentionOffset({ ...input, replicatedOffset, coveredOffset }, chosen) ?? 0
     const firstEnd = segments.slice(0, -1).find(({ endOffset }) => endOffset > table.offset)?.endOffset ?? 0
     this.#pinned.check(isFull && kept <= table.offset, {
       firstEnd,
       isForcible: forceUsedRatio < 1,
-      unconsumed,
+      hold,
       replicated,
       forcedLimit,
       pending,
       pin,
     })
-    return kept
+    return { offset: kept, held }
   }
 
   /**
@@ -395,7 +523,7 @@ export class RetentionService {
     const pendingBytes =
       isDeletable && (await this.#deps.logHolds.hasPendingBefore(first.endOffset))
         ? first.endOffset - first.startOffset
-        : 0
+        : this.#carryBytes
     this.#knownDisks = disks
     this.#headroom.update(availableForLog(disks, reservedHeadroom(pendingBytes, options())))
   }
@@ -406,10 +534,9 @@ export class RetentionService {
    */
   async #rewriteBefore(offset: number, freeBytes: number): Promise<number> {
     const { logHolds, state } = this.#deps
-    const needsSpace = this.#isUnderPressure || this.#headroom.isExhausted
     const before = logHolds.rewrittenBytes
     for (const { endOffset } of state.log.segments()) {
-      const kept = Math.min(await logHolds.rewriteBefore(endOffset), await logHolds.pinnedOffset(needsSpace))
+      const kept = await logHolds.rewriteBefore(endOffset)
       if (kept < endOffset || endOffset >= offset) return kept
       if (logHolds.rewrittenBytes - before > freeBytes * REWRITE_FRACTION) return endOffset
     }

@@ -5,6 +5,7 @@
 import type { StoredMessage } from '../../../message/record.ts'
 import type { GroupStatus } from '../../../message/status.ts'
 import type { GroupQueue } from '../metadata/consumer-offsets.ts'
+import type { RecordFilter } from './hold.ts'
 
 export interface TopicGroup {
   readonly topic: string
@@ -43,6 +44,13 @@ export interface ConsumerKind {
   nextOf?(queue: GroupQueue, mustBeReplicated: boolean): number | undefined
   /** A position that a consumer has reported, and that only the memory of this leader has. `nextOf` takes precedence. */
   reportedNextOf?(queue: GroupQueue): number | undefined
+  /**
+   * For consumers that commit no offsets: the first message that one of them has not received. It takes the place of the
+   * committed offset when retention asks.
+   */
+  receivedOf?(queue: GroupQueue): number | undefined
+  /** Which of the messages from its position on the group can still be given, from replicated tables only. */
+  filterOf?(queue: GroupQueue): RecordFilter | undefined
   /** From replicated tables only. */
   unacknowledgedOf?(queue: GroupQueue): Unacknowledged | undefined
   /** For a group that consumes out of order: at most how many messages of the topic it has not consumed. */

@@ -4,9 +4,16 @@
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import { isLightQueue, isLmq } from '../../../message/logical-queues.ts'
+import { isLightQueue, isLmq, isListable, listingsOf } from '../../../message/logical-queues.ts'
 import { recordOffset, type StoredMessage } from '../../../message/record.ts'
-import { isDlqTopic, isSystemGroup, isSystemTopic, replyTopic, SystemTopic } from '../../../message/topic-name.ts'
+import {
+  isDlqTopic,
+  isSystemGroup,
+  isSystemTopic,
+  replyTopic,
+  SystemTopic,
+  BENCH_TOPIC,
+} from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../common/budgets.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
@@ -17,6 +24,7 @@ import { keyParts } from '../metadata/table-rows.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { Clients } from '../sessions/clients.ts'
 import type { ConsumerKind, MessageState, TopicGroup } from './consumer-kind.ts'
+import { firstOf, type Hold, type HoldQuery, type RecordFilter } from './hold.ts'
 import type { Span, SubscriptionMatches } from './subscription-matches.ts'
 
 export interface ConsumerProgressDeps {
@@ -25,7 +33,7 @@ export interface ConsumerProgressDeps {
   readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'subscription' | 'hasMixedSubscriptions'>
   readonly store: Pick<
     MessageStore,
-    'topics' | 'queueIds' | 'queueBounds' | 'localMin' | 'oldestOffset' | 'gapsIn' | 'units' | 'logical'
+    'topics' | 'queueIds' | 'queueBounds' | 'logStart' | 'gapsIn' | 'queueOffsetAt' | 'logical'
   >
   readonly matches: Pick<SubscriptionMatches, 'count'>
   readonly isQueueClosed: IsQueueClosed
@@ -61,18 +69,6 @@ export interface Backlog {
   readonly isLocated: boolean
 }
 
-export interface UnconsumedMessage extends TopicGroup {
-  /** At most the message's CommitLog offset. */
-  readonly offset: number
-}
-
-export interface LogQuery {
-  /** Only the log before this CommitLog offset is searched. Default: all of it. */
-  readonly before?: number
-  /** Leaves out topics, such as those whose messages outlive the log. */
-  readonly ignores?: (topic: string) => boolean
-}
-
 /** Stands for the consumers that a topic does not have yet. */
 export const NO_GROUP = ''
 /** The work of reading a unit and a record, in the units of `pace`. */
@@ -96,11 +92,11 @@ export class ConsumerProgress {
     this.#kinds.push(kind)
   }
 
-  /** False for traces, the stored copies of replies and the broker's own records, which are written whether or not anybody reads them. */
+  /** False for traces, replies, benchmarks and the broker's own records, which are written even if nobody reads them. */
   expectsReaders(topic: string): boolean {
     const { identity, options } = this.#deps
     if (isSystemTopic(topic)) return isDiscarded(topic)
-    if (topic === replyTopic(identity.clusterName) || topic === options.msgTraceTopicName) return false
+    if ([replyTopic(identity.clusterName), options.msgTraceTopicName, BENCH_TOPIC].includes(topic)) return false
     return this.#ask((kind) => kind.isTransient?.(topic) || undefined) === undefined
   }
 
@@ -150,6 +146,8 @@ export class ConsumerProgress {
     }
     const own = this.#ask((kind) => kind.nextOf?.(queue, basis === 'replicated'))
     if (own !== undefined) return own
+    const received = basis === 'replicated' ? this.#ask((kind) => kind.receivedOf?.(queue)) : undefined
+    if (received !== undefined) return received
     const committed = offsets.get(topic, group, queueId) ?? 0
     const reported = this.#ask((kind) => kind.reportedNextOf?.(queue)) ?? committed
     // A consumer that has gone back needs those messages again.
@@ -218,46 +216,79 @@ export class ConsumerProgress {
   }
 
   /**
-   * The first message in the log that one of its readers has not consumed according to the replicated tables; undefined if they have
-   * consumed everything. A topic that expects readers and has none counts as unconsumed. Scheduled messages, open transactions and
-   * other records of the broker are not considered. The search takes many turns, and offsets may be reset meanwhile.
+   * What the readers of each queue have not consumed according to the replicated tables. A topic that expects readers and
+   * has none counts as unconsumed. Scheduled messages, open transactions and other records of the broker are not
+   * considered. The search takes many turns, and offsets may be reset meanwhile.
    */
-  async firstUnconsumed({ before = Infinity, ignores }: LogQuery = {}): Promise<UnconsumedMessage | undefined> {
-    const { store, offsets, clock } = this.#deps
-    const [spend, readersOf] = [workMeter(clock), this.allReaders()]
-    let first: UnconsumedMessage | undefined
-    const search = async (topic: string, groups: readonly string[], spans: readonly Span[]): Promise<void> => {
-      const firsts = new Map<number, readonly [queueOffset: number, group: string]>()
-      for await (const backlog of this.backlogs(topic, { basis: 'replicated', groups, spans }))
-        for (const { queueId, min } of backlog.spans)
-          if (min < (firsts.get(queueId)?.[0] ?? Infinity)) firsts.set(queueId, [min, backlog.group])
-      for (const [queueId, [queueOffset, group]] of firsts) {
-        const offset = await this.#offsetOf(topic, queueId, queueOffset)
-        if (offset < (first?.offset ?? before)) first = { offset, topic, group }
-        await spend(READ_UNITS)
-      }
-    }
+  async *holds(query: HoldQuery): AsyncGenerator<Hold> {
+    const { store, clock } = this.#deps
+    const spend = workMeter(clock)
+    const readersOf = this.allReaders()
     for (const topic of Array.from(store.topics())) {
       // A closed queue counts too, because its move may be cancelled.
-      const spans = (ignores?.(topic) === true ? [] : store.queueIds(topic)).flatMap((queueId) => {
-        const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
-        if (store.oldestOffset(topic, queueId) >= (first?.offset ?? before)) return []
-        return { queueId, min: Math.max(min, store.localMin(topic, queueId)), max }
-      })
-      if (spans.length > 0) {
-        const groups = readersOf(topic)
-        await search(topic, groups.length === 0 && this.expectsReaders(topic) ? [NO_GROUP] : groups, spans)
+      const queueIds = store.queueIds(topic).filter((queueId) => query.includes(topic, queueId))
+      await spend(1 + queueIds.length)
+      if (queueIds.length === 0) continue
+      const groups = readersOf(topic)
+      for (const group of groups.length === 0 && this.expectsReaders(topic) ? [NO_GROUP] : groups) {
+        for (const queueId of queueIds) {
+          const hold = this.holdOf({ topic, group, queueId })
+          yield hold
+          await spend(2 + (hold.earlier?.length ?? 0) / 20)
+        }
       }
-      await spend(spans.length + (spans.length > 0 ? READ_UNITS : 1))
     }
-    // The readers of a light message queue have their offsets there, not in the topic that stores its messages.
+    yield* this.#lightQueueHolds(query)
+  }
+
+  /** What one group has not consumed of one queue, according to the replicated tables. */
+  holdOf(queue: GroupQueue): Hold {
+    const from = this.nextOf(queue, 'replicated')
+    const earlier = [...(this.#ask((kind) => kind.unacknowledgedOf?.(queue))?.queueOffsets ?? [])]
+    const isParent = queue.group === NO_GROUP && this.#deps.store.logical.isParent(queue.topic)
+    const filter = isParent ? this.#lacksReader : this.#ask((kind) => kind.filterOf?.(queue))
+    return { ...queue, reason: 'unconsumed', from, earlier, filter }
+  }
+
+  /** A parent topic needs no reader of its own for a message whose light message queues all have one. */
+  readonly #lacksReader: RecordFilter = (record) => {
+    const listings = listingsOf(record)
+    const isRead = ({ name }: { name: string }): boolean => isLightQueue(name) && this.#knownReaders(name).length > 0
+    return listings.length === 0 || !listings.every(isRead)
+  }
+
+  /** The readers of a light message queue have their offsets there, not in the topics that store its messages. */
+  async *#lightQueueHolds({ includes }: HoldQuery): AsyncGenerator<Hold> {
+    const { store, offsets, clock } = this.#deps
+    const spend = workMeter(clock)
+    const positions = new Map<string, number>()
+    /** By parent topic. A queue that lists the messages of several topics may hold any topic, and is under ''. */
+    const firsts = new Map<string, { readonly offset: number; readonly group: string }>()
     for (const [key] of offsets.all()) {
-      const [topic, group] = keyParts(key)
-      if (isLightQueue(topic) && !isSystemGroup(group)) await search(topic, [group], this.spans(topic))
       const turn = spend()
       if (turn !== undefined) await turn
+      const [name, group] = keyParts(key)
+      if (!isLightQueue(name) || isSystemGroup(group)) continue
+      const next = firstOf(this.holdOf({ topic: name, group, queueId: 0 }))
+      positions.set(name, Math.min(next, positions.get(name) ?? next))
+      const parent = store.logical.soleTopicOf(name) ?? ''
+      const offset = await this.#offsetOf(name, next)
+      if (offset < (firsts.get(parent)?.offset ?? Infinity)) firsts.set(parent, { offset, group })
+      await spend(offset < Infinity ? READ_UNITS : 2)
     }
-    return first
+    const filter: RecordFilter = (record) =>
+      listingsOf(record).some(({ name, queueOffset }) => queueOffset >= (positions.get(name) ?? Infinity))
+    for (const [parent, { offset, group }] of firsts) {
+      for (const topic of parent === '' ? Array.from(store.topics()).filter(isListable) : [parent]) {
+        for (const queueId of store.queueIds(topic)) {
+          const bounds = store.queueBounds(topic, queueId)
+          if (bounds === undefined || !includes(topic, queueId)) continue
+          const from = offset < store.logStart ? 0 : await store.queueOffsetAt(topic, queueId, offset, bounds)
+          yield { topic, queueId, group, reason: 'unconsumed', from, filter }
+          await spend(READ_UNITS)
+        }
+      }
+    }
   }
 
   #ask<Answer>(question: (kind: ConsumerKind) => Answer | undefined): Answer | undefined {
@@ -323,15 +354,11 @@ export class ConsumerProgress {
     return held
   }
 
-  /** At most the CommitLog offset of the first message from `queueOffset` on; Infinity if there is none. */
-  async #offsetOf(topic: string, queueId: number, queueOffset: number): Promise<number> {
+  /** The CommitLog offset of the first message of a logical queue from `queueOffset` on; Infinity if there is none. */
+  async #offsetOf(name: string, queueOffset: number): Promise<number> {
     const { store } = this.#deps
-    if (!isLmq(topic)) {
-      const [unit] = await store.units(topic, queueId, { from: queueOffset, count: 1 })
-      return unit?.offset ?? store.oldestOffset(topic, queueId)
-    }
     for (let from = queueOffset; ; ) {
-      const read = await store.logical.read({ name: topic, queueOffset: from, maxCount: 1, maxBytes: 1 })
+      const read = await store.logical.read({ name, queueOffset: from, maxCount: 1, maxBytes: 1 })
       const [message] = read.messages
       if (message !== undefined) return recordOffset(message.record, 0)
       if (read.nextQueueOffset <= from) return Infinity

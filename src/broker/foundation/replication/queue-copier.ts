@@ -32,6 +32,7 @@ export interface QueueSpan {
 
 /** What a copy needs from the feature that compacts topics. */
 export interface CompactedCopies {
+  isCompacted(topic: string): boolean
   /** Throws `BROKER_LIMIT_EXCEEDED` if the topic is compacted and its owner has no room. */
   admitCopy(topic: string, bytes: number): void
   /** Stores a page with gaps, which starts at the end of the queue. */
@@ -62,13 +63,16 @@ const PAGE = { maxCount: 4_096, maxBytes: 512 * 1024 }
 const COPY_OWNER = 'queue copy'
 
 const WITHOUT_COMPACTION: CompactedCopies = {
+  isCompacted: () => false,
   admitCopy() {},
-  appendSurvivors: () => Promise.reject(brokerError('BROKER_UNSUPPORTED', 'this node cannot store compacted queues')),
+  appendSurvivors: () => Promise.reject(brokerError('BROKER_UNSUPPORTED', 'this node cannot store queues with gaps')),
   markersFrom: () => 0,
 }
 
 export class QueueCopier {
   compactedCopies = WITHOUT_COMPACTION
+  /** Stores the pages with gaps of other topics, whose source has carried their messages. */
+  carriedCopies: Pick<CompactedCopies, 'appendSurvivors'> = WITHOUT_COMPACTION
   readonly #deps: QueueCopierDeps
   readonly #busy = new Set<string>()
 
@@ -78,7 +82,7 @@ export class QueueCopier {
 
   /**
    * Source: the committed records from `queueOffset` on, up to one page. Empty at the end of the queue, and undefined if retention
-   * has deleted that message. The page ends before `next`; that of a compacted queue may have gaps. Rejects with `STORE_CORRUPT` or `STORE_LOST`.
+   * has deleted that message. The page ends before `next`, and may have gaps. Rejects with `STORE_CORRUPT` or `STORE_LOST`.
    */
   async read(
     { topic, queueId }: Queue,
@@ -125,7 +129,7 @@ export class QueueCopier {
    * Target: stores a page, and resolves with false if it does not start at the end of the queue. Call it in `exclusively`, with no
    * `await` after the check that the queue may take it. Rejects like `Proposals.records`.
    *
-   * With `span`, the page of a compacted queue holds the messages that exist in that range, which may be none, and the queue then ends
+   * With `span`, the page holds the messages that exist in that range, which may be none, and the queue then ends
    * at `span.next`. Nothing else may write to the queue meanwhile.
    */
   append({ topic, queueId }: Queue, messages: readonly StoredMessage[], span?: QueueSpan): Promise<boolean> {
@@ -151,7 +155,8 @@ export class QueueCopier {
     )
     if (messages.length < next - end) {
       const survivors = messages.map((message) => ({ ...message, storeHost: identity.storeHost }))
-      return compactedCopies.appendSurvivors({ topic, queueId }, { from: end, next }, survivors).then(() => true)
+      const copies = compactedCopies.isCompacted(topic) ? compactedCopies : this.carriedCopies
+      return copies.appendSurvivors({ topic, queueId }, { from: end, next }, survivors).then(() => true)
     }
     return this.#store(messages)
   }

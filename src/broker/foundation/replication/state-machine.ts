@@ -23,7 +23,7 @@ import { brokerError } from '../common/errors.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { decodeCommand } from '../metadata/command-codec.ts'
 import { BROKER_OWNER } from '../limits/owner.ts'
-import { restartedQueue } from './queue-restarts.ts'
+import { restartedQueue, removedLogicalQueues } from './queue-restarts.ts'
 
 /** A committed entry as read from the log. */
 export interface AppliedEntry {
@@ -219,6 +219,8 @@ export class StateMachine {
       result = this.#deps.refusal?.(table) ?? table.apply(command.op, command.args, entry)
       const restarted = restartedQueue(command)
       if (restarted !== undefined) for (const other of this.#deps.tables.values()) other.queueRestarted?.(restarted)
+      const removed = removedLogicalQueues(command)
+      if (removed !== undefined) for (const other of this.#deps.tables.values()) other.logicalQueuesRemoved?.(removed)
       if (command.receipts !== undefined) this.#deps.tables.get(SENDS_TABLE)?.apply('stored', command.receipts, entry)
       this.#deps.chargeTo(BROKER_OWNER)
     }

@@ -164,7 +164,7 @@ export class GroupStates {
       return (await search.isScheduled(latest))
         ? { state: 'retrying', nextAtMs: search.dueAtMs(latest) }
         : unknown('untraceable')
-    const isDeleted = isCopy && !store.isQueued(topic, queueId, latest.offset)
+    const isDeleted = isCopy && !isSurvivor(latest) && !store.isQueued(topic, queueId, latest.offset)
     if (isCopy && isDlqTopic(topic)) return this.#deadLetter(latest, isDeleted)
     if (isDeleted) return unknown('untraceable')
     if (clients.consumerGroup(group)?.messageModel === 'BROADCASTING') return unknown('broadcasting')

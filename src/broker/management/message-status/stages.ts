@@ -19,7 +19,7 @@ import type { PendingHalfMessages } from '../../messaging/transaction/pending-ha
 import { type Found, idOf, isSurvivor, SCHEDULE_TOPICS, type Search } from './search.ts'
 
 export interface StagesDeps {
-  readonly store: Pick<MessageStore, 'queueBounds' | 'isQueued' | 'logStart'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'isQueued' | 'logStart' | 'localMin'>
   readonly corruptMessages: Pick<CorruptMessages, 'recordAt'>
   readonly halfMessages: Pick<PendingHalfMessages, 'isPending'>
   readonly queueLocations: Pick<QueueLocations, 'homeOf' | 'activeSuccession' | 'movedTimers'>
@@ -100,9 +100,11 @@ const newestFirst = (messages: Found[]): Found[] => messages.sort((a, b) => b.of
 const identityOf = (message: Found): string => `${destinationOf(message).topic} ${idOf(message) ?? message.offset}`
 
 /** False for a record of a deleted topic with the same name, or of a queue that has moved to another broker group. */
-function isOfThisQueue({ store, isQueueClosed }: StagesDeps, { topic, queueId, queueOffset, offset }: Found): boolean {
+function isOfThisQueue({ store, isQueueClosed }: StagesDeps, message: Found): boolean {
+  const { topic, queueId, queueOffset, offset } = message
   const bounds = store.queueBounds(topic, queueId)
   if (bounds === undefined || queueOffset >= bounds.max || isQueueClosed(topic, queueId)) return false
+  if (isSurvivor(message) && queueOffset < store.localMin(topic, queueId)) return true
   return store.isQueued(topic, queueId, offset) || offset < store.logStart
 }
 

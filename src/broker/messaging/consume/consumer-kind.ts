@@ -10,7 +10,7 @@ import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets
 export interface PullConsumersDeps extends RetryTables {
   readonly offsets: Pick<ConsumerOffsets, 'ofTopic'>
   readonly commits: Pick<OffsetCommits, 'pending'>
-  readonly pullOffsets: Pick<PullOffsets, 'get'>
+  readonly pullOffsets: Pick<PullOffsets, 'get' | 'slowestOf'>
   readonly clients: Pick<Clients, 'consumerGroup'>
 }
 
@@ -23,6 +23,13 @@ export function pullConsumers(deps: PullConsumersDeps): ConsumerKind {
         (name) =>
           deps.topics.has(name) && (offsets.ofTopic(name, group).size > 0 || !isSharedRetryTopic(deps, name, group)),
       ),
+    receivedOf(queue) {
+      const connected = clients.consumerGroup(queue.group)
+      if (connected?.messageModel !== 'BROADCASTING' || !connected.subscriptions.has(queue.topic)) return undefined
+      // A group that has committed offsets may have clustering consumers too, which need the messages after them.
+      const committed = offsets.ofTopic(queue.topic, queue.group)
+      return committed.size > 0 ? undefined : pullOffsets.slowestOf(queue, connected.members)
+    },
     reportedNextOf({ topic, group, queueId }) {
       // Broadcasting consumers keep their offsets to themselves.
       const isBroadcasting = clients.consumerGroup(group)?.messageModel === 'BROADCASTING'

@@ -14,6 +14,8 @@ import type { GroupOffset } from './offset-commits.ts'
 
 interface Position extends GroupOffset {
   readonly owner: string
+  /** For a member of a broadcasting group: orders the positions that this node has recorded. */
+  readonly serial?: number
 }
 
 export interface PullOffsetsDeps {
@@ -27,7 +29,11 @@ export interface PullOffsetsDeps {
 const MAX_ENTRIES_PER_REPORT = 1_000
 const REPORT_DELAY_MS = 500
 
+/** The members of a broadcasting group each have a position. It is kept under a name that no group can have. */
+const memberName = (group: string, address: string): string => `${group} ${address}`
+
 export class PullOffsets {
+  #serial = 0
   readonly #deps: PullOffsetsDeps
   /** On the leader, all known positions. On a follower, those not reported yet. */
   readonly #positions: GroupQueueMap<Position>
@@ -49,11 +55,26 @@ export class PullOffsets {
       this.#reportTimer ??= this.#deps.clock.after(REPORT_DELAY_MS, () => this.#report())
   }
 
+  /** A member of a broadcasting group pulls from `position.queueOffset`, and so has received all messages before it. */
+  recordMember(position: Position, address: string): void {
+    this.record({ ...position, group: memberName(position.group, address), serial: ++this.#serial })
+  }
+
+  /** The first message that one of the members has not received. A client is where its latest pull on any connection was. */
+  slowestOf({ topic, group, queueId }: GroupQueue, members: Iterable<{ clientId: string; address: string }>): number {
+    const latest = new Map<string, Position | undefined>()
+    for (const { clientId, address } of members) {
+      const position = this.#positions.get(topic, memberName(group, address), queueId)
+      if ((position?.serial ?? 0) >= (latest.get(clientId)?.serial ?? 0)) latest.set(clientId, position)
+    }
+    return [...latest.values()].reduce((lowest, position) => Math.min(lowest, position?.queueOffset ?? 0), Infinity)
+  }
+
   /** Merges a follower's report. Malformed entries are ignored. */
   merge(report: unknown): void {
     if (!this.#deps.leadership.isReady || !Array.isArray(report)) return
     for (const { topic, group, queueId, queueOffset, owner } of report.filter(isPosition)) {
-      this.record({ topic, group, queueId, queueOffset, owner })
+      this.record({ topic, group, queueId, queueOffset, owner, serial: ++this.#serial })
     }
   }
 

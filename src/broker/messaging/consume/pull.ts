@@ -62,7 +62,7 @@ export interface PullDeps {
   readonly clients: Pick<Clients, 'subscription' | 'consumerGroup'>
   readonly store: Pick<MessageStore, 'endOffset' | 'queueBounds' | 'localMin'>
   readonly polls: LongPolls
-  readonly pullOffsets: Pick<PullOffsets, 'record'>
+  readonly pullOffsets: Pick<PullOffsets, 'record' | 'recordMember'>
   readonly deliveries: Pick<Deliveries, 'record'>
   readonly resets: PullResets
   /** Only in a group with a stable address. */
@@ -336,6 +336,10 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
   function finish(pull: Pull, result: StoreResult, mayPark: boolean): void {
     const { topic, queueId, group } = pull.request
     if (READS.has(result.status)) recordRead(pull, result)
+    if (result.status !== 'overflowBadly' && clients.consumerGroup(group)?.messageModel === 'BROADCASTING') {
+      const position = { topic, group, queueId, queueOffset: pull.queueOffset, owner: ownerOf(pull.context) }
+      deps.pullOffsets.recordMember(position, pull.context.session.remoteAddress)
+    }
     const isBeyondEnd = BEYOND_END.has(result.status)
     // A stock consumer pauses for 10 s or more after `offsetMoved`, by when a limit has moved the minimum again.
     const found = result.status === 'tooSmall' && limitsOf(pull.topic).discards ? 'removing' : result.status

@@ -8,7 +8,7 @@ import { Outbox, type OutboxDeps } from './outbox.ts'
 import { OutboxTable } from './table.ts'
 
 export type OutboxFeatureDeps = Pick<BasicDeps, 'listen'> &
-  Omit<MessageHomesDeps & OutboxDeps & InboxDeps, 'messageHomes'> & { readonly logHolds: Pick<LogHolds, 'addInFlight'> }
+  Omit<MessageHomesDeps & OutboxDeps & InboxDeps, 'messageHomes'> & { readonly logHolds: Pick<LogHolds, 'addSource'> }
 
 export const outboxFeature = defineFeature({
   directory: 'messaging/outbox',
@@ -18,7 +18,7 @@ export const outboxFeature = defineFeature({
   services(deps: OutboxFeatureDeps) {
     const messageHomes = new MessageHomes(deps)
     const outbox = deps.listen(new Outbox({ ...deps, messageHomes }))
-    deps.logHolds.addInFlight(outbox)
+    deps.logHolds.addSource(outbox)
     return { messageHomes, outbox, inbox: new Inbox({ ...deps, messageHomes }) }
   },
   handlers: ({ inbox }) => ({ receiveHandOver: (request) => inbox.receive(request) }),

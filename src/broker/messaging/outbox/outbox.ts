@@ -3,7 +3,6 @@
  * forgets them once the target has stored them. A batch is repeated after any failure; the target recognizes it (`inbox.ts`).
  */
 import { errorMessage } from '../../../lib/errors.ts'
-import { recordOffset } from '../../../message/record.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
@@ -18,6 +17,7 @@ import { outboxOperations } from './operations.ts'
 import { outboxCommands, type OutboxTable } from './table.ts'
 import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { Hold } from '../../foundation/progress/hold.ts'
 
 export interface OutboxDeps {
   readonly outboxTable: OutboxTable
@@ -97,17 +97,10 @@ export class Outbox {
     return () => ends.every(({ target, end }) => this.#range(target).from >= end)
   }
 
-  /** The lowest CommitLog offset that retention must keep, or Infinity. Rewriting the messages would change their positions. */
-  async pinnedOffset(): Promise<number> {
-    let lowest = Infinity
-    for (const target of this.#lanes.keys()) {
-      for (let { from, end } = this.#range(target); from < end; ) {
-        const { slices, nextQueueOffset } = await this.#read(target, from, 1)
-        if (slices[0] !== undefined) lowest = Math.min(lowest, recordOffset(slices[0], 0))
-        from = slices.length > 0 || nextQueueOffset <= from ? end : nextQueueOffset
-      }
-    }
-    return lowest
+  /** The messages that wait for other broker groups. */
+  *holds(): Generator<Hold> {
+    for (const target of this.#lanes.keys())
+      yield { topic: outboxTopic(target), queueId: 0, group: target, reason: 'outbox', from: this.#range(target).from }
   }
 
   #range(target: string): { readonly from: number; readonly end: number } {

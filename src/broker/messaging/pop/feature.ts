@@ -29,7 +29,7 @@ type PopDeps = BasicDeps &
     readonly polls: PopHandlersDeps['polls']
     readonly leadership: Pick<Leadership, 'term'>
     readonly isFenced: TableDeps['isFenced']
-    readonly logHolds: Pick<LogHolds, 'addInFlight'>
+    readonly logHolds: Pick<LogHolds, 'addSource'>
   }
 
 const PENDING_CHANGES_MAX = 100_000
@@ -71,9 +71,8 @@ export const popFeature = defineFeature({
     const popRecipients: Keeper[] = [
       listen(new PopRecipients(deps, orderedHolds(checkpoints.ordered, proposer, deps.polls, deps.owners))),
     ]
-    const popRetention = new PopRetention(given)
-    deps.logHolds.addInFlight(popRetention)
-    return { acks, proposer, pops, popRecipients, popRetention }
+    deps.logHolds.addSource(new PopRetention(given))
+    return { acks, proposer, pops, popRecipients }
   },
   handlers: (deps: PopHandlersDeps & AckDeps & { readonly popRecipients: readonly Keeper[] }) => ({
     ...popHandlers(deps),

@@ -4,7 +4,6 @@ import { integerArgument, usageError } from '../../support/arguments.ts'
 import {
   type ClientFlags,
   type ClientIo,
-  formatBytes,
   formatTable,
   jsonOption,
   namesrvOption,
@@ -18,6 +17,7 @@ import {
 import { escapeControls } from '../../../lib/printable.ts'
 import { brokerOption } from '../../support/broker-option.ts'
 import { confirm, confirming } from '../../support/confirm.ts'
+import { formatBytes } from '../../../lib/format-bytes.ts'
 
 interface UsageFlags extends ClientFlags {
   readonly broker?: string

@@ -5,7 +5,8 @@ import type {
   LossStatus,
   CorruptMessagesStatus,
 } from '../../../client/admin/brokers/loss-status.ts'
-import { formatBytes, pluralize } from '../../support/client-io.ts'
+import { pluralize } from '../../support/client-io.ts'
+import { formatBytes } from '../../../lib/format-bytes.ts'
 
 /** Maximum number of queues or topics listed per line. */
 const MAX_LISTED = 8

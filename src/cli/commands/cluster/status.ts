@@ -15,7 +15,6 @@ import {
 } from '../../../client/admin/brokers/loss-status.ts'
 import { truncatedQueuesText, lossText, corruptMessagesText } from './data-loss-report.ts'
 import {
-  formatBytes,
   jsonOption,
   namesrvOption,
   print,
@@ -30,6 +29,7 @@ import { tierFindings, tierMembers } from '../../../tools/doctor/tier.ts'
 import { LEADER_ID } from '../../../lib/rocketmq-constants.ts'
 import { fitnessFindings } from '../../../tools/doctor/fitness.ts'
 import type { Finding } from '../../../tools/doctor/diagnose.ts'
+import { formatBytes } from '../../../lib/format-bytes.ts'
 
 interface StatusFlags {
   readonly namesrv: string

@@ -5,7 +5,6 @@ import {
   clientCommand,
   type ClientFlags,
   type ClientIo,
-  formatBytes,
   formatTable,
   pluralize,
   print,
@@ -17,6 +16,7 @@ import {
 } from '../../support/client-io.ts'
 import { brokerOption, withOneBroker } from '../../support/broker-option.ts'
 import { confirm, confirming } from '../../support/confirm.ts'
+import { formatBytes } from '../../../lib/format-bytes.ts'
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const tier = program

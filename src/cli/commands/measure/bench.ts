@@ -17,6 +17,9 @@ import {
   printStatus,
   processIo,
 } from '../../support/client-io.ts'
+import { BENCH_TOPIC } from '../../../message/topic-name.ts'
+import { Admin } from '../../../client/admin/admin.ts'
+import { errorMessage } from '../../../lib/errors.ts'
 
 interface BenchFlags extends ClientFlags {
   readonly topic: string
@@ -35,7 +38,6 @@ interface ConsumeFlags extends BenchFlags {
   readonly group?: string
 }
 
-const TOPIC = 'RaftmqBench'
 /** `bench consume` assumes that it has reached the end of the topic after this much idle time. */
 const IDLE_TIMEOUT_MS = 2_000
 
@@ -44,7 +46,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('bench')
     .description('Measure the throughput and latency of a running cluster from this machine.')
   clientCommand(bench, 'send', 'measure send throughput and acknowledgement latency')
-    .option('-t, --topic <topic>', 'topic name', TOPIC)
+    .option('-t, --topic <topic>', 'topic name', BENCH_TOPIC)
     .option('--size <bytes>', 'message body size', integerArgument(1, 4 * 1_024 * 1_024), 128)
     .option('--connections <n>', 'number of producer connections', integerArgument(1, 1_000), 1)
     .option('--in-flight <n>', 'maximum unacknowledged messages per connection', integerArgument(1, 100_000), 2_048)
@@ -57,8 +59,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option('--seconds <s>', 'duration of the benchmark', positiveArgument, 10)
     .action((flags: SendFlags) => benchSend(flags, io))
   clientCommand(bench, 'consume', 'measure consume throughput, starting at the beginning of the topic')
-    .option('-t, --topic <topic>', 'topic name', TOPIC)
-    .option('-g, --group <group>', 'consumer group (default: a new group)')
+    .option('-t, --topic <topic>', 'topic name', BENCH_TOPIC)
+    .option('-g, --group <group>', 'consumer group (default: a temporary group)')
     .option('--connections <n>', 'number of consumers, each with separate connections', integerArgument(1, 1_000), 1)
     .option('--seconds <s>', 'maximum duration; stops earlier at the end of the topic', positiveArgument, 30)
     .action((flags: ConsumeFlags) => benchConsume(flags, io))
@@ -148,7 +150,17 @@ async function benchConsume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
     )
   } finally {
     await Promise.all(consumers.map((consumer) => consumer.close()))
+    if (flags.group === undefined) await deleteGroup(group, flags, io)
   }
+}
+
+/** The offsets of a forgotten group would hold every later message of the topic. */
+async function deleteGroup(group: string, { namesrv }: ClientFlags, io: ClientIo): Promise<void> {
+  const admin = new Admin({ namesrv, clock: io.clock, ...io.connectionOptions })
+  await admin.deleteGroup(group).catch((error: unknown) => {
+    printStatus(io, `failed to delete the consumer group: ${errorMessage(error)}; run: raftmq group delete ${group}`)
+  })
+  admin.close()
 }
 
 function sendText(report: SendReport): string {

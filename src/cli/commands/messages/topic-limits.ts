@@ -9,7 +9,6 @@ import {
   clientCommand,
   type ClientFlags,
   type ClientIo,
-  formatBytes,
   formatTable,
   pluralize,
   printStatus,
@@ -18,6 +17,7 @@ import {
 } from '../../support/client-io.ts'
 import { brokerOption } from '../../support/broker-option.ts'
 import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
+import { formatBytes } from '../../../lib/format-bytes.ts'
 
 export interface LimitFlags {
   readonly maxAge?: number

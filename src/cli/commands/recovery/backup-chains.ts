@@ -23,7 +23,6 @@ import { type PassphraseFlags, passphraseOf, passphraseOption } from '../../supp
 import { chainOption, isStore, noteExternal, STORE_HELP, withStore } from '../../support/backup-store.ts'
 import {
   type ClientIo,
-  formatBytes,
   formatTable,
   jsonOption,
   pluralize,
@@ -35,6 +34,7 @@ import {
 import { byteProgress } from '../../support/progress.ts'
 import { brokerOption } from '../../support/broker-option.ts'
 import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
+import { formatBytes } from '../../../lib/format-bytes.ts'
 
 interface Flags extends ChainFilter, PassphraseFlags, ConfirmFlags {
   readonly keepDays: number

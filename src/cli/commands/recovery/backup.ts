@@ -13,7 +13,6 @@ import {
   clientCommand,
   type ClientFlags,
   type ClientIo,
-  formatBytes,
   printJson,
   printStatus,
   processIo,
@@ -24,6 +23,7 @@ import { byteProgress } from '../../support/progress.ts'
 import { addChainCommands } from './backup-chains.ts'
 import { addRestoreCommand } from './backup-restore.ts'
 import { brokerOption } from '../../support/broker-option.ts'
+import { formatBytes } from '../../../lib/format-bytes.ts'
 
 interface BackupFlags extends PassphraseFlags, ClientFlags {
   readonly broker?: string

@@ -12,7 +12,6 @@ import { migrate, type MigrationReport } from '../../../tools/migrate/migrate.ts
 import { runningPeer } from '../../support/accepts-connections.ts'
 import {
   type ClientIo,
-  formatBytes,
   formatTable,
   jsonOption,
   pluralize,
@@ -23,6 +22,7 @@ import {
   printReport,
 } from '../../support/client-io.ts'
 import { byteProgress } from '../../support/progress.ts'
+import { formatBytes } from '../../../lib/format-bytes.ts'
 
 interface MigrateFlags {
   readonly from: string

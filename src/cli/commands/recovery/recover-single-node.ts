@@ -6,9 +6,10 @@ import type { Clock } from '../../../lib/clock.ts'
 import { systemRandom } from '../../../lib/prng.ts'
 import { loadBrokerConfiguration } from '../../../process/broker-configuration.ts'
 import { acceptsConnections } from '../../support/accepts-connections.ts'
-import { formatBytes, printStatus, stderrLog, formatTable, reportChange } from '../../support/client-io.ts'
+import { printStatus, stderrLog, formatTable, reportChange } from '../../support/client-io.ts'
 import type { ClientIo } from '../../support/client-io.ts'
 import { confirm, type ConfirmFlags } from '../../support/confirm.ts'
+import { formatBytes } from '../../../lib/format-bytes.ts'
 
 interface SingleNodeFlags extends ConfirmFlags {
   readonly configFile: string

@@ -191,7 +191,11 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
       },
     },
     logHolds,
-    firstUnconsumed: () => Promise.resolve(undefined),
+    heldMessages: {
+      select: () => Promise.resolve([]),
+      oldest: () => Promise.resolve(undefined),
+      bytesOf: () => Promise.resolve(0),
+    },
     status: () => ({
       leader: leadership.isReady ? 'n0' : 'n1',
       members: { voters, outgoing: [], learners: [] },

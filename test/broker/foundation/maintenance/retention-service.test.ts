@@ -214,7 +214,7 @@ describe('retention', () => {
       expect([proposed, log.texts]).toEqual([
         [],
         [
-          'the disk is filling up, but no segment can be deleted: they contain pending messages that could not be rewritten yet, or that wait for another broker group',
+          'the disk is filling up, but no segment can be deleted: they contain pending messages that could not be rewritten yet',
         ],
       ])
     })

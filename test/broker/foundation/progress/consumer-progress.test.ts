@@ -3,6 +3,9 @@ import type { Basis } from '../../../../src/broker/foundation/progress/consumer-
 import { compileFilter, parseSubscription } from '../../../../src/broker/foundation/sessions/subscription.ts'
 import { type MessageSpec, StoreHarness } from '../../../store/consumequeue/store-harness.ts'
 import { progressOver } from './progress-fixture.ts'
+import { HeldMessages } from '../../../../src/broker/foundation/maintenance/held-messages.ts'
+import { LogHolds } from '../../../../src/broker/foundation/maintenance/log-holds.ts'
+import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 
 const reader = { topic: 'T', group: 'g' }
 const tagged = (at: number) => ({ tag: at % 500 === 499 ? 'rare' : 'common' })
@@ -13,6 +16,17 @@ async function setUp() {
   return {
     ...fixture,
     harness,
+    async firstUnconsumed({ before = Infinity, hasKeeper = false } = {}) {
+      const held = new HeldMessages({
+        ...fixture,
+        store: harness.store,
+        logHolds: new LogHolds(),
+        topics: { get: (topic) => topicConfig(topic) },
+        retentionPolicy: { keeperOf: () => (hasKeeper ? { name: 'tier', keeps: () => true } : undefined) },
+      })
+      const rules = { expiredOffset: 0, expiredMs: 0, keepsUnconsumed: true, needsSpace: true, isFull: true }
+      return held.oldest(await held.select(before, rules))
+    },
     send: (count: number, specOf: (at: number) => Partial<MessageSpec> = () => ({})) => {
       for (let at = 0; at < count; at++) harness.send({ topic: 'T', queueId: 0, ...specOf(at) })
     },
@@ -116,17 +130,17 @@ describe('a backlog', () => {
 
 describe('the first unconsumed message of the log', () => {
   test('is that of the slowest group, whatever its filter', async () => {
-    const { progress, send, commit, subscribe, offsetOf } = await setUp()
+    const { firstUnconsumed, send, commit, subscribe, offsetOf } = await setUp()
     send(10)
     commit(4)
     commit(7, 'faster')
     commit(0, 'TOOLS_CONSUMER')
     subscribe('rare')
-    expect(await progress.firstUnconsumed()).toEqual({ ...reader, offset: offsetOf(4) })
-    expect(await progress.firstUnconsumed({ before: offsetOf(4) ?? 0 })).toBeUndefined()
-    expect(await progress.firstUnconsumed({ ignores: (topic) => topic === 'T' })).toBeUndefined()
+    expect(await firstUnconsumed()).toMatchObject({ ...reader, offset: offsetOf(4) })
+    expect(await firstUnconsumed({ before: offsetOf(0) ?? 0 })).toBeUndefined()
+    expect(await firstUnconsumed({ hasKeeper: true })).toBeUndefined()
     for (const group of ['g', 'faster']) commit(10, group)
-    expect(await progress.firstUnconsumed()).toBeUndefined()
+    expect(await firstUnconsumed()).toBeUndefined()
   })
 
   test.each([
@@ -137,18 +151,18 @@ describe('the first unconsumed message of the log', () => {
     ['cluster_REPLY_TOPIC', false],
     ['SCHEDULE_TOPIC_XXXX', false],
   ])('in %s, which has no readers, exists: %s', async (topic, exists) => {
-    const { progress, send } = await setUp()
+    const { firstUnconsumed, send } = await setUp()
     send(1, () => ({ topic }))
-    expect((await progress.firstUnconsumed())?.topic).toBe(exists ? topic : undefined)
+    expect((await firstUnconsumed())?.topic).toBe(exists ? topic : undefined)
   })
 
   test('considers readers that have no offsets, and those of light message queues', async () => {
-    const { progress, send, commit, offsetOf } = await setUp()
+    const { progress, firstUnconsumed, send, commit, offsetOf } = await setUp()
     send(10, (at) => ({ names: at % 2 === 0 ? [] : ['%LMQ%odd'] }))
     commit(10)
     commit(3, 'light', '%LMQ%odd')
-    expect(await progress.firstUnconsumed()).toEqual({ topic: '%LMQ%odd', group: 'light', offset: offsetOf(7) })
+    expect(await firstUnconsumed()).toMatchObject({ topic: 'T', group: 'light', offset: offsetOf(7) })
     progress.register({ readersOf: () => ['devices'], nextOf: ({ group }) => (group === 'devices' ? 2 : undefined) })
-    expect(await progress.firstUnconsumed()).toEqual({ topic: 'T', group: 'devices', offset: offsetOf(2) })
+    expect(await firstUnconsumed()).toMatchObject({ topic: 'T', group: 'devices', offset: offsetOf(2) })
   })
 })

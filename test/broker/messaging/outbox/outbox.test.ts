@@ -82,11 +82,12 @@ test('keeps the messages for an unreachable group from retention, and serves the
   await sendTo(a, 1, 'for c')
   await wait(a, 500)
   expect(texts(c, 'T', 1)).toEqual(['for c'])
-  expect(await a.outbox.pinnedOffset()).toBe(a.log.messages('rmq_sys_outbox_b', 0)[0]?.offset)
+  expect([...a.outbox.holds()]).toContainEqual(expect.objectContaining({ topic: 'rmq_sys_outbox_b', from: 0 }))
   expect(a.outbox.backlogs()[0]).toEqual({ target: 'b', messages: 1, error: 'b has no leader' })
   b.link = 'up'
   await wait(a, 300)
-  expect([texts(b, 'T'), await a.outbox.pinnedOffset()]).toEqual([['for b'], Infinity])
+  expect(texts(b, 'T')).toEqual(['for b'])
+  expect([...a.outbox.holds()].find(({ group }) => group === 'b')?.from ?? 1).toBe(1)
 })
 
 test('passes a message on if its queue has moved again, even back to the source', async () => {

@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest'
 import { PopCheckpoints } from '../../../../src/broker/messaging/pop/checkpoints.ts'
 import { PopRetention } from '../../../../src/broker/messaging/pop/pop-retention.ts'
-import { emptyResult } from '../../../../src/store/index.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 const HOUR_MS = 3_600_000
@@ -21,21 +20,8 @@ test.each([
   })
   const popped = { start: 0, popTimeMs: clock.nowMs() - ageMs, invisibleMs: 1_000, isUncounted: false, offsets: [0] }
   checkpoints.restore({ topic: 'tasks', group: 'workers', queueId: 0 }, popped)
-  let isRead = false
-  const retention = new PopRetention({
-    checkpoints,
-    isQueueClosed,
-    clock,
-    corruptMessages: { skipLost: () => expect.fail('nothing is corrupt') },
-    store: {
-      queueBounds: () => ({ min: 0, max: 1 }),
-      localMin: () => 0,
-      pull() {
-        isRead = true
-        return emptyResult('noMessageInQueue', 0, 0, 0)
-      },
-    },
-  })
-  await retention.pinnedOffset(false)
-  expect(isRead).toBe(isPinned)
+  const store = { logical: { read: () => expect.fail('the queue is not a logical one') } }
+  const retention = new PopRetention({ checkpoints, isQueueClosed, clock, store })
+  const { value } = await retention.holds({ includes: () => true, needsSpace: false }).next()
+  expect(value).toEqual(isPinned ? expect.objectContaining({ topic: 'tasks', earlier: [0] }) : undefined)
 })

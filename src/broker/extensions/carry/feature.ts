@@ -1,0 +1,56 @@
+/** Carries held messages out of old segments, so that a hold costs only what it holds (docs/concepts/deletion.md). */
+import type { MessageStore } from '../../../store/index.ts'
+import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { busy } from '../../foundation/common/errors.ts'
+import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
+import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
+import { logStartCommands, type LogStartTable } from '../../foundation/metadata/log-start-table.ts'
+import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
+import { CarriedReader, type CarriedReaderDeps } from './reader.ts'
+import { CarriedTable } from './table.ts'
+import { CARRY_LEVEL, CarryWriter, type CarryWriterDeps } from './writer.ts'
+
+export type CarryDeps = Pick<BasicDeps, 'listen'> &
+  CarriedReaderDeps &
+  Omit<CarryWriterDeps, 'reader'> & {
+    readonly store: Pick<MessageStore, 'addOlderMessages' | 'olderRefusal'>
+    readonly logHolds: Pick<LogHolds, 'carrier'>
+    readonly queueCopier: Pick<QueueCopier, 'carriedCopies'>
+    readonly retention: Pick<RetentionService, 'isAheadOfLog'>
+  }
+
+export const carryFeature = defineFeature({
+  directory: 'extensions/carry',
+  requires: ['extensions/compaction'],
+  featureLevel: CARRY_LEVEL,
+  tables: ({ logStart }: { readonly logStart: LogStartTable }) => ({ carriedTable: new CarriedTable(logStart) }),
+  services(deps: CarryDeps) {
+    const { store, retention, leadership } = deps
+    const reader = new CarriedReader(deps)
+    const carryWriter = new CarryWriter({ ...deps, reader })
+    store.addOlderMessages(reader)
+    store.logical.carried = deps.carriedTable.listed
+    store.logical.carriedCounts = deps.carriedTable.listedCounts
+    store.olderRefusal = () =>
+      !leadership.isReady && retention.isAheadOfLog
+        ? busy('this node has deleted segments whose carried messages it does not have yet')
+        : undefined
+    deps.logHolds.carrier = carryWriter
+    deps.queueCopier.carriedCopies = carryWriter
+    deps.listen({
+      roleChanged: () => carryWriter.reset(),
+      applied(command) {
+        if (logStartCommands.move.is(command)) carryWriter.reset()
+      },
+    })
+    return { carryWriter }
+  },
+  metrics: [
+    {
+      name: 'raftmq_carried_bytes_total',
+      type: 'counter',
+      help: 'Bytes of held messages that this node has carried out of old segments as the leader',
+      samples: ({ carryWriter }) => [{ value: carryWriter.writtenBytes }],
+    },
+  ],
+})

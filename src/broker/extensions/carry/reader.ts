@@ -1,0 +1,67 @@
+/** Serves carried messages on every node, byte for byte as they were first stored. */
+import type { Clock } from '../../../lib/clock.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import { frameCommand, frameRecordsStart } from '../../../message/entry-frame.ts'
+import { writeInt32, writeInt64 } from '../../../message/int64.ts'
+import { recordOffset, recordSysFlag, splitRecords } from '../../../message/record.ts'
+import { SysFlag } from '../../../message/sys-flag.ts'
+import type { OlderMessages } from '../../../store/index.ts'
+import type { Scope } from '../../foundation/common/scopes.ts'
+import { decodeCommand } from '../../foundation/metadata/command-codec.ts'
+import { PageReader, type PageReaderDeps } from '../compaction/survivors.ts'
+import { type CarriedTable, carryCommands } from './table.ts'
+
+export interface CarriedReaderDeps extends PageReaderDeps {
+  readonly carriedTable: CarriedTable
+  readonly clock: Clock
+}
+
+/** Positions in a record. */
+const OFFSET_AT = 28
+const SYS_FLAG_AT = 36
+
+export class CarriedReader extends PageReader implements OlderMessages {
+  readonly keeps: Scope
+  readonly #deps: CarriedReaderDeps
+
+  constructor(deps: CarriedReaderDeps) {
+    super(deps, deps.carriedTable)
+    this.#deps = deps
+    this.keeps = deps.carriedTable.scope
+  }
+
+  minQueueOffset(topic: string, queueId: number): number {
+    return this.#deps.carriedTable.pages({ topic, queueId })[0]?.first ?? Infinity
+  }
+
+  /** Reads at most one page of each queue. */
+  async recordAt(offset: number, owner?: string): Promise<Buffer | undefined> {
+    const { carriedTable, clock } = this.#deps
+    const spend = workMeter(clock, owner)
+    for (const queue of carriedTable.queues()) {
+      const pages = carriedTable.pages(queue)
+      const page = pages.find(({ originFrom, originEnd }) => originFrom <= offset && offset < originEnd)
+      await spend(1 + pages.length / 50 + (page === undefined ? 0 : 20 + page.bytes / 1_024))
+      const records = page && (await this.recordsOf(queue, page))
+      const found = records && splitRecords(records).find((record) => recordOffset(record, 0) === offset)
+      if (found !== undefined) return found
+    }
+    return undefined
+  }
+
+  /** The store refuses these reads while pages may be missing (`MessageStore.olderRefusal`). */
+  protected isComplete(): boolean {
+    return true
+  }
+
+  protected override restored(frame: Buffer): Buffer {
+    const copy = Buffer.from(frame)
+    const command = frameCommand(copy, 0)
+    const origins = (command && carryCommands.replace.argsOf(decodeCommand(command)))?.[0].origins ?? []
+    for (const [at, record] of splitRecords(copy.subarray(frameRecordsStart(copy, 0))).entries()) {
+      writeInt64(record, OFFSET_AT, origins[at] ?? recordOffset(record, 0))
+      writeInt32(record, SYS_FLAG_AT, recordSysFlag(record, 0) & ~SysFlag.survivor)
+    }
+    return copy
+  }
+}

@@ -1,0 +1,359 @@
+/**
+ * Writes held messages into pages, on the leader. A page replaces whole pages in one entry, and the log start moves in a
+ * later entry, so a crash or an election at any point leaves every held message in the log at least once.
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import { listingsOf } from '../../../message/logical-queues.ts'
+import {
+  decodeRecord,
+  type RecordDraft,
+  recordOffset,
+  recordQueueOffset,
+  splitRecords,
+} from '../../../message/record.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { sumOf } from '../../foundation/common/budgets.ts'
+import { busy } from '../../foundation/common/errors.ts'
+import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { Carrier, CarryPlan } from '../../foundation/maintenance/log-holds.ts'
+import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import { HeldQueue } from '../../foundation/progress/hold.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
+import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
+import type { Task } from '../../foundation/tasks/task.ts'
+import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import { keyOf } from '../compaction/page-table.ts'
+import { PAGE_BYTES, QUEUE_UNITS } from '../compaction/rewriter.ts'
+import { type Survivor, survivorDraft } from '../compaction/table.ts'
+import type { CarriedReader } from './reader.ts'
+import { type CarriedPage, type CarriedTable, carryCommands, type Listings } from './table.ts'
+
+export interface CarryWriterDeps {
+  readonly carriedTable: CarriedTable
+  readonly reader: Pick<CarriedReader, 'recordsOf'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'localMin' | 'queueOffsetAt' | 'logical' | 'logStart'>
+  readonly corruptMessages: Pick<CorruptMessages, 'pull'>
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly counters: Pick<QueueCounters, 'peek'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly featureLevel: { readonly current: number }
+  readonly retentionPolicy: Pick<RetentionPolicy, 'keeperOf' | 'logAgeMs'>
+  readonly topics: Pick<Topics, 'get'>
+  readonly options: { readonly maxStateBytes: number; readonly mappedFileSizeCommitLog: number }
+  readonly uniqueId: () => string
+  readonly clock: Clock
+  readonly tasks: Pick<Tasks, 'define'>
+}
+
+/** What one entry writes, or an indivisible part of it: the held messages of a page, or of one read from the log. */
+interface Chunk extends QueueSpan {
+  readonly records: Buffer[]
+  readonly bytes: number
+  readonly agesFromMs: number
+  /** The queue offsets of the carried messages that nobody holds any longer. */
+  readonly dropped: readonly number[]
+}
+
+/** The work on one queue. `[logFrom, logTo)` is the part that is taken from the log. */
+interface Job {
+  readonly held: HeldQueue
+  readonly plan: Omit<CarryPlan, 'queues'>
+  readonly logFrom: number
+  readonly logTo: number
+  version: string | undefined
+}
+
+export const CARRY_LEVEL = 3
+/** The table takes no further messages beyond this fraction of `maxStateBytes`. */
+const STATE_FRACTION = 1 / 2
+/** Each page waits for its commit, so many small queues must share their round trips. */
+const CONCURRENT_QUEUES = 64
+/** A page expires as a whole, so the ages of its messages differ by at most this fraction of the retention. */
+const AGE_SLACK = 1 / 24
+/** Pages are written as a separate owner of the log's capacity, so they cannot crowd out clients. */
+const OWNER = 'retention'
+const END = Number.MAX_SAFE_INTEGER
+
+export class CarryWriter implements Carrier {
+  writtenBytes = 0
+  readonly #deps: CarryWriterDeps
+  readonly #task: Task
+  /** By queue: how far it has been carried for which holds, until the log start moves. */
+  readonly #done = new Map<string, Pick<Job, 'held' | 'logTo' | 'version'>>()
+  readonly #busy = new Set<string>()
+
+  constructor(deps: CarryWriterDeps) {
+    this.#deps = deps
+    this.#task = deps.tasks.define({ name: 'carrying', isLeaderOnly: true })
+  }
+
+  get takesMessages(): boolean {
+    const { featureLevel, carriedTable, options } = this.#deps
+    return featureLevel.current >= CARRY_LEVEL && carriedTable.bytes < options.maxStateBytes * STATE_FRACTION
+  }
+
+  queues(): Iterable<Queue> {
+    return this.#deps.carriedTable.queues()
+  }
+
+  pages(queue: Queue): readonly CarriedPage[] {
+    return this.#deps.carriedTable.pages(queue)
+  }
+
+  carriedTo(held: HeldQueue): number {
+    const done = this.#done.get(keyOf(held))
+    if (done === undefined || done.version !== this.#deps.carriedTable.queue(held)?.version) return 0
+    return done.held.covers(held, done.logTo) ? done.logTo : 0
+  }
+
+  /** Called when the log start has moved, or the role has changed. */
+  reset(): void {
+    this.#done.clear()
+  }
+
+  async carry(plan: CarryPlan): Promise<void> {
+    const { leadership, featureLevel, clock } = this.#deps
+    if (featureLevel.current < CARRY_LEVEL) return
+    const { term } = leadership
+    const queues = [...plan.queues]
+    const spend = workMeter(clock)
+    let failure: unknown
+    const work = async (): Promise<void> => {
+      for (let held = queues.pop(); held !== undefined; held = queues.pop()) {
+        if (!leadership.isReady || leadership.term !== term) return
+        const queue = held
+        await this.#exclusively(queue, () => this.#carryQueue(queue, plan)).catch(
+          (error: unknown) => (failure ??= error),
+        )
+        await spend(QUEUE_UNITS)
+      }
+    }
+    await Promise.all(Array.from({ length: Math.min(CONCURRENT_QUEUES, queues.length) }, work))
+    if (failure === undefined) this.#task.succeeded()
+    else this.#task.failed(failure)
+  }
+
+  /** See `CompactedCopies.appendSurvivors`. */
+  appendSurvivors(queue: Queue, span: QueueSpan, messages: readonly Survivor[]): Promise<void> {
+    const { store, counters, leadership, retentionPolicy, clock } = this.#deps
+    const { term } = leadership
+    return this.#exclusively(queue, async () => {
+      // Advancing the end of the queue empties its consume queue, so all earlier messages must be in pages first.
+      const held = new HeldQueue(queue, [{ ...queue, group: '', reason: 'unconsumed', from: 0 }])
+      const plan: Job['plan'] = {
+        before: 0,
+        logStart: store.logStart,
+        reservedMs: retentionPolicy.logAgeMs,
+        expiredMs: -Infinity,
+        agesFromMs: () => clock.nowMs(),
+        count: () => Promise.resolve(undefined),
+      }
+      const version = await this.#open(queue)
+      await this.#run({ held, plan, version, logFrom: store.localMin(queue.topic, queue.queueId), logTo: span.from })
+      if (counters.peek(queue.topic, queue.queueId) !== span.from || leadership.term !== term) throw changed(queue)
+      const command = carryCommands.advance({ ...queue, queueOffset: span.next }, span.from)
+      await this.#propose(command, messages.map(survivorDraft))
+    })
+  }
+
+  async #carryQueue(held: HeldQueue, plan: CarryPlan): Promise<void> {
+    const { carriedTable } = this.#deps
+    let job = await this.#jobOf(held, plan)
+    const takesFromLog = job.logFrom < job.logTo
+    if (!takesFromLog && !this.pages(held).some((page) => this.#isDue(page, job))) return
+    if (job.version === undefined) {
+      // Only what is read after the row exists is known to be of this queue, rather than of a deleted one of its name.
+      await this.#open(held)
+      job = await this.#jobOf(held, plan)
+    }
+    this.#done.delete(keyOf(held))
+    await this.#run(job)
+    if (carriedTable.queue(held)?.version !== job.version) throw changed(held)
+    if (takesFromLog || this.pages(held).length > 0) this.#done.set(keyOf(held), job)
+    else await this.#propose(carryCommands.close(held.topic, held.queueId))
+  }
+
+  async #jobOf(held: HeldQueue, plan: CarryPlan): Promise<Job> {
+    const { store, carriedTable, topics, retentionPolicy } = this.#deps
+    const { topic, queueId } = held
+    const version = carriedTable.queue(held)?.version
+    const logFrom = Math.max(store.localMin(topic, queueId), this.carriedTo(held))
+    const job = { held, plan, version, logFrom, logTo: logFrom }
+    const config = topics.get(topic)
+    if (plan.before === 0 || (config !== undefined && retentionPolicy.keeperOf(config) !== undefined)) return job
+    const min = held.nextCandidate(logFrom)
+    const { max = 0 } = store.queueBounds(topic, queueId) ?? {}
+    const logTo = await store.queueOffsetAt(topic, queueId, plan.before, { min, max })
+    return min < logTo ? { ...job, logTo } : job
+  }
+
+  /** Merges adjacent chunks into pages, and writes them. */
+  async #run(job: Job): Promise<void> {
+    let page: Chunk | undefined
+    for await (const chunk of this.#chunks(job)) {
+      if (page !== undefined && this.#fitTogether(page, chunk, job)) page = merged(page, chunk)
+      else {
+        if (page !== undefined) await this.#write(page, job)
+        page = chunk
+      }
+    }
+    if (page !== undefined) await this.#write(await this.#withSmallNeighbor(page, job), job)
+  }
+
+  async *#chunks(job: Job): AsyncGenerator<Chunk> {
+    const { corruptMessages, clock } = this.#deps
+    const { held, plan, logFrom, logTo } = job
+    const { topic, queueId } = held
+    const spend = workMeter(clock)
+    const heldIn = async (records: readonly Buffer[], end: number): Promise<Buffer[]> => {
+      const kept: Buffer[] = []
+      for (const record of records) {
+        if (recordQueueOffset(record, 0) < end && (await held.needs(record))) kept.push(record)
+        await spend(5)
+      }
+      return kept
+    }
+
+    // An attempt that was not followed by a move of the log start has left pages beyond `logFrom`. They are replaced,
+    // because they may lack messages that are held now.
+    for (const page of this.pages(held).filter((one) => this.#isDue(one, job))) {
+      const all = page.first < logFrom && !this.#isPurged(held, page) ? await this.#recordsOf(held, page) : []
+      const queueOffsets = all.map((record) => recordQueueOffset(record, 0))
+      const dropped = queueOffsets.filter((one) => one < logFrom && held.nextCandidate(one) !== one)
+      yield { ...chunkOf(page, await heldIn(all, logFrom)), dropped }
+    }
+
+    for (let from = held.nextCandidate(logFrom); from < logTo; ) {
+      const maxCount = from < held.candidatesFrom ? 1 : Math.min(logTo - from, 1_024)
+      const pull = { topic, queueId, queueOffset: from, maxCount, maxBytes: PAGE_BYTES / 4, isLocal: true }
+      const { slices, nextQueueOffset } = await corruptMessages.pull(pull)
+      if (nextQueueOffset <= from) throw busy(`message ${from} of queue ${queueId} of ${topic} cannot be read`)
+      for (const record of await heldIn(slices.flatMap(splitRecords), logTo)) {
+        if (!this.takesMessages) throw busy('the table of carried messages is full; raise maxStateBytes')
+        const agesFromMs = plan.agesFromMs(recordOffset(record, 0))
+        const span = { from: recordQueueOffset(record, 0), next: END }
+        // A view would keep a large part of the log in memory.
+        yield { ...span, records: [Buffer.from(record)], bytes: record.length, agesFromMs, dropped: [] }
+      }
+      from = held.nextCandidate(nextQueueOffset)
+    }
+  }
+
+  #isDue(page: CarriedPage, { held, plan, logFrom, logTo }: Job): boolean {
+    if (page.offset < plan.before || (page.last >= logFrom && logFrom < logTo) || this.#isPurged(held, page))
+      return true
+    return page.agesFromMs < plan.expiredMs && held.nextCandidate(page.first) > page.last
+  }
+
+  #isPurged({ topic, queueId }: Queue, page: CarriedPage): boolean {
+    return page.last < (this.#deps.store.queueBounds(topic, queueId)?.min ?? 0)
+  }
+
+  #fitTogether(a: Omit<Chunk, 'records'>, b: Chunk, { held, plan }: Job): boolean {
+    const periodOf = (agesFromMs: number): number => Math.floor(agesFromMs / Math.max(1, plan.reservedMs * AGE_SLACK))
+    const isAdjacent = (this.#deps.carriedTable.pageFrom(held, a.next)?.first ?? Infinity) >= b.from
+    // An entry cannot be divided between segments, so a page must be small beside one.
+    const maxBytes = Math.min(PAGE_BYTES, this.#deps.options.mappedFileSizeCommitLog / 4)
+    const isSmall = a.bytes + b.bytes <= maxBytes && (a.dropped.length === 0 || b.dropped.length === 0)
+    return isAdjacent && isSmall && periodOf(a.agesFromMs) === periodOf(b.agesFromMs)
+  }
+
+  /**
+   * A queue that gains one dead letter in each round would gain a page too. As in a binary counter, the new page takes in
+   * its predecessors while they are not larger, so a message is copied only when the size of its page doubles.
+   */
+  async #withSmallNeighbor(last: Chunk, job: Job): Promise<Chunk> {
+    const page = this.pages(job.held).findLast(({ first }) => first < last.from)
+    if (page === undefined || page.bytes > Math.min(last.bytes, PAGE_BYTES / 16)) return last
+    if (!this.#fitTogether({ ...chunkOf(page, []), bytes: page.bytes }, last, job)) return last
+    return this.#withSmallNeighbor(merged(chunkOf(page, await this.#recordsOf(job.held, page)), last), job)
+  }
+
+  async #write({ from, next, records, bytes, agesFromMs, dropped }: Chunk, job: Job): Promise<void> {
+    const { carriedTable, store, uniqueId } = this.#deps
+    const { held, plan } = job
+    const { topic, queueId } = held
+    const { min = 0 } = store.queueBounds(topic, queueId) ?? {}
+    const spans: { queueId: number; min: number; max: number }[] = []
+    for (const queueOffset of dropped.filter((one) => one >= min)) {
+      const last = spans.at(-1)
+      if (last?.max === queueOffset) last.max++
+      else spans.push({ queueId, min: queueOffset, max: queueOffset + 1 })
+    }
+    const deleted = await plan.count(topic, spans, agesFromMs < plan.expiredMs)
+    const origins = records.map((record) => recordOffset(record, 0))
+    const listings = records.flatMap((record) => this.#listingsOf(record))
+    const condition = { topic, queueId, expected: job.version ?? '', logStart: plan.logStart, version: uniqueId() }
+    await this.#propose(
+      carryCommands.replace({ ...condition, from, next, agesFromMs, origins, listings }, deleted ?? null),
+      records.map((record) => survivorDraft(decodeRecord(record, 0))),
+    )
+    this.writtenBytes += bytes
+    if (carriedTable.queue(held)?.version !== condition.version) throw changed(held)
+    job.version = condition.version
+    // If a later page fails, the next attempt continues here.
+    const last = next === END ? records.at(-1) : undefined
+    if (last !== undefined) this.#done.set(keyOf(held), { ...job, logTo: recordQueueOffset(last, 0) + 1 })
+  }
+
+  /** Leaves out the logical queues that have been removed since the message was stored. */
+  #listingsOf(record: Buffer): Listings {
+    return listingsOf(record)
+      .filter(({ name, queueOffset }) => queueOffset >= (this.#deps.store.logical.state(name)?.min ?? Infinity))
+      .map(({ name, queueOffset }) => [name, queueOffset, recordQueueOffset(record, 0)])
+  }
+
+  async #recordsOf(queue: Queue, page: CarriedPage): Promise<Buffer[]> {
+    const records = await this.#deps.reader.recordsOf(queue, page)
+    if (records === undefined) throw changed(queue)
+    return splitRecords(records)
+  }
+
+  /** Resolves with the version of the queue's row, which is added if necessary. */
+  async #open(queue: Queue): Promise<string | undefined> {
+    const { carriedTable, uniqueId } = this.#deps
+    if (carriedTable.queue(queue) === undefined)
+      await this.#propose(carryCommands.open(queue.topic, queue.queueId, uniqueId()))
+    return carriedTable.queue(queue)?.version
+  }
+
+  async #propose(command: Command, drafts: readonly RecordDraft[] = []): Promise<void> {
+    await this.#deps.proposals.commandWithRecords(command, drafts, undefined, OWNER)
+  }
+
+  async #exclusively(queue: Queue, work: () => Promise<void>): Promise<void> {
+    if (this.#busy.has(keyOf(queue))) throw changed(queue)
+    this.#busy.add(keyOf(queue))
+    await work().finally(() => this.#busy.delete(keyOf(queue)))
+  }
+}
+
+function chunkOf({ first, last, agesFromMs }: CarriedPage, records: Buffer[]): Chunk {
+  return {
+    from: first,
+    next: last + 1,
+    records,
+    bytes: sumOf(records, ({ length }) => length),
+    agesFromMs,
+    dropped: [],
+  }
+}
+
+/** It extends the records of `a` in place. */
+function merged(a: Chunk, b: Chunk): Chunk {
+  a.records.push(...b.records)
+  return {
+    from: Math.min(a.from, b.from),
+    next: Math.max(a.next, b.next),
+    records: a.records,
+    bytes: a.bytes + b.bytes,
+    agesFromMs: Math.max(a.agesFromMs, b.agesFromMs),
+    dropped: b.dropped.length === 0 ? a.dropped : a.dropped.concat(b.dropped),
+  }
+}
+
+const changed = ({ topic, queueId }: Queue): Error => busy(`queue ${queueId} of ${topic} changed while it was carried`)

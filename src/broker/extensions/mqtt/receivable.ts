@@ -1,0 +1,45 @@
+/** Which messages of the topic `MQTT` a session or a shared subscription can still be given. */
+import type { Clock } from '../../../lib/clock.ts'
+import { forEachPaced, workMeter } from '../../../lib/pacing.ts'
+import { mqttTopicOf } from '../../../message/mqtt-names.ts'
+import { recordQueueOffset } from '../../../message/record.ts'
+import type { RecordFilter } from '../../foundation/progress/hold.ts'
+import type { MqttTable } from './table.ts'
+import { filterOfShare, FilterTree, isShared, plainFilter } from './topics.ts'
+
+type Tables = Pick<MqttTable, 'sessions' | 'shares'>
+
+/** A device that is offline holds only the messages that match its subscriptions, not those of the whole fleet. */
+export function receivableFilter(table: Tables, clock: Clock): RecordFilter {
+  const spend = workMeter(clock)
+  let readers: ReturnType<typeof readersIn> | undefined
+  return async (record) => {
+    const { unacknowledged, cursors, tree } = await (readers ??= readersIn(table, clock))
+    const queueOffset = recordQueueOffset(record, 0)
+    const work = { units: 2 }
+    const filters = tree.match(mqttTopicOf(record), work)
+    await spend(work.units)
+    return unacknowledged.has(queueOffset) || filters.some((filter) => (cursors.get(filter) ?? 0) <= queueOffset)
+  }
+}
+
+/** The tables are read in one turn, because a message moves between a shared subscription and its sessions. */
+async function readersIn({ sessions, shares }: Tables, clock: Clock) {
+  const unacknowledged = new Set<number>()
+  /** The lowest cursor for each topic filter. */
+  const cursors = new Map<string, number>()
+  const add = (filter: string, cursor: number): unknown =>
+    cursors.set(filter, Math.min(cursor, cursors.get(filter) ?? cursor))
+  for (const { cursor, subscriptions, inflight, assignments } of sessions.values()) {
+    for (const filter of subscriptions.keys()) if (!isShared(filter)) add(filter, cursor)
+    for (const { queueOffset } of inflight.values()) unacknowledged.add(queueOffset)
+    for (const { queueOffset } of assignments) unacknowledged.add(queueOffset)
+  }
+  for (const [key, { cursor, returned }] of shares.entries()) {
+    add(plainFilter(filterOfShare(key)), cursor)
+    for (const [queueOffset] of returned) unacknowledged.add(queueOffset)
+  }
+  const tree = new FilterTree<string>()
+  await forEachPaced(clock, cursors.keys(), (filter) => tree.add(filter, filter), 3)
+  return { unacknowledged, cursors, tree }
+}

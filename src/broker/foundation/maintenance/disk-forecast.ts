@@ -1,0 +1,179 @@
+/** On the leader: predicts when sends will be rejected for lack of space, and names what takes that space. */
+import type { Clock } from '../../../lib/clock.ts'
+import { arrayOf, type Guarded, isNumber, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import type { LogStartTable } from '../metadata/log-start-table.ts'
+import { NO_GROUP, READ_UNITS } from '../progress/consumer-progress.ts'
+import { HeldQueue, type Hold } from '../progress/hold.ts'
+import type { Tasks } from '../tasks/tasks.ts'
+import { CARRIED_FRACTION_MAX } from './carry-policy.ts'
+import type { HeldMessages } from './held-messages.ts'
+import type { LogHolds } from './log-holds.ts'
+import type { RetentionService } from './retention-service.ts'
+
+const Holder = shape({
+  topic: isString,
+  group: isString,
+  reason: literal('unconsumed', 'popped', 'protected', 'outbox'),
+  bytes: isNumber,
+  /** The command that gives the messages up. Empty for an outbox, which only its broker group can empty. */
+  release: isString,
+})
+type Holder = Guarded<typeof Holder>
+
+export const Forecast = shape({
+  /** 0 while sends are rejected. Absent if the disk is not filling up. */
+  fullInMs: maybe(isNumber),
+  /** The part of the log that cannot be deleted, and the size of the log at which sends are rejected. */
+  keptBytes: isNumber,
+  capacityBytes: isNumber,
+  /** The largest ones, in descending order. Several can hold the same messages. */
+  holders: arrayOf(Holder),
+  /** What else keeps segments. Completes "no segment can be deleted: ". */
+  obstacle: maybe(isString),
+})
+export type Forecast = Guarded<typeof Forecast>
+
+export interface DiskForecastDeps {
+  readonly retention: Pick<RetentionService, 'outlook' | 'blocker'>
+  readonly heldMessages: HeldMessages
+  readonly logHolds: Pick<LogHolds, 'lowestPin' | 'carrier'>
+  readonly logStart: Pick<LogStartTable, 'offset'>
+  readonly store: Pick<MessageStore, 'endOffset'>
+  readonly identity: Pick<BrokerIdentity, 'brokerName'>
+  readonly clock: Clock
+  readonly tasks: Pick<Tasks, 'every'>
+}
+
+interface Sample extends Pick<Forecast, 'keptBytes' | 'capacityBytes'> {
+  readonly atMs: number
+}
+
+const PERIOD_MS = 10_000
+/** A measurement visits every queue, so the next one waits at least this many times as long as it took. */
+const PAUSE_FACTOR = 50
+const TREND_MS = 15 * 60_000
+/** Nothing is measured while the log takes less than this fraction of its capacity. */
+const MEASURED_FRACTION = 1 / 10
+/** A smaller backlog comes and goes on an ordinary day, and says little about the next hours. */
+const FORECAST_FRACTION = 1 / 4
+const HOLDERS_MAX = 10
+
+export class DiskForecast {
+  /** The result of the last measurement. */
+  latest: Forecast | undefined
+  readonly #deps: DiskForecastDeps
+  #samples: Sample[] = []
+  #nextMs = 0
+
+  constructor(deps: DiskForecastDeps) {
+    this.#deps = deps
+    const { clock, tasks } = deps
+    const isDue = (): boolean => clock.monotonicMs() >= this.#nextMs
+    tasks.every({ name: 'disk-forecast', periodMs: PERIOD_MS, isLeaderOnly: true, isDue }, async () => {
+      await this.measure()
+    })
+  }
+
+  /** Undefined while the log is small for its disk. */
+  async measure(): Promise<Forecast | undefined> {
+    const { clock } = this.#deps
+    const startMs = clock.monotonicMs()
+    this.latest = await this.#forecast()
+    this.#nextMs = startMs + PAUSE_FACTOR * (clock.monotonicMs() - startMs)
+    return this.latest
+  }
+
+  async #forecast(): Promise<Forecast | undefined> {
+    const { retention, heldMessages, logHolds, logStart, store, identity, clock } = this.#deps
+    const { outlook } = retention
+    if (outlook === undefined) return undefined
+    const { endOffset } = store
+    const bytesFrom = (offset = Infinity): number => Math.max(0, endOffset - Math.max(logStart.offset, offset))
+    const capacityBytes = bytesFrom(0) + outlook.availableBytes
+    if (bytesFrom(0) < capacityBytes * MEASURED_FRACTION) return undefined
+
+    // Without early deletion, giving up messages frees nothing.
+    const queues = outlook.isForcible ? await heldMessages.select(endOffset, outlook.rules) : []
+    const isCarrying = logHolds.carrier?.takesMessages === true
+    const spanOf = async (some: readonly HeldQueue[]): Promise<number> =>
+      bytesFrom((await heldMessages.oldest(some))?.offset)
+    const sizeOf = (some: readonly HeldQueue[]): Promise<number> =>
+      isCarrying ? heldMessages.bytesOf(some, endOffset) : spanOf(some)
+    const heldBytes = Math.min(await spanOf(queues), (await sizeOf(queues)) / CARRIED_FRACTION_MAX)
+    const pin = await logHolds.lowestPin(endOffset, false)
+    const setting = `raftmq config set cleanFileForciblyEnable=consumed --broker ${identity.brokerName}`
+    const causes: { bytes: number; obstacle?: string | undefined; isLasting?: boolean }[] = [
+      { bytes: heldBytes, isLasting: queues.some(({ holds }) => holds[0]?.reason === 'outbox') },
+      { bytes: bytesFrom(pin?.offset), obstacle: pin?.reason, isLasting: true },
+      {
+        bytes: outlook.isForcible ? 0 : bytesFrom(outlook.rules.expiredOffset),
+        obstacle: `they have not expired; to delete consumed ones early, run: ${setting}`,
+      },
+      {
+        bytes: outlook.obstacle === undefined ? 0 : bytesFrom(0),
+        obstacle: retention.blocker === undefined ? outlook.obstacle : undefined,
+      },
+    ]
+    const { bytes, obstacle, isLasting = false } = causes.reduce((a, b) => (b.bytes > a.bytes ? b : a))
+    const keptBytes = Math.round(bytes)
+    const trendMs = this.#fullInMs(
+      { keptBytes, capacityBytes, atMs: clock.monotonicMs() },
+      isLasting ? Infinity : outlook.reservedMs,
+    )
+    const fullInMs = outlook.availableBytes === 0 ? 0 : trendMs
+    return { fullInMs, keptBytes, capacityBytes, obstacle, holders: await this.#holders(queues, sizeOf) }
+  }
+
+  /** Extrapolates the growth of what is kept, unless that expires in time, and the growth of other files on the disk. */
+  #fullInMs(now: Sample, expiresAfterMs: number): number | undefined {
+    const last = this.#samples.at(-1)
+    this.#samples = this.#samples.filter((sample) => now.atMs - sample.atMs <= TREND_MS || sample === last)
+    const [first] = this.#samples
+    if (last === undefined || now.atMs - last.atMs >= PERIOD_MS / 2) this.#samples.push(now)
+    if (first === undefined || now.keptBytes < now.capacityBytes * FORECAST_FRACTION) return undefined
+    const elapsedMs = Math.max(1, now.atMs - first.atMs)
+    const growth = (now.keptBytes - first.keptBytes) / elapsedMs
+    const levelsOff = growth > 0 && growth * expiresAfterMs < now.capacityBytes
+    const bytesPerMs = (levelsOff ? 0 : growth) + (first.capacityBytes - now.capacityBytes) / elapsedMs
+    return bytesPerMs > 0 ? Math.max(1, Math.round((now.capacityBytes - now.keptBytes) / bytesPerMs)) : undefined
+  }
+
+  async #holders(queues: readonly HeldQueue[], sizeOf: (some: HeldQueue[]) => Promise<number>): Promise<Holder[]> {
+    const spend = workMeter(this.#deps.clock)
+    const byHolder = new Map<string, { readonly hold: Hold; readonly parts: HeldQueue[] }>()
+    for (const hold of queues.flatMap(({ holds }) => holds)) {
+      const key = `${hold.topic}@${hold.group}@${hold.reason}`
+      const entry = byHolder.get(key) ?? { hold, parts: [] }
+      byHolder.set(key, entry)
+      entry.parts.push(new HeldQueue(hold, [hold]))
+      await spend(2)
+    }
+    // A popped or protected message is unconsumed too. The group is listed once, with the reason that holds most.
+    const largest = new Map<string, Holder>()
+    for (const { hold, parts } of byHolder.values()) {
+      const { topic, group, reason } = hold
+      const bytes = await sizeOf(parts)
+      if (bytes > (largest.get(`${topic}@${group}`)?.bytes ?? 0))
+        largest.set(`${topic}@${group}`, { topic, group, reason, bytes, release: this.#releaseOf(hold) })
+      await spend(READ_UNITS * parts.length)
+    }
+    return [...largest.values()].sort((a, b) => b.bytes - a.bytes).slice(0, HOLDERS_MAX)
+  }
+
+  /** None of the commands stores a message, so all work on a full disk. */
+  #releaseOf({ topic, group, reason, filter }: Hold): string {
+    if (reason === 'outbox') return ''
+    // A reset leaves popped messages invisible.
+    if (reason === 'popped') return `raftmq group delete ${quoted(group)}`
+    // A reader with a filter, such as the MQTT sessions, has its positions elsewhere than in its offsets in this topic.
+    if (group === NO_GROUP || filter !== undefined)
+      return `raftmq topic purge ${quoted(topic)} --all --broker ${this.#deps.identity.brokerName}`
+    return `raftmq group reset ${quoted(group)} --topic ${quoted(topic)} --to-last`
+  }
+}
+
+/** A name may contain a vertical bar, which a shell would take for a pipe. */
+const quoted = (name: string): string => (name.includes('|') ? `"${name}"` : name)

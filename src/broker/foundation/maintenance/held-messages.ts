@@ -1,0 +1,219 @@
+/** Finds and measures the messages that retention must keep (docs/internals/decisions/0064-carried-messages.md). */
+import type { Clock } from '../../../lib/clock.ts'
+import { workMeter } from '../../../lib/pacing.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import { sumOf } from '../common/budgets.ts'
+import type { RetentionPolicy } from '../metadata/topic-limits.ts'
+import type { Topics } from '../metadata/topics.ts'
+import { type ConsumerProgress, READ_UNITS } from '../progress/consumer-progress.ts'
+import { firstOf, HeldQueue, type Hold } from '../progress/hold.ts'
+import type { Queue } from '../replication/queue-copier.ts'
+import type { CarriedSpan, LogHolds } from './log-holds.ts'
+
+export interface HeldMessagesDeps {
+  readonly store: Pick<
+    MessageStore,
+    'queueBounds' | 'localMin' | 'oldestOffset' | 'units' | 'queueOffsetAt' | 'bytesBefore' | 'pull'
+  >
+  readonly progress: Pick<ConsumerProgress, 'holds'>
+  readonly logHolds: Pick<LogHolds, 'holds' | 'carrier'>
+  readonly retentionPolicy: Pick<RetentionPolicy, 'keeperOf'>
+  readonly topics: Pick<Topics, 'get'>
+  readonly clock: Pick<Clock, 'endOfTurn'>
+}
+
+/** The circumstances that decide which holds apply. */
+export interface HoldRules {
+  /** The end of the expired segments. */
+  readonly expiredOffset: number
+  /** Carried messages that age from an earlier time have expired. */
+  readonly expiredMs: number
+  readonly keepsUnconsumed: boolean
+  /** A disk is filling up. */
+  readonly needsSpace: boolean
+  /** The disks that a quorum needs are nearly full. */
+  readonly isFull: boolean
+}
+
+export interface OldestHold extends Pick<Hold, 'topic' | 'group' | 'reason'> {
+  /** At most the CommitLog offset of its first message. */
+  readonly offset: number
+}
+
+/** The messages that are read to estimate how much of a range passes a filter. */
+const SAMPLES = 17
+
+const keyOf = ({ topic, queueId }: Queue): string => `${topic}@${queueId}`
+
+export class HeldMessages {
+  readonly #deps: HeldMessagesDeps
+
+  constructor(deps: HeldMessagesDeps) {
+    this.#deps = deps
+  }
+
+  /**
+   * The queues that have held or carried messages before the CommitLog offset `before`, or carried ones that have expired
+   * or were purged. An unconsumed message is held until it expires. A popped or protected one is held for longer, unless
+   * the disk is nearly full, so that no consumer can stop the group. Only an outbox never yields.
+   */
+  async select(before: number, rules: HoldRules): Promise<HeldQueue[]> {
+    const { store, progress, logHolds, clock } = this.#deps
+    const spend = workMeter(clock)
+    const found = new Map<string, { readonly queue: Queue; readonly holds: Hold[] }>()
+    for (const queue of logHolds.carrier?.queues() ?? []) {
+      const { min } = this.#boundsOf(queue)
+      const pages = this.#pagesOf(queue)
+      if (pages.some(({ offset, last, agesFromMs }) => offset < before || last < min || agesFromMs < rules.expiredMs))
+        found.set(keyOf(queue), { queue, holds: [] })
+      await spend(1 + pages.length / 20)
+    }
+    if (before === 0 && found.size === 0) return []
+
+    const includes = (topic: string, queueId: number): boolean =>
+      (store.oldestOffset(topic, queueId) < before || found.has(keyOf({ topic, queueId }))) && !this.#hasKeeper(topic)
+    for (const source of rules.keepsUnconsumed ? [logHolds, progress] : [logHolds]) {
+      for await (const hold of source.holds({ includes, needsSpace: rules.needsSpace })) {
+        if (!includes(hold.topic, hold.queueId)) continue
+        const entry = found.get(keyOf(hold)) ?? { queue: hold, holds: [] }
+        if (!found.has(keyOf(hold)) && firstOf(hold) >= this.#boundsOf(hold).max) continue
+        found.set(keyOf(hold), entry)
+        entry.holds.push(hold)
+      }
+    }
+
+    const selected: HeldQueue[] = []
+    for (const { queue, holds } of found.values()) {
+      selected.push(new HeldQueue(queue, await this.#inEffect(queue, holds, rules)))
+      await spend(5 + holds.length)
+    }
+    return selected
+  }
+
+  /** The hold that keeps the oldest part of the log. A page keeps its segment until it is carried again or dropped. */
+  async oldest(queues: readonly HeldQueue[]): Promise<OldestHold | undefined> {
+    const { store, clock } = this.#deps
+    const spend = workMeter(clock)
+    let oldest: OldestHold | undefined
+    for (const held of queues) {
+      const { topic, queueId } = held
+      const from = held.nextCandidate(this.#uncarriedFrom(held))
+      let offset = this.#pagesOf(held).reduce((lowest, page) => Math.min(lowest, page.offset), Infinity)
+      if (from < this.#boundsOf(held).max) {
+        const [unit] = await store.units(topic, queueId, { from, count: 1 })
+        offset = Math.min(offset, unit?.offset ?? store.oldestOffset(topic, queueId))
+      }
+      if (offset < (oldest?.offset ?? Infinity)) {
+        const first = held.nextCandidate(0)
+        const { group = '', reason = 'unconsumed' } = held.holds.find((hold) => firstOf(hold) === first) ?? {}
+        oldest = { offset, topic, group, reason }
+      }
+      await spend(READ_UNITS)
+    }
+    return oldest
+  }
+
+  /** An estimate of what carrying the queues out of the log before the CommitLog offset `before` would write. */
+  async bytesOf(queues: readonly HeldQueue[], before: number): Promise<number> {
+    const spend = workMeter(this.#deps.clock)
+    let bytes = 0
+    for (const held of queues) {
+      bytes += (await this.#bytesInPages(held, before)) + (await this.#bytesInLog(held, before, spend))
+      await spend(READ_UNITS * (held.candidatesFrom < held.from ? SAMPLES : 1))
+    }
+    return Math.ceil(bytes)
+  }
+
+  async #inEffect(queue: Queue, holds: readonly Hold[], rules: HoldRules): Promise<Hold[]> {
+    const { topic, queueId } = queue
+    const bounds = this.#boundsOf(queue)
+    // What was carried before the topic became tiered is not in the object store, and stays until its maximum age.
+    if (this.#hasKeeper(topic)) return [{ topic, queueId, group: '', reason: 'unconsumed', from: bounds.min }]
+    const unexpired = Math.max(bounds.min, await this.#firstUnexpired(queue, rules))
+    return holds.map((hold) => {
+      const yields = hold.reason === 'unconsumed' || (rules.isFull && hold.reason !== 'outbox')
+      const min = yields ? unexpired : bounds.min
+      return { ...hold, from: Math.max(min, hold.from), earlier: (hold.earlier ?? []).filter((one) => one >= min) }
+    })
+  }
+
+  async #firstUnexpired(queue: Queue, { expiredOffset, expiredMs }: HoldRules): Promise<number> {
+    const { store } = this.#deps
+    const { topic, queueId } = queue
+    const local = { min: store.localMin(topic, queueId), max: this.#boundsOf(queue).max }
+    const page = this.#pagesOf(queue).find(
+      ({ agesFromMs, offset }) => agesFromMs >= expiredMs && offset >= expiredOffset,
+    )
+    if (page !== undefined && page.first < local.min) return page.first
+    if (store.oldestOffset(topic, queueId) >= expiredOffset) return local.min
+    return store.queueOffsetAt(topic, queueId, expiredOffset, local)
+  }
+
+  async #bytesInPages(held: HeldQueue, before: number): Promise<number> {
+    const pages = this.#pagesOf(held).filter(({ offset }) => offset < before)
+    const filtered = pages.filter(({ first, last }) => last >= held.candidatesFrom && first < held.from)
+    const share = await this.#neededShare(held, filtered.length, (at) => filtered[at]?.last ?? 0)
+    return sumOf(pages, ({ first, last, count, bytes }) => {
+      const certain = held.earlierIn(first, last + 1).length + Math.max(0, last + 1 - Math.max(first, held.from))
+      return bytes * Math.min(1, certain / count + (last >= held.candidatesFrom ? share : 0))
+    })
+  }
+
+  async #bytesInLog(held: HeldQueue, before: number, spend: ReturnType<typeof workMeter>): Promise<number> {
+    const { store } = this.#deps
+    const { topic, queueId } = held
+    const min = held.nextCandidate(this.#uncarriedFrom(held))
+    const end = await store.queueOffsetAt(topic, queueId, before, { min, max: this.#boundsOf(held).max })
+    if (min >= end) return 0
+    const sizeOf = async (from: number, to: number): Promise<number> =>
+      from >= to ? 0 : (await store.bytesBefore(topic, queueId, to)) - (await store.bytesBefore(topic, queueId, from))
+    const filteredFrom = Math.max(min, held.candidatesFrom)
+    const filteredTo = Math.min(end, held.from)
+    const share = await this.#neededShare(held, filteredTo - filteredFrom, (at) => filteredFrom + at)
+    let bytes = share * (await sizeOf(filteredFrom, filteredTo)) + (await sizeOf(Math.max(min, held.from), end))
+    for (const from of held.earlierIn(min, end)) {
+      bytes += sumOf(await store.units(topic, queueId, { from, count: 1 }), ({ size }) => size)
+      await spend(2)
+    }
+    return bytes
+  }
+
+  /** The share of the bytes of `count` messages that passes the filters, from evenly spaced samples. */
+  async #neededShare(held: HeldQueue, count: number, queueOffsetOf: (at: number) => number): Promise<number> {
+    const { topic, queueId } = held
+    const samples = held.candidatesFrom < held.from ? Math.min(SAMPLES, count) : 0
+    let readBytes = 0
+    let neededBytes = 0
+    for (let sample = 0; sample < samples; sample++) {
+      const queueOffset = queueOffsetOf(Math.floor(((sample + 0.5) * count) / samples))
+      const read = this.#deps.store.pull({ topic, queueId, queueOffset, maxCount: 1, maxBytes: 1 })
+      // An estimate can do without a message that awaits its repair.
+      const [record] = (await Promise.resolve(read).catch(() => undefined))?.slices ?? []
+      readBytes += record?.length ?? 0
+      if (record !== undefined && (await held.needs(record))) neededBytes += record.length
+    }
+    return neededBytes / Math.max(1, readBytes)
+  }
+
+  /** The first queueOffset whose message would be lost with its segment. */
+  #uncarriedFrom(held: HeldQueue): number {
+    const { store, logHolds } = this.#deps
+    if (this.#hasKeeper(held.topic)) return Infinity
+    const carriedTo = logHolds.carrier?.carriedTo(held) ?? 0
+    return Math.max(this.#boundsOf(held).min, store.localMin(held.topic, held.queueId), carriedTo)
+  }
+
+  /** Compaction and tiered storage hold the log themselves until they have the messages of their topics. */
+  #hasKeeper(topic: string): boolean {
+    const config = this.#deps.topics.get(topic)
+    return config !== undefined && this.#deps.retentionPolicy.keeperOf(config) !== undefined
+  }
+
+  #pagesOf(queue: Queue): readonly CarriedSpan[] {
+    return this.#deps.logHolds.carrier?.pages(queue) ?? []
+  }
+
+  #boundsOf({ topic, queueId }: Queue): { readonly min: number; readonly max: number } {
+    return this.#deps.store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+  }
+}
