@@ -56,8 +56,8 @@ export default defineConfig({
         ...hideStalls(500),
         // The longest of these needs two minutes beside the other steps of `.ci/run`.
         testTimeout: 600_000,
-        // These tests spend half of their time waiting for elections, delays and retries.
-        maxWorkers: Math.min(8, 2 * availableParallelism()),
+        // These tests spend a third of their time waiting for elections, delays and retries.
+        maxWorkers: Math.min(8, availableParallelism() + 1),
         sequence: { groupOrder: 1 },
       }),
       project('timing', { include: [timing], maxWorkers: 1, sequence: { groupOrder: 2 } }),

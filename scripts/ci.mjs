@@ -54,11 +54,9 @@ const quick = [
   { name: 'first-steps', minutes: 20, command: () => script('test', '--project=first-steps') },
 ]
 
-/** The integration tests mostly wait for elections, delays and retries, so `systemTests` run beside them. */
-const integrationTests = [{ name: 'integration', minutes: 65, command: () => script('test', '--project=integration') }]
-
-/** These mostly wait too. They run one at a time, which also keeps their uses of apt and Maven apart. */
+/** These run one at a time. Beside each other they starve, and a send then times out in a test that is about something else. */
 const systemTests = [
+  { name: 'integration', minutes: 55, command: () => script('test', '--project=integration') },
   { name: 'interop', minutes: 45, command: () => script('test-interop', '--quick', ...INTEROP) },
   { name: 'deploy', minutes: 15, command: () => script('test-deploy', 'files') },
   { name: 'console', minutes: 20, command: () => script('test-console', '--install-chromium') },
@@ -79,7 +77,7 @@ const timedTests = [
 ]
 
 /**
- * These steps are CPU-bound and independent of real time, so they use what the integration and system tests leave. The
+ * These steps are CPU-bound and independent of real time, so they use what the quick steps and system tests leave. The
  * nightly run tries far more seeds, and all mutants.
  */
 const background = [
@@ -93,7 +91,7 @@ const background = [
 ]
 
 const namesOf = (...lanes) => lanes.flat().map(({ name }) => name)
-const names = namesOf(quick, integrationTests, systemTests, background, timedTests)
+const names = namesOf(quick, systemTests, background, timedTests)
 
 const USAGE = `.ci/run [quick] [STEP...]: runs the named steps until one fails, and prints the totals
 quick stands for ${namesOf(quick).join(', ')}.
@@ -112,8 +110,8 @@ await main(async (args) => {
   const neededTools = tools.filter(({ neededBy }) => neededBy.some((name) => chosen.includes(name)))
 
   const results = [
-    ...(await runSequentially([...(args.length === 0 ? [install] : []), build, ...selected(quick), ...neededTools])),
-    ...(await runConcurrently([integrationTests, systemTests].map(selected), selected(background))),
+    ...(await runSequentially([...(args.length === 0 ? [install] : []), build])),
+    ...(await runWithBackground([...selected(quick), ...neededTools, ...selected(systemTests)], selected(background))),
     ...(await runSequentially(selected(timedTests))),
   ]
   const lines = results.map(({ name, counts, seconds }) => `${name}: ${summary(counts.tests)} in ${seconds} s`)
@@ -124,13 +122,14 @@ await main(async (args) => {
   return printTotals(results.map(({ counts }) => counts))
 })
 
-/** Each lane is a sequence of steps. The first shows its output as it runs, and the others when all have ended. */
-async function runConcurrently(lanes, lowPriorityLane) {
-  const running = lanes.filter((lane) => lane.length > 0).map((lane, at) => runSequentially(lane, { isQuiet: at > 0 }))
-  const options = running.length === 0 ? {} : { isQuiet: true, yieldsTo: Promise.all(running) }
-  const byLane = await Promise.all([...running, runSequentially(lowPriorityLane, options)])
-  printOutput(byLane.slice(1).flat())
-  return byLane.flat()
+/** `steps` show their output as they run, and `lowPriority` when all have ended. */
+async function runWithBackground(steps, lowPriority) {
+  const running = runSequentially(steps)
+  const isQuiet = steps.length > 0
+  const later = await runSequentially(lowPriority, isQuiet ? { isQuiet, yieldsTo: running } : {})
+  const results = await running
+  if (isQuiet) printOutput(later)
+  return [...results, ...later]
 }
 
 async function runSequentially(steps, options) {
@@ -138,7 +137,7 @@ async function runSequentially(steps, options) {
   for (const step of steps) {
     if (pipeline.signal.aborted) break
     const result = await run(step, options)
-    // Another lane has failed and ended this step, so its result means nothing.
+    // A step that runs beside this one has failed and ended this step, so its result means nothing.
     if (pipeline.signal.aborted) break
     results.push(result)
     if (result.counts.tests.failed > 0) pipeline.abort()

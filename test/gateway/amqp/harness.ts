@@ -92,7 +92,7 @@ export class Client {
   async send(target: string | SenderOptions, ...bodies: readonly unknown[]): Promise<void> {
     const sender = await this.sender(target)
     const outcomes = await Promise.all(bodies.map((body) => this.transfer(sender, { body })))
-    if (outcomes.some((outcome) => outcome !== 'accepted')) throw new Error(outcomes.join())
+    if (outcomes.some((outcome) => outcome !== 'accepted')) throw new Error([...new Set(outcomes)].join())
   }
 
   async close(): Promise<void> {
