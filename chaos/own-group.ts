@@ -9,12 +9,14 @@ import type { NodeProcess } from '../src/local-cluster/node-process.ts'
 import { ProcessCluster, type ProcessClusterOptions } from '../src/local-cluster/process-cluster.ts'
 import { waitForCount } from '../src/tools/load/load-record.ts'
 import { distDir } from '../testkit/paths.ts'
+import type { Driver } from '../testkit/workloads/driver.ts'
 import { type Expectation, RECOVERY_SETTINGS, RecoveryLoad, type Verified } from '../testkit/workloads/recovery.ts'
 import { realDriver } from './features/driver.ts'
 import type { OwnRoundContext, OwnRoundResult } from './scenario.ts'
 
 export interface OwnGroup extends OwnRoundContext {
   readonly cluster: ProcessCluster
+  readonly driver: Driver
   readonly load: RecoveryLoad
   /** Resolves once `count` more sends have been acknowledged. */
   readonly acknowledged: (count: number) => Promise<void>
@@ -80,6 +82,7 @@ export async function withOwnGroup(
     await run({
       ...context,
       cluster,
+      driver,
       load,
       acknowledged: (count) =>
         waitForCount({

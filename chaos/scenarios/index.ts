@@ -6,6 +6,7 @@ import { diskScenarios } from './disk-faults.ts'
 import { corruptionScenarios } from './corruption.ts'
 import { featureScenarios } from './features.ts'
 import { groupScenarios } from './groups.ts'
+import { leftoverScenarios } from './leftovers.ts'
 import { memberScenarios } from './members.ts'
 import { mirrorScenarios } from './mirrors.ts'
 import { networkScenarios } from './networks.ts'
@@ -24,6 +25,7 @@ export const scenarios: readonly Scenario[] = [
   ...corruptionScenarios,
   ...backupScenarios,
   ...slaveScenarios,
+  ...leftoverScenarios,
   ...memberScenarios,
   ...groupScenarios,
   ...mirrorScenarios,

@@ -18,6 +18,6 @@ export const spaceMutants: readonly Mutant[] = [
     find: 'this.earlier[this.#rank(queueOffset)] === queueOffset',
     replace: 'false',
     scope: 'space',
-    reference: 'decision 64: a hold includes single earlier messages',
+    reference: 'decision 63: a hold includes single earlier messages',
   },
 ]

@@ -45,6 +45,7 @@ test('all features run in every scenario that can satisfy their invariants', () 
     'kill-leader-of-mqtt',
     'kill-leader-of-priorities',
     'kill-with-lag',
+    'leftovers-while-leaders-die',
     'mirror-promoted-while-leaders-die',
     'power-in-flush-window',
     'power-master-and-slave',

@@ -143,11 +143,14 @@ export class LeftoverWorkload {
 
   /** Starts the missing consumers. Throws a `Violation` unless they receive everything in order within `timeoutMs`. */
   async checkDelivered(timeoutMs: number): Promise<void> {
-    const options = { ...this.#driver.clientOptions(), from: 'first' } as const
-    const lite = new LiteConsumer({ ...options, group: 'keys', topic: 'keyed' })
-    const light = new PushConsumer({ ...options, group: 'devices' }).subscribe(LIGHT_QUEUE)
-    this.#consumers.push(lite, light)
-    await light.run(({ body }) => void this.#received.add(Number(body)))
+    const lite = new LiteConsumer({ ...this.#driver.clientOptions(), group: 'keys', topic: 'keyed' })
+    const light = new PopClient(this.#driver, {
+      group: 'devices',
+      topic: LIGHT_QUEUE,
+      isOrdered: false,
+      invisibleMs: 5_000,
+    })
+    this.#consumers.push(lite)
     await lite.run(({ body }) => {
       const id = Number(body)
       const skipped = this.#missing('keyed').find((earlier) => earlier < id && earlier % KEYS === id % KEYS)
@@ -162,7 +165,11 @@ export class LeftoverWorkload {
       while (this.#missing(topic).length > 0) {
         if (this.#driver.nowMs() > deadlineMs)
           throw new Violation('loss', `messages ${this.#missing(topic).join()} of ${topic} were not delivered`)
-        await this.#driver.sleep(100)
+        for (const popped of (await light.pop()) ?? []) {
+          this.#received.add(Number(popped.message.body))
+          await light.acknowledge(popped)
+        }
+        await this.#driver.sleep(10)
       }
     }
   }

@@ -1,5 +1,5 @@
 /**
- * The replicated index of carried messages (docs/internals/decisions/0064-carried-messages.md). Unlike those of compaction,
+ * The replicated index of carried messages (docs/internals/decisions/0063-carried-messages.md). Unlike those of compaction,
  * its pages hide nothing: they are read only where the log no longer has the queue.
  */
 import { assert, present } from '../../../lib/assert.ts'

@@ -1,0 +1,71 @@
+/** A scenario in which forgotten messages are carried again and again, while leaders lose power. */
+import { LeftoverWorkload } from '../../testkit/workloads/leftovers.ts'
+import { until } from '../consumers/round.ts'
+import { type OwnGroup, WITHOUT_PLAIN_TRAFFIC, withOwnGroup } from '../own-group.ts'
+import type { Scenario } from '../scenario.ts'
+
+const SEGMENT_BYTES = 262_144
+const POWER_LOSSES = 3
+const DELIVERY_MS = 60_000
+
+async function carryWhileLeadersDie({ cluster, driver, random, note, sleep }: OwnGroup): Promise<number> {
+  const options = { capacityBytes: Infinity, backlogBytes: SEGMENT_BYTES, bodyBytes: 12_000, pauseMs: 10 }
+  const workload = new LeftoverWorkload(driver, options)
+
+  /** Other files keep the disks nearly full, until all that the log has now is deleted. */
+  async function turnOver(): Promise<void> {
+    const { acknowledged } = workload
+    const logOffset = async (key: string): Promise<number> => {
+      const nodes = await driver.retry(() => driver.admin.nodes())
+      return Math.max(...nodes.map(({ runtime }) => Number(runtime?.get(key) ?? 0)))
+    }
+    await Promise.all(cluster.nodes.map((node) => node.setFaults({ disk: [{ on: 'space', usedRatio: 0.9 }] })))
+    const end = await logOffset('commitLogMaxOffset')
+    await until('the log turns over', async () => {
+      return workload.acknowledged > acknowledged && (await logOffset('commitLogMinOffset')) > end
+    })
+  }
+
+  try {
+    await workload.prepare()
+    const running = workload.run()
+    for (let count = 0; count < POWER_LOSSES; count++) {
+      await turnOver()
+      await sleep(random.integer(0, 1_000))
+      const leader = await cluster.waitForLeader()
+      note(`${leader.plan.id} loses power`)
+      await leader.kill()
+      leader.start()
+      await cluster.waitUntilServing()
+    }
+    await turnOver()
+    workload.stop()
+    await running
+    await workload.checkStored()
+    await workload.checkDelivered(DELIVERY_MS)
+    return workload.acknowledged
+  } finally {
+    await workload.close()
+  }
+}
+
+export const leftoverScenarios: readonly Scenario[] = [
+  {
+    name: 'leftovers-while-leaders-die',
+    family: 'damage',
+    number: '5',
+    hypothesis:
+      'On nearly full disks, old segments are deleted although they have a dead letter, a long POP and unread messages. Those keep their queue offsets and ids while leaders lose power.',
+    mode: { flush: 'sync', replication: 'sync' },
+    async ownRound(context) {
+      let acknowledged = 0
+      const result = await withOwnGroup(
+        context,
+        { nodes: 3, properties: () => [['mappedFileSizeCommitLog', String(SEGMENT_BYTES)]] },
+        async (group) => void (acknowledged = await carryWhileLeadersDie(group)),
+      )
+      return { ...result, acknowledged }
+    },
+    ...WITHOUT_PLAIN_TRAFFIC,
+  },
+]
