@@ -52,8 +52,8 @@ async function carryWhileLeadersDie({ cluster, driver, random, note, sleep }: Ow
 export const leftoverScenarios: readonly Scenario[] = [
   {
     name: 'leftovers-while-leaders-die',
-    family: 'damage',
-    number: '5',
+    family: 'resources',
+    number: '23',
     hypothesis:
       'On nearly full disks, old segments are deleted although they have a dead letter, a long POP and unread messages. Those keep their queue offsets and ids while leaders lose power.',
     mode: { flush: 'sync', replication: 'sync' },
