@@ -26,6 +26,7 @@ const guides = [
     Failover: '/docs/concepts/failover',
     'When messages are deleted': '/docs/concepts/deletion',
     'Idempotent sends': '/docs/concepts/deduplication',
+    'Consumer positions': '/docs/concepts/positions',
     'Batch queues': '/docs/concepts/batch-queues',
     Glossary: '/docs/concepts/glossary',
   }),

@@ -286,7 +286,6 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: 'consumers keep their offsets when a topic is recreated',
     seed: 20,
-    // Several guards redirect such a consumer, and each would hide the loss of another, so this edit is where they meet.
     file: 'broker/messaging/consume/pull',
     find: 'if (resetTo !== undefined) {',
     replace: 'if (resetTo !== undefined && resetTo > 0) {',

@@ -50,7 +50,7 @@ const BUDGETS = new Map<string, Text>(
     statistics: 'Statistics of topics and groups',
     deliveries: 'Deliveries to groups',
     pullOffsets: 'Fetch positions of groups',
-    offsetResets: 'Pending offset resets',
+    offsetResets: 'Consumers that have followed a reset',
     stalePositions: 'Consumer positions in deleted topics',
     grpcClients: 'gRPC clients',
     grpcRenewals: 'Messages held by gRPC consumers',

@@ -205,6 +205,18 @@ export class Membership {
     return clientErrors.create('CLIENT_QUEUE_LOST', `${reason}; commit again, or expect its messages to be redelivered`)
   }
 
+  /** A commit that the application has asked for. Also throws `CLIENT_OFFSET_RESET` if a reset has overridden it. */
+  async commitOrThrow(): Promise<void> {
+    const before = this.#assigned.feeds.map((feed) => ({ feed, count: feed.overrides, was: feed.isOverridden }))
+    const failure = await this.commit()
+    if (failure !== undefined) throw failure
+    const overridden = before.flatMap(({ feed, count, was }) => (was || feed.overrides > count ? feed : []))
+    for (const feed of overridden) feed.isOverridden = false
+    if (overridden[0] === undefined) return
+    const reason = `the offset of ${queueKey(overridden[0].queue)} was not committed, because a reset has overridden it`
+    throw clientErrors.create('CLIENT_OFFSET_RESET', `${reason}; keep consuming from the group's offset`)
+  }
+
   /** Skips brokers with a commit in progress. During an outage, queued commits would delay those of revoked queues. */
   #commitUnlessBusy(): void {
     const idle = this.#assigned.feeds.filter((feed) => !this.#commits.isBusy(feed))
@@ -236,7 +248,7 @@ export class Membership {
   /** Applies and commits the offsets of a RESET_CONSUMER_CLIENT_OFFSET request. */
   resetOffsets(topic: string, offsets: readonly QueueOffset[]): void {
     for (const { queue, queueOffset } of offsets) {
-      if (queue.topic === topic) this.#assigned.feedOf(queue)?.reset(queueOffset)
+      if (queue.topic === topic) this.#assigned.feedOf(queue)?.override(queueOffset)
     }
     this.#deps.options.log.info({ topic, queues: offsets.length }, 'offsets were reset by the broker')
     void this.commit()

@@ -137,10 +137,14 @@ export class OffsetCommits {
         return queueOffset === undefined ? [] : [{ feed, messages: feed.messages, queue: feed.queue, queueOffset }]
       })
       const offsets = due.map(({ feed, queue, queueOffset }) => ({ queue, queueOffset, storedMs: feed.lastStoredMs }))
-      if (offsets.length > 0) await this.#deps.store.commit(offsets, signal)
+      const ignored = new Set(offsets.length > 0 ? ((await this.#deps.store.commit(offsets, signal)) ?? []) : [])
       // Also cleared if nothing was due: the queues that failed earlier have been reassigned.
       this.#failures.delete(brokerName)
       for (const { feed, messages, queueOffset } of due) {
+        if (ignored.has(feed.queue)) {
+          feed.overrides += 1
+          continue
+        }
         this.#stored.set(feed, queueOffset)
         if (feed.messages === messages) feed.markCommitted(queueOffset)
       }
@@ -174,7 +178,8 @@ export class OffsetCommits {
       { queue: feed.queue, queueOffset: stored },
       'another member committed an offset; continuing there',
     )
-    feed.reset(stored)
+    if (stored < feed.messages.commitOffset) feed.override(stored)
+    else feed.reset(stored)
     this.track(feed, stored)
     return true
   }

@@ -15,8 +15,8 @@ import { rename } from '../../lib/platform.ts'
 export interface OffsetStore {
   /** Returns the committed queue offset, or undefined if the group has not committed one. */
   read(queue: MessageQueue, signal?: AbortSignal): Promise<number | undefined>
-  /** Stores the offsets. Attempts all of them, then rejects with the first failure, if any. */
-  commit(offsets: readonly QueueOffset[], signal?: AbortSignal): Promise<void>
+  /** Attempts all offsets, then rejects with the first failure, or returns the queues in which a reset prevailed. */
+  commit(offsets: readonly QueueOffset[], signal?: AbortSignal): Promise<readonly MessageQueue[] | void>
 }
 
 export interface QueueOffset {
@@ -63,7 +63,10 @@ function clusterOffsetStore(core: ClientCore, group: string, timeoutMs: number):
           ),
         ),
       )
-      for (const result of results) if (result.status === 'rejected') throw result.reason
+      return results.flatMap((result, at) => {
+        if (result.status === 'rejected') throw result.reason
+        return result.value ? [] : (offsets[at]?.queue ?? [])
+      })
     },
   }
 }

@@ -2,7 +2,7 @@
 import { isDate } from 'node:util/types'
 import { integer } from '../../lib/value-types.ts'
 import { retryTopic } from '../../message/topic-name.ts'
-import { maxOffset, minOffset, searchOffset } from '../core/broker-client.ts'
+import { maxOffset, minOffset, queryOffset, searchOffset } from '../core/broker-client.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { abortedError, clientErrors, noRoute } from '../core/errors.ts'
 import { MonitoredClient } from '../core/health.ts'
@@ -329,7 +329,8 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
    * Marks all polled messages as consumed and commits the offsets, including those of seeks. After a seek in a queue that is not read
    * yet, it starts the consumer and waits for that queue. A seek in a queue that this consumer is not assigned is not committed.
    * An administrator's reset that no consumer of the group has followed yet overrides the seek.
-   * @throws `CLIENT_CLOSED`, `CLIENT_OFFSET_FILE`, `CLIENT_TIMEOUT` or a request error.
+   * @throws `CLIENT_OFFSET_RESET` if a reset has overridden the commit; `CLIENT_CLOSED`, `CLIENT_OFFSET_FILE`,
+   * `CLIENT_TIMEOUT` or a request error.
    */
   async commit(): Promise<void> {
     this.#checkOpen()
@@ -340,8 +341,7 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
       this.#checkOpen()
     }
     const { pendingSeek } = this.#membership
-    const failure = await this.#membership.commit()
-    if (failure !== undefined) throw failure
+    await this.#membership.commitOrThrow()
     if (pendingSeek === undefined) return
     const reason = `the seek in ${queueKey(pendingSeek)} was not committed, because the queue cannot be read yet`
     throw clientErrors.create('CLIENT_TIMEOUT', `${reason}; commit again`)
@@ -445,8 +445,16 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
     checkQueue(input)
     this.#checkOpen()
     const queue = this.#namespace.wrapQueue(input)
-    const { requestTimeoutMs: timeoutMs } = this.#options
+    const { group, model, requestTimeoutMs: timeoutMs } = this.#options
     const queueOffset = await resolveSeekTarget(this.#core, queue, target, timeoutMs)
+    // After a reset or a recreation, the broker would otherwise take the new position for a stale one.
+    if (model === 'cluster') {
+      await this.#core.callLeader(
+        queue,
+        (address, options) => queryOffset(this.#core.invoke, address, { group, queue, isStart: true }, options),
+        { timeoutMs, signal: this.#core.closing, isRead: true },
+      )
+    }
     this.#polled.releaseQueue(queue)
     this.#membership.seek(queue, queueOffset)
     return queueOffset

@@ -268,12 +268,12 @@ export class PushConsumer extends MonitoredClient implements AsyncIterable<Recei
 
   /**
    * Commits consumed offsets immediately. With `autoCommit: false`, first marks all handled messages as consumed.
-   * @throws `CLIENT_QUEUE_LOST` if the lock of an ordered queue has expired; `CLIENT_OFFSET_FILE` or a request error.
+   * @throws `CLIENT_QUEUE_LOST` if the lock of an ordered queue has expired; `CLIENT_OFFSET_RESET` if a reset has
+   * overridden the commit; `CLIENT_OFFSET_FILE` or a request error.
    */
   async commit(): Promise<void> {
     for (const feed of this.#membership.feeds) feed.settleRetained()
-    const failure = await this.#membership.commit()
-    if (failure !== undefined) throw failure
+    await this.#membership.commitOrThrow()
   }
 
   /**

@@ -74,6 +74,10 @@ export class QueueFeed implements Feed {
   /** The broker's store time of the last message that was pulled. */
   lastStoredMs: number | undefined = undefined
   lastConsumeMs: number
+  /** How often a reset has voided a commit, or progress that was not committed yet. */
+  overrides = 0
+  /** Whether the application's position is from before such a reset, and it has not been told. */
+  isOverridden = false
   isReady = false
   workers = 0
   readonly #failures: FailureReporter
@@ -184,7 +188,16 @@ export class QueueFeed implements Feed {
     this.stopCounting()
     this.#deps.counts?.endStart(this)
     this.#committed = undefined
+    this.isOverridden = false
     this.#restartPull()
+  }
+
+  /** Like `reset`, for a move that the application has not asked for. */
+  override(queueOffset: number): void {
+    const hasProgress = this.isOverridden || this.#messages.nextOffset !== (this.#committed ?? queueOffset)
+    this.reset(queueOffset)
+    this.isOverridden = hasProgress
+    if (hasProgress) this.overrides += 1
   }
 
   /** Resumes pulling after a pause. */
@@ -212,6 +225,7 @@ export class QueueFeed implements Feed {
     const taken = this.#messages.take()
     if (taken === undefined) return undefined
     this.#inFlight += 1
+    this.isOverridden = false
     return new QueueDelivery(this, taken, this.#releaseCounts.get(taken.slot) ?? 0, isCounted)
   }
 
@@ -351,14 +365,14 @@ export class QueueFeed implements Feed {
     const moved = { queue: this.queue, from: messages.pulledTo, to: response.nextOffset }
     if (messages.pulledTo >= response.minOffset && messages.pulledTo <= response.maxOffset) {
       log.info(moved, 'the offset was reset by an administrator')
-      return this.reset(response.nextOffset)
+      return this.override(response.nextOffset)
     }
     log.info(moved, 'offset is out of range; continuing at the offset returned by the broker')
     if (response.nextOffset >= messages.pulledTo) return messages.append([], response.nextOffset)
     // Drain the buffer before moving backwards. A message that has failed may never leave it, because an ordered consumer retries it locally.
     while (messages.size > this.#releaseCounts.size && !this.#isDropped && messages === this.#messages)
       await this.#waitForWake()
-    if (!this.#isDropped && messages === this.#messages) this.reset(response.nextOffset)
+    if (!this.#isDropped && messages === this.#messages) this.override(response.nextOffset)
   }
 
   async #recover(error: unknown): Promise<void> {

@@ -145,18 +145,19 @@ export interface GroupQueue {
 /**
  * Returns the committed offset, or undefined if the group has not committed one. Without `setZeroIfNotFound: false`,
  * RocketMQ returns 0 for a recent queue (ConsumerManageProcessor.queryConsumerOffset), overriding the `from` option.
+ * `isStart` asks like a stock consumer that starts on the queue, which tells RaftMQ that it holds no stale position.
  */
 export async function queryOffset(
   invoke: Invoke,
   address: string,
-  { group, queue }: GroupQueue,
+  { group, queue, isStart = false }: GroupQueue & { readonly isStart?: boolean },
   options?: InvokeOptions,
 ): Promise<number | undefined> {
   const header = {
     consumerGroup: group,
     topic: queue.topic,
     queueId: queue.queueId,
-    setZeroIfNotFound: false,
+    setZeroIfNotFound: isStart,
     bname: queue.brokerName,
   }
   const response = await invoke(address, { code: RequestCode.QUERY_CONSUMER_OFFSET, header }, options)

@@ -60,6 +60,10 @@ export const clientErrors = defineErrors({
     retriable: false,
     doc: 'A payload is invalid, or a codec failed to encode or decode it. `cause` holds the schema’s issues or the codec’s error.',
   },
+  CLIENT_OFFSET_RESET: {
+    retriable: false,
+    doc: "A commit was not applied, because the group was reset or the queue was replaced. Keep consuming: the consumer continues at the group's offset.",
+  },
   CLIENT_QUEUE_LOST: {
     retriable: true,
     doc: 'An ordered queue was reassigned while its message was being handled, or its lock expired before a commit. The new owner receives the message again.',

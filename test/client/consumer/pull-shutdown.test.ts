@@ -88,6 +88,6 @@ test('returns to an earlier offset that another member committed while it was di
   fake.offsets.set('G T 0', 2)
   fake.put('T', 0, 'new')
   await consumer.poll()
-  await consumer.commit()
+  await expect(consumer.commit()).rejects.toMatchObject({ code: 'CLIENT_OFFSET_RESET' })
   expect([fake.committed('G', 'T', 0), consumer.position(queue)]).toEqual([2, 2])
 })

@@ -91,7 +91,8 @@ describe.runIf(hasLoopbackRange)('a group with a stable address', () => {
       async () => (await pull('3')).code === ResponseCode.PULL_OFFSET_MOVED,
     )
     expect((await pull('0')).code).toBe(ResponseCode.SUCCESS)
-    expect((await commit('2')).remark ?? '').not.toContain('reset')
+    // Each request has its own connection, so the leader needs the follower's report of the pull.
+    await until('the commit is accepted', async () => !((await commit('2')).remark ?? '').includes('reset'))
   })
 
   test.runIf(hasHaproxy())(

@@ -1,5 +1,6 @@
 /** Less common features of the stock client. */
 import assert from 'node:assert/strict'
+import { Admin, Producer } from '../../../src/client/index.ts'
 import { untilBalanced } from '../support/balanced.ts'
 import { untilCommitted } from '../support/committed.ts'
 import type { Driver, Received } from '../support/driver.ts'
@@ -134,6 +135,34 @@ export const features: readonly Scenario[] = [
       context.note(printed.trim().split('\n')[0] ?? '')
       const received = await untilReceived(driver, 'c', 20)
       assert.equal(new Set(bodiesOf(received)).size, 10)
+    },
+  },
+  {
+    name: 'a consumer that is frozen while its topic is recreated receives every new message',
+    timeoutMs: 180_000,
+    skip: ({ name }) => (name === 'raftmq' ? undefined : 'RocketMQ skips the first messages'),
+    async run(context) {
+      const { namesrv } = context.target
+      const { driver, topic, group } = await producing(context, 'frozen')
+      using admin = new Admin({ namesrv })
+      await using producer = new Producer({ namesrv, sendTimeoutMs: 60_000 })
+      await producer.start()
+      const create = async (bodies: readonly string[]): Promise<void> => {
+        await admin.createTopic({ topic, queues: 4 })
+        for (const body of bodies) await producer.send({ topic, body })
+      }
+      await create(numbered('old', 4))
+      await driver.call('push', { id: 'c', group, topic })
+      await untilReceived(driver, 'c', 4)
+      driver.signal('SIGSTOP')
+      try {
+        await admin.deleteTopic(topic)
+        await create(numbered('new', 8))
+      } finally {
+        driver.signal('SIGCONT')
+      }
+      assert.deepEqual(bodiesOf((await untilReceived(driver, 'c', 12)).slice(4)), numbered('new', 8))
+      await untilCommitted(await leaderAddress(namesrv), topic, group)
     },
   },
   {

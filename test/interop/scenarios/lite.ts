@@ -137,6 +137,14 @@ async function checkAdmin(context: Context): Promise<void> {
     seen.toSorted((a, b) => a.charCodeAt(0) - b.charCodeAt(0)),
     ['a0', 'a1', 'a2', 'a3', 'b0', 'b1'],
   )
+  if (context.target.name === 'stock') return
+  const reset = `resetOffsetByTime -g ${group} -t %LMQ%$${topic}$a -c ${context.target.cluster} -s 0`
+  const output = await mqadminAll(namesrv, [reset.split(' ')])
+  await until(
+    'the key is consumed again',
+    () => seen.slice(COUNT + 2).join() === 'a0,a1,a2,a3',
+    () => [seen, output],
+  )
 }
 
 /** Runs the SDKs and `others`, and reports all failures. */

@@ -169,6 +169,10 @@ export class Driver {
     this.#child.kill('SIGKILL')
   }
 
+  signal(signal: 'SIGSTOP' | 'SIGCONT'): void {
+    this.#child.kill(signal)
+  }
+
   async close(): Promise<void> {
     await stop(this.#child)
   }

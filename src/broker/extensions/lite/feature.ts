@@ -11,7 +11,7 @@ import { LiteClients, type LiteClientsDeps } from './clients.ts'
 import { LiteCursors } from './cursors.ts'
 import { Expiration, type ExpirationDeps } from './expiration.ts'
 import type { Binding } from './groups.ts'
-import { type LiteHandlersDeps, liteHandlers } from './handlers.ts'
+import { checkKeyResets, type LiteHandlersDeps, liteHandlers } from './handlers.ts'
 import { KeyHomes, type KeyHomesDeps } from './key-homes.ts'
 import { keyRouting, type KeyRoutingDeps } from './key-routing.ts'
 import { liteChanges, liteCommands, LiteKeys } from './keys.ts'
@@ -88,7 +88,7 @@ export const liteFeature = defineFeature({
     ...liteReports(deps),
     claimLiteKey: deps.liteKeyHomes.answer.bind(deps.liteKeyHomes),
   }),
-  interceptors: (deps) => keyRouting(deps),
+  interceptors: (deps) => [...keyRouting(deps), checkKeyResets(deps)],
   budgets: {
     liteKeys: {
       size: 3 / 4,

@@ -1,10 +1,11 @@
 /** The operations of lite consumers. */
 import { errorCode } from '../../../lib/errors.ts'
-import { liteKeyError } from '../../../message/logical-queues.ts'
+import { liteKeyError, parseLiteQueueName } from '../../../message/logical-queues.ts'
 import { fail } from '../../foundation/api/broker-api.ts'
 import { pollDeadline, type RequestContext } from '../../foundation/api/context.ts'
-import { type Callback, DEFERRED, type RequestOf } from '../../foundation/api/operation.ts'
+import { type Callback, DEFERRED, intercept, type RequestOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import { adminOperations } from '../../management/admin/operations.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
@@ -17,7 +18,7 @@ import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import type { TableDeps } from '../../foundation/api/feature.ts'
 import type { LiteClients } from './clients.ts'
-import { checkedGroup, checkedParent } from './groups.ts'
+import { checkedGroup, checkedParent, isWildcard } from './groups.ts'
 import { liteChanges, PER_KEY_MAX, prefixOf } from './keys.ts'
 import type { LiteHandlers, liteOperations, LitePopResult } from './operations.ts'
 import type { LitePops, Popped } from './pops.ts'
@@ -57,6 +58,21 @@ function checkRange(name: string, value: number, max: number): void {
   if (value < 1 || value > max)
     throw brokerError('BROKER_INVALID_PARAMETER', `${name} must be 1 to ${max}, got ${value}`)
 }
+
+/** Refuses to reset the offset in a key unless the group reads the key from that offset. */
+export const checkKeyResets = ({ topics, groups }: LiteHandlersDeps) =>
+  intercept(adminOperations.resetOffsets, (next) => (request, context, done) => {
+    const lite = parseLiteQueueName(request.topic)
+    if (lite === undefined) return next(request, context, done)
+    const error = liteKeyError(lite.key)
+    if (error !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', error)
+    checkedParent(topics, lite.parent)
+    if (!isWildcard(checkedGroup(groups, request.group, lite.parent).config)) return next(request, context, done)
+    throw brokerError(
+      'BROKER_ILLEGAL_OPERATION',
+      `the wildcard group ${request.group} has no offsets in single keys; reset it in the topic ${lite.parent}`,
+    )
+  })
 
 export function liteHandlers(deps: LiteHandlersDeps) {
   const { litePops, liteClients, liteProgress, liteProposer, polls, deliveryThrottle, clock } = deps

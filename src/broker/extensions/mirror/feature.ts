@@ -157,6 +157,7 @@ export const mirrorFeature = defineFeature({
     deps.writeGuards.add({ scope: closedTopics.scope, refusalOfWrite: (send) => refusalOfWrite(closedTopics, send) })
     deps.topicDependents.add({ immovableState: (topic) => closedTopics.get(topic) && 'a mirror' })
     deps.logHolds.addPin({ reason: 'the promotion of a mirror is not complete', offset: () => stagedOffset(deps) })
+    deps.positions.expectForeignWhile(() => mirrors.all().some(isOpened))
     listen(new CopiedOffsetsService(deps))
     const fencedSource = new FencedSource(deps)
     return { mirrorRunner: listen(new MirrorRunner({ ...deps, fencedSource })), fencedSource: listen(fencedSource) }

@@ -12,7 +12,6 @@ import { isSystemGroup } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { isTransientFailure, localChanges, type LocalChangesDeps } from '../../management/definitions/local-changes.ts'
 import type { Command } from '../../foundation/common/ports.ts'
-import type { PullResets } from '../../messaging/consume/pull-resets.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type ConsumerOffsets, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
 import { subscriptionGroup, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
@@ -33,7 +32,6 @@ import { chunksOf, type ClosedTopics } from './tables.ts'
 import { includes, type TopicSync } from './topic-sync.ts'
 
 export type OffsetSyncDeps = LocalChangesDeps & {
-  readonly resets: Pick<PullResets, 'forget'>
   readonly groups: SubscriptionGroups
   readonly offsets: ConsumerOffsets
   readonly store: Pick<MessageStore, 'logical'>
@@ -90,7 +88,7 @@ export class OffsetSync {
     this.#copied.clear()
     const { id } = this.#session.mirror
     for await (const changes of this.#changesOf(rows, (key) => this.#deps.copiedOffsets.get(id, key)))
-      await this.#propose(changes, [copiedOffsetCommands.copy(id, changes)])
+      await this.#propose([copiedOffsetCommands.copy(id, changes)])
   }
 
   async #copyAtLevel1(rows: readonly Row[]): Promise<void> {
@@ -102,16 +100,13 @@ export class OffsetSync {
       for (const { key, topic, group } of changes)
         if (!this.#deps.closedTopics.isReadHere(topic, group)) this.#copied.delete(key)
       const commits = changes.map(({ topic, group, plan }) => ({ topic, group, offsets: plan.changed }))
-      await this.#propose(changes, offsetChanges(this.#deps, commits))
+      await this.#propose(offsetChanges(this.#deps, commits))
       for (const { key, plan } of changes) this.#copied.set(key, plan.copied)
     }
   }
 
-  async #propose(changes: readonly Change[], commands: readonly Command[]): Promise<void> {
+  async #propose(commands: readonly Command[]): Promise<void> {
     this.#session.checkOpen()
-    // A reset that no consumer has seen yet would send the next one away from the new offset.
-    for (const { topic, group, plan } of changes)
-      this.#deps.resets.forget({ topic, group }, ({ queueId }) => plan.changed.has(queueId))
     await Promise.all(commands.map((command) => this.#session.propose(command)))
   }
 

@@ -6,14 +6,10 @@ import { Semaphore } from '../../../lib/semaphore.ts'
 import { popRetryTopics } from '../../../message/pop-retries.ts'
 import { draftFrom, realDestination } from '../../../message/real-destination.ts'
 import { isRetryTopic, retryTopic } from '../../../message/topic-name.ts'
-import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
-import type { PullResets } from '../../messaging/consume/pull-resets.ts'
-import type { StalePositions } from '../../messaging/consume/stale-positions.ts'
+import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
+import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { clampQueueCount, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
@@ -34,11 +30,8 @@ export interface PromoterDeps extends StagingDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly closedTopics: ClosedTopics
   readonly offsets: ConsumerOffsets
-  readonly commits: Pick<OffsetCommits, 'forget'>
-  readonly resets: Pick<PullResets, 'set'>
-  readonly stalePositions: Pick<StalePositions, 'replacing'>
+  readonly positions: ConsumerPositions
   readonly groups: Pick<SubscriptionGroups, 'get'>
-  readonly polls: Pick<LongPolls, 'wakeAll'>
   readonly flushBarrier: Pick<FlushBarrier, 'before'>
   readonly log: Log
 }
@@ -386,11 +379,11 @@ export class Promoter {
   /**
    * Resets the consumer groups to their offsets here, as an administrator would. A consumer that switches clusters without a restart keeps
    * its own offsets, and would skip messages: it may have read more than was copied, or returned a message too late for it to be carried
-   * over, and its retry topic has different queue offsets here. A reset reaches only the first member that arrives, so the queues whose
-   * positions differ are also guarded against the others.
+   * over, and its retry topic has different queue offsets here. A reset guards only the positions up to the end of a queue, and those
+   * of the source may be higher.
    */
   async #resetConsumers(isLossless: boolean): Promise<void> {
-    const { closedTopics, offsets, store, commits, resets, polls, stalePositions, topics, groups } = this.#deps
+    const { closedTopics, offsets, store, positions, topics, groups } = this.#deps
     const consumed = closedTopics
       .topicsOf(this.#session.mirror.id)
       .flatMap((topic) =>
@@ -403,7 +396,7 @@ export class Promoter {
       group,
     }))
     const rows = [...consumed, ...retried]
-    await stalePositions.replacing(
+    await positions.expectForeign(
       (isLossless ? retried : rows).flatMap(({ topic, group }) => {
         const count = isRetryTopic(topic) ? groups.get(group)?.retryQueueNums : topics.get(topic)?.readQueueNums
         return Array.from({ length: clampQueueCount(count ?? 1) }, (_, queueId) => ({ topic, group, queueId }))
@@ -416,11 +409,8 @@ export class Promoter {
         })
         return { topic, group, offsets: new Map(own.length === 0 && isRetryTopic(topic) ? [[0, 0]] : own) }
       })
-      commits.forget((topic, group) => chunk.some((row) => row.topic === topic && row.group === group))
-      await this.#session.propose(offsetCommands.reset(clamped))
-      for (const row of clamped) resets.set(row.topic, row.group, row.offsets, BROKER_OWNER)
+      await positions.reset(clamped, (command) => this.#session.propose(command))
     }
-    polls.wakeAll()
   }
 
   async #retire(): Promise<void> {

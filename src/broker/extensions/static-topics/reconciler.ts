@@ -11,10 +11,7 @@ import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import type { PullResets } from '../../messaging/consume/pull-resets.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
-import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import { HERE, type Holding, queueHomeCommands } from './queue-homes.ts'
@@ -33,8 +30,6 @@ export interface ReconcilerDeps extends QueueMoveDeps {
   readonly cluster: Pick<Cluster, 'watch' | 'call' | 'beforeServing'>
   readonly brokerGroups: Pick<BrokerGroups, 'get'>
   readonly topics: Topics
-  readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic' | 'isMoved' | 'get'>
-  readonly resets: Pick<PullResets, 'set'>
   readonly polls: Pick<LongPolls, 'wakeAll'>
   readonly store: Pick<MessageStore, 'queueBounds' | 'queueIds' | 'localMin'>
   readonly owners: Pick<RowOwners, 'ownerOf'>
@@ -123,7 +118,6 @@ export class Reconciler implements Lifecycle {
     const { state } = queueHomes.holding(keyOfQueue(queue)) ?? {}
     // Wake the long polls of a queue that has left. Their clients repeat them, and the new requests are passed on to its home.
     if (state === 'held' || state === 'gone') polls.wakeAll(queue.topic, state === 'held')
-    if (state === 'held' && this.#term !== 0) this.#restoreResets(queue)
     if (state === 'held') this.#changed([keyOfQueue(queue)])
   }
 
@@ -343,15 +337,6 @@ export class Reconciler implements Lifecycle {
     await this.#propose(queueHomeCommands.barrier())
     if (queueHomes.holding(keyOfQueue(queue)) === expected && queueHomes.adoption(queue.topic)?.id === holding.id)
       await this.#propose(queueHomeCommands.restart(queue, start, holding))
-  }
-
-  /** Running consumers may not have noticed a reset that the previous home had accepted. */
-  #restoreResets({ topic, queueId }: Queue): void {
-    const { offsets, resets } = this.#deps
-    for (const group of offsets.groupsOfTopic(topic)) {
-      const queueOffset = offsets.isMoved(topic, group, queueId) ? offsets.get(topic, group, queueId) : undefined
-      if (queueOffset !== undefined) resets.set(topic, group, new Map([[queueId, queueOffset]]), BROKER_OWNER)
-    }
   }
 
   #propose(command: Command): Promise<unknown> {

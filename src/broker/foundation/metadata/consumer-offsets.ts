@@ -36,12 +36,6 @@ export interface ConsumerOffsetsDeps {
   readonly moved: MovedOffsets
 }
 
-/** A queue in which a group's offset was reset or deleted. */
-export interface MovedQueue extends GroupQueue {
-  /** The new queueOffset, or undefined if the topic was deleted. */
-  readonly to: number | undefined
-}
-
 const NO_READERS: TopicReaders = { readers: [], queues: 0 }
 
 type Queues = Map<number, number>
@@ -139,15 +133,7 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
     return this.#byGroup.get(group).map((key) => key.slice(0, -group.length - 1))
   }
 
-  /** The queues whose offset was reset or deleted, with no commit above 0 since. */
-  *moved(): Generator<MovedQueue> {
-    for (const [key, { queueIds }] of this.#deps.moved.entries()) {
-      const [topic = '', group = ''] = key.split(SEPARATOR)
-      for (const queueId of queueIds) yield { topic, group, queueId, to: this.get(topic, group, queueId) }
-    }
-  }
-
-  /** Whether `moved` lists the queue. */
+  /** Whether the offset was reset or deleted, with no commit above 0 since. */
   isMoved(topic: string, group: string, queueId: number): boolean {
     const { moved } = this.#deps
     return !moved.isEmpty && moved.has(keyOf(topic, group), queueId)

@@ -1,6 +1,6 @@
 /**
  * The queues in which a group's offset was reset or deleted, with no commit above 0 since. A consumer that is paused or cut off still holds its
- * old offset, so every later leader must be able to redirect it (`consume/pull-resets.ts`). The table has no commands:
+ * old offset, so every later leader must be able to redirect it (`consume/consumer-positions.ts`). The table has no commands:
  * `ConsumerOffsets` changes it.
  */
 import { assert } from '../../../lib/assert.ts'
@@ -17,7 +17,7 @@ interface Row {
 
 const TABLE = 'movedOffsets'
 const EXEMPTION = { exempt: 'it evicts its oldest rows' }
-/** Limits the queues of all rows, because a new leader visits all of them. */
+/** Limits the queues of all rows. `StaleRanges` still keeps the consumers of an evicted queue from skipping messages. */
 const QUEUES_MAX = 20_000
 /** Eviction sorts the rows, so it makes room for many queues at once. One entry must not add more than this. */
 export const QUEUES_KEPT = QUEUES_MAX - 1_024

@@ -10,10 +10,9 @@ import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { chargedTo, type IsQueueClosed, type Proposals } from '../../foundation/common/ports.ts'
-import { type DeletionDeps, topicDeletionCommand } from '../../messaging/consume/deleted-topics.ts'
+import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import type { PullOffsets } from '../../messaging/consume/pull-offsets.ts'
-import type { PullResets } from '../../messaging/consume/pull-resets.ts'
 import { retriesOfGroup } from '../../messaging/consume/retry-topics.ts'
 import { checkAttributeChanges, groupAttributes } from '../../foundation/metadata/attributes.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
@@ -31,14 +30,14 @@ import { consumedTopics, lagsOf, queueCountOf } from './group-lags.ts'
 import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
 
-export interface GroupAdminDeps extends DeletionDeps, DependentsDeps {
+export interface GroupAdminDeps extends DependentsDeps {
   readonly progress: Pick<ConsumerProgress, 'lagOf' | 'retryTopicsOf'>
   readonly authorizer: Pick<Authorizer, 'allows' | 'require'>
   readonly topics: Topics
   readonly groups: SubscriptionGroups
   readonly offsets: ConsumerOffsets
   readonly pullOffsets: Pick<PullOffsets, 'get' | 'forget'>
-  readonly resets: Pick<PullResets, 'forgetResets'>
+  readonly positions: Pick<ConsumerPositions, 'deletionCommand'>
   readonly commits: Pick<OffsetCommits, 'forget' | 'pending'>
   readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'subscription'>
   readonly autoCreate: AutoCreate
@@ -95,8 +94,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       // Drops the commits that arrived while the deletion was replicated.
       if (withOffsets) deps.commits.forget(isOfGroup)
       deps.pullOffsets.forget({ group: name })
-      deps.resets.forgetResets({ group: name })
-      await Promise.all(retries.map((topic) => proposals.command(topicDeletionCommand(deps, topic))))
+      await Promise.all(retries.map((topic) => proposals.command(deps.positions.deletionCommand(topic))))
     },
 
     async getGroup({ group }, context) {

@@ -1,32 +1,23 @@
 /** Resets, copies and inspects consumer offsets (RocketMQ AdminBrokerProcessor, Broker2Client.resetOffset). */
 import { admitListing, collectPaced, workMeter } from '../../../lib/pacing.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import { errorCode } from '../../../lib/errors.ts'
-import { isLightQueue } from '../../../message/logical-queues.ts'
+import { isLightQueue, parseLiteQueueName } from '../../../message/logical-queues.ts'
 import { isRetryTopic } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
 import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { chargedTo, type Command, type IsQueueClosed, type Proposals } from '../../foundation/common/ports.ts'
+import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import { chargedTo, type IsQueueClosed, type Proposals } from '../../foundation/common/ports.ts'
 import type { Deliveries } from '../../messaging/consume/deliveries.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
-import {
-  type OffsetResetNotifierDeps,
-  notifyOffsetReset,
-  offsetTableOf,
-  type QueueOffsets,
-} from '../../messaging/consume/offset-reset-notifier.ts'
-import type { PullOffsets } from '../../messaging/consume/pull-offsets.ts'
-import type { PullResets } from '../../messaging/consume/pull-resets.ts'
-import { pullsFromLeader } from '../../messaging/consume/pulling-groups.ts'
-import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
+import { offsetTableOf, type QueueOffsets } from '../../messaging/consume/offset-reset-notifier.ts'
+import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
-import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
-import type { RequestModes } from '../../foundation/metadata/request-modes.ts'
+import { type ConsumerOffsets, offsetCommands, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import { consumableTopic, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
+import { consumableTopic, topicConfig, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
@@ -34,7 +25,7 @@ import { ownerOf } from '../../foundation/limits/owner.ts'
 import { QUEUE_UNITS } from './listing.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
 
-export interface OffsetAdminDeps extends OffsetResetNotifierDeps {
+export interface OffsetAdminDeps {
   readonly authorizer: Pick<Authorizer, 'require'>
   readonly topics: Topics
   readonly groups: SubscriptionGroups
@@ -42,18 +33,16 @@ export interface OffsetAdminDeps extends OffsetResetNotifierDeps {
   readonly offsets: ConsumerOffsets
   readonly isQueueClosed: IsQueueClosed
   readonly delayOffsets: DelayOffsets
-  readonly commits: Pick<OffsetCommits, 'pending' | 'forget'>
-  readonly pullOffsets: Pick<PullOffsets, 'forget'>
+  readonly commits: Pick<OffsetCommits, 'pending'>
   readonly deliveries: Pick<Deliveries, 'interrupt'>
-  readonly resets: Pick<PullResets, 'set' | 'forget'>
-  readonly requestModes: Pick<RequestModes, 'get'>
-  readonly polls: Pick<LongPolls, 'wakeAll'>
+  readonly positions: Pick<ConsumerPositions, 'reset' | 'notifier'>
+  readonly identity: Pick<BrokerIdentity, 'brokerName'>
   readonly clients: Pick<Clients, 'consumers' | 'consumerGroup'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'readBarrier' | 'reportBarrier'>
   readonly store: Pick<MessageStore, 'queueBounds' | 'queueOffsetByTime' | 'timeOfQueueOffset'>
   readonly clock: Clock
-  readonly options: { readonly useServerSideResetOffset: boolean; readonly slaveReadEnable: boolean }
+  readonly options: { readonly useServerSideResetOffset: boolean }
 }
 
 type Reset = RequestOf<typeof adminOperations.resetOffsets>
@@ -78,25 +67,28 @@ function partsOf(topics: readonly string[], offsetsOf: (topic: string) => number
 }
 
 export function offsetAdminHandlers(deps: OffsetAdminDeps) {
-  const { topics, groups, offsets, clients, store, leadership, identity, options } = deps
+  const { topics, groups, offsets, clients, store, leadership, identity, positions, options } = deps
+  const reset = (rows: readonly OffsetCommit[], owner: string): Promise<void> =>
+    positions.reset(rows, (command) => deps.proposals.command(chargedTo(owner, command)))
 
   return {
     async resetOffsets(request, context) {
       await leadership.readBarrier()
       const { topic, group } = request
-      const config = consumableTopic(topics, topic)
+      const isKey = topics.has(parseLiteQueueName(topic)?.parent ?? '')
+      const config = isKey
+        ? topicConfig(topic, { readQueueNums: 1, writeQueueNums: 1 })
+        : consumableTopic(topics, topic)
       if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `Topic ${topic} does not exist`)
       if (!groups.has(group)) throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
       const targets = await targetOffsets(request, config)
-      if (options.useServerSideResetOffset && pullsFromLeader(deps, topic, group)) {
-        await resetOnNextPull(topic, group, targets, ownerOf(context))
-      } else if (options.useServerSideResetOffset) {
-        deps.resets.forget({ topic, group }, ({ queueId }) => targets.has(queueId))
-        await commit(topic, group, targets, ownerOf(context))
-        notifyOffsetReset(deps, request, targets)
+      // Only the broker knows the position in a key.
+      if (options.useServerSideResetOffset || isKey) {
+        await reset([{ topic, group, offsets: targets }], ownerOf(context))
+        if (!isKey && positions.notifier.isNeededBy(topic, group)) positions.notifier.notify(request, targets)
       } else if (clients.consumers(group).length > 0) {
         for (const queueId of targets.keys()) deps.deliveries.interrupt({ topic, group, queueId })
-        notifyOffsetReset(deps, request, targets)
+        positions.notifier.notify(request, targets)
       } else {
         throw brokerError(
           'BROKER_CONSUMER_OFFLINE',
@@ -119,21 +111,13 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       deps.authorizer.require(adminOperations.cloneOffsets, context, required)
       const [owner, row] = [ownerOf(context), deps.autoCreate.groupOrDefault(group)]
       if (row === undefined) throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
-      const copyOf = (part: Iterable<string>): Command =>
-        offsetCommands.reset(
-          Array.from(part, (topic) => ({ topic, group, offsets: offsets.ofTopic(topic, fromGroup) })).filter(
-            (copy) => copy.offsets.size > 0,
-          ),
+      const copyOf = (part: Iterable<string>): OffsetCommit[] =>
+        Array.from(part, (topic) => ({ topic, group, offsets: offsets.ofTopic(topic, fromGroup) })).filter(
+          (copy) => copy.offsets.size > 0,
         )
-      await deps.autoCreate.all({ groups: [row], topics: [] }, owner, [copyOf(names)])
-      for (const part of partsOf(names, (topic) => offsets.ofTopic(topic, fromGroup).size)) {
-        deps.commits.forget((topic, ofGroup) => ofGroup === group && part.has(topic))
-        for (const topic of part) {
-          deps.pullOffsets.forget({ topic, group })
-          deps.resets.forget({ topic, group })
-        }
-        await deps.proposals.command(chargedTo(owner, copyOf(part)))
-      }
+      await deps.autoCreate.all({ groups: [row], topics: [] }, owner, [offsetCommands.reset(copyOf(names))])
+      for (const part of partsOf(names, (topic) => offsets.ofTopic(topic, fromGroup).size))
+        await reset(copyOf(part), owner)
     },
 
     listConsumerOffsets: () =>
@@ -206,27 +190,6 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
     return force === true ? target : Math.min(target, consumed)
   }
 
-  /** Drops pending commits first, so that none of them follows the reset in the log. */
-  async function commit(topic: string, group: string, targets: QueueOffsets, owner: string): Promise<void> {
-    deps.commits.forget(matcher(topic, group, targets))
-    deps.pullOffsets.forget({ topic, group }, ({ queueId }) => targets.has(queueId))
-    await deps.proposals.command(chargedTo(owner, offsetCommands.reset([{ topic, group, offsets: targets }])))
-  }
-
-  /** The reset is registered before it is proposed, so that commits of the old position are ignored from then on. */
-  async function resetOnNextPull(topic: string, group: string, targets: QueueOffsets, owner: string): Promise<void> {
-    deps.resets.set(topic, group, targets, owner)
-    try {
-      await commit(topic, group, targets, owner)
-    } catch (error) {
-      // A reset with an unknown outcome may still commit, and consumers must not undo it.
-      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN')
-        deps.resets.forget({ topic, group }, ({ queueId }) => targets.has(queueId))
-      throw error
-    }
-    deps.polls.wakeAll(topic)
-  }
-
   async function timeSpan(topic: string, group: string, queueId: number) {
     const timeOf = async (queueOffset: number): Promise<number> =>
       (await store.timeOfQueueOffset(topic, queueId, queueOffset, true)) ?? -1
@@ -241,9 +204,4 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       delayTime: consumed < max ? deps.clock.nowMs() - (await timeOf(consumed)) : 0,
     }
   }
-}
-
-function matcher(topic: string, group: string, targets: QueueOffsets) {
-  return (ofTopic: string, ofGroup: string, queueId: number): boolean =>
-    ofTopic === topic && ofGroup === group && targets.has(queueId)
 }

@@ -13,7 +13,8 @@ import type { MessageStore } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
-import { type DeletionDeps, topicDeletionCommand } from '../../messaging/consume/deleted-topics.ts'
+import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
+import type { Clients } from '../../foundation/sessions/clients.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import { retriesOfTopic } from '../../messaging/consume/retry-topics.ts'
 import { alterAttributes, checkAttributeChanges, topicAttributes } from '../../foundation/metadata/attributes.ts'
@@ -31,11 +32,13 @@ import type { TopicDependents } from '../../foundation/metadata/topic-dependents
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { MESSAGE_TYPE } from '../../../lib/topic-flags.ts'
 
-export interface TopicAdminDeps extends DeletionDeps, DependentsDeps {
+export interface TopicAdminDeps extends DependentsDeps {
   readonly topics: Topics
   readonly groups: SubscriptionGroups
   readonly offsets: ConsumerOffsets
-  readonly commits: Pick<OffsetCommits, 'forget' | 'flushed'>
+  readonly commits: Pick<OffsetCommits, 'flushed'>
+  readonly clients: Pick<Clients, 'consumerGroups'>
+  readonly positions: Pick<ConsumerPositions, 'prepareDeletion' | 'deletionCommand'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'term' | 'reportBarrier'>
   readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
@@ -45,12 +48,11 @@ export interface TopicAdminDeps extends DeletionDeps, DependentsDeps {
   readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
   readonly clock: Clock
   readonly queueLocations: Pick<QueueLocations, 'mappingOf' | 'staticQueuesOf'>
-  readonly options: DeletionDeps['options'] & { readonly enableMixedMessageType: boolean }
+  readonly options: { readonly enableMixedMessageType: boolean }
 }
 
-export type TopicDeletionDeps = DeletionDeps &
-  DependentsDeps &
-  Pick<TopicAdminDeps, 'topics' | 'groups' | 'commits' | 'proposals' | 'clock'>
+export type TopicDeletionDeps = DependentsDeps &
+  Pick<TopicAdminDeps, 'topics' | 'groups' | 'positions' | 'proposals' | 'clock'>
 
 /** Deletes a topic and its POP retry topics in this group. `check` may throw at the last moment. */
 export async function deleteLocalTopic(
@@ -59,15 +61,14 @@ export async function deleteLocalTopic(
   owner: string,
   check?: () => void,
 ): Promise<void> {
-  const { proposals } = deps
+  const { proposals, positions, owners } = deps
+  await positions.prepareDeletion(topic, owners.excessOf('topic', topic) !== undefined)
   await dropExcessDependents(deps, ['topic', topic], owner)
   check?.()
-  // Pending offset commits must not follow the deletion.
-  deps.commits.forget((name) => name === topic)
-  await proposals.command(chargedTo(owner, topicDeletionCommand(deps, topic)))
+  await proposals.command(chargedTo(owner, positions.deletionCommand(topic)))
   // Retry topics are deleted afterwards, when no message can be revived into them.
   const retries = await retriesOfTopic(deps, topic, deps.clock)
-  await Promise.all(retries.map((name) => proposals.command(topicDeletionCommand(deps, name))))
+  await Promise.all(retries.map((name) => proposals.command(positions.deletionCommand(name))))
 }
 
 export function topicAdminHandlers(deps: TopicAdminDeps) {

@@ -13,7 +13,6 @@ import type { Clients } from '../../foundation/sessions/clients.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { ConsumeHandlers, consumeOperations } from './operations.ts'
-import type { PullResets } from './pull-resets.ts'
 import type { TopicQueues } from './topic-queues.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 
@@ -21,7 +20,6 @@ export interface AssignmentDeps {
   readonly topics: Topics
   readonly autoCreate: Pick<AutoCreate, 'all' | 'groupOrDefault'>
   readonly requestModes: RequestModes
-  readonly resets: Pick<PullResets, 'forget'>
   readonly topicQueues: Pick<TopicQueues, 'of'>
   readonly queueLocations: Pick<QueueLocations, 'staticConfigOf'>
   readonly brokerGroups: Pick<BrokerGroups, 'namesIn'>
@@ -90,8 +88,6 @@ export function assignmentHandlers(deps: AssignmentDeps) {
       const command = requestModeCommands.set(topic, group, { mode, popShareQueueNum })
       await deps.autoCreate.all({ groups: [row], topics: [] }, owner, [command])
       await deps.proposals.command(chargedTo(owner, command))
-      // A POP consumer never sees a pending reset, and would apply it much later if it returned to pulling.
-      deps.resets.forget({ topic, group })
     },
 
     listRequestModes: () => requestModes.all().map(({ topic, group, mode }) => ({ topic, group, ...mode })),

@@ -1,6 +1,6 @@
 /**
- * Where the consumers of deleted queues may still be (`stale-positions.ts`). The end of a queue is not in the tables, so the entry that
- * deletes a topic cannot add these rows. The leader does, right afterwards.
+ * The replicated rows of `StaleRanges`. The end of a queue is not in the tables, so the entry that deletes a topic or
+ * resets a group cannot add them. The leader does, right afterwards.
  */
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, isCount, isString, tupleOf } from '../../../lib/guards.ts'
@@ -22,19 +22,18 @@ interface Row extends PositionRange {
   readonly index: number
 }
 
-/** The key is `topic@group@queueId`. */
 export type KeyedRange = readonly [key: string, first: number, last: number, openUntilMs: number]
 
 const TABLE = 'deletedQueues'
-const EXEMPTION = { exempt: 'it evicts its oldest rows' }
+const EXEMPTION = { exempt: 'the leader merges its oldest rows' }
 const ROWS_MAX = 20_000
-/** Eviction sorts the rows, so it makes room for many at once. */
-const ROWS_KEPT = ROWS_MAX - 2_000
+/** The leader merges rows from here on, so only the commands of a 0.2.0 leader reach `ROWS_MAX` and evict any. */
+export const ROWS_KEPT = ROWS_MAX - 2_000
 
 const isStored = tupleOf<[number, number, number, number]>(isCount, isCount, isCount, isCount)
 
 export const deletedQueueCommands = defineCommands(TABLE, {
-  /** Removes the ranges that their groups have `passed`, and then adds or widens others. */
+  /** Removes ranges, and then adds or widens others. */
   record: command<[passed: readonly string[], ranges: readonly KeyedRange[]]>(
     arrayOf(isString),
     arrayOf(tupleOf<[string, number, number, number]>(isString, isCount, isCount, isCount)),
@@ -51,6 +50,7 @@ export class DeletedQueues extends RowTable<Row> implements ReplicatedTable {
   readonly name = TABLE
   readonly budget = EXEMPTION
   onRecorded: (key: string, range: PositionRange) => void = () => {}
+  offsetReset: NonNullable<ReplicatedTable['offsetReset']> = () => {}
   readonly #deps: Pick<TableDeps, 'applying'>
 
   constructor(deps: Pick<TableDeps, 'applying'>) {
@@ -69,7 +69,11 @@ export class DeletedQueues extends RowTable<Row> implements ReplicatedTable {
     return this.stored.size
   }
 
-  /** Each `record` gives the key a new object. */
+  keysByAge(): string[] {
+    const rows = [...this.stored.entries()].sort(([aKey, a], [bKey, b]) => a.index - b.index || (aKey < bKey ? -1 : 1))
+    return rows.map(([key]) => key)
+  }
+
   get(key: string): PositionRange | undefined {
     return this.stored.get(key)
   }
@@ -83,11 +87,7 @@ export class DeletedQueues extends RowTable<Row> implements ReplicatedTable {
         this.stored.set(key, row)
         this.onRecorded(key, row)
       }
-      if (this.size <= ROWS_MAX) return
-      const rows = [...this.stored.entries()].sort(
-        ([aKey, a], [bKey, b]) => a.index - b.index || (aKey < bKey ? -1 : 1),
-      )
-      for (const [key] of rows.slice(0, -ROWS_KEPT)) this.stored.delete(key)
+      if (this.size > ROWS_MAX) for (const key of this.keysByAge().slice(0, -ROWS_KEPT)) this.stored.delete(key)
     },
   })
 }

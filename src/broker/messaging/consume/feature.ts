@@ -9,23 +9,17 @@ import type { ClientRelay } from '../../foundation/sessions/client-relay.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
 import { addedQueueCommands, AddedQueues, type AddedQueuesDeps } from './added-queues.ts'
 import { type AssignmentDeps, assignmentHandlers } from './assignment.ts'
+import { ConsumerPositions, type ConsumerPositionsDeps } from './consumer-positions.ts'
 import { Deliveries, type DeliveriesDeps } from './deliveries.ts'
 import { DeletedQueues } from './deleted-queues.ts'
-import { resetConsumersOfDeletedTopic } from './deleted-topics.ts'
 import { type FailedDeliveriesDeps, failedDeliveryHandlers } from './failed-deliveries.ts'
-import { FollowerResets, type FollowerResetsDeps } from './follower-resets.ts'
 import { LockLeases, type LockLeasesDeps, type QueueLockDeps, queueLockHandlers } from './locks.ts'
-import { MissingTopics } from './missing-topics.ts'
 import { OffsetCommits, type OffsetCommitsDeps } from './offset-commits.ts'
 import { OffsetInheritance, type OffsetInheritanceDeps } from './offset-inheritance.ts'
 import { offsetHandlers, type OffsetHandlersDeps } from './offsets.ts'
 import { consumeOperations } from './operations.ts'
 import { PullOffsets, type PullOffsetsDeps } from './pull-offsets.ts'
-import { PullResets } from './pull-resets.ts'
 import { type PullDeps, pullHandlers, SUBSCRIPTIONS } from './pull.ts'
-import { needsResetNotification } from './pulling-groups.ts'
-import { RecreatedTopicNotifier, type RecreatedTopicNotifierDeps } from './recreated-topic-notifier.ts'
-import { StalePositions, type StalePositionsDeps } from './stale-positions.ts'
 import { TopicQueues, type TopicQueuesDeps } from './topic-queues.ts'
 import { TruncatedQueues } from './truncated-queues.ts'
 import { pullConsumers, type PullConsumersDeps } from './consumer-kind.ts'
@@ -33,31 +27,27 @@ import type { ConsumerProgress } from '../../foundation/progress/consumer-progre
 import { GroupSubscriptions } from './group-subscriptions.ts'
 
 type ConsumeDeps = Pick<BasicDeps, 'listen'> &
-  RecreatedTopicNotifierDeps &
   OffsetInheritanceDeps &
   LockLeasesDeps &
   DeliveriesDeps &
-  Omit<StalePositionsDeps, 'commits' | 'pullOffsets'> &
+  Omit<ConsumerPositionsDeps, 'commits' | 'pullOffsets'> &
   Omit<PullConsumersDeps, 'commits' | 'pullOffsets'> &
   Omit<OffsetCommitsDeps, 'options'> &
-  Omit<FollowerResetsDeps, 'resets'> &
   Omit<TopicQueuesDeps, 'brokerName'> & {
     readonly offsets: ConsumerOffsets
     readonly progress: Pick<ConsumerProgress, 'register'>
     readonly polls: Pick<LongPolls, 'wake'>
     readonly clients: Pick<Clients, 'onGroupChanged'>
     readonly relay: Pick<ClientRelay, 'reportPullOffsets' | 'onPullOffsets'>
-    readonly budgets: Pick<RegistryBudgets, 'deliveries' | 'offsetResets' | 'pullOffsets' | 'stalePositions'>
+    readonly budgets: Pick<RegistryBudgets, 'deliveries' | 'pullOffsets'>
     readonly leadership: Pick<Leadership, 'term'>
     readonly replica: { status(): { readonly electedUncleanly: boolean } }
-    readonly options: { readonly stableAddress?: unknown }
   }
 
 const OFFSET_COMMIT_OPTIONS = { periodMs: 200, maxPending: 200_000 }
 
 function consumeServices(deps: ConsumeDeps) {
-  const { listen, leadership, offsets, budgets, relay, options } = deps
-  const resets = new PullResets((group) => needsResetNotification(deps, group), budgets.offsetResets)
+  const { listen, leadership, budgets, relay, options } = deps
   const commits = listen(new OffsetCommits({ ...deps, options: OFFSET_COMMIT_OPTIONS }))
   const inheritance = listen(new OffsetInheritance(deps))
   const report: PullOffsetsDeps['report'] = (positions) => relay.reportPullOffsets(positions)
@@ -65,31 +55,22 @@ function consumeServices(deps: ConsumeDeps) {
   deps.progress.register(pullConsumers({ ...deps, commits, pullOffsets }))
   relay.onPullOffsets((positions) => pullOffsets.merge(positions))
   deps.clients.onGroupChanged((group) => deps.polls.wake(SUBSCRIPTIONS, group))
-  listen(new RecreatedTopicNotifier(deps))
   listen({
     applied({ table }) {
       if (table === 'topics') inheritance.wake()
     },
-    deletingTopic(topic) {
-      pullOffsets.forget({ topic: topic.topicName })
-      if (leadership.isReady) resetConsumersOfDeletedTopic({ ...deps, resets, commits }, topic)
-    },
     roleChanged() {
-      resets.restart(leadership.isReady ? offsets.moved() : [])
       if (!leadership.isReady) pullOffsets.clear()
       inheritance.wake()
     },
   })
   return {
-    resets,
     commits,
     inheritance,
     pullOffsets,
     deliveries: listen(new Deliveries(deps, budgets.deliveries)),
-    stalePositions: listen(new StalePositions({ ...deps, commits, pullOffsets }, budgets.stalePositions)),
+    positions: listen(new ConsumerPositions({ ...deps, commits, pullOffsets })),
     lockLeases: listen(new LockLeases(deps)),
-    missingTopics: new MissingTopics(resets, budgets.offsetResets),
-    followerResets: options.stableAddress === undefined ? undefined : listen(new FollowerResets({ ...deps, resets })),
     truncatedQueues: new TruncatedQueues({ ...deps, isElectedUncleanly: () => deps.replica.status().electedUncleanly }),
     topicQueues: new TopicQueues({ ...deps, brokerName: options.brokerName }),
   }

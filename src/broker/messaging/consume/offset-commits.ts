@@ -22,8 +22,8 @@ export interface OwnedOffset extends GroupOffset {
   readonly owner?: string | undefined
 }
 
-/** Called when the offset is committed, or with an error if the commit failed or its outcome is unknown. */
-type Done = (error: Error | undefined) => void
+/** Called when the offset is committed or `forget` has dropped it. After an error, the outcome may be unknown. */
+type Done = (error: Error | undefined, isDropped?: boolean) => void
 
 interface Pending {
   readonly topic: string
@@ -33,9 +33,9 @@ interface Pending {
 }
 
 interface Waiter {
-  readonly done: Done
-  /** Undefined if it waits for all offsets. */
-  readonly queue: GroupQueue | undefined
+  done: Done
+  /** Undefined if it waits for all offsets, or if its own was dropped. */
+  queue: GroupQueue | undefined
 }
 
 /**
@@ -148,6 +148,13 @@ export class OffsetCommits {
   forget(matches: (topic: string, group: string, queueId: number) => boolean): void {
     removeMatching(this.#inFlight, matches)
     removeMatching(this.#pending, matches, this.#shares)
+    // Offsets in flight precede the change in the log, so their commits do take effect.
+    for (const waiter of this.#waiting) {
+      const { done, queue } = waiter
+      if (queue === undefined || !matches(queue.topic, queue.group, queue.queueId)) continue
+      waiter.done = () => done(undefined, true)
+      waiter.queue = undefined
+    }
   }
 
   /**

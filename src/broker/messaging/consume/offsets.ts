@@ -12,12 +12,11 @@ import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { type Topics, TOPIC_QUEUES_MAX } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { ConsumerPositions } from './consumer-positions.ts'
 import type { Deliveries } from './deliveries.ts'
 import type { OffsetCommits } from './offset-commits.ts'
 import type { OffsetInheritance } from './offset-inheritance.ts'
 import type { ConsumeHandlers } from './operations.ts'
-import type { PullResets } from './pull-resets.ts'
-import type { StalePositions } from './stale-positions.ts'
 import type { TruncatedQueues } from './truncated-queues.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
@@ -34,9 +33,8 @@ export interface OffsetHandlersDeps {
   readonly owners: Pick<RowOwners, 'ownerOf'>
   readonly inheritance: Pick<OffsetInheritance, 'isUndecided'>
   readonly groupSubscriptions: GroupSubscriptions
-  readonly resets: Pick<PullResets, 'isStaleCommit' | 'onFreshStart'>
   readonly deliveries: Pick<Deliveries, 'interrupt'>
-  readonly stalePositions: Pick<StalePositions, 'addReader' | 'isStaleCommit'>
+  readonly positions: Pick<ConsumerPositions, 'starting' | 'isStaleCommit'>
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
   readonly store: Pick<MessageStore, 'isRecentQueue' | 'queueBounds' | 'queueOffsetByTime' | 'earliestTime'>
@@ -47,9 +45,9 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
   const boundsOf = (topic: string, queueId: number) => store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
 
   return {
-    async getConsumerOffset({ group, topic, queueId, committedOnly }, { session }) {
+    async getConsumerOffset({ group, topic, queueId, committedOnly }, context) {
       await leadership.readBarrier()
-      if (committedOnly !== true) deps.stalePositions.addReader({ topic, group, queueId }, session)
+      if (committedOnly !== true) deps.positions.starting({ topic, group, queueId }, context)
       const read = () => commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
       const isUndecided = read() === undefined && (await deps.inheritance.isUndecided(topic, queueId))
       const committed = read()
@@ -57,7 +55,6 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       if (isUndecided) return 0
       if (committedOnly === true)
         throw brokerError('BROKER_NOT_FOUND', 'Not found, do not set to zero, maybe this group boot first')
-      deps.resets.onFreshStart(topic, group, queueId)
       deps.deliveries.interrupt({ topic, group, queueId })
       // After "not found", stock clients ask for the end of the queue and would skip messages that arrive in between.
       const { min, max } = boundsOf(topic, queueId)
@@ -102,8 +99,7 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
         )
       }
       const offset = { topic, group, queueId, queueOffset, owner: ownerOf(context) }
-      if (deps.resets.isStaleCommit(offset) || deps.stalePositions.isStaleCommit(offset, context.session))
-        return { wasReset: true }
+      if (deps.positions.isStaleCommit(offset, context.session)) return { wasReset: true }
       deps.truncatedQueues.observe({
         topic,
         queueId,
@@ -114,8 +110,8 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
         commits.offer(offset)
         return { wasReset: false }
       }
-      commits.commit(offset, (error) =>
-        error === undefined ? done(undefined, { wasReset: false }) : fail(done, error),
+      commits.commit(offset, (error, wasReset = false) =>
+        error === undefined ? done(undefined, { wasReset }) : fail(done, error),
       )
       return DEFERRED
     },

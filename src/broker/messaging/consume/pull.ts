@@ -39,17 +39,14 @@ import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { Members } from '../../foundation/group/members.ts'
 import type { ResponseBacklog } from '../../foundation/common/ports.ts'
+import type { ConsumerPositions } from './consumer-positions.ts'
 import type { Deliveries } from './deliveries.ts'
 import { FilterCache } from './filter-cache.ts'
-import type { FollowerResets } from './follower-resets.ts'
 import type { GroupReader } from '../script-filters/group-reader.ts'
-import type { MissingTopics } from './missing-topics.ts'
 import type { OffsetCommits } from './offset-commits.ts'
 import type { ConsumeHandlers } from './operations.ts'
 import type { PullOffsets } from './pull-offsets.ts'
-import type { PullResets } from './pull-resets.ts'
 import { ownRetries } from './retry-topics.ts'
-import type { StalePositions } from './stale-positions.ts'
 import type { TruncatedQueues } from './truncated-queues.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import { LEADER_ID } from '../../../lib/rocketmq-constants.ts'
@@ -64,11 +61,7 @@ export interface PullDeps {
   readonly polls: LongPolls
   readonly pullOffsets: Pick<PullOffsets, 'record' | 'recordMember'>
   readonly deliveries: Pick<Deliveries, 'record'>
-  readonly resets: PullResets
-  /** Only in a group with a stable address. */
-  readonly followerResets?: Pick<FollowerResets, 'resetTarget'> | undefined
-  readonly missingTopics: MissingTopics
-  readonly stalePositions: Pick<StalePositions, 'resetTarget' | 'isStaleCommit'>
+  readonly positions: Pick<ConsumerPositions, 'checkPull' | 'isStaleCommit' | 'isGuarded' | 'notifier'>
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly offsets: Pick<ConsumerOffsets, 'get'>
   readonly commits: Pick<OffsetCommits, 'isOpen' | 'offer' | 'pending'>
@@ -206,8 +199,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     // consumers also commit every few seconds.
     if (commitOffset >= 0 && leadership.isReady && deps.commits.isOpen) {
       const offset = { topic, group, queueId, queueOffset: commitOffset, owner: ownerOf(context) }
-      const isStale = deps.resets.isStaleCommit(offset) || deps.stalePositions.isStaleCommit(offset, context.session)
-      if (!isStale) deps.commits.offer(offset)
+      if (!deps.positions.isStaleCommit(offset, context.session)) deps.commits.offer(offset)
     }
     run(pull, pull.deadlineMs !== undefined)
   }
@@ -227,20 +219,16 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
   }
 
   function run(pull: Pull, mayPark: boolean): void {
-    const asked = deps.followerResets?.resetTarget(pull.request)
-    if (asked === undefined) return serve(pull, mayPark, deps.resets.resetTarget(pull.request))
-    asked.then((resetTo) => serve(pull, mayPark, resetTo)).catch((error: unknown) => fail(pull.done, error))
+    // The client's offset is checked, not the position after skipped messages.
+    const checked = deps.positions.checkPull(pull.request, pull.context)
+    if (!(checked instanceof Promise)) return serve(pull, mayPark, checked)
+    checked.then((resetTo) => serve(pull, mayPark, resetTo)).catch((error: unknown) => fail(pull.done, error))
   }
 
-  function serve(pull: Pull, mayPark: boolean, pendingReset: number | undefined): void {
+  function serve(pull: Pull, mayPark: boolean, redirectTo: number | undefined): void {
     const { request, tagsCodes, accept } = pull
     const { topic, queueId } = request
-    // Resets compare with the client's offset, not with the position after skipped messages.
-    const resetTo =
-      pendingReset ??
-      deps.missingTopics.resetTarget(request, pull.context.session) ??
-      resumeTarget(request) ??
-      deps.stalePositions.resetTarget(request, pull.context.session, pull.isResumed)
+    const resetTo = redirectTo ?? resumeTarget(request)
     if (resetTo !== undefined) {
       const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
       return complete(pull, emptyResult('tooSmall', resetTo, min, max), OFFSET_RESET)
@@ -387,7 +375,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
       nextQueueOffset,
       minQueueOffset: result.minQueueOffset,
       maxQueueOffset: isLagging ? Math.max(pull.queueOffset, result.maxQueueOffset) : result.maxQueueOffset,
-      suggestedBrokerId: suggestBroker(pull.group, result),
+      suggestedBrokerId: suggestBroker(pull, result),
       topicSysFlag: pull.topic.topicSysFlag,
       groupSysFlag: pull.group.groupSysFlag,
     })
@@ -419,8 +407,9 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
   }
 
   /** Consumers that are far behind are sent to a follower, which keeps the leader's page cache for those that keep up. */
-  function suggestBroker(group: SubscriptionGroup, { slices: [first] }: StoreResult): number {
-    if (!options.slaveReadEnable) return LEADER_ID
+  function suggestBroker({ group, request }: Pull, { slices: [first] }: StoreResult): number {
+    // A guarded position is valid only on its connection.
+    if (!options.slaveReadEnable || deps.positions.isGuarded(request)) return LEADER_ID
     const isFarBehind = first !== undefined && store.endOffset - recordOffset(first, 0) > options.slowPullBytes
     const brokerId = isFarBehind ? group.whichBrokerWhenConsumeSlowly : group.brokerId
     return brokerId === LEADER_ID ? brokerId : deps.members.followerFor(brokerId)
@@ -436,7 +425,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
       throw brokerError('BROKER_NO_PERMISSION', `subscription group no permission, ${request.group}`)
     const topic = consumableTopic(topics, request.topic)
     if (topic === undefined) {
-      if (leadership.isReady && groups.has(request.group)) deps.missingTopics.recordPull(request, context)
+      if (leadership.isReady && groups.has(request.group)) deps.positions.notifier.pulledMissing(request, context)
       throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${request.topic}] not exist, apply first please! `)
     }
     if (!isReadable(topic))

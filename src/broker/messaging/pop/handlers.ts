@@ -15,7 +15,6 @@ import { FilterCache } from '../consume/filter-cache.ts'
 import type { LongPoll, LongPolls } from '../delivery/long-polls.ts'
 import type { GroupReader } from '../script-filters/group-reader.ts'
 import type { PullOffsets } from '../consume/pull-offsets.ts'
-import type { PullResets } from '../consume/pull-resets.ts'
 import { ownRetries } from '../consume/retry-topics.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
@@ -45,7 +44,6 @@ export interface PopHandlersDeps {
   readonly polls: LongPolls
   readonly deliveryThrottle: DeliveryThrottle
   readonly pullOffsets: Pick<PullOffsets, 'record'>
-  readonly resets: Pick<PullResets, 'onPop'>
   readonly store: Pick<MessageStore, 'queueBounds'>
   readonly reader: Pick<GroupReader, 'pull'>
   readonly leadership: Pick<Leadership, 'isReady'>
@@ -252,7 +250,6 @@ export function popHandlers(deps: PopHandlersDeps) {
     const { popTimeMs, queues, slices, lease, rest: remaining } = result
     deps.stats.got(topic, group, result, context)
     for (const { topic: source, queueId, start, offsets: popped } of queues) {
-      deps.resets.onPop(source, group, queueId)
       deps.pullOffsets.record({
         topic: source,
         group,

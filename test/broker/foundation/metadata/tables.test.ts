@@ -235,7 +235,7 @@ test('tracks reset and deleted offsets until the group commits, so that the next
   const commit = (...offsets: [number, number][]): void =>
     replica.apply(offsetCommands.commit([{ topic: 'T', group: 'g', offsets: new Map(offsets) }]), 1)
   const moved = (): (readonly [number, number | undefined])[] =>
-    Array.from(replica.offsets.moved(), ({ queueId, to }) => [queueId, to] as const)
+    [0, 1].filter((id) => replica.offsets.isMoved('T', 'g', id)).map((id) => [id, replica.offsets.get('T', 'g', id)])
   commit([0, 9], [1, 3])
   replica.apply(offsetCommands.reset([{ topic: 'T', group: 'g', offsets: new Map([[0, 2]]) }]), 2)
   expect(moved()).toEqual([[0, 2]])

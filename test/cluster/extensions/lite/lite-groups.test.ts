@@ -303,6 +303,22 @@ test('gives the same keys to two concurrent requests of one attempt', async () =
   expect([first?.bodies.length, second?.receipts]).toEqual([1, first?.receipts])
 })
 
+test('resets the offset of one key, unless the group has none', async () => {
+  const { topic, send } = await createParent()
+  await send(['a.0', 'a.1', 'b.0'])
+  const keyed = await createGroup(topic, {})
+  await keyed.sync('add', ['a', 'b'])
+  await keyed.consume()
+  const reset = { group: keyed.group, topic: `%LMQ%$${topic}$a`, timestampMs: 0 }
+  await call('resetOffsets', reset)
+  expect(await keyed.consume()).toEqual(['a.0', 'a.1'])
+  await call('resetOffsets', { ...reset, queueId: 0, queueOffset: 1 })
+  expect(await keyed.consume()).toEqual(['a.1'])
+  await expect(call('resetOffsets', { ...reset, group: (await createGroup(topic)).group })).rejects.toThrow('wildcard')
+  await expect(call('resetOffsets', { ...reset, topic: `${reset.topic}@b` })).rejects.toThrow('must have')
+  await expect(call('resetOffsets', { ...reset, topic: '%LMQ%$missing$a' })).rejects.toThrow('not exist')
+})
+
 test('counts only the unconsumed messages of a purge, and follows a reset and a recreated topic', async () => {
   const { topic, send } = await createParent()
   await send(['a.0', ...numbered('b', 5)])

@@ -140,7 +140,7 @@ describe('an offset reset', () => {
     for (const _ of ['first attempt', 'the response was lost']) {
       expect(await pull(2)).toMatchObject({ code: 21, remark: 'OFFSET_RESET', fields: { nextBeginOffset: 0 } })
     }
-    expect((await pull(1)).code).toBe(0)
+    expect([(await pull(1)).code, (await pull(0)).code]).toEqual([21, 0])
     expect((await pull(2)).code).toBe(0)
   })
 
@@ -155,7 +155,7 @@ describe('an offset reset', () => {
     await harness.sendRequest(222, { ...reset, timestamp: 0 })
     if (hasCommitted) {
       await harness.sendRequest(11, pullHeader('T', { queueOffset: 0 }))
-      await committed(harness, commit(harness, 'CG', 0, 1))
+      await committed(harness, commit(harness, 'CG', 0, 2))
     }
     harness.elected()
     expect((await harness.sendRequest(11, pullHeader('T', { queueOffset: 2 }))).code).toBe(code)
@@ -180,6 +180,7 @@ describe('an offset reset', () => {
     await harness.sendRequest(222, { ...reset, timestamp: 0 })
     await setMode('POP')
     await harness.sendRequest(222, { ...reset, timestamp: 0 })
+    harness.offsets.move({ topic: 'T', group: 'CG', queueId: 0 }, 2)
     await setMode('PULL')
     expect((await harness.sendRequest(11, pullHeader('T', { queueOffset: 2 }))).code).toBe(0)
   })
@@ -193,7 +194,7 @@ describe('an offset reset', () => {
     const pop = { consumerGroup: 'CG', topic: 'T', queueId: 0, maxMsgNums: 1, invisibleTime: 10_000, pollTime: 0 }
     if (hasPopped) await harness.sendRequest(200_050, { ...pop, bornTime: 0, initMode: 0 })
     else await committed(harness, commit(harness, 'CG', 0, 2))
-    expect((await harness.sendRequest(11, pullHeader('T', { queueOffset: 2 }))).code).toBe(code)
+    expect((await harness.sendRequest(11, pullHeader('T', { queueOffset: 1 }))).code).toBe(code)
     expect(harness.offsets.get('T', 'CG', 0)).toBe(hasPopped ? 1 : 0)
   })
 
@@ -230,14 +231,16 @@ describe('an offset reset', () => {
     },
   )
 
-  test('is pushed to consumers that may pull from a follower, and their later commits are accepted', async () => {
+  test('keeps consumers that may pull from a follower on the leader until they have caught up', async () => {
     const harness = await withMessages(3, { slaveReadEnable: true })
-    const origin = await consumer(harness, 'CONSUME_PASSIVELY')
+    harness.groups.apply('update', [[subscriptionGroup('CG', { brokerId: 1 })], []], { timestampMs: 1 })
+    await consumer(harness, 'CONSUME_PASSIVELY')
     await harness.sendRequest(222, { ...reset, timestamp: 0 })
-    expect(origin.received.at(-1)).toMatchObject({ code: 220, header: { topic: 'T', group: 'CG' } })
-    expect(harness.offsets.get('T', 'CG', 0)).toBe(0)
-    await committed(harness, commit(harness, 'CG', 0, 2))
-    expect(harness.offsets.get('T', 'CG', 0)).toBe(2)
+    const pull = (queueOffset: number) => harness.sendRequest(11, pullHeader('T', { queueOffset }))
+    expect((await pull(2)).code).toBe(21)
+    expect((await pull(0)).fields).toMatchObject({ suggestWhichBrokerId: 0 })
+    await committed(harness, commit(harness, 'CG', 0, 3))
+    expect((await pull(2)).fields).toMatchObject({ suggestWhichBrokerId: 1 })
   })
 
   test('only goes through online consumers if useServerSideResetOffset is disabled', async () => {
@@ -327,7 +330,7 @@ describe('a consumer of a deleted and re-created topic', () => {
 
   test.each([
     ['stores its own offsets', 'CONSUME_PASSIVELY', 'BROADCASTING', false, [220]],
-    ['may be served by a follower', 'CONSUME_PASSIVELY', 'CLUSTERING', true, [220]],
+    ['may be served by a follower', 'CONSUME_PASSIVELY', 'CLUSTERING', true, []],
     ['pulls from the leader', 'CONSUME_PASSIVELY', 'CLUSTERING', false, []],
     ['pops', 'CONSUME_POP', 'CLUSTERING', true, []],
   ])(
@@ -360,11 +363,16 @@ describe('a consumer of a deleted and re-created topic', () => {
   })
 
   test('is notified once and not for empty or missing topics, because a reset pauses it for 10 s', async () => {
-    const harness = await withMessages(3, { slaveReadEnable: true })
-    const origin = await consumer(harness, 'CONSUME_PASSIVELY')
+    const harness = await withMessages(3)
+    const origin = await consumer(harness, 'CONSUME_PASSIVELY', 'BROADCASTING')
     harness.topics.apply('create', [topicConfig('E', { readQueueNums: 2, writeQueueNums: 2 })], { timestampMs: 1 })
     const subscriptionDataSet = ['T', 'E'].map((topic) => ({ topic, subString: '*', subVersion: 1 }))
-    const group = { groupName: 'CG', consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING', subscriptionDataSet }
+    const group = {
+      groupName: 'CG',
+      consumeType: 'CONSUME_PASSIVELY',
+      messageModel: 'BROADCASTING',
+      subscriptionDataSet,
+    }
     await harness.sendRequest(34, {}, JSON.stringify({ clientID: 'c1', consumerDataSet: [group] }), { origin })
     origin.received.length = 0
     for (const topic of ['E', 'T', 'T']) await harness.sendRequest(215, { topic })
@@ -452,7 +460,7 @@ describe('a consumer that is paused while another member starts on the re-create
     for (const [name, table] of before.log.tables)
       harness.log.tables.get(name)?.load(structuredClone([...table.rows()]))
     const commit = { topic: 'T', group: 'CG', queueId: 0, queueOffset: 3 }
-    expect(harness.stalePositions.isStaleCommit(commit, new ForwardedSession('10.0.0.7', 1))).toBe(true)
+    expect(harness.positions.isStaleCommit(commit, new ForwardedSession('10.0.0.7', 1))).toBe(true)
     await commitAs(harness, paused, 3)
     expect(await pull(harness, paused, 3)).toMatchObject({ code: 21, fields: { nextBeginOffset: 1 } })
     await pull(harness, paused, 1)
@@ -469,7 +477,7 @@ describe('a consumer that is paused while another member starts on the re-create
     harness.featureLevel.apply('finalize', [2])
     harness.clock.advance(1_000)
     await harness.turn(5)
-    expect(harness.deletedQueues.get('T@CG@0')).toMatchObject({ first: 3, last: 3 })
+    expect(harness.deletedQueues.get('T@CG@0')).toMatchObject({ first: 0, last: 3 })
   })
 
   test('does not disturb the other member at the same offset', async () => {
@@ -479,9 +487,9 @@ describe('a consumer that is paused while another member starts on the re-create
     expect(harness.offsets.get('T', 'CG', 0)).toBe(3)
   })
 
-  test('does not disturb new connections at other offsets', async () => {
+  test('does not disturb new connections at the offset of the group or beyond the old end', async () => {
     const { harness } = await takenOver()
-    for (const queueOffset of [2, 4])
+    for (const queueOffset of [1, 4])
       expect((await pull(harness, new FakeOrigin('10.0.0.9', queueOffset), queueOffset)).code).toBe(0)
   })
 })

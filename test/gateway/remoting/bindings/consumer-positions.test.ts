@@ -1,0 +1,201 @@
+/** A stale position is redirected at and beyond every limit of docs/concepts/positions.md. */
+import { expect, test } from 'vitest'
+import { ForwardedSession } from '../../../../src/broker/foundation/api/context.ts'
+import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
+import { offsetCommands } from '../../../../src/broker/foundation/metadata/consumer-offsets.ts'
+import { subscriptionGroup } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
+import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
+import { GROUPS_MAX, READERS_MAX } from '../../../../src/broker/messaging/consume/consumer-positions.ts'
+import { ROWS_KEPT } from '../../../../src/broker/messaging/consume/deleted-queues.ts'
+import { RANGES_MAX } from '../../../../src/broker/messaging/consume/stale-ranges.ts'
+import { createHarness, FakeOrigin, pullHeader, sendHeader } from './harness.ts'
+
+const AT = { timestampMs: 1 }
+const HOUR_MS = 3_600_000
+const QUEUE = { topic: 'T', group: 'CG', queueId: 0 }
+const IGNORED = 'Offset has been previously reset'
+const times = <Item>(length: number, item: (at: number) => Item): Item[] => Array.from({ length }, (_, at) => item(at))
+
+/** Queue 0 of `T` has five messages, which `CG` and the other groups have consumed. */
+async function consumed({ groups = 1, queues = 1, level = 2 } = {}) {
+  const harness = createHarness()
+  harness.featureLevel.apply('finalize', [level])
+  async function send(count: number): Promise<void> {
+    harness.topics.apply('create', [topicConfig('T', { readQueueNums: queues, writeQueueNums: queues })], AT)
+    for (let at = 0; at < count; at++) await harness.sendRequest(10, sendHeader('T'), 'body')
+  }
+  await send(5)
+  const names = ['CG', ...times(groups - 1, (at) => `G${at}`)]
+  for (const group of names) {
+    harness.groups.apply('create', [subscriptionGroup(group)], AT)
+    harness.offsets.move({ ...QUEUE, group }, 5)
+  }
+  /** Where a pull is redirected to. */
+  async function pull(queueOffset: number, origin = new FakeOrigin('10.0.0.9'), consumerGroup = 'CG') {
+    const { code, fields } = await harness.sendRequest(11, pullHeader('T', { queueOffset, consumerGroup }), '', {
+      origin,
+    })
+    return code === 21 ? fields['nextBeginOffset'] : code === 0 && 'served'
+  }
+  /** Another member consumes one message, which ends the reset for the group as a whole. */
+  async function takeOver(): Promise<void> {
+    await pull(0, new FakeOrigin('10.0.0.8'))
+    harness.offsets.move(QUEUE, 1)
+  }
+  return {
+    harness,
+    names,
+    send,
+    pull,
+    takeOver,
+    reset: () => harness.sendRequest(222, { group: 'CG', topic: 'T', timestamp: 0, isForce: true }),
+    commit: (commitOffset: number) =>
+      harness.sendRequest(15, { consumerGroup: 'CG', topic: 'T', queueId: 0, commitOffset }, '', { oneway: false }),
+    recreate: async () => {
+      await harness.sendRequest(215, { topic: 'T' })
+      await send(8)
+      await harness.turn(5)
+    },
+  }
+}
+
+test.each(['reset', 'recreate'] as const)('a member that lags behind its group cannot skip after a %s', async (how) => {
+  const group = await consumed()
+  await group[how]()
+  await group.takeOver()
+  expect([await group.pull(3), (await group.commit(3)).remark]).toEqual([1, IGNORED])
+})
+
+test('a commit that waits for its batch is reported as ignored if a reset overtakes it', async () => {
+  const { harness, commit, reset } = await consumed()
+  const waiting = commit(4)
+  await reset()
+  harness.clock.advance(200)
+  expect([(await waiting).remark, harness.offsets.get('T', 'CG', 0)]).toEqual([IGNORED, 0])
+})
+
+test.each([
+  ['BROKER_OUTCOME_UNKNOWN', true],
+  ['BROKER_BUSY', false],
+] as const)('after a reset has failed with %s, commits are ignored: %s', async (code, isIgnored) => {
+  const { positions } = (await consumed()).harness
+  const fail = () => Promise.reject(brokerError(code, 'failed'))
+  await expect(positions.reset([{ ...QUEUE, offsets: new Map([[0, 0]]) }], fail)).rejects.toThrow('failed')
+  expect(positions.isStaleCommit({ ...QUEUE, queueOffset: 5 }, new ForwardedSession('', 1))).toBe(isIgnored)
+})
+
+test.each([
+  [GROUPS_MAX, 1, 'served'],
+  [GROUPS_MAX + 1, 1, 0],
+  [8, RANGES_MAX / 8, 'served'],
+  [17, RANGES_MAX / 8, 0],
+  // The offsets are deleted in entries before the one that deletes the topic.
+  [5_001, 1, 0],
+])('a deletion guards all of %i groups in %i queues', async (groups, queues, ofNewGroup) => {
+  const { harness, names, recreate, pull } = await consumed({ groups, queues })
+  await recreate()
+  for (const group of names) harness.offsets.move({ ...QUEUE, group }, 1)
+  expect(names.filter((group) => !harness.positions.isGuarded({ ...QUEUE, group }))).toEqual([])
+  expect([await pull(5), await pull(5, undefined, 'New'), await pull(6)]).toEqual([1, ofNewGroup, 'served'])
+})
+
+test.each([
+  [2, ROWS_KEPT - 1, 1],
+  [2, 21_000, 1],
+  [2, 21_000, 21_000],
+  [1, RANGES_MAX, 1],
+  [1, 21_000, 21_000],
+])('at level %i, no guard is lost to %i others in %i topics', async (level, count, topics) => {
+  const { harness, recreate, takeOver, pull } = await consumed({ level })
+  await recreate()
+  await takeOver()
+  const others = times(count, (at) => ({ topic: `other${at % topics}`, group: `G${at}`, queueId: 0 }))
+  await harness.positions.expectForeign(others)
+  expect(others.filter((queue) => !harness.positions.isGuarded(queue))).toEqual([])
+  expect(harness.deletedQueues.size).toBeLessThan(20_000)
+  // Only the merging of topics affects unrelated ones.
+  const unrelated = times(100, (at) => ({ ...QUEUE, topic: `unrelated${at}` }))
+  expect(unrelated.some((queue) => harness.positions.isGuarded(queue))).toBe(topics > 1)
+  expect(await pull(5)).toBe(1)
+})
+
+test('a reset holds after 20,000 later ones and an election', async () => {
+  const { harness, names, reset, pull } = await consumed({ groups: 3 })
+  await reset()
+  const offsets = new Map(times(10_000, (at) => [at + 1, 0] as const))
+  const command = offsetCommands.reset(names.slice(1).map((group) => ({ topic: 'T', group, offsets })))
+  harness.log.apply({ command, drafts: [], ...AT })
+  harness.elected()
+  expect([harness.offsets.isMoved('T', 'CG', 0), await pull(4)]).toEqual([false, 0])
+})
+
+function join({ sendRequest }: ReturnType<typeof createHarness>, origin: FakeOrigin, messageModel: string) {
+  const subscriptionDataSet = [{ topic: 'T', subString: '*', subVersion: 0 }]
+  const consumerDataSet = [{ groupName: 'CG', consumeType: 'CONSUME_PASSIVELY', messageModel, subscriptionDataSet }]
+  return sendRequest(34, {}, JSON.stringify({ clientID: 'c1', consumerDataSet }), { origin })
+}
+
+test.each([
+  [READERS_MAX, 'served'],
+  [READERS_MAX + 1, 0],
+])('the first of %i readers is not forgotten without redelivery', async (count, expected) => {
+  const { harness, reset, pull } = await consumed()
+  await join(harness, new FakeOrigin(), 'CLUSTERING')
+  await reset()
+  const origins = times(count, (at) => new FakeOrigin('10.0.0.8', at))
+  for (const origin of origins) await pull(0, origin)
+  expect(await pull(3, origins[0])).toBe(expected)
+})
+
+test('a consumer behind the RocketMQ proxy continues on another connection of its host', async () => {
+  const { reset, send, pull, harness } = await consumed()
+  await reset()
+  await harness.sendRequest(11, pullHeader('T', { queueOffset: 0, maxMsgNums: 2 }))
+  await send(1)
+  expect(await pull(2, new FakeOrigin(undefined, 2))).toBe('served')
+  expect(await pull(3, new FakeOrigin(undefined, 3))).toBe(0)
+})
+
+test('full budgets cause a redirect or a notification', async () => {
+  const { harness, reset, takeOver, pull } = await consumed()
+  for (const budget of [harness.budgets.offsetResets, harness.budgets.stalePositions]) budget.fits = () => false
+  await reset()
+  await takeOver()
+  expect(await pull(3, new FakeOrigin('10.0.0.8'))).toBe(1)
+  await harness.sendRequest(215, { topic: 'T' })
+  const origin = new FakeOrigin()
+  await join(harness, origin, 'BROADCASTING')
+  await pull(3, origin)
+  expect(origin.received.at(-1)).toMatchObject({ code: 220, header: { topic: 'T' } })
+})
+
+test('the guard of a resync is in the log before the queue is replaced, and does not expire', async () => {
+  const { harness, pull, commit } = await consumed()
+  await harness.positions.replaceQueue('T', 0, 0, async () => {
+    expect([await pull(4), (await commit(5)).remark]).toEqual(['served', IGNORED])
+    harness.clock.advance(1_000)
+    await harness.turn(5)
+    expect(harness.deletedQueues.size).toBe(1)
+    harness.offsets.forgetQueue(QUEUE)
+  })
+  harness.clock.jumpWall(1_000 * HOUR_MS)
+  expect(await pull(4)).toBe(0)
+})
+
+test('positions of another cluster are guarded for as long as they are expected', async () => {
+  const { harness, send, pull } = await consumed()
+  await harness.positions.expectForeign([QUEUE])
+  await send(3)
+  harness.clock.jumpWall(1_000 * HOUR_MS)
+  harness.positions.expectForeignWhile(() => true)
+  expect(await pull(7)).toBe(5)
+  harness.positions.expectForeignWhile(() => false)
+  expect(await pull(7)).toBe('served')
+})
+
+test('a group that is reset, deleted and created again starts where it likes', async () => {
+  const { harness, reset, pull } = await consumed()
+  await reset()
+  await harness.sendRequest(207, { groupName: 'CG', cleanOffset: true })
+  expect(await pull(4)).toBe('served')
+})
