@@ -8,7 +8,7 @@ const SEGMENT_BYTES = 262_144
 const POWER_LOSSES = 3
 const DELIVERY_MS = 60_000
 
-async function carryWhileLeadersDie({ cluster, driver, random, note, sleep }: OwnGroup): Promise<number> {
+async function carryWhileLeadersDie({ cluster, driver, random, note, sleep }: OwnGroup) {
   const options = { capacityBytes: Infinity, backlogBytes: SEGMENT_BYTES, bodyBytes: 12_000, pauseMs: 10 }
   const workload = new LeftoverWorkload(driver, options)
 
@@ -43,7 +43,7 @@ async function carryWhileLeadersDie({ cluster, driver, random, note, sleep }: Ow
     await running
     await workload.checkStored()
     await workload.checkDelivered(DELIVERY_MS)
-    return workload.acknowledged
+    return { acknowledged: workload.acknowledged, ...workload.gaps }
   } finally {
     await workload.close()
   }
@@ -58,13 +58,13 @@ export const leftoverScenarios: readonly Scenario[] = [
       'On nearly full disks, old segments are deleted although they have a dead letter, a long POP and unread messages. Those keep their queue offsets and ids while leaders lose power.',
     mode: { flush: 'sync', replication: 'sync' },
     async ownRound(context) {
-      let acknowledged = 0
+      let measured = {}
       const result = await withOwnGroup(
         context,
         { nodes: 3, properties: () => [['mappedFileSizeCommitLog', String(SEGMENT_BYTES)]] },
-        async (group) => void (acknowledged = await carryWhileLeadersDie(group)),
+        async (group) => void (measured = await carryWhileLeadersDie(group)),
       )
-      return { ...result, acknowledged }
+      return { ...result, ...measured }
     },
     ...WITHOUT_PLAIN_TRAFFIC,
   },

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { RemovalChecker } from '../../testkit/checkers/removals.ts'
+import { RemovalChecker, checkRejection } from '../../testkit/checkers/removals.ts'
 
 const policy = { maxAgeMs: 60_000, wasDiskFull: false }
 
@@ -38,4 +38,10 @@ test('a full disk excuses no delivery', () => {
 test('a message that was not removed must be at its queue offset', () => {
   const stored = new Map(['a', 'other'].entries())
   expect(() => checker().checkStored(stored)).toThrow('b is missing from orders at 1')
+})
+
+test('only live data justifies a lasting rejection for lack of space', () => {
+  const lasting = { capacityBytes: 1_000, rejectedForMs: 10_000 }
+  expect(() => checkRejection({ ...lasting, liveBytes: 10 })).toThrow('only 10 of 1000 bytes must be kept')
+  expect(() => checkRejection({ ...lasting, liveBytes: 800 })).not.toThrow()
 })

@@ -43,6 +43,8 @@ const identityOf = (message: ReceivedMessage | undefined): string =>
 
 export class LeftoverWorkload {
   acknowledged = 0
+  /** The longest time between two acknowledgements, and between two deliveries of the busy topic. */
+  readonly gaps = { gapMs: 0, deliveryGapMs: 0 }
   /** Rejections are judged only while this is true, because a faulty member may rightly delay a deletion. */
   isHealthy = false
   readonly #driver: Driver
@@ -55,6 +57,7 @@ export class LeftoverWorkload {
   /** By topic: the numbers of the acknowledged messages that its reader has not received. */
   readonly #owed = { busy: new Set<number>(), keyed: new Set<number>(), light: new Set<number>() }
   readonly #received = new Set<number>()
+  readonly #lastMs = new Map<string, number>()
   #sent = 0
   #isStopped = false
 
@@ -94,7 +97,10 @@ export class LeftoverWorkload {
 
     const consumer = new PushConsumer({ ...this.#driver.consumerOptions(), group: 'workers' }).subscribe('busy')
     this.#consumers.push(consumer)
-    await consumer.run(({ body }) => void this.#received.add(Number.parseInt(body.toString('latin1', 0, 16))))
+    await consumer.run(({ body }) => {
+      this.#received.add(Number.parseInt(body.toString('latin1', 0, 16)))
+      this.#endGap('deliveryGapMs')
+    })
   }
 
   /** Resolves after `stop`. Some messages go to lite topics and to a light message queue, which nobody reads yet. */
@@ -114,6 +120,7 @@ export class LeftoverWorkload {
         await this.#producer.send(message)
         this.#owed[topic].add(id)
         this.acknowledged++
+        this.#endGap('gapMs')
         acceptedMs = this.#driver.nowMs()
       } catch (error) {
         if (!this.isHealthy || !errorMessage(error).includes('disk full')) acceptedMs = this.#driver.nowMs()
@@ -178,6 +185,12 @@ export class LeftoverWorkload {
     this.stop()
     await Promise.all([this.#producer, ...this.#consumers].map((client) => client.close()))
     this.#connection.close()
+  }
+
+  #endGap(kind: 'gapMs' | 'deliveryGapMs'): void {
+    const nowMs = this.#driver.nowMs()
+    this.gaps[kind] = Math.max(this.gaps[kind], Math.round(nowMs - (this.#lastMs.get(kind) ?? nowMs)))
+    this.#lastMs.set(kind, nowMs)
   }
 
   #missing(topic: 'busy' | 'keyed' | 'light'): number[] {

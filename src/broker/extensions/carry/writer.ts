@@ -18,6 +18,7 @@ import { busy } from '../../foundation/common/errors.ts'
 import type { Command, Proposals } from '../../foundation/common/ports.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { Carrier, CarryPlan } from '../../foundation/maintenance/log-holds.ts'
+import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
 import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { HeldQueue } from '../../foundation/progress/hold.ts'
@@ -40,7 +41,7 @@ export interface CarryWriterDeps {
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly counters: Pick<QueueCounters, 'peek'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly featureLevel: { readonly current: number }
+  readonly featureLevel: Pick<FeatureLevel, 'current'>
   readonly retentionPolicy: Pick<RetentionPolicy, 'keeperOf' | 'logAgeMs'>
   readonly topics: Pick<Topics, 'get'>
   readonly options: { readonly maxStateBytes: number; readonly mappedFileSizeCommitLog: number }
