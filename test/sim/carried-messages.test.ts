@@ -22,24 +22,24 @@ async function groupWith(properties: Record<string, string | number> = {}) {
     ...group,
     min,
     complete,
-    fill(ratio: number) {
+    fill: (ratio: number) => {
       const space = { totalBytes: 1e10, freeBytes: 1e10 * (1 - ratio) }
       const spy = vi.spyOn(DiskView.prototype, 'space').mockResolvedValue(space)
       onTestFinished(() => spy.mockRestore())
     },
     /** Resolves with whether everything before has left its segments. */
-    async turnOver(waitMs = 12_000): Promise<boolean> {
+    turnOver: async (waitMs = 12_000): Promise<boolean> => {
       const first = Number((await send(BENCH_TOPIC, BODY)).fields.get('queueOffset'))
       for (let sent = 0; sent < 8; sent++) await send(BENCH_TOPIC, BODY)
       await wait(waitMs)
       return (await min(BENCH_TOPIC)) > first
     },
-    async popForAYear(topic: string): Promise<string[]> {
+    popForAYear: async (topic: string): Promise<string[]> => {
       const limits = { maxMsgNums: 1, invisibleTime: 365 * 86_400_000, pollTime: 0, bornTime: Math.floor(host.nowMs) }
       const header = { consumerGroup: 'hoarder', topic, queueId: 0, initMode: 0, ...limits }
       return bodiesOf(await sendRequest(RequestCode.POP_MESSAGE, header))
     },
-    async report(): Promise<RetentionReport> {
+    report: async (): Promise<RetentionReport> => {
       const report = await complete(host.admin.call(BROKER, 'getRetentionReport'))
       return RetentionReport(report) ? report : expect.fail('the report is invalid')
     },
