@@ -12,13 +12,14 @@ async function carryWhileLeadersDie({ cluster, driver, random, note, sleep }: Ow
   const options = { capacityBytes: Infinity, backlogBytes: SEGMENT_BYTES, bodyBytes: 12_000, pauseMs: 10 }
   const workload = new LeftoverWorkload(driver, options)
 
+  const logOffset = async (key: string): Promise<number> => {
+    const nodes = await driver.retry(() => driver.admin.nodes())
+    return Math.max(...nodes.map(({ runtime }) => Number(runtime?.get(key) ?? 0)))
+  }
+
   /** Other files keep the disks nearly full, until all that the log has now is deleted. */
   async function turnOver(): Promise<void> {
     const { acknowledged } = workload
-    const logOffset = async (key: string): Promise<number> => {
-      const nodes = await driver.retry(() => driver.admin.nodes())
-      return Math.max(...nodes.map(({ runtime }) => Number(runtime?.get(key) ?? 0)))
-    }
     await Promise.all(cluster.nodes.map((node) => node.setFaults({ disk: [{ on: 'space', usedRatio: 0.9 }] })))
     const end = await logOffset('commitLogMaxOffset')
     await until('the log turns over', async () => {

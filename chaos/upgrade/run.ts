@@ -120,7 +120,7 @@ class UpgradeRun {
     await this.#usePreviousCli()
 
     this.#phase = 'recovery'
-    await this.#cli(previous, ['mirror', 'promote', MIRROR, '--force'], sites.standby)
+    await this.#cli(previous, ['mirror', 'promote', MIRROR, '--force', '--yes'], sites.standby)
     await audit(
       this.workloads.filter(({ combination }) => combination.mirror),
       'the promoted mirror',

@@ -124,7 +124,7 @@ groups:
           summary: "{{ $labels.node_id }} will reject sends for lack of disk space in {{ $value | humanizeDuration }}"
           description: >-
             {{ range printf "topk(1, raftmq_held_bytes{cluster='%s',node_id='%s'})" $labels.cluster $labels.node_id | query -}}
-            {{ or .Labels.consumer_group "The lack of a consumer" }} holds {{ .Value | humanize }}B of {{ .Labels.topic }}.
+            {{ or .Labels.consumer_group "The log" }} holds {{ .Value | humanize }}B of {{ .Labels.topic }}.
             {{ with .Labels.release }}To give them up, run "{{ . }}". {{ end }}{{ end }}Run "raftmq doctor" for all causes.
           runbook_url: docs/operations/runbook.md#raftmqdiskfillingup
       - alert: RaftmqUnconsumedMessagesDeleted

@@ -7,7 +7,7 @@ import { RetentionReport } from '../../src/broker/extensions/topic-limits/operat
 import { BENCH_TOPIC } from '../../src/message/topic-name.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { retention } from '../../src/tools/doctor/retention.ts'
-import { bodiesOf, idleGroup } from './scripted-requests.ts'
+import { bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
 
 const BODY = 'x'.repeat(20_000)
 const MINUTE_MS = 60_000
@@ -138,4 +138,16 @@ test('doctor predicts a full disk and names the holder, whose release works once
   })
   await wait(5_000)
   expect([(await send('Orders', BODY)).code, await findings()]).toEqual([0, []])
+})
+
+test('the timers that fill a disk are named, and go with their topic', async () => {
+  const { cluster, host, send, sendRequest, wait, report, complete } = await groupWith()
+  for (const { disk } of cluster.machines) disk.faults.capacityBytes = 3_000_000
+  const header = { ...sendHeader('Later'), properties: 'TIMER_DELAY_SEC\u000186400' }
+  while ((await sendRequest(RequestCode.SEND_MESSAGE, header, Buffer.from(BODY))).code === 0) await wait(200)
+  await wait(60_000)
+  expect((await report()).disk?.holders).toMatchObject([{ reason: 'scheduled', release: 'raftmq topic delete Later' }])
+  await complete(host.admin.deleteTopic('Later'))
+  await wait(20_000)
+  for (let sent = 0; sent < 20; sent++) expect((await send('Orders', BODY).finally(() => wait(500))).code).toBe(0)
 })

@@ -216,7 +216,9 @@ export class BystanderWorkload implements Workload {
   async #remove(request: () => Promise<unknown>): Promise<void> {
     const { driver, name } = this.#target
     // A request is unlikely to need a second attempt right after another one has succeeded.
-    if (!this.#isInDoubt) await driver.retry(() => driver.admin.topicStorage(name))
+    // This report waits 30 s for a node that has lost power, so it is not awaited to its end.
+    if (!this.#isInDoubt)
+      await Promise.race([driver.retry(() => driver.admin.topicStorage(name)), driver.sleep(10_000)])
     const startMs = driver.nowMs()
     const isApplied = await request().then(
       () => true,

@@ -698,6 +698,8 @@ export const zh = {
   Objects: '对象数',
   'To upload': '待上传',
   '{kept} of the {capacity} for the log cannot be deleted.': '日志可用的 {capacity} 中有 {kept} 无法删除。',
+  'Not due yet': '尚未到期',
+  'Kept by compaction': '由压缩保留',
   'Not consumed yet': '尚未消费',
   'Popped, not acknowledged': '已 POP，尚未确认',
   'Waiting for another broker group': '等待另一个 Broker 组',

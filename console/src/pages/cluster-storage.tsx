@@ -87,6 +87,8 @@ function HeldMessages({ fullInMs, keptBytes, capacityBytes, holders, obstacle }:
     unconsumed: t('Not consumed yet'),
     popped: t('Popped, not acknowledged'),
     protected: t('Protected consumer groups'),
+    scheduled: t('Not due yet'),
+    compacted: t('Kept by compaction'),
     outbox: t('Waiting for another broker group'),
   }
   return (

@@ -311,7 +311,7 @@ export const RetentionReport = z.object({
           z.object({
             topic: text,
             group: text,
-            reason: z.enum(['unconsumed', 'popped', 'protected', 'outbox']),
+            reason: z.enum(['unconsumed', 'popped', 'protected', 'outbox', 'scheduled', 'compacted']),
             bytes: number,
             release: text.describe('The command that gives the messages up; empty for an outbox.'),
           }),

@@ -105,9 +105,11 @@ function* fillingDisk(broker: string, disk: NonNullable<RetentionReport['disk']>
         : `Add disk space. Its segments are kept because ${obstacle}`,
   }
   for (const { topic, group, reason, bytes, release } of holders) {
-    if (bytes < keptBytes / 100) break
+    if (bytes < keptBytes / 20) break
     const size = `${formatBytes(bytes)} in ${broker}`
     if (reason === 'outbox') yield warning(`messages for broker group ${group} hold ${size}`, `Start ${group}.`)
+    else if (reason === 'scheduled' || reason === 'compacted')
+      yield warning(`the ${reason} messages of ${topic} hold ${size}`, `To give up the whole topic: ${release}`)
     else
       yield warning(
         `${group === '' ? `${topic}, which has no consumers,` : `${group}, with ${reason} messages of ${topic},`} holds ${size}`,

@@ -9,20 +9,21 @@ import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { CompactedCopies, Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
-import type { RewrittenMessages } from '../../foundation/maintenance/log-holds.ts'
+import type { RewrittenMessages, RewrittenSize } from '../../foundation/maintenance/log-holds.ts'
 import type { CompactionBudget } from './budget.ts'
 import type { Cleaner } from './cleaner.ts'
 import { QUEUE_UNITS, type Rewriter } from './rewriter.ts'
 import { type CompactionTable, type Survivor, survivorsEntry } from './table.ts'
 import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
+import { bytesFrom, type QueueSizes } from './queue-bytes.ts'
 
 export interface KeeperDeps {
   readonly compactionTable: CompactionTable
   readonly rewriter: Rewriter
   readonly cleaner: Pick<Cleaner, 'consider'>
   readonly compactionBudget: Pick<CompactionBudget, 'admitCopy'>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'units'>
+  readonly store: Pick<MessageStore, 'units'> & QueueSizes
   readonly counters: Pick<QueueCounters, 'peek'>
   readonly leadership: Pick<Leadership, 'term'>
   readonly clock: Clock
@@ -65,6 +66,16 @@ export class Keeper implements RewrittenMessages, CompactedCopies {
     }
     await Promise.all(Array.from({ length: Math.min(CONCURRENT_QUEUES, queues.length) }, work))
     return oldest
+  }
+
+  async sizes(): Promise<RewrittenSize[]> {
+    const spend = workMeter(this.#deps.clock)
+    const sizes = new Map<string, number>()
+    for (const queue of this.#deps.rewriter.queues()) {
+      sizes.set(queue.topic, (sizes.get(queue.topic) ?? 0) + (await bytesFrom(this.#deps.store, queue)))
+      await spend(QUEUE_UNITS)
+    }
+    return Array.from(sizes, ([topic, bytes]) => ({ topic, bytes, reason: 'compacted' }))
   }
 
   admitCopy(topic: string, bytes: number): void {

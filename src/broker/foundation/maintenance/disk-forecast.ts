@@ -4,6 +4,7 @@ import { arrayOf, type Guarded, isNumber, isString, literal, maybe, shape } from
 import { workMeter } from '../../../lib/pacing.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
+import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import type { LogStartTable } from '../metadata/log-start-table.ts'
 import { NO_GROUP, READ_UNITS } from '../progress/consumer-progress.ts'
 import { HeldQueue, type Hold } from '../progress/hold.ts'
@@ -12,11 +13,12 @@ import { CARRIED_FRACTION_MAX } from './carry-policy.ts'
 import type { HeldMessages } from './held-messages.ts'
 import type { LogHolds } from './log-holds.ts'
 import type { RetentionService } from './retention-service.ts'
+import { sumOf } from '../common/budgets.ts'
 
 const Holder = shape({
   topic: isString,
   group: isString,
-  reason: literal('unconsumed', 'popped', 'protected', 'outbox'),
+  reason: literal('unconsumed', 'popped', 'protected', 'outbox', 'scheduled', 'compacted'),
   bytes: isNumber,
   /** The command that gives the messages up. Empty for an outbox, which only its broker group can empty. */
   release: isString,
@@ -37,9 +39,10 @@ export const Forecast = shape({
 export type Forecast = Guarded<typeof Forecast>
 
 export interface DiskForecastDeps {
-  readonly retention: Pick<RetentionService, 'outlook' | 'blocker'>
+  readonly retention: Pick<RetentionService, 'outlook' | 'blocker' | 'retryForcedDeletion'>
+  readonly offsets: Pick<ConsumerOffsets, 'get'>
   readonly heldMessages: HeldMessages
-  readonly logHolds: Pick<LogHolds, 'lowestPin' | 'carrier'>
+  readonly logHolds: Pick<LogHolds, 'lowestPin' | 'carrier' | 'rewrittenSizes'>
   readonly logStart: Pick<LogStartTable, 'offset'>
   readonly store: Pick<MessageStore, 'endOffset'>
   readonly identity: Pick<BrokerIdentity, 'brokerName'>
@@ -55,6 +58,7 @@ const PERIOD_MS = 10_000
 /** A measurement visits every queue, so the next one waits at least this many times as long as it took. */
 const PAUSE_FACTOR = 50
 const TREND_MS = 15 * 60_000
+const SHORT_TREND_MS = 20_000
 /** Nothing is measured while the log takes less than this fraction of its capacity. */
 const MEASURED_FRACTION = 1 / 10
 /** A smaller backlog comes and goes on an ordinary day, and says little about the next hours. */
@@ -67,6 +71,8 @@ export class DiskForecast {
   readonly #deps: DiskForecastDeps
   #samples: Sample[] = []
   #nextMs = 0
+  /** The most that had to be rewritten since forced deletion was last retried. */
+  #rewrittenPeakBytes = 0
 
   constructor(deps: DiskForecastDeps) {
     this.#deps = deps
@@ -89,7 +95,6 @@ export class DiskForecast {
   async #forecast(): Promise<Forecast | undefined> {
     const { retention, heldMessages, logHolds, logStart, store, identity, clock } = this.#deps
     const { outlook } = retention
-    if (outlook === undefined) return undefined
     const { endOffset } = store
     const bytesFrom = (offset = Infinity): number => Math.max(0, endOffset - Math.max(logStart.offset, offset))
     const capacityBytes = bytesFrom(0) + outlook.availableBytes
@@ -103,10 +108,15 @@ export class DiskForecast {
     const sizeOf = (some: readonly HeldQueue[]): Promise<number> =>
       isCarrying ? heldMessages.bytesOf(some, endOffset) : spanOf(some)
     const heldBytes = Math.min(await spanOf(queues), (await sizeOf(queues)) / CARRIED_FRACTION_MAX)
+    const rewritten = await this.#rewritten()
+    const rewrittenBytes = sumOf(rewritten, (holder) => holder.bytes)
     const pin = await logHolds.lowestPin(endOffset, false)
     const setting = `raftmq config set cleanFileForciblyEnable=consumed --broker ${identity.brokerName}`
     const causes: { bytes: number; obstacle?: string | undefined; isLasting?: boolean }[] = [
-      { bytes: heldBytes, isLasting: queues.some(({ holds }) => holds[0]?.reason === 'outbox') },
+      {
+        bytes: Math.min(bytesFrom(0), heldBytes + rewrittenBytes),
+        isLasting: rewrittenBytes > heldBytes || queues.some(({ holds }) => holds[0]?.reason === 'outbox'),
+      },
       { bytes: bytesFrom(pin?.offset), obstacle: pin?.reason, isLasting: true },
       {
         bytes: outlook.isForcible ? 0 : bytesFrom(outlook.rules.expiredOffset),
@@ -124,20 +134,36 @@ export class DiskForecast {
       isLasting ? Infinity : outlook.reservedMs,
     )
     const fullInMs = outlook.availableBytes === 0 ? 0 : trendMs
-    return { fullInMs, keptBytes, capacityBytes, obstacle, holders: await this.#holders(queues, sizeOf) }
+    const holders = [...rewritten, ...(await this.#holders(queues, sizeOf))].sort((a, b) => b.bytes - a.bytes)
+    return { fullInMs, keptBytes, capacityBytes, obstacle, holders: holders.slice(0, HOLDERS_MAX) }
+  }
+
+  /** The topics whose scheduled messages or survivors are written again whenever their segment is deleted. */
+  async #rewritten(): Promise<Holder[]> {
+    const { logHolds, retention } = this.#deps
+    const sizes = await logHolds.rewrittenSizes()
+    const total = sumOf(sizes, ({ bytes }) => bytes)
+    const hasShrunk = total < this.#rewrittenPeakBytes * CARRIED_FRACTION_MAX
+    if (hasShrunk) retention.retryForcedDeletion()
+    if (hasShrunk || total > this.#rewrittenPeakBytes) this.#rewrittenPeakBytes = total
+    return sizes.map((size) => ({ ...size, group: NO_GROUP, release: `raftmq topic delete ${quoted(size.topic)}` }))
   }
 
   /** Extrapolates the growth of what is kept, unless that expires in time, and the growth of other files on the disk. */
   #fullInMs(now: Sample, expiresAfterMs: number): number | undefined {
     const last = this.#samples.at(-1)
     this.#samples = this.#samples.filter((sample) => now.atMs - sample.atMs <= TREND_MS || sample === last)
-    const [first] = this.#samples
+    // The long trend hides a backlog that has just begun to grow, so the worse of two trends counts.
+    const starts = [this.#samples[0], this.#samples.findLast(({ atMs }) => now.atMs - atMs >= SHORT_TREND_MS)]
     if (last === undefined || now.atMs - last.atMs >= PERIOD_MS / 2) this.#samples.push(now)
-    if (first === undefined || now.keptBytes < now.capacityBytes * FORECAST_FRACTION) return undefined
-    const elapsedMs = Math.max(1, now.atMs - first.atMs)
-    const growth = (now.keptBytes - first.keptBytes) / elapsedMs
-    const levelsOff = growth > 0 && growth * expiresAfterMs < now.capacityBytes
-    const bytesPerMs = (levelsOff ? 0 : growth) + (first.capacityBytes - now.capacityBytes) / elapsedMs
+    if (now.keptBytes < now.capacityBytes * FORECAST_FRACTION) return undefined
+    const rateSince = (first = now): number => {
+      const elapsedMs = Math.max(1, now.atMs - first.atMs)
+      const growth = (now.keptBytes - first.keptBytes) / elapsedMs
+      const levelsOff = growth > 0 && growth * expiresAfterMs < now.capacityBytes
+      return (levelsOff ? 0 : growth) + (first.capacityBytes - now.capacityBytes) / elapsedMs
+    }
+    const bytesPerMs = Math.max(...starts.map((first) => rateSince(first)))
     return bytesPerMs > 0 ? Math.max(1, Math.round((now.capacityBytes - now.keptBytes) / bytesPerMs)) : undefined
   }
 
@@ -160,16 +186,17 @@ export class DiskForecast {
         largest.set(`${topic}@${group}`, { topic, group, reason, bytes, release: this.#releaseOf(hold) })
       await spend(READ_UNITS * parts.length)
     }
-    return [...largest.values()].sort((a, b) => b.bytes - a.bytes).slice(0, HOLDERS_MAX)
+    return [...largest.values()]
   }
 
   /** None of the commands stores a message, so all work on a full disk. */
-  #releaseOf({ topic, group, reason, filter }: Hold): string {
+  #releaseOf({ topic, group, queueId, reason, filter }: Hold): string {
     if (reason === 'outbox') return ''
     // A reset leaves popped messages invisible.
     if (reason === 'popped') return `raftmq group delete ${quoted(group)}`
     // A reader with a filter, such as the MQTT sessions, has its positions elsewhere than in its offsets in this topic.
-    if (group === NO_GROUP || filter !== undefined)
+    // A reset of a group without offsets, such as a broadcasting one, would create offsets that nobody advances.
+    if (filter !== undefined || this.#deps.offsets.get(topic, group, queueId) === undefined)
       return `raftmq topic purge ${quoted(topic)} --all --broker ${this.#deps.identity.brokerName}`
     return `raftmq group reset ${quoted(group)} --topic ${quoted(topic)} --to-last`
   }

@@ -45,6 +45,8 @@ export class DiskHeadroom {
   /** The log end offset at the last disk check, and the offset that it may reach before the next one. */
   #checkedOffset = 0
   #limitOffset = Infinity
+  /** The growth of the log between the last two checks. */
+  #grownBytes = 0
 
   /** `endOffset` returns the current end of the log. */
   constructor(endOffset: () => number) {
@@ -53,6 +55,7 @@ export class DiskHeadroom {
 
   /** Records the result of a disk check: sends may append `availableBytes` more. */
   update(availableBytes: number): void {
+    this.#grownBytes = this.#limitOffset === Infinity ? 0 : Math.max(0, this.#endOffset() - this.#checkedOffset)
     this.#checkedOffset = this.#endOffset()
     this.#limitOffset = this.#checkedOffset + availableBytes
   }
@@ -70,6 +73,11 @@ export class DiskHeadroom {
   /** Whether sends must be rejected. */
   get isExhausted(): boolean {
     return this.#endOffset() >= this.#limitOffset
+  }
+
+  /** Whether sends will be rejected within two more checks, at the current rate. */
+  get isNearlyExhausted(): boolean {
+    return this.availableBytes <= 2 * this.#grownBytes
   }
 
   /** Whether the log has grown enough to check the disks again early. */

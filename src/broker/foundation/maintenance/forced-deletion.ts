@@ -23,6 +23,11 @@ export class ForcedDeletion {
   /** Total rewritten bytes at the start of the round. */
   #rewrittenBytes = 0
 
+  /** Allows another round, because many of the messages that the last one rewrote are no longer needed. */
+  retry(rewrittenBytes: number): void {
+    this.#rewrittenBytes = rewrittenBytes
+  }
+
   /** Segments that end at or before the returned offset may be deleted. */
   async deletableOffset({ segments, rewrittenBytes, heldBytes, freeBytes }: LogUsage): Promise<number> {
     const first = segments[0]

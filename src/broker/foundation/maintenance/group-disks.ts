@@ -47,6 +47,12 @@ export interface KnownDisks {
   readonly others: ReadonlyMap<string, NodeDisks>
 }
 
+/** `afterDeletion` for every member. */
+export function allAfterDeletion({ status, own, others }: KnownDisks, startOffset: number): KnownDisks {
+  const entries = Array.from(others, ([id, disks]) => [id, afterDeletion(disks, startOffset)] as const)
+  return { status, own: afterDeletion(own, startOffset), others: new Map(entries) }
+}
+
 export interface UsedDisks {
   /** The used fraction (0 to 1) of the fullest disk in the group. */
   readonly fullest: number

@@ -13,6 +13,14 @@ export interface RewrittenMessages {
   hasPendingBefore(offset: number): Promise<boolean>
   /** Rewrites as many messages before `offset` as possible. Resolves with the offset of the oldest one that remains. */
   rewriteBefore(offset: number): Promise<number>
+  /** An estimate of their size in each topic. */
+  sizes?(): Promise<RewrittenSize[]>
+}
+
+export interface RewrittenSize {
+  readonly topic: string
+  readonly reason: 'scheduled' | 'compacted'
+  readonly bytes: number
 }
 
 /** Needs messages at their queue offsets. */
@@ -107,6 +115,10 @@ export class LogHolds implements RewrittenMessages, HoldSource {
     for (const messages of this.#rewritten)
       if (kept >= offset) kept = Math.min(kept, await messages.rewriteBefore(offset))
     return kept
+  }
+
+  async rewrittenSizes(): Promise<RewrittenSize[]> {
+    return (await Promise.all(this.#rewritten.map(async (messages) => (await messages.sizes?.()) ?? []))).flat()
   }
 
   async *holds(query: HoldQuery): AsyncGenerator<Hold> {

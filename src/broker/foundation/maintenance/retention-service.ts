@@ -39,7 +39,7 @@ import {
   type NodeDisks,
   availableForLog,
   availableOn,
-  afterDeletion,
+  allAfterDeletion,
   usedDisks,
 } from './group-disks.ts'
 import type { HeldMessages, HoldRules, OldestHold } from './held-messages.ts'
@@ -251,13 +251,17 @@ export class RetentionService {
     return this.#blocker
   }
 
-  /** On the leader: what the forecast of a full disk starts from; undefined before the first check of the disks. */
+  /** What the forecast of a full disk starts from. */
   get outlook() {
     const { forceUsedRatio, reservedMs } = this.#deps.options()
-    if (this.#knownDisks === undefined) return undefined
-    const availableBytes = this.rejectsSends ? 0 : this.#headroom.availableBytes
+    const availableBytes = this.rejectsSends || this.#deps.state.log.isDiskFull ? 0 : this.#headroom.availableBytes
     const rules = { ...this.#holdRules(), needsSpace: true, isFull: true }
     return { availableBytes, rules, reservedMs, isForcible: forceUsedRatio < 1, obstacle: this.#pinned.reason }
+  }
+
+  /** See `ForcedDeletion.retry`. */
+  retryForcedDeletion(): void {
+    this.#forcedDeletion.retry(this.#deps.logHolds.rewrittenBytes)
   }
 
   /** Whether this node has deleted segments on its leader's word, before applying the entries that carried their messages. */
@@ -441,7 +445,8 @@ export class RetentionService {
     // Cap the elapsed time: a leader that was paused, or was not leading, observed no stalls in between.
     const ids = this.#progress.update(others, Math.min(PERIOD_MS, checkMs - this.#progressCheckMs))
     this.#progressCheckMs = checkMs
-    const disks = await this.#disks(others, ids)
+    const reported = await this.#disks(others, ids)
+    const disks = allAfterDeletion(reported, table.offset)
     const { fullest, needed } = usedDisks(disks)
     const input = this.#retentionInput(fullest)
     const { maxUsedRatio, forceUsedRatio } = options()
@@ -467,7 +472,10 @@ export class RetentionService {
     this.#carryBytes = await this.#bytesToCarry(needed)
     await this.#updateHeadroom(disks, forcedOffset)
     // Disk pressure never deletes entries that a voter still needs. Expiry may, and that voter then gets a snapshot.
-    const heldIndex = this.#progress.replicatedIndex(others, isUrgent(needed, options()) || this.#headroom.isExhausted)
+    const heldIndex = this.#progress.replicatedIndex(
+      others,
+      isUrgent(needed, options()) || this.#headroom.isNearlyExhausted,
+    )
     const replicated = segments.findLast(({ lastIndex }) => lastIndex <= heldIndex)?.endOffset ?? 0
     const forcedLimit = forcedOffset ?? replicated
     const replicatedOffset = Math.min(replicated, forcedLimit)
@@ -479,13 +487,14 @@ export class RetentionService {
     const isDeletionTime = isForced || this.#isUnderPressure || chosen.deleteHours.includes(input.hour)
     const rules = { ...this.#holdRules(), ...(!isDeletionTime && { expiredMs: -Infinity }) }
     const deletableEnd = Math.max(rules.expiredOffset, isForced ? (this.#endsUpTo(replicated).at(-1) ?? 0) : 0)
+    // Copies need space now, so what the members have yet to delete does not count as free.
     const released = await this.#release(
       due,
       deletableEnd,
       rules,
       Math.min(
         freeBytes,
-        availableForLog(disks, () => 0),
+        availableForLog(reported, () => 0),
       ),
     )
     const offset = this.#endsUpTo(released).at(-1) ?? 0
@@ -545,14 +554,14 @@ export class RetentionService {
 
   /** The disk usage of this node and of `members`. */
   async #disks(status: KnownDisks['status'], members: readonly string[]): Promise<KnownDisks> {
-    const { peers, table } = this.#deps
+    const { peers } = this.#deps
     const others = new Map<string, NodeDisks>()
     const sendRequest = async (peer: string): Promise<void> => {
       const { meta } = await peers.sendRequest(peer, { method: METHOD, timeoutMs: TIMEOUT_MS })
-      others.set(peer, afterDeletion(fromPeer(isNodeDisks, meta, 'disk report'), table.offset))
+      others.set(peer, fromPeer(isNodeDisks, meta, 'disk report'))
     }
     await Promise.allSettled(members.map(sendRequest))
-    return { status, own: afterDeletion(await this.#ownDisks(), table.offset), others }
+    return { status, own: await this.#ownDisks(), others }
   }
 
   /**

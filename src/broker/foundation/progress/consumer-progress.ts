@@ -22,7 +22,7 @@ import type { BrokerOptions } from '../config/options.ts'
 import type { ConsumerOffsets, GroupQueue } from '../metadata/consumer-offsets.ts'
 import { keyParts } from '../metadata/table-rows.ts'
 import type { Topics } from '../metadata/topics.ts'
-import type { Clients } from '../sessions/clients.ts'
+import type { Clients, Registrant } from '../sessions/clients.ts'
 import type { ConsumerKind, MessageState, TopicGroup } from './consumer-kind.ts'
 import { firstOf, type Hold, type HoldQuery, type RecordFilter } from './hold.ts'
 import type { Span, SubscriptionMatches } from './subscription-matches.ts'
@@ -35,6 +35,8 @@ export interface ConsumerProgressDeps {
     MessageStore,
     'topics' | 'queueIds' | 'queueBounds' | 'logStart' | 'gapsIn' | 'queueOffsetAt' | 'logical'
   >
+  /** Whether a connected consumer has the permissions to read a topic. */
+  readonly mayConsume: (registrant: Registrant, reader: TopicGroup) => boolean
   readonly matches: Pick<SubscriptionMatches, 'count'>
   readonly isQueueClosed: IsQueueClosed
   readonly identity: Pick<BrokerIdentity, 'clusterName'>
@@ -109,14 +111,24 @@ export class ConsumerProgress {
     return connected.length > 0 ? connected : [NO_GROUP]
   }
 
-  /** For a search of many topics: returns every group that has begun to read one, or is connected to it now. */
+  /** For a search of many topics: returns every group that has begun to read one, or is connected and may read it. */
   allReaders(): (topic: string) => string[] {
     const { clients } = this.#deps
     const connected = new Map<string, Set<string>>()
     for (const group of clients.consumerGroups())
       for (const topic of clients.consumerGroup(group)?.subscriptions.keys() ?? [])
         connected.set(topic, (connected.get(topic) ?? new Set<string>()).add(group))
-    return (topic) => applicationGroups([...this.#knownReaders(topic), ...(connected.get(topic) ?? [])])
+    return (topic) => {
+      const permitted = [...(connected.get(topic) ?? [])].filter((group) => this.#hasPermittedMember({ topic, group }))
+      return applicationGroups([...this.#knownReaders(topic), ...permitted])
+    }
+  }
+
+  #hasPermittedMember(reader: TopicGroup): boolean {
+    const { clients, mayConsume } = this.#deps
+    for (const { registrant } of clients.consumerGroup(reader.group)?.members ?? [])
+      if (mayConsume(registrant, reader)) return true
+    return false
   }
 
   /** See `ConsumerKind.retryTopicsOf`. */

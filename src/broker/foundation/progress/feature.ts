@@ -1,14 +1,27 @@
 /** What consumer groups have consumed. Other features register their kinds of consumers here. */
 import { type BasicDeps, defineFeature } from '../api/feature.ts'
+import { toConsume } from '../api/permissions.ts'
+import type { Authorizer, AuthorizerDeps } from '../auth/authorizer.ts'
+import { sessionOperations } from '../sessions/operations.ts'
 import { ConsumerProgress, type ConsumerProgressDeps } from './consumer-progress.ts'
 import { SubscriptionMatches, type SubscriptionMatchesDeps } from './subscription-matches.ts'
 
-type ProgressDeps = Pick<BasicDeps, 'listen'> & SubscriptionMatchesDeps & Omit<ConsumerProgressDeps, 'matches'>
+type ProgressDeps = Pick<BasicDeps, 'listen'> &
+  SubscriptionMatchesDeps &
+  Omit<ConsumerProgressDeps, 'matches' | 'mayConsume'> &
+  Pick<AuthorizerDeps, 'plainAcl'> & { readonly authorizer: Pick<Authorizer, 'allows'> }
 
 export const progressFeature = defineFeature({
   directory: 'foundation/progress',
   featureLevel: 1,
   services: (deps: ProgressDeps) => ({
-    progress: new ConsumerProgress({ ...deps, matches: deps.listen(new SubscriptionMatches(deps)) }),
+    progress: new ConsumerProgress({
+      ...deps,
+      matches: deps.listen(new SubscriptionMatches(deps)),
+      // A plain ACL file also permits by address, which a registration does not record.
+      mayConsume: (registrant, reader) =>
+        deps.plainAcl !== undefined ||
+        deps.authorizer.allows(sessionOperations.heartbeat, registrant, toConsume(reader)),
+    }),
   }),
 })

@@ -8,7 +8,7 @@ import { popRetryTopics } from '../../../message/pop-retries.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 
 export interface PullConsumersDeps extends RetryTables {
-  readonly offsets: Pick<ConsumerOffsets, 'ofTopic'>
+  readonly offsets: Pick<ConsumerOffsets, 'ofTopic' | 'isMoved'>
   readonly commits: Pick<OffsetCommits, 'pending'>
   readonly pullOffsets: Pick<PullOffsets, 'get' | 'slowestOf'>
   readonly clients: Pick<Clients, 'consumerGroup'>
@@ -26,9 +26,10 @@ export function pullConsumers(deps: PullConsumersDeps): ConsumerKind {
     receivedOf(queue) {
       const connected = clients.consumerGroup(queue.group)
       if (connected?.messageModel !== 'BROADCASTING' || !connected.subscriptions.has(queue.topic)) return undefined
-      // A group that has committed offsets may have clustering consumers too, which need the messages after them.
-      const committed = offsets.ofTopic(queue.topic, queue.group)
-      return committed.size > 0 ? undefined : pullOffsets.slowestOf(queue, connected.members)
+      // An offset that no reset has left behind shows that the group has clustering consumers too.
+      const { topic, group, queueId } = queue
+      const isCommitted = offsets.ofTopic(topic, group).has(queueId) && !offsets.isMoved(topic, group, queueId)
+      return isCommitted ? undefined : pullOffsets.slowestOf(queue, connected.members)
     },
     reportedNextOf({ topic, group, queueId }) {
       // Broadcasting consumers keep their offsets to themselves.

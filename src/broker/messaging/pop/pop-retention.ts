@@ -53,7 +53,10 @@ export class PopRetention implements HoldSource {
     spend: ReturnType<typeof workMeter>,
   ): AsyncGenerator<Hold> {
     const hold = { group, reason: 'popped', from: Infinity } as const
-    if (!isLmq(topic)) return yield { ...hold, topic, queueId, earlier: queueOffsets }
+    if (!isLmq(topic)) {
+      yield { ...hold, topic, queueId, earlier: queueOffsets }
+      return
+    }
     for (const queueOffset of queueOffsets) {
       const { messages } = await this.#deps.store.logical.read({ name: topic, queueOffset, maxCount: 1, maxBytes: 1 })
       for (const { record } of messages.filter((message) => message.queueOffset === queueOffset)) {

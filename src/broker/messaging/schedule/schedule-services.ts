@@ -114,6 +114,11 @@ export class ScheduleServices {
     return lowest < offset ? lowest : this.timers.rewriteBefore(offset)
   }
 
+  /** See `RewrittenMessages.sizes`. A delayed message counts once it has been rewritten, which makes it a timer message. */
+  async sizes() {
+    return Array.from(await this.timers.sizes(), ([topic, bytes]) => ({ topic, bytes, reason: 'scheduled' as const }))
+  }
+
   /** Offers each scheduled message to `moving`, as a timer message with its due time. */
   async moveAll(moving: TimerMove): Promise<void> {
     await this.#delays?.rewriteBefore(Infinity)

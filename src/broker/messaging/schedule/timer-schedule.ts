@@ -79,6 +79,7 @@ const TICK_MS = 100
 /** Number of timers read from the index at a time. */
 const LIST_TIMERS = 4_096
 const COUNT_TIMERS = 32_768
+const SIZE_SAMPLES = 32
 const COUNT_MAX = 1_000_000
 /** Number of messages rewritten per index query. */
 const BATCH_MESSAGES = 1_024
@@ -208,6 +209,25 @@ export class TimerSchedule {
     return count
   }
 
+  /** The bytes of the first million pending messages by topic, estimated from samples. */
+  async sizes(): Promise<Map<string, number>> {
+    const sizes = new Map<string, number>()
+    let offset = 0
+    for (let count = 0; count < COUNT_MAX; count += COUNT_TIMERS) {
+      const found = await this.#deps.timers.from(offset, COUNT_TIMERS)
+      const step = Math.ceil(found.length / SIZE_SAMPLES)
+      for (const timer of found.filter((_timer, at) => at % step === 0)) {
+        const message = (await this.#read(timer))?.message
+        const topic = message && this.#delivered(message) && deliveredTimer(message, 0)?.topic
+        if (message !== undefined && topic !== undefined)
+          sizes.set(topic, (sizes.get(topic) ?? 0) + step * message.size)
+      }
+      if (found.length < COUNT_TIMERS) break
+      offset = (found.at(-1)?.offset ?? 0) + 1
+    }
+    return sizes
+  }
+
   async #deliverDue(): Promise<void> {
     const { leadership, timers, clock } = this.#deps
     const { term } = leadership
@@ -226,7 +246,9 @@ export class TimerSchedule {
     }
   }
 
-  #rolled(message: StoredMessage): RecordDraft {
+  /** Undefined if its topic has been deleted, so that nobody could receive it. */
+  #rolled(message: StoredMessage): RecordDraft | undefined {
+    if (this.#delivered(message) === undefined) return undefined
     const draft = rolledTimer(message)
     this.#rewrittenBytes += recordLength(draft)
     return draft

@@ -161,6 +161,6 @@ async function purge(admin: Admin, topic: string, flags: PurgeFlags, io: ClientI
   for (const note of notes) printStatus(io, note)
   printStatus(
     io,
-    'disk space is freed when the log expires; scheduled messages, open transactions, %RETRY% copies and dead letters are kept',
+    'disk space is freed when the log expires or fills the disk; scheduled messages, open transactions, %RETRY% copies and dead letters are kept',
   )
 }

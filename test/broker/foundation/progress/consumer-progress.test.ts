@@ -16,7 +16,7 @@ async function setUp() {
   return {
     ...fixture,
     harness,
-    async firstUnconsumed({ before = Infinity, hasKeeper = false } = {}) {
+    firstUnconsumed: async ({ before = Infinity, hasKeeper = false } = {}) => {
       const held = new HeldMessages({
         ...fixture,
         store: harness.store,

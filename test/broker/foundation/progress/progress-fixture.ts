@@ -16,6 +16,7 @@ export function progressOver(store: MessageStore) {
   }
   const matches = new SubscriptionMatches({ store, clock })
   const progress = new ConsumerProgress({
+    mayConsume: () => true,
     store,
     offsets,
     matches,

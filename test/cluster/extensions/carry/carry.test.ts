@@ -117,11 +117,12 @@ test('a broadcasting group holds what its slowest member has not received', asyn
   expect(await stored('News')).toEqual(['second'])
 })
 
+const connect = () => new Client(cluster, 0, { container_id: 'trader' })
+const subscribe = (client: Client) =>
+  client.receiver({ address: 'topic://Quotes', durable: 2, filter: selector("kind = 'rare'") }, { name: 'rare' })
+
 test('a JMS subscription holds only what its selector matches', async () => {
   await createTopic('Quotes')
-  const connect = () => new Client(cluster, 0, { container_id: 'trader' })
-  const subscribe = (client: Client) =>
-    client.receiver({ address: 'topic://Quotes', durable: 2, filter: selector("kind = 'rare'") }, { name: 'rare' })
   const first = connect()
   await subscribe(first)
   await first.close()
