@@ -149,5 +149,8 @@ test('the timers that fill a disk are named, and go with their topic', async () 
   expect((await report()).disk?.holders).toMatchObject([{ reason: 'scheduled', release: 'raftmq topic delete Later' }])
   await complete(host.admin.deleteTopic('Later'))
   await wait(20_000)
-  for (let sent = 0; sent < 20; sent++) expect((await send('Orders', BODY).finally(() => wait(500))).code).toBe(0)
+  for (let sent = 0; sent < 20; sent++) {
+    expect((await send('Orders', BODY)).code).toBe(0)
+    await wait(500)
+  }
 })

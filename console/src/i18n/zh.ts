@@ -438,7 +438,7 @@ export const zh = {
   'Pause leader': '暂停 Leader',
   Paused: '已暂停',
   'Peer address': '节点间通信地址',
-  'Pending offset resets': '待生效的位点重置',
+  'Consumers that have followed a reset': '已跟随位点重置的消费者',
   'per second': '条/秒',
   percent: '百分比',
   'place {placement} on {brokerName}': '将 {placement} 放置到 {brokerName}',
