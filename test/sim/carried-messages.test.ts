@@ -5,15 +5,19 @@ import { BROKER } from '../../sim/node/machine.ts'
 import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
 import { RetentionReport } from '../../src/broker/extensions/topic-limits/operations.ts'
 import { BENCH_TOPIC } from '../../src/message/topic-name.ts'
-import { RequestCode } from '../../src/remoting/codes.ts'
+import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { retention } from '../../src/tools/doctor/retention.ts'
-import { bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
+import { bodiesOf, idleGroup, sendHeader, atLevel1 } from './scripted-requests.ts'
+import { present } from '../../src/lib/assert.ts'
 
 const BODY = 'x'.repeat(20_000)
 const MINUTE_MS = 60_000
 
-async function groupWith(properties: Record<string, string | number> = {}) {
-  const group = await idleGroup({ nodes: 1 }, (cluster) => (cluster.propertiesOf = () => properties))
+async function groupWith(properties: Record<string, string | number> = {}, nodes = 1, level = 3) {
+  const group = await idleGroup({ nodes }, (cluster) => {
+    cluster.propertiesOf = () => properties
+    if (level === 1) cluster.moreFeaturesOf = () => [atLevel1]
+  })
   const { cluster, host, send, sendRequest, wait } = group
   const complete = <T>(work: Promise<T>): Promise<T> => runWithTimeout(cluster, 10_000, 'a response', work)
   const min = async (topic: string): Promise<number> =>
@@ -153,4 +157,37 @@ test('the timers that fill a disk are named, and go with their topic', async () 
     expect((await send('Orders', BODY)).code).toBe(0)
     await wait(500)
   }
+})
+
+test('a follower that deletes segments before it has their pages sends no consumer past a carried message', async () => {
+  const { cluster, send, sendRequest, fill, turnOver, wait } = await groupWith({ slowDiskLimitMs: 60_000 }, 3)
+  await send('Unread', 'kept')
+  const header = { consumerGroup: 'g', topic: 'Unread', queueId: 0, queueOffset: 0, maxMsgNums: 1, sysFlag: 4 }
+  const pull = { ...header, commitOffset: 0, suspendTimeoutMillis: 0, subscription: '*', subVersion: 0 }
+  await sendRequest(RequestCode.PULL_MESSAGE, pull)
+  await turnOver(0)
+  fill(0.8)
+  await wait(12_000)
+  const follower = present(
+    cluster.machines.find((machine) => machine !== cluster.leader),
+    'a follower',
+  )
+  follower.disk.faults.capacityBytes = follower.disk.usedBytes
+  await turnOver(0)
+  fill(0.92)
+  for (let attempt = 0; attempt < 200; attempt++) {
+    const response = await sendRequest(RequestCode.PULL_MESSAGE, pull, undefined, follower)
+    if (response.code !== ResponseCode.SYSTEM_BUSY) expect(bodiesOf(response)).toEqual(['kept'])
+    await wait(20)
+  }
+})
+
+test('below its feature level, a held message keeps its segment', async () => {
+  const { send, fill, turnOver, min, report } = await groupWith({}, 3, 1)
+  await send('Unread', 'kept')
+  fill(0.92)
+  expect([await turnOver(), await min('Unread')]).toEqual([false, 0])
+  fill(0.999)
+  await turnOver(2_000)
+  expect((await report()).disk).toMatchObject({ fullInMs: 0, holders: [{ topic: 'Unread' }] })
 })

@@ -5,7 +5,6 @@
 import { subscriptionGroup } from '../../src/broker/foundation/metadata/subscription-groups.ts'
 import {
   AdminConnection,
-  LiteConsumer,
   Messages,
   type OutgoingMessage,
   Producer,
@@ -150,33 +149,24 @@ export class LeftoverWorkload {
 
   /** Starts the missing consumers. Throws a `Violation` unless they receive everything in order within `timeoutMs`. */
   async checkDelivered(timeoutMs: number): Promise<void> {
-    const lite = new LiteConsumer({ ...this.#driver.clientOptions(), group: 'keys', topic: 'keyed' })
-    const light = new PopClient(this.#driver, {
-      group: 'devices',
-      topic: LIGHT_QUEUE,
-      isOrdered: false,
-      invisibleMs: 5_000,
-    })
-    this.#consumers.push(lite)
-    await lite.run(({ body }) => {
-      const id = Number(body)
-      const skipped = this.#missing('keyed').find((earlier) => earlier < id && earlier % KEYS === id % KEYS)
-      this.#received.add(id)
-      this.#driver.guard(() => {
-        if (skipped !== undefined)
-          throw new Violation('order', `message ${id} of a lite topic arrived before ${skipped}`)
-      })
-    })
+    const invisibleMs = 5_000
+    const readers = {
+      busy: undefined,
+      keyed: new PopClient(this.#driver, { group: 'keys', topic: 'keyed', isOrdered: true, isLite: true, invisibleMs }),
+      light: new PopClient(this.#driver, { group: 'devices', topic: LIGHT_QUEUE, isOrdered: false, invisibleMs }),
+    }
     const deadlineMs = this.#driver.nowMs() + timeoutMs
     for (const topic of ['busy', 'keyed', 'light'] as const) {
-      while (this.#missing(topic).length > 0) {
+      for (; this.#missing(topic).length > 0; await this.#driver.sleep(10)) {
         if (this.#driver.nowMs() > deadlineMs)
           throw new Violation('loss', `messages ${this.#missing(topic).join()} of ${topic} were not delivered`)
-        for (const popped of (await light.pop()) ?? []) {
-          this.#received.add(Number(popped.message.body))
-          await light.acknowledge(popped)
+        for (const popped of (await readers[topic]?.pop()) ?? []) {
+          const id = Number(popped.message.body)
+          const skipped = this.#missing('keyed').find((earlier) => earlier < id && earlier % KEYS === id % KEYS)
+          if (skipped !== undefined) throw new Violation('order', `message ${id} of ${topic} arrived before ${skipped}`)
+          this.#received.add(id)
+          await readers[topic]?.acknowledge(popped)
         }
-        await this.#driver.sleep(10)
       }
     }
   }

@@ -2,6 +2,7 @@
 import { subscriptionOf } from '../../src/client/core/subscription.ts'
 import { acknowledge, changeInvisible, pop, type Popped } from '../../src/client/pop/pop-requests.ts'
 import type { Driver } from './driver.ts'
+import { popLite } from '../../src/client/pop/lite-requests.ts'
 
 const POLL_MS = 300
 
@@ -9,6 +10,8 @@ export interface PopClientOptions {
   readonly group: string
   readonly topic: string
   readonly isOrdered: boolean
+  /** The group is a wildcard group of lite topics. */
+  readonly isLite?: boolean
   readonly invisibleMs: number
 }
 
@@ -36,9 +39,11 @@ export class PopClient {
       ordered: isOrdered,
       bornMs: Math.floor(this.#driver.nowMs()),
     }
-    return orUndefined(
-      pop(this.#driver.invoke, this.#driver.nodeAddress(request.brokerName), request, { timeoutMs: 1000 + POLL_MS }),
-    )
+    const { invoke } = this.#driver
+    const address = this.#driver.nodeAddress(request.brokerName)
+    const limits = { timeoutMs: 1000 + POLL_MS }
+    if (this.#options.isLite !== true) return orUndefined(pop(invoke, address, request, limits))
+    return orUndefined(popLite(invoke, address, { ...request, clientId: group, attemptId: '' }, limits))
   }
 
   /** Restarts the invisibility period. Resolves with undefined if the request fails. */

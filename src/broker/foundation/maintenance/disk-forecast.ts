@@ -64,6 +64,8 @@ const MEASURED_FRACTION = 1 / 10
 /** A smaller backlog comes and goes on an ordinary day, and says little about the next hours. */
 const FORECAST_FRACTION = 1 / 4
 const HOLDERS_MAX = 10
+const NOT_CARRYING =
+  'held messages are not carried below feature level 3 (raftmq upgrade status), or once their index takes half of maxStateBytes'
 
 export class DiskForecast {
   /** The result of the last measurement. */
@@ -115,6 +117,7 @@ export class DiskForecast {
     const causes: { bytes: number; obstacle?: string | undefined; isLasting?: boolean }[] = [
       {
         bytes: Math.min(bytesFrom(0), heldBytes + rewrittenBytes),
+        obstacle: isCarrying ? undefined : NOT_CARRYING,
         isLasting: rewrittenBytes > heldBytes || queues.some(({ holds }) => holds[0]?.reason === 'outbox'),
       },
       { bytes: bytesFrom(pin?.offset), obstacle: pin?.reason, isLasting: true },

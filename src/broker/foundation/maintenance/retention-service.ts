@@ -4,7 +4,7 @@
  * changes a queue's minimum offset.
  */
 import type { Clock } from '../../../lib/clock.ts'
-import { errorMessage } from '../../../lib/errors.ts'
+import { errorMessage, errorCode } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import {
@@ -311,8 +311,14 @@ export class RetentionService {
     const input = this.#retentionInput(fullerRatio(await this.#ownDisks()))
     const due = retentionOffset({ ...input, replicatedOffset: Infinity }, options()) ?? 0
     if (due <= table.offset) return false
-    const hold = await heldMessages.oldest(await heldMessages.select(due, { ...this.#holdRules(), isFull: true }))
-    return this.#endsUpTo(Math.min(due, hold?.offset ?? due)).length > 0
+    try {
+      const hold = await heldMessages.oldest(await heldMessages.select(due, { ...this.#holdRules(), isFull: true }))
+      return this.#endsUpTo(Math.min(due, hold?.offset ?? due)).length > 0
+    } catch (error) {
+      // A follower that lacks carried messages cannot tell what is held.
+      if (errorCode(error) === 'BROKER_BUSY') return false
+      throw error
+    }
   }
 
   /** The end offsets of the sealed segments between the log start and `offset`. */
