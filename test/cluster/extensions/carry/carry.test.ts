@@ -162,7 +162,7 @@ test('an offline MQTT session holds only its own messages, which move to another
   for (const topic of ['commands/a', 'data', 'commands/b', 'data']) await publisher.publish(topic, topic)
   await untilStored('MQTT', 2)
   await publisher.publish('commands/c', 'last')
-  await admin.drainBrokerGroup(A)
+  await admin.drainBrokerGroup(A, { force: true })
   await until('the topic has left', async () => {
     const queues = await admin.topicStats('MQTT').catch(() => [])
     return queues.length === 1 && queues[0]?.queue.brokerName !== A

@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { readFile, readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Level } from 'level'
@@ -73,7 +74,9 @@ describe('three-node group', () => {
     const wiped = cluster.nodes.find((node) => node !== cluster.leader())
     if (wiped === undefined) throw new Error('expected a follower')
     cluster.kill(wiped)
-    await rm(join(wiped.dir, 'store'), { recursive: true })
+    // A node in this process completes its file operations after the kill.
+    await until('the directory is unlocked', () => !existsSync(join(wiped.dir, 'store', 'lock', 'holder')))
+    await rm(join(wiped.dir, 'store'), { recursive: true, maxRetries: 5 })
     await cluster.restart(wiped)
     await until('the replicas converge', () => converged(cluster))
     const other = cluster.nodes.find((node) => node !== wiped && node !== cluster.leader())
