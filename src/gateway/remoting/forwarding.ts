@@ -24,6 +24,7 @@ import { errorReply } from './bindings/response-codes.ts'
 import { ForwardedOrigin, sessionOf } from './bindings/session.ts'
 import { policyOf } from './routes.ts'
 import { sendBornMs, sentMessageOf } from './stale-request-filter.ts'
+import { RESPONSE_DEADLINE_MS } from '../../lib/wait-limits.ts'
 
 export const remotingRequest = operationOf('remotingRequest', {
   request: shape({
@@ -124,6 +125,7 @@ export class AttemptedCall implements Call {
 
 export class CallForwarder {
   readonly #deps: CallForwarderDeps
+  readonly #deadlines = new WeakMap<Call, number>()
   /** By request code: `remotingRequest` with the retry policy of that code's operation. */
   readonly #operations = new Map<number, typeof remotingRequest>()
 
@@ -138,6 +140,14 @@ export class CallForwarder {
     deps.forwarder.serve(checkRemotingRequest, ({ session }, request, done) =>
       deps.check(receivedCall(session, request, done)),
     )
+  }
+
+  /**
+   * An offset commit is not passed on after its client may have given up, because it would overwrite the commits that the
+   * client has made at the new leader since.
+   */
+  commitArrived(call: Call, nowMs: number): void {
+    if (!this.#deadlines.has(call)) this.#deadlines.set(call, nowMs + RESPONSE_DEADLINE_MS)
   }
 
   /** Asks the leader whether the call is allowed. `done` gets an error if no leader has answered by `deadlineMs`. */
@@ -161,7 +171,12 @@ export class CallForwarder {
     const policy = present(policyOf(code), 'only requests with a binding are forwarded')
     const forwarded = this.#operationOf(code, policy)
     const principal = { username: isChecked ? usernameOf(call) : '' }
-    const context = { principal, session: sessionOf(connection), isOneway: call.oneway }
+    const context = {
+      principal,
+      session: sessionOf(connection),
+      isOneway: call.oneway,
+      deadlineMs: this.#deadlines.get(call),
+    }
     // Clients send END_TRANSACTION one-way, but between nodes it needs a response so that it is retried at the next leader.
     const oneway = call.oneway && code !== RequestCode.END_TRANSACTION
     const sendId = forwarded.takesSendId && fields.get('sendId')

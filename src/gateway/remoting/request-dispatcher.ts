@@ -149,6 +149,8 @@ export class RequestDispatcher {
   }
 
   readonly #dispatch = (call: Call): void => {
+    if (call.code === RequestCode.UPDATE_CONSUMER_OFFSET)
+      this.#forwarder.commitArrived(call, this.#deps.clock.monotonicMs())
     if (this.#isClosed) return call.respond(this.#stopping(call))
     if (this.#routes !== undefined) return this.#routes.dispatch(call)
     if (call instanceof AttemptedCall) return call.respond(NOT_LEADER)

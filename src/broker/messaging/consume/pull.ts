@@ -197,7 +197,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     const { topic, group, queueId, commitOffset = -1 } = request
     // Only the leader takes this offset, because one relayed by a follower could arrive out of order. Dropping it is harmless:
     // consumers also commit every few seconds.
-    if (commitOffset >= 0 && leadership.isReady && deps.commits.isOpen) {
+    if (commitOffset >= 0 && leadership.isReady && !context.session.isForwarded && deps.commits.isOpen) {
       const offset = { topic, group, queueId, queueOffset: commitOffset, owner: ownerOf(context) }
       if (!deps.positions.isStaleCommit(offset, context.session)) deps.commits.offer(offset)
     }
