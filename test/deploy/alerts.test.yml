@@ -266,7 +266,7 @@ tests:
       - alertname: RaftmqDiskFillingUp
         eval_time: 15m
         exp_alerts:
-          - exp_labels: { cluster: c, node_id: a, severity: warning }
+          - exp_labels: { cluster: c, node_id: a }
             exp_annotations:
               summary: a will reject sends for lack of disk space in 2h 0m 0s
               description: g holds 5GB of t. To give them up, run "raftmq group reset g --topic t --to-last". Run "raftmq doctor" for all causes.
