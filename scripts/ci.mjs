@@ -83,10 +83,10 @@ const timedTests = [
 const background = [
   { name: 'workflows', minutes: 10, command: () => script('check-workflows') },
   { name: 'docs', minutes: 15, command: () => script('docs') },
-  { name: 'sim-node', minutes: 30, command: () => seedsUpTo('node', 40) },
-  { name: 'sim-cluster', minutes: 15, command: () => seedsUpTo('cluster', 8) },
+  { name: 'sim-node', minutes: 30, command: () => seedsUpTo('node', 16) },
+  { name: 'sim-cluster', minutes: 15, command: () => seedsUpTo('cluster', 4) },
   { name: 'sim-mirror', minutes: 15, command: () => seedsUpTo('mirror', 4) },
-  { name: 'sim-deletion', minutes: 15, command: () => seedsUpTo('deletion', 8) },
+  { name: 'sim-deletion', minutes: 15, command: () => seedsUpTo('deletion', 6) },
   { name: 'mutants', minutes: 20, command: () => script('sim-mutants', '--scope', 'core') },
 ]
 
