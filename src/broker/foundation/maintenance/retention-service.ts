@@ -264,7 +264,7 @@ export class RetentionService {
     this.#forcedDeletion.retry(this.#deps.logHolds.rewrittenBytes)
   }
 
-  /** Whether this node has deleted segments on its leader's word, before applying the entries that carried their messages. */
+  /** Whether this node has deleted segments before applying the entries that carried their messages. */
   get isAheadOfLog(): boolean {
     const { state, table } = this.#deps
     return Math.max(this.#mover.offset, state.store.logStart) > table.offset

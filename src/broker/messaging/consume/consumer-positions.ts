@@ -97,7 +97,7 @@ export class ConsumerPositions implements Lifecycle {
     })
   }
 
-  /** Whether a consumer of the group may hold a stale position. Tools and mirrors choose each position anew. */
+  /** Whether a consumer of the group may hold a stale position. Tools and mirrors manage their own. */
   isGuarded(queue: GroupQueue): boolean {
     const { topic, group, queueId } = queue
     const last = this.#ranges.lastOf(queue)
