@@ -40,13 +40,17 @@ const commentWidth = {
   }),
 }
 
-/** `const [a, b] = [x, y]`, also with a cast. A list with a spread, such as `[...set]`, is real destructuring. */
+/**
+ * `[a, b] = [x, y]` as a declaration or an assignment, also with a cast. A list with a spread, such as `[...set]`, is
+ * real destructuring.
+ */
 const oneVariable = {
   create: (context) => ({
-    "VariableDeclarator[id.type='ArrayPattern']"(node) {
-      const list = /^TS(As|Satisfies)Expression$/.test(node.init?.type) ? node.init.expression : node.init
+    "VariableDeclarator[id.type='ArrayPattern'], AssignmentExpression[left.type='ArrayPattern']"(node) {
+      const value = node.init ?? node.right
+      const list = /^TS(As|Satisfies)Expression$/.test(value?.type) ? value.expression : value
       if (list?.type === 'ArrayExpression' && !list.elements.some((element) => element?.type === 'SpreadElement'))
-        context.report({ node, message: 'Declare one variable at a time.' })
+        context.report({ node, message: 'Declare or assign one variable at a time.' })
     },
   }),
 }

@@ -57,7 +57,8 @@ export async function deleteState(tenant: Tenant): Promise<void> {
       for (let after: string | undefined, hasMore = true; hasMore; ) {
         const page = await admin.call('listRows', { budget, owner, after })
         await admin.call('deleteRows', { budget, keys: page.rows.map(({ key }) => key) })
-        ;[after, hasMore] = [page.rows.at(-1)?.key, page.hasMore]
+        after = page.rows.at(-1)?.key
+        hasMore = page.hasMore
       }
     }
   }

@@ -64,8 +64,10 @@ export async function investigate(
     const simpler = [...simplifications(input)][at]
     if (simpler === undefined) break
     const outcome = await repeat(runner, simpler, limits, kept, 2)
-    if (severityOf(outcome, limits) > kept) [input, result] = [simpler, outcome]
-    else at++
+    if (severityOf(outcome, limits) > kept) {
+      input = simpler
+      result = outcome
+    } else at++
   }
   return { input, result, hotFunctions: await hotFunctionsOf(runner, input, limits) }
 }

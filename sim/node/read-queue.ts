@@ -54,8 +54,10 @@ export async function readQueue(host: ClientHost, machine: Machine, queue: Queue
       minimum = minOffset
     }
     // A limit that discards moves the minimum at any time.
-    if (response.status === 'noneMatched' && response.minOffset > next)
-      [minimum, messages.length] = [response.minOffset, 0]
+    if (response.status === 'noneMatched' && response.minOffset > next) {
+      minimum = response.minOffset
+      messages.length = 0
+    }
     const found = response.status === 'found' ? receivedMessages(response.body, machine, true) : []
     for (const message of found) {
       const expected = minimum + messages.length

@@ -53,7 +53,10 @@ export class StarvedCpu {
     if (this.#limit === undefined) return
     const { quotaMs } = this.#limit
     let nowMs = this.nowMs
-    if (nowMs >= this.#periodEndMs) [this.#periodEndMs, this.#usedMs] = [nowMs + PERIOD_MS, 0]
+    if (nowMs >= this.#periodEndMs) {
+      this.#periodEndMs = nowMs + PERIOD_MS
+      this.#usedMs = 0
+    }
     for (this.#usedMs += cpuMs, nowMs += cpuMs; this.#usedMs >= quotaMs; this.#periodEndMs += PERIOD_MS) {
       this.#usedMs -= quotaMs
       nowMs = Math.max(nowMs, this.#periodEndMs)

@@ -126,7 +126,10 @@ function compare(operator: string, left: Value, right: Value): boolean | null {
   let a = numeric(left)
   let b = numeric(right)
   if (a === null || b === null) return false
-  if (typeof a !== typeof b) [a, b] = [Number(a), Number(b)]
+  if (typeof a !== typeof b) {
+    a = Number(a)
+    b = Number(b)
+  }
   if (operator === '=' || operator === '<>') return (a === b) === (operator === '=')
   if (operator === '<' || operator === '<=') return operator === '<' ? a < b : a <= b
   return operator === '>' ? a > b : a >= b

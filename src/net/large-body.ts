@@ -46,7 +46,8 @@ export async function encodeLarge<Value, Member extends keyof Value & string, Ro
       }
       pieces.push(piece)
       await spend(weight * ROW_UNITS)
-      ;[start, weight] = [position + 1, 0]
+      start = position + 1
+      weight = 0
     }
     return Buffer.concat([envelope.subarray(0, at), ...pieces, envelope.subarray(at)])
   })

@@ -215,7 +215,10 @@ export class ReadScheduler {
     let cheapestMs = Infinity
     for (const [owner, readers] of this.#queued) {
       const ms = this.#ownerCostsMs.get(owner) ?? 0
-      if (ms < cheapestMs) [cheapest, cheapestMs] = [readers, ms]
+      if (ms < cheapestMs) {
+        cheapest = readers
+        cheapestMs = ms
+      }
       if (ms === 0) break
     }
     const [reader] = cheapest ?? []

@@ -199,7 +199,8 @@ async function* partsOf(
     while (length + chunk.length > PART_BYTES) {
       const bytes = Buffer.concat([...pending, chunk], PART_BYTES)
       chunk = chunk.subarray(PART_BYTES - length)
-      ;[pending, length] = [[], 0]
+      pending = []
+      length = 0
       yield { bytes, isLast: false }
     }
     pending.push(chunk)

@@ -121,13 +121,15 @@ export class GroupTimeline {
     // The node that heard of an election first has its time.
     for (const { term, leader, ageMs } of elections.sort((a, b) => a.term - b.term || b.ageMs - a.ageMs)) {
       if (term <= this.#term) continue
-      ;[this.#term, this.#leader] = [term, leader]
+      this.#term = term
+      this.#leader = leader
       changes.push({ type: 'leaderElected', node: leader, term, ageMs })
     }
     // Stock brokers and earlier releases keep no such list, and the former have no terms.
     const { leader, term } = view
     if (leader !== null && (term === null ? leader !== this.#leader : term > this.#term)) {
-      ;[this.#term, this.#leader] = [term ?? 0, leader]
+      this.#term = term ?? 0
+      this.#leader = leader
       changes.push({ type: 'leaderElected', node: leader, term })
     }
     if (changes.length > 0) this.#electedAtMs = nowMs

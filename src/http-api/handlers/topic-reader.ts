@@ -145,12 +145,14 @@ async function merge(
       const from = Math.max(range.from, to - width)
       const batch = await batchOf({ ...range, from, to }, 2 * size + 1)
       if (batch.length > 2 * size) {
-        ;[width, mayGrow] = [Math.ceil((to - from) / 2), false]
+        width = Math.ceil((to - from) / 2)
+        mayGrow = false
         continue
       }
       yield* batch.toReversed()
       if (mayGrow && batch.length < size) width *= 2
-      ;[to, mayGrow] = [from, true]
+      to = from
+      mayGrow = true
     }
     return undefined
   }

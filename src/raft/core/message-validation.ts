@@ -69,7 +69,8 @@ function validateAppend(node: Readonly<NodeState>, message: Append): string | un
   for (const run of runs) {
     const follows = run.first === index + 1 && run.last >= run.first && run.term >= Math.max(term, 1)
     if (!follows) return `entries ${run.first} to ${run.last} of term ${run.term} do not follow entry ${index}`
-    ;[index, term] = [run.last, run.term]
+    index = run.last
+    term = run.term
   }
   if (term > message.term) return `contains entries of future term ${term}`
   // The first entry holds the cluster id and is the only one that can be forged without its predecessor's checksum.

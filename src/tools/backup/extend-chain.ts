@@ -86,7 +86,8 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
     if (reason !== undefined) onNewChain?.(reason)
     if (cursor === undefined || reason !== undefined) {
       cursor = { chain: chainName(header.createdMs, tag), end: header, snapshot: header }
-      ;[isNewChain, moments] = [true, []]
+      isNewChain = true
+      moments = []
     } else cursor = isSnapshotNow ? { ...cursor, snapshot: header } : { ...cursor, end: header }
     // Ask for a newer snapshot once retention has deleted more log since the last snapshot than that snapshot's size.
     // Restores can then skip that log, and prunes can delete it. With this rule, snapshots never make up most of what

@@ -148,7 +148,8 @@ export function readPlan(access: ChainAccess, { timeMs, snapshot, logs, minIndex
         if (frameIndex(frame, 0) <= index) continue
         if (index >= minIndex && frameTimestampMs(frame, 0) > timeMs) lastIndex = index
         if (index === lastIndex) break
-        ;[index, crc] = [index + 1, frameCrc(frame, 0)]
+        index++
+        crc = frameCrc(frame, 0)
         wanted.push(frame)
       }
       return sink.frames(wanted)

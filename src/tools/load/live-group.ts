@@ -169,6 +169,9 @@ export async function waitUntilDrained(deps: {
   let progressMs = clock.monotonicMs()
   while (groups.some(isBehind) && clock.monotonicMs() - progressMs <= idleTimeoutMs) {
     await sleep(clock, POLL_INTERVAL_MS, signal)
-    if (checker.totals.delivered > delivered) [delivered, progressMs] = [checker.totals.delivered, clock.monotonicMs()]
+    if (checker.totals.delivered > delivered) {
+      delivered = checker.totals.delivered
+      progressMs = clock.monotonicMs()
+    }
   }
 }

@@ -48,12 +48,20 @@ function chainsAfter(runs: readonly Run[], broker = 'broker-a'): Promise<Chain[]
   }
   for (const { entries, stored = Infinity, overlap = 0, expired, startsAnew, restart, ...clocks } of runs) {
     errors = { brokerMs: 0, storeMs: 0, ...clocks }
-    if (restart !== undefined) [tag, chain, commitIndex, logStart] = [restart.tag, '', restart.index, 1]
+    if (restart !== undefined) {
+      tag = restart.tag
+      chain = ''
+      commitIndex = restart.index
+      logStart = 1
+    }
     createdMs += 10
     commitIndex += entries
     logStart = Math.min(end, logStart + (expired ?? 0))
     const isNew = chain === '' || startsAnew === true
-    if (isNew) [chain, end] = [chainName(START_MS + createdMs + errors.brokerMs, tag), logStart]
+    if (isNew) {
+      chain = chainName(START_MS + createdMs + errors.brokerMs, tag)
+      end = logStart
+    }
     if (isNew || expired !== undefined) add(logStart, logStart, 1)
     const startIndex = Math.max(logStart, end - overlap)
     end = Math.min(commitIndex, end + stored)

@@ -101,7 +101,8 @@ export class MergedCopy {
       const messages = entry
       if (!(await this.#copier.exclusively(queue, () => this.#copier.appendMerged(messages))))
         throw busy('the topic has changed during the read')
-      ;[entry, bytes] = [[], 0]
+      entry = []
+      bytes = 0
     }
     for (const [follower, page] of pages) {
       const messages = page.messages.filter(isDue)

@@ -138,7 +138,8 @@ export class OffsetSync {
       }
       if (size >= OFFSETS_PER_COMMAND) {
         yield changes
-        ;[changes, size] = [[], 0]
+        changes = []
+        size = 0
       }
       await spend(ROW_WEIGHT + Math.max(theirs.size, plan.copied.size))
     }

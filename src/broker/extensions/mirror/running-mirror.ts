@@ -148,7 +148,8 @@ export class RunningMirror implements Copy {
       try {
         if (session.mirror.phase === 'copying') await this.#sync()
         else await this.promoter.step()
-        ;[failures, this.#failure] = [0, undefined]
+        failures = 0
+        this.#failure = undefined
         session.succeeded('next step')
       } catch (error) {
         const reason = reasonOf(error)

@@ -263,7 +263,8 @@ export class Mover implements Lifecycle {
     for (const key of holdings.movable(name).leftovers?.keys() ?? []) {
       if (keys.push(key) < DISCARDED_ROWS_MAX && (bytes += key.length) < DISCARDED_KEY_BYTES_MAX) continue
       await proposals.command(holdingCommands.discard({ name, keys }))
-      ;[keys, bytes] = [[], 0]
+      keys = []
+      bytes = 0
     }
     if (keys.length > 0) await proposals.command(holdingCommands.discard({ name, keys }))
   }

@@ -126,7 +126,9 @@ export class StateCopy {
       last = row[0]
       if ((length += text.length) < PAGE_BYTES) continue
       await this.#sendPage(after, texts)
-      ;[after, texts, length] = [last, [], 0]
+      after = last
+      texts = []
+      length = 0
     }
     if (texts.length > 0) await this.#sendPage(after, texts)
   }

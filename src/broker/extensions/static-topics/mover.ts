@@ -208,7 +208,8 @@ export class QueueMove {
         rows.push(row)
         if ((bytes += dataBytes(row)) < PAGE_BYTES && rows.length < ROWS_PER_PAGE) continue
         await this.#call(operations.copyQueueState, { page: staged.pages++, rows, ...request })
-        ;[rows, bytes] = [[], 0]
+        rows = []
+        bytes = 0
       }
     }
     await this.#call(operations.copyQueueState, { page: staged.pages++, rows, ...request })

@@ -188,8 +188,12 @@ export class Contents implements Lifecycle {
         high = offset
         for (const queue of open) queue.max = queue.probe
       } else {
-        ;[low, missing] = [offset, missing - found]
-        for (const queue of open) [queue.min, queue.minBytes] = [queue.probe, queue.probeBytes]
+        low = offset
+        missing -= found
+        for (const queue of open) {
+          queue.min = queue.probe
+          queue.minBytes = queue.probeBytes
+        }
       }
       open = open.filter(({ min, max }) => min < max)
     }

@@ -208,7 +208,9 @@ export class PendingCounts implements Lifecycle {
     for (const tally of this.#tallies())
       for (const topic of tally.topics) if (!this.#scope(topic)) tally.topics.delete(topic)
     if (this.#topics.length === 0) {
-      ;[this.#current, this.#next, store.onPending] = [undefined, undefined, undefined]
+      this.#current = undefined
+      this.#next = undefined
+      store.onPending = undefined
       this.#idleEpoch = epoch
       return this.#task.stop()
     }

@@ -204,7 +204,8 @@ export class Remover implements Lifecycle {
         if (rows < ROWS_PER_ENTRY && at < due.length - 1) continue
         const results = await this.#propose(planned.map(({ raise }) => raise))
         for (const [n, { done }] of planned.entries()) if (results[n] === true) done()
-        ;[planned, rows] = [[], 0]
+        planned = []
+        rows = 0
       }
     })
     this.#nextPassMs = clock.monotonicMs() + Math.max(PERIOD_MS, queues * PAUSE_PER_QUEUE_MS)

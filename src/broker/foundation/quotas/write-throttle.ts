@@ -177,7 +177,10 @@ export class WriteThrottle {
     for (const { meter, messages, bytes } of charges) {
       if (meter.msUntil(0, 0) > delayMsMax) return this.#refuse(held, meter, nowMs)
       const neededMs = meter.msUntil(messages, bytes)
-      if (neededMs > delayMs) [delayMs, cause] = [neededMs, meter]
+      if (neededMs > delayMs) {
+        delayMs = neededMs
+        cause = meter
+      }
     }
     let dueMs = nowMs + Math.min(delayMs, delayMsMax)
     for (const line of lines) {

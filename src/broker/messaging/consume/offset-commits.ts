@@ -136,7 +136,8 @@ export class OffsetCommits {
       this.#wait((error) => (error === undefined ? resolve() : reject(error)))
       // Flush now instead of at the end of the period, because the caller may keep a queue closed while it waits.
       this.#timer?.cancel()
-      ;[this.#timer, this.#nextFlushMs] = [undefined, 0]
+      this.#timer = undefined
+      this.#nextFlushMs = 0
       this.#schedule()
     })
   }

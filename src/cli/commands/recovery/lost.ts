@@ -162,6 +162,7 @@ function* batchesOf(messages: readonly StoredMessage[]): Generator<readonly Stor
   for (const [at, { size }] of messages.entries()) {
     if (at + 1 - start < BATCH_MESSAGES && (bytes += size) < BATCH_BYTES && at + 1 < messages.length) continue
     yield messages.slice(start, at + 1)
-    ;[start, bytes] = [at + 1, 0]
+    start = at + 1
+    bytes = 0
   }
 }

@@ -380,7 +380,8 @@ export class Tenant {
   }
 
   async #mqttConnect(): Promise<void> {
-    ;[this.#mqttToken, this.#mqttSequence] = [this.#mqttToken + 1, 0]
+    this.#mqttToken++
+    this.#mqttSequence = 0
     const request = { ...this.#mqttConnection(), clientId: CLIENT_ID, isClean: false, expirySeconds: 3_600 }
     const state = await this.call('mqttConnect', request)
     this.history.push(`subscriptions ${state?.subscriptions.map(({ filter }) => filter).join()}`)
