@@ -55,6 +55,8 @@ export interface Report extends Totals {
   /** At most `maxFindings` of each kind; `counts` has the totals. */
   readonly findings: readonly Finding[]
   readonly counts: Readonly<Record<FindingKind, number>>
+  /** What would be in `counts`, if a declared loss of committed entries did not explain it. */
+  readonly excused: Readonly<Record<FindingKind, number>>
   /** The acknowledged messages that at least one reader missed, even if that was allowed. */
   readonly lost: readonly MessageId[]
   /** Messages stored twice because a send was retried after a lost response, which is allowed. */
@@ -197,6 +199,8 @@ export class HistoryChecker {
     const { isComplete, isDrained = isComplete, allowedLoss } = options
     const mayRewind = allowedLoss?.includesCommitted === true
     const findings = new Findings(this.#maxFindings)
+    const excused = new Findings(this.#maxFindings)
+    const revocable = mayRewind ? excused : findings
     const lost = new Set<Message>()
     for (const reader of this.#readers.values()) this.#checkReader(reader, options, findings, lost)
     // Readers of an empty topic record no events, so check an empty reader, which misses every acknowledged message.
@@ -207,13 +211,15 @@ export class HistoryChecker {
       findings.add('overBound', text)
     }
     findings.addAll(this.#definite)
-    if (!mayRewind) findings.addAll(this.#revocable)
+    revocable.addAll(this.#revocable)
     const allowedDuplicates = this.#checkQueues(options, findings, lost)
     const isLossAllowed = allowedLoss !== undefined
-    for (const group of this.#groups.values()) group.report(findings, { lost, isLossAllowed, isDrained, mayRewind })
+    const context = { lost, isLossAllowed, isDrained, mayRewind }
+    for (const group of this.#groups.values()) group.report(findings, revocable, context)
     return {
       findings: findings.list,
       counts: findings.counts,
+      excused: excused.counts,
       lost: [...lost].map((message) => this.#messages.idOf(message)),
       allowedDuplicates,
       ...this.#totals,

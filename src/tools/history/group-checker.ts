@@ -130,9 +130,13 @@ export class GroupChecker {
     return queue.flags.has(queueOffset, PositionFlag.reused) && queueOffset < this.#progressOf(queue).deliveredTo
   }
 
-  /** Adds the findings that depend on the rest of the history. `lost` is reported by the rules for the store. */
+  /**
+   * Adds the findings that depend on the rest of the history. Those that the loss of committed entries would explain go
+   * to `revocable`. `lost` is reported by the rules for the store.
+   */
   report(
     findings: Findings,
+    revocable: Findings,
     context: {
       readonly lost: ReadonlySet<Message>
       readonly isLossAllowed: boolean
@@ -143,22 +147,23 @@ export class GroupChecker {
     const { lost, isLossAllowed, isDrained, mayRewind } = context
     const { group } = this.#subscription
     const messages = this.#messages
-    for (const { kind, message, queue, queueOffset, isInQueueOrder, text } of mayRewind ? [] : this.#late) {
+    for (const { kind, message, queue, queueOffset, isInQueueOrder, text } of this.#late) {
       // The acknowledged copy is gone, so this one is from another attempt, which may be stored at any time.
       if (kind === 'reordered' && lost.has(message)) continue
       if (isInQueueOrder && isLossAllowed && messages.mayBeReplacement(message)) continue
-      if (queueOffset >= queue.minOffset) findings.add(kind, text)
+      if (queueOffset >= queue.minOffset) revocable.add(kind, text)
     }
     if (!isDrained) return
     const miss = (message: Message, queue: Queue, queueOffset: number): void => {
+      if (lost.has(message)) return
       // After committed entries are lost, their positions are reused. A group that had already consumed past them
-      // misses the new messages there, which is not a violation.
-      if (lost.has(message) || (mayRewind && queue.flags.has(queueOffset, PositionFlag.reused))) return
+      // misses the new messages there.
+      const target = queue.flags.has(queueOffset, PositionFlag.reused) ? revocable : findings
       const { deliveredTo, committedTo } = this.#progressOf(queue)
       const passedTo = Math.max(deliveredTo, committedTo)
       const text = `${group} never received ${messages.nameOf(message)} at ${positionText(queue, queueOffset)}`
-      if (queueOffset < passedTo) findings.add('skipped', `${text}, although it advanced to ${passedTo}`)
-      else if (this.#backlog.has(message)) findings.add('undelivered', text)
+      if (queueOffset < passedTo) target.add('skipped', `${text}, although it advanced to ${passedTo}`)
+      else if (this.#backlog.has(message)) target.add('undelivered', text)
     }
     for (const message of this.backlog()) {
       const { queue, queueOffset } = messages.ackOf(message)

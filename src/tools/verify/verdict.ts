@@ -71,6 +71,15 @@ const NEEDS_END: ReadonlySet<string> = new Set<FindingKind>(['lost', 'hole', 'un
 
 export const checkName = (kind: FindingKind): string => (kind === 'overBound' ? kind : CHECKS[kind][0])
 
+/** A sentence, with a leading space, about what passed only because of a declared loss. Empty if nothing did. */
+export function excusedText(excused: Readonly<Record<string, number>>): string {
+  const found = Object.entries(CHECKS).flatMap(([kind, [name]]) => {
+    const count = excused[kind] ?? 0
+    return count === 0 ? [] : `${formatNumber(count)} ${name}`
+  })
+  return found.length === 0 ? '' : ` The declared loss also explains: ${found.join(', ')}.`
+}
+
 export const resultOf = (isOk: boolean): Check['result'] => (isOk ? 'ok' : 'VIOLATION')
 
 /**
@@ -93,13 +102,15 @@ export function availabilityCheck(downMs: readonly (readonly [broker: string, ms
 export function judge(evidence: Evidence): Verdict {
   const { report, readError, sends, silentBrokers, nodes, missingNodes, more, allowedLost = 0, doubt = null } = evidence
   const tally: Readonly<Record<string, number>> = report.counts
+  const allowed: Readonly<Record<string, number>> = { ...report.excused, lost: allowedLost }
   const findings = (checks: Readonly<Record<string, readonly [string, string]>>): Check[] =>
     Object.entries(checks).map(([kind, [name, meaning]]) => {
       const count = tally[kind] ?? 0
       const isUnchecked = report.acknowledged === 0 || (readError !== null && NEEDS_END.has(kind))
       if (count === 0 && isUnchecked) return { name, found: '–', result: 'not checked', meaning }
-      if (kind === 'lost' && count === 0 && allowedLost > 0)
-        return { name, found: formatNumber(allowedLost), result: 'reported', meaning }
+      const allowedCount = allowed[kind] ?? 0
+      if (count === 0 && allowedCount > 0)
+        return { name, found: formatNumber(allowedCount), result: 'reported', meaning }
       return { name, found: formatNumber(count), result: resultOf(count === 0), meaning }
     })
   const total = sends.acknowledged + sends.unacknowledged

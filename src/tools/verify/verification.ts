@@ -7,7 +7,7 @@ import type { StockReport } from '../stock-probe/probe.ts'
 import { stockCell } from '../stock-probe/text.ts'
 import type { Round } from './round-results.ts'
 import type { SendStatistics } from './send-statistics.ts'
-import type { Result, Verdict } from './verdict.ts'
+import { excusedText, type Result, type Verdict } from './verdict.ts'
 
 export interface Verification extends Omit<Report, 'lost'>, SendStatistics, Verdict {
   readonly namesrv: string
@@ -151,7 +151,7 @@ const statusText = ({ status, checks }: Result): string =>
 export const resultsText = ({ safety, recovery, isSafetyOnly }: Verification): string =>
   `Safety: ${statusText(safety)}. Recovery: ${statusText(recovery)}${isSafetyOnly ? ', and not required' : ''}.`
 
-export function verdictText({ passed, violations, recovery, rounds }: Verification): string {
+export function verdictText({ passed, violations, recovery, rounds, excused }: Verification): string {
   if (!passed) return `FAILED: ${violations.join('; ')}.`
   const lost = rounds.reduce((sum, round) => sum + (round.lost ?? 0), 0)
   const safety =
@@ -161,5 +161,5 @@ export function verdictText({ passed, violations, recovery, rounds }: Verificati
   const faults =
     ['is serving', 'recovered from the fault', 'recovered from both faults'][rounds.length] ??
     `recovered from all ${rounds.length} faults`
-  return `PASSED: ${safety}${recovery.status === 'passed' ? `, and the cluster ${faults}` : ''}.`
+  return `PASSED: ${safety}${recovery.status === 'passed' ? `, and the cluster ${faults}` : ''}.${excusedText(excused)}`
 }

@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { checkHistory, HistoryChecker, type ReportOptions } from '../../../src/tools/history/checker.ts'
 import { type DeliveryOrder, FOREIGN, type HistoryEvent } from '../../../src/tools/history/events.ts'
 import type { FindingKind } from '../../../src/tools/history/findings.ts'
+import { excusedText, judge } from '../../../src/tools/verify/verdict.ts'
 
 const queue = 'T@broker-a@0'
 const group = 'G'
@@ -259,6 +260,20 @@ test('tracks verified, replaced and duplicated messages while the load runs', ()
   append(deliver(3, 1), ack(3, 1), deliver(0, 3))
   expect(checker.progress).toEqual({ verified: 2, replaced: 1, storedTwice: 1 })
   expect([...checker.backlog(group)]).toEqual([{ producer: 1, sequence: 2 }])
+})
+
+test('counts what a power loss excuses, so that verify reports it', async () => {
+  const events = [subscribe(), passed(0), unflushedCommit(1), commit(0, true), ...stored(2), deliver(1)]
+  const report = await check(events, loss(100, true))
+  expect(report).toMatchObject({ findings: [], excused: { changed: 1, skipped: 1, regressed: 1 } })
+  const evidence = { silentBrokers: [], nodes: 3, missingNodes: 0, readError: null }
+  const { safety } = judge({ ...evidence, report, sends: { acknowledged: 2, unacknowledged: 0 } })
+  expect(safety.status).toBe('passed')
+  expect(safety.checks.find(({ name }) => name === 'skipped')).toMatchObject({ found: '1', result: 'reported' })
+  expect(excusedText(report.excused)).toBe(
+    ' The declared loss also explains: 1 overwritten, 1 skipped, 1 offset regressions.',
+  )
+  expect(excusedText((await check(events)).excused)).toBe('')
 })
 
 test('has no backlog at the reused positions that a group has passed', () => {
