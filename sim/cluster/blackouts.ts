@@ -17,6 +17,8 @@ interface Period {
 }
 
 export class Blackouts {
+  /** Called when a queue has moved to the group `target`. The fault schedule sets it. */
+  onMoved: ((target: string) => void) | undefined
   readonly #cluster: Cluster
   readonly #areEnabled: boolean
   /** For each blackout: from the group's oldest unflushed write until the power loss. */

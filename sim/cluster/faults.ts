@@ -139,24 +139,39 @@ export const damageSchedule: Schedule<Harness, FaultName | keyof typeof damageFa
   runLongSteps: environmentSteps,
 }
 
+function cutPower({ cluster, metadata, blackouts }: Harness, group: string, random: Random): void {
+  // A group without a leader has usually had time to flush, and would only stay down for longer.
+  if (cluster.leaderOf(group) === undefined) return
+  if (group === metadata.metadataGroup) cluster.counts.add(METADATA_BLACKOUT)
+  blackouts.cutPower(group, random)
+}
+
 /** Starts an action of the operator, and cuts the power of a group while it is in progress or not yet flushed. */
-const blackout: Fault<Harness> = ({ cluster, operator, metadata, blackouts }, random) => {
+const blackout: Fault<Harness> = (harness, random) => {
+  const { cluster, operator, metadata } = harness
   const drawn = random.next()
   if (drawn < 0.6) operator.moveQueues(random)
   else if (drawn < 0.85) operator.retire(random)
   else operator.moveMetadata(pick(operator.groups, random))
   cluster.scheduler.after(random.next() * (100 + 30 * cluster.network.faults.maxDelayMs), () => {
     const isAimed = random.next() < 0.5 && metadata.metadataGroup !== ''
-    const group = isAimed ? metadata.metadataGroup : pick(operator.groups, random)
-    // A group without a leader has usually had time to flush, and would only stay down for longer.
-    if (cluster.leaderOf(group) === undefined) return
-    if (group === metadata.metadataGroup) cluster.counts.add(METADATA_BLACKOUT)
-    blackouts.cutPower(group, random)
+    cutPower(harness, isAimed ? metadata.metadataGroup : pick(operator.groups, random), random)
   })
+}
+
+/**
+ * Cuts the power of a move's target just after the source has deleted its own copy of the queue. The target has the
+ * only copy then, and a blackout at a random time would rarely come before its next periodic flush.
+ */
+const blackoutsAfterMoves: Fault<Harness> = (harness, random) => {
+  harness.blackouts.onMoved = (target) => {
+    // The source's leader is in the middle of its turn, so the fault waits for the next one.
+    if (random.next() < 0.5) harness.cluster.scheduler.after(0, () => cutPower(harness, target, random))
+  }
 }
 
 export const blackoutSchedule: Schedule<Harness, FaultName | 'blackout'> = {
   faults: { ...faults, blackout },
   frequencies: { ...frequencies, blackout: [1, 20] },
-  runLongSteps: environmentSteps,
+  runLongSteps: { ...environmentSteps, 3: blackoutsAfterMoves },
 }

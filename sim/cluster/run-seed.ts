@@ -27,7 +27,11 @@ export async function runClusterSeed(request: SeedRequest): Promise<SeedReport> 
   const { isDamaged, hasBlackouts, ...modes } = variantOf(request)
   let hasMovedQueue = false
   function trace(line: string): void {
-    hasMovedQueue ||= line.includes('moved a static queue')
+    const target = /moved a static queue .* to="([^"]+)"/.exec(line)?.[1]
+    if (target !== undefined) {
+      hasMovedQueue = true
+      harness.blackouts.onMoved?.(target)
+    }
     request.trace?.(line)
   }
   // The feature workloads suspend their checks once committed entries may be lost, so they would add nothing to
@@ -49,6 +53,7 @@ export async function runClusterSeed(request: SeedRequest): Promise<SeedReport> 
     else steps = isDamaged ? scheduleFaults(damageSchedule, options) : scheduleFaults(clusterSchedule, options)
     await cluster.run(steps.endMs + 1)
     cluster.log('-- recovery phase')
+    harness.blackouts.onMoved = undefined
     clearFaults(harness)
     await expectRecovery(harness)
   } catch (error) {
