@@ -154,13 +154,12 @@ async function throughStockProxy(context: Context, ...others: readonly (() => Pr
   try {
     // This proxy gives the Node.js SDK several messages of a key, which it handles in parallel.
     const available = Object.entries(sdks).filter(([name]) => name === 'Java' || (name === 'Go' && noGo === undefined))
-    const outcomes = await Promise.allSettled([
-      ...available.map(([, sdk]) => checkSdk(context, sdk, proxy.endpoint)),
-      ...others.map((check) => check()),
-    ])
-    const failures = outcomes.flatMap((one, at) =>
-      one.status === 'rejected' ? `${available[at]?.[0] ?? 'mqadmin'}: ${one.reason}` : [],
-    )
+    const failures: string[] = []
+    // One at a time: the Go SDK gives up on a route after 3 s, which a proxy that has just started can exceed on a busy
+    // machine. The Java SDK is more patient, and warms the proxy up.
+    for (const [name, sdk] of available)
+      await checkSdk(context, sdk, proxy.endpoint).catch((error: unknown) => failures.push(`${name}: ${String(error)}`))
+    for (const check of others) await check().catch((error: unknown) => failures.push(`mqadmin: ${String(error)}`))
     assert.equal(failures.length, 0, failures.join('\n'))
   } finally {
     await proxy.close()

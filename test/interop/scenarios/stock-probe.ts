@@ -38,6 +38,7 @@ interface Case {
 
 const TOPIC = 'beside'
 const ROUTE_REFRESH_MS = 30_000
+const SEND_TIMEOUT_MS = 3_000
 /** Less than a request timeout, so that one too many or too few shows. A consumer can miss one retry of a second. */
 const TOLERANCE_MS = { sendGapMs: 900, deliveryGapMs: 1_900 }
 
@@ -91,12 +92,16 @@ async function measure(context: Context, { stableAddress, fault, commands }: Cas
   }
 }
 
-/** The Java client is out for as long as the probe, or until its route refresh if it needs one and that comes first. */
+/**
+ * The Java client is out for as long as the probe, or until its route refresh if it needs one and that comes first. A
+ * send that began before the refresh still waits for the old leader until its timeout.
+ */
 function assertAgreement({ probe, java, phaseMs }: Outcome): void {
+  const refreshMs = probe.needsRouteRefresh ? ROUTE_REFRESH_MS - phaseMs : Infinity
   for (const key of ['sendGapMs', 'deliveryGapMs'] as const) {
-    const laterMs = Math.max(0, probe[key] - ROUTE_REFRESH_MS)
-    const expectedMs = probe.needsRouteRefresh ? Math.min(probe[key], ROUTE_REFRESH_MS - phaseMs + laterMs) : probe[key]
-    assert.ok(Math.abs(java[key] - expectedMs) <= TOLERANCE_MS[key], `${key} is ${java[key]}, expected ${expectedMs}`)
+    const minMs = Math.min(probe[key], refreshMs) - TOLERANCE_MS[key]
+    const maxMs = Math.min(probe[key], refreshMs + SEND_TIMEOUT_MS) + TOLERANCE_MS[key]
+    assert.ok(java[key] >= minMs && java[key] <= maxMs, `${key} is ${java[key]}, expected ${minMs} to ${maxMs}`)
   }
 }
 
