@@ -344,7 +344,9 @@ export class CombinedWorkload implements Workload {
     const [result] = results
     if (result === undefined || delay || transaction) return
     const position = this.#positionOf(result.queue, result.queueOffset)
-    this.#history.append({ type: 'acknowledged', mayBeDuplicate: false, ...position, ...event() })
+    // With async replication, a failover can lose the first copy, and the repetition then stores the message elsewhere.
+    const mayBeDuplicate = isRepeated && driver.exemptions.wasReplicationAsync
+    this.#history.append({ type: 'acknowledged', mayBeDuplicate, ...position, ...event() })
   }
 
   #handle(body: Buffer, delivery?: { readonly message: ReceivedMessage; readonly context: MessageContext }): void {
@@ -409,7 +411,11 @@ export class CombinedWorkload implements Workload {
         retention === 'age' || this.#superseded.has(id) || ((delay || transaction) && this.#filtered.has(id)),
     })
     const isComplete = kind !== 'compacted' && retention !== 'age'
-    const [finding] = this.#history.report({ isComplete, isDrained, isIdempotent: true }).findings
+    // `checkStoredOnce` has judged each loss by the mode, and the base workload holds their size to the declared bound.
+    const allowedLoss = this.#run.driver.exemptions.wasReplicationAsync
+      ? { maxBytes: Infinity, bodyBytes: 0, includesCommitted: false }
+      : undefined
+    const [finding] = this.#history.report({ isComplete, isDrained, isIdempotent: true, allowedLoss }).findings
     if (finding !== undefined) throw new Violation(finding.kind, finding.text)
   }
 
