@@ -90,13 +90,14 @@ export default function Plot({ points, lines, fromMs, toMs, quantity, minTop, ma
           isAnimationActive={false}
         />
       ))}
-      {recent.map(({ atMs, label = '' }) => (
+      {recent.map(({ atMs, label = '' }, at) => (
         <ReferenceLine
           key={atMs}
           x={atMs}
           stroke={MARK}
           strokeDasharray="3 3"
-          label={{ value: label, position: 'insideTopRight', fill: MARK, fontSize: 11 }}
+          // Neighbors alternate between two lines, so that their labels do not overlap.
+          label={{ value: label, position: 'insideTopRight', dy: (at % 2) * 13, fill: MARK, fontSize: 11 }}
         />
       ))}
     </AreaChart>

@@ -7,7 +7,7 @@ import type { LocalCluster } from '../../local-cluster/local-cluster.ts'
 import type { ChaosController, ChaosEvent, ChaosFault, ChaosLoad, ChaosState } from '../../http-api/api/chaos.ts'
 import type { BrokerView } from '../../http-api/core/broker-view.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
-import { deferred } from '../../lib/deferred.ts'
+import { type Deferred, deferred } from '../../lib/deferred.ts'
 import { toError } from '../../lib/errors.ts'
 import { processTarget } from '../faults/local.ts'
 import { targetNodes } from '../faults/plan.ts'
@@ -29,6 +29,8 @@ interface Experiment {
   readonly isHealed: () => boolean
   /** Ends the measurement. */
   readonly end: AbortController
+  /** Resolved when the group has recovered, or the measurement has ended without that. */
+  readonly finished: Deferred<void>
 }
 
 const MAX_EVENTS = 100
@@ -79,9 +81,12 @@ export class ChaosEngine implements ChaosController {
 
   async stop(): Promise<void> {
     await this.heal()
-    for (const { end } of this.#experiments) end.abort()
     await this.#starting?.catch(() => undefined)
-    void this.#load?.finish()
+    // A healed node is still starting, so a load that ended now would report its group as down.
+    const experiments = [...this.#experiments]
+    void this.#load?.finish(Promise.all(experiments.map(({ finished }) => finished.promise))).then(() => {
+      for (const { end } of experiments) end.abort()
+    })
   }
 
   async inject(request: ChaosFault): Promise<void> {
@@ -125,6 +130,7 @@ export class ChaosEngine implements ChaosController {
       },
       isHealed: () => until.signal.aborted,
       end,
+      finished: deferred(),
     }
     // End the measurement of earlier faults that are healed, so that the gaps of this fault are not charged to them.
     for (const earlier of this.#experiments) if (earlier.isHealed()) earlier.end.abort()
@@ -142,7 +148,7 @@ export class ChaosEngine implements ChaosController {
           Object.assign(
             event,
             { newLeader, electionMs },
-            load?.phase === 'running' && { gapMs: sendGapMs, deliveryGapMs },
+            load?.isSending === true && { gapMs: sendGapMs, deliveryGapMs },
           )
         },
       })
@@ -152,6 +158,7 @@ export class ChaosEngine implements ChaosController {
         healTimer?.cancel()
         group.close()
         this.#experiments.delete(experiment)
+        experiment.finished.resolve()
       })
     await injected.promise
   }

@@ -1,7 +1,8 @@
 /** One run of the chaos panel: a steady load on a new topic, with live consumers and a final audit. */
 import { Admin, type MessageQueue, Producer } from '../../client/index.ts'
 import type { ChaosLoad, ChaosState } from '../../http-api/api/chaos.ts'
-import type { Clock, Timer } from '../../lib/clock.ts'
+import { type Clock, sleep, type Timer } from '../../lib/clock.ts'
+import { deferred } from '../../lib/deferred.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
 import { HistoryChecker, type Report } from '../history/checker.ts'
@@ -30,6 +31,8 @@ const MAX_SAMPLES = 1_200
 const READ_TIMEOUT_MS = 90_000
 /** The longest fault, and a slow restart. */
 const RECOVERY_TIMEOUT_MS = 120_000
+/** How long a stopped load continues at most, while a group recovers from a fault. */
+const STOP_DELAY_MAX_MS = 60_000
 /** A forgotten load must not fill the disk. */
 const MAX_LOG_GIB = 2
 /** The checker needs about 40 bytes of memory per message. */
@@ -61,7 +64,9 @@ export class VerifiedLoad {
   readonly #audit: Audit
   readonly #sampler: Timer
   readonly #closed = new AbortController()
+  readonly #atLimit = deferred<void>()
   #phase: ChaosState['phase'] = 'running'
+  #isSending = true
   #error: string | null = null
   /** Set only if the topic was read to its end. */
   #report: Report | undefined
@@ -130,6 +135,10 @@ export class VerifiedLoad {
     return this.#phase
   }
 
+  get isSending(): boolean {
+    return this.#isSending
+  }
+
   get state(): Omit<ChaosState, 'events'> {
     return {
       phase: this.#phase,
@@ -152,10 +161,14 @@ export class VerifiedLoad {
     return { sent, acknowledged, failed: failed + indeterminate, verified: found, lost, duplicated: storedTwice }
   }
 
-  /** Stops sending, verifies the remaining messages, and judges the run. */
-  async finish(): Promise<void> {
+  /** Sends until `recovered` resolves. Then verifies the remaining messages, and judges the run. */
+  async finish(recovered?: Promise<unknown>): Promise<void> {
     if (this.#phase !== 'running') return
     this.#phase = 'verifying'
+    const timeout = sleep(this.#deps.clock, STOP_DELAY_MAX_MS, this.#closed.signal).catch(() => undefined)
+    await Promise.race([recovered, this.#atLimit.promise, timeout])
+    if (this.#closed.signal.aborted) return
+    this.#isSending = false
     const endMs = this.#deps.clock.monotonicMs()
     await this.#sends.stop()
     const evidence = await this.#awaitRecovery(endMs, RECOVERY_TIMEOUT_MS, this.#closed.signal)
@@ -176,6 +189,7 @@ export class VerifiedLoad {
   /** Stops without verifying. */
   async close(): Promise<void> {
     this.#closed.abort()
+    this.#isSending = false
     this.#sampler.cancel()
     void this.#sends.stop()
     await Promise.allSettled([this.#audit.close(), this.#producer.close()])
@@ -183,7 +197,7 @@ export class VerifiedLoad {
   }
 
   #sample(): void {
-    if (this.#phase !== 'running') return
+    if (!this.#isSending) return
     const { seconds, acknowledged, acksPerSecond, latencyMs } = this.#sends.report()
     // A shorter interval, such as the first one, would give a misleading rate.
     if (seconds * 1_000 < SAMPLE_MS * 0.9) return
@@ -198,6 +212,8 @@ export class VerifiedLoad {
     else if (counts.acknowledged - counts.verified - counts.lost > MAX_UNVERIFIED) {
       this.#error = 'the load stopped because the consumers fell behind'
     }
-    if (this.#error !== null) void this.finish()
+    if (this.#error === null) return
+    this.#atLimit.resolve()
+    void this.finish()
   }
 }

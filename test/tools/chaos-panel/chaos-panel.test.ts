@@ -89,8 +89,17 @@ test('the default mode survives every fault, and async replication loses message
   await moreVerified()
   for (const node of ['n0', 'n1'])
     await succeed('POST', '/chaos/faults', { fault: 'isolate', node, durationMs: 60_000 })
-  await until(({ counts }) => counts.failed > counts.sent / 4)
+  await until(({ counts }) => counts.failed > counts.sent / 2)
   expect((await finish()).verdict).toMatchObject({ safety: { status: 'passed' }, recovery: { status: 'failed' } })
+
+  // A load that is stopped during an outage continues until the healed group has recovered.
+  await succeed('POST', '/chaos/load', { messagesPerSecond: 100 })
+  await moreVerified()
+  await succeed('POST', '/chaos/faults', { fault: 'power-off', durationMs: 60_000 })
+  await until(({ counts }) => counts.failed > 0)
+  const early = await finish()
+  expect(early.verdict?.recovery.problems.filter((text) => !text.startsWith('sends acknowledged'))).toEqual([])
+  expect(early.events.at(-1)?.newLeader).toEqual(expect.any(String))
 
   // Stopping ends the faults and the load, so the nodes need not be killed.
   await succeed('POST', '/chaos/load', {})
