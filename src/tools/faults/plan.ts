@@ -110,7 +110,7 @@ export async function planFaults({ clock, access, target, faults, ...deps }: Pla
     }
     const simulated = faults.filter((fault) => simulatedActions.has(EFFECTS[fault].action))
     if (mode?.replication === 'async' || (mode?.flush === 'async' && faults.includes('power-loss')))
-      lines.push('In this mode, they can lose acknowledged messages too.')
+      lines.push('In this mode, the faults can also lose acknowledged messages of other clients.')
     const limit = (key: keyof LossLimits): number => Number(config.get(key)) || durability[key].default
     const limits = {
       maxUnflushedMs: limit('maxUnflushedMs'),

@@ -77,7 +77,7 @@ export function excusedText(excused: Readonly<Record<string, number>>): string {
     const count = excused[kind] ?? 0
     return count === 0 ? [] : `${formatNumber(count)} ${name}`
   })
-  return found.length === 0 ? '' : ` The declared loss also explains: ${found.join(', ')}.`
+  return found.length === 0 ? '' : ` Consumers noticed the loss too, as the report explains: ${found.join(', ')}.`
 }
 
 export const resultOf = (isOk: boolean): Check['result'] => (isOk ? 'ok' : 'VIOLATION')

@@ -129,7 +129,7 @@ export function lossNote({ rounds }: Verification): string {
   const saved = declared.reduce((sum, { found }) => sum + (found?.messages ?? 0), 0)
   const isInMessages = declared.every(({ isUnclean, found }) => !isUnclean && found?.unrecoverableBytes === 0)
   const bound = saved > 0 && isInMessages ? `an upper bound, ${formatNumber(saved)}` : 'an upper bound'
-  return `${formatNumber(lost)} lost is a count. "raftmq status" shows ${bound}, which includes unacknowledged sends.`
+  return `This run counted ${formatNumber(lost)} lost messages. "raftmq status" shows ${bound}, which includes unacknowledged sends.`
 }
 
 export function sendsText({ sent, acknowledged, failed, indeterminate, seconds, errors }: Verification): string {

@@ -63,7 +63,9 @@ async function followPage(context: Context, heading: string, release: Release): 
   const untilPrinted = (what: string, condition: () => boolean): Promise<void> =>
     until(what, condition, () => lines.slice(-30))
   try {
+    mkdirSync(join(home, 'raftmq-config'))
     await administer(blocksOf(PAGE, 'Create a user').join(''))
+    copyFileSync(join(home, 'raftmq-config/shop.password'), join(home, 'shop.password'))
     const exports = blocksOf(PAGE, 'Set the environment').join('')
     const printEnvironment = `'${process.execPath}' -p 'JSON.stringify(process.env)'`
     const variables = parseJson<Record<string, string>>(await runCommands(exports + printEnvironment, home, {}))

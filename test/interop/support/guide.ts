@@ -13,7 +13,7 @@ export async function runCommands(
   const commands = text
     .replaceAll('/home/rocketmq/', 'rocketmq-')
     .replaceAll('/etc/raftmq/', '')
-    .replaceAll(/^raftmq /gm, `'${process.execPath}' '${raftmqProgram()}' `)
+    .replaceAll(/^(?:npx )?raftmq /gm, `'${process.execPath}' '${raftmqProgram()}' `)
   const options = { cwd: directory, env: { ...process.env, ...env } }
   const { stdout, stderr } = await promisify(execFile)('sh', ['-ec', commands], options)
   return stdout + stderr

@@ -271,7 +271,7 @@ test('counts what a power loss excuses, so that verify reports it', async () => 
   expect(safety.status).toBe('passed')
   expect(safety.checks.find(({ name }) => name === 'skipped')).toMatchObject({ found: '1', result: 'reported' })
   expect(excusedText(report.excused)).toBe(
-    ' The declared loss also explains: 1 overwritten, 1 skipped, 1 offset regressions.',
+    ' Consumers noticed the loss too, as the report explains: 1 overwritten, 1 skipped, 1 offset regressions.',
   )
   expect(excusedText((await check(events)).excused)).toBe('')
 })
