@@ -98,7 +98,10 @@ export const limits: Workload = {
     function purgeIfDue(): void {
       if (isPurging || driver.nowMs() < dueMs) return
       isPurging = true
-      const ended = (): void => void ([dueMs, isPurging] = [driver.nowMs() + PURGE_INTERVAL_MS, false])
+      const ended = (): void => {
+        dueMs = driver.nowMs() + PURGE_INTERVAL_MS
+        isPurging = false
+      }
       checkAndPurge().then(ended, ended)
     }
 
