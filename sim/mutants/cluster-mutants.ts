@@ -69,7 +69,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a move of the MQTT state forgets how far each session has read',
-    seed: 4,
+    seed: 13,
     file: 'broker/extensions/mqtt/table',
     find: 'const session = sessionOfRow(value)',
     replace: 'const session = sessionOfRow({ ...value, cursor: 0 })',

@@ -13,7 +13,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'queueOffset counters are kept from an earlier leadership',
-    seed: 8,
+    seed: 4,
     file: 'server/node-core',
     find: 'this.counters.clear()',
     replace: 'void 0',
@@ -49,7 +49,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'acknowledgements ignore the async flush limits',
-    seed: 8,
+    seed: 11,
     file: 'store/commitlog/group-commit',
     find: 'while (this.#unflushedRatio() >= 1)',
     replace: 'while (this.#unflushedRatio() >= Infinity)',
@@ -123,7 +123,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'loss reports are not synced in async flush',
-    seed: 33,
+    seed: 34,
     file: 'broker/foundation/replication/flush-changes',
     find: 'return isEarlyAckCommand(command) ||',
     replace: 'return',
@@ -247,7 +247,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a POP acknowledgement succeeds before it is committed',
-    seed: 58,
+    seed: 2,
     file: 'broker/messaging/pop/ack',
     find: 'await deps.acks.during(key, left, () => proposer.proposeFor(owner, popChanges.ack(key, left)))',
     replace:
