@@ -411,7 +411,8 @@ export class CombinedWorkload implements Workload {
         retention === 'age' || this.#superseded.has(id) || ((delay || transaction) && this.#filtered.has(id)),
     })
     const isComplete = kind !== 'compacted' && retention !== 'age'
-    // `checkStoredOnce` has judged each loss by the mode, and the base workload holds their size to the declared bound.
+    // Async replication may lose messages. As in the other feature workloads, the size of that loss is not checked
+    // here. The simulator checks the declared bound on the messages of its base workload.
     const allowedLoss = this.#run.driver.exemptions.wasReplicationAsync
       ? { maxBytes: Infinity, bodyBytes: 0, includesCommitted: false }
       : undefined

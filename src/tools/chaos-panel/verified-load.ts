@@ -64,6 +64,7 @@ export class VerifiedLoad {
   readonly #audit: Audit
   readonly #sampler: Timer
   readonly #closed = new AbortController()
+  /** Resolved when the load has reached one of its limits, and must not wait for a recovery. */
   readonly #atLimit = deferred<void>()
   #phase: ChaosState['phase'] = 'running'
   #isSending = true
@@ -161,7 +162,10 @@ export class VerifiedLoad {
     return { sent, acknowledged, failed: failed + indeterminate, verified: found, lost, duplicated: storedTwice }
   }
 
-  /** Sends until `recovered` resolves. Then verifies the remaining messages, and judges the run. */
+  /**
+   * Keeps sending until `recovered` resolves, for at most `STOP_DELAY_MAX_MS`. Then verifies the remaining messages,
+   * and judges the run.
+   */
   async finish(recovered?: Promise<unknown>): Promise<void> {
     if (this.#phase !== 'running') return
     this.#phase = 'verifying'
