@@ -123,8 +123,9 @@ function watchStore(record: (work: Work) => void): (nowMs: number) => void {
       const startMs = running.get(context) ?? 0
       const endMs = machineMs()
       running.delete(context)
-      if (context.activity !== 'logWrite' || endMs - startMs >= SLOW_MS)
+      if (context.activity !== 'logWrite' || endMs - startMs >= SLOW_MS) {
         record({ kind: context.activity, startMs, endMs })
+      }
     },
     end: ignore,
     asyncEnd: ignore,

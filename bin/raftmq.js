@@ -16,8 +16,9 @@ if (existsSync(new URL('../scripts/setup.mjs', import.meta.url))) {
   })
   process.on('exit', (code) => {
     // npm takes the option in `npm start --nodes 1` for its own, and passes on only the value.
-    if (code === USAGE_EXIT_CODE && process.env.npm_lifecycle_event === 'start')
+    if (code === USAGE_EXIT_CODE && process.env.npm_lifecycle_event === 'start') {
       console.error('To pass options, run the command itself: npx raftmq up --help')
+    }
   })
   // npm was ended during the build, and its shell did not pass the signal on.
   if (process.env.npm_lifecycle_event !== undefined && process.ppid !== parent) process.exitCode = 1

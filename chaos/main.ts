@@ -84,8 +84,9 @@ async function main(args: readonly string[]): Promise<number> {
     return 0
   }
   if (options.list) {
-    for (const { name, family, number, hypothesis } of chosen({ ...options, long: true }))
+    for (const { name, family, number, hypothesis } of chosen({ ...options, long: true })) {
       console.log(`${name} (${family}; ${number}): ${hypothesis}`)
+    }
     return 0
   }
   const results = await run(options)

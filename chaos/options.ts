@@ -79,8 +79,9 @@ export function readOptions(args: readonly string[]): Options | 'help' {
   const flags = readFlags<Flags>(command(), args)
   if (flags === 'help') return flags
   const { scenario, family = [], smoke: isSmoke, flush, replication, rate, minutes, seed, ...rest } = flags
-  if (rest.diskHook !== undefined && (scenario?.join() !== 'everything' || family.length > 0))
+  if (rest.diskHook !== undefined && (scenario?.join() !== 'everything' || family.length > 0)) {
     throw new Error('--disk-hook needs --scenario everything, and no other scenario')
+  }
   return {
     long: false,
     list: false,

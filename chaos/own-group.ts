@@ -39,8 +39,9 @@ export const raftmq = (...args: readonly string[]) =>
 /** Kills the nodes, and empties their data directories, which may be mount points. */
 export async function destroy(nodes: readonly NodeProcess[]): Promise<void> {
   await Promise.all(nodes.map((node) => node.kill()))
-  for (const { plan } of nodes)
+  for (const { plan } of nodes) {
     for (const name of readdirSync(storeOf(plan))) rmSync(join(storeOf(plan), name), { recursive: true })
+  }
 }
 
 /** `args` are those of `raftmq backup restore`. */

@@ -32,8 +32,9 @@ export async function startTierStore(): Promise<TierStore> {
         await proxy.update({ enabled: false, ...addresses })
         return
       }
-      for (const stream of toxic.stream === undefined ? (['upstream', 'downstream'] as const) : [toxic.stream])
+      for (const stream of toxic.stream === undefined ? (['upstream', 'downstream'] as const) : [toxic.stream]) {
         await proxy.addToxic({ name: stream, type: toxic.type, stream, toxicity: 1, attributes: toxic.attributes })
+      }
     },
     heal: () => client.reset(),
     async stop() {

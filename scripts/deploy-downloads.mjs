@@ -92,8 +92,9 @@ function debianPackages(packages) {
     }
     // The package's installer would create these links.
     for (const name of packages.includes('iptables') ? ['iptables', 'ip6tables'] : []) {
-      for (const suffix of ['', '-save', '-restore'])
+      for (const suffix of ['', '-save', '-restore']) {
         symlinkSync('xtables-nft-multi', join(directory, 'usr/sbin', name + suffix))
+      }
     }
     rmSync(state, { recursive: true })
   })
@@ -166,8 +167,9 @@ function kubeRouter() {
 /** A directory with `npm-cache`, with which the image builds offline, and with the `node_modules` of an image. */
 function npmPackages() {
   return cached(`npm-${digest(readFileSync(join(root, 'package-lock.json')))}`, (directory) => {
-    for (const name of ['.npmrc', 'package.json', 'package-lock.json'])
+    for (const name of ['.npmrc', 'package.json', 'package-lock.json']) {
       copyFileSync(join(root, name), join(directory, name))
+    }
     const flags = ['--ignore-scripts', `--cache=${directory}/npm-cache`]
     run([process.execPath, npm(), 'ci', ...flags], { cwd: directory })
     run([process.execPath, npm(), 'prune', '--omit=dev', ...flags], { cwd: directory })

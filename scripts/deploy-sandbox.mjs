@@ -117,8 +117,9 @@ async function removeCgroups(cgroups) {
   ]
   const remaining = () => cgroups.filter((path) => fs.existsSync(path)).flatMap(deepestFirst)
   // A paused container cannot exit.
-  for (const path of remaining().map((each) => join(each, 'freezer.state')))
+  for (const path of remaining().map((each) => join(each, 'freezer.state'))) {
     if (fs.existsSync(path)) fs.writeFileSync(path, 'THAWED')
+  }
   for (let attempt = 0; ; attempt++) {
     try {
       for (const path of remaining()) fs.rmdirSync(path)

@@ -44,8 +44,9 @@ function installedPackages(dependencies) {
   const found = new Map()
   function visit(from, name, inherited) {
     const path = `${from}/node_modules/${name}`.replace(/^\//, '')
-    if (locked[path] === undefined && from !== '')
+    if (locked[path] === undefined && from !== '') {
       return visit(from.replace(/\/?node_modules\/(@[^/]+\/)?[^/]+$/, ''), name, inherited)
+    }
     if (locked[path] === undefined) throw new Error(`${name} is not in package-lock.json; run npm install`)
     if (found.has(path)) return
     const { version, integrity, os, peerDependencies = {}, peerDependenciesMeta = {}, ...entry } = locked[path]
@@ -54,8 +55,9 @@ function installedPackages(dependencies) {
     const license = entry.license ?? (os === undefined ? undefined : inherited)
     found.set(path, { name, version, license, integrity })
     const peers = Object.keys(peerDependencies).filter((peer) => peerDependenciesMeta[peer]?.optional !== true)
-    for (const other of [...Object.keys({ ...entry.dependencies, ...entry.optionalDependencies }), ...peers])
+    for (const other of [...Object.keys({ ...entry.dependencies, ...entry.optionalDependencies }), ...peers]) {
       visit(path, other, license)
+    }
   }
   for (const name of Object.keys(dependencies)) if (!name.startsWith('@raftmq/')) visit('', name)
   return [...found.values()]
@@ -101,9 +103,11 @@ export function writeNotices(dist) {
     return `## ${name} - ${version} (${license})\n\n${use}\n\n${read(`node_modules/${name}/LICENSE`).trim()}\n`
   }
   const inWorkers = installedPackages(IN_WORKERS).filter(({ name }) => !/^@types\/|-types$/.test(name))
-  for (const { name } of inWorkers)
-    if (!consoleNotices(dist).includes(`## ${name} - `))
+  for (const { name } of inWorkers) {
+    if (!consoleNotices(dist).includes(`## ${name} - `)) {
       appendFileSync(join(dist, CONSOLE_NOTICES), `\n${sectionOf([name, 'Used to decode Protobuf.'])}`)
+    }
+  }
   const sections = Object.entries(COPIED).map(sectionOf)
   const title =
     '# Third-party notices\n\nThis package contains the following software. Packages that npm installs have their own notices.\n'
@@ -138,8 +142,9 @@ export function sbomOf(manifest, dist) {
     one.startsWith('@raftmq/') ? { name: one, version, license } : [],
   )
   const packages = new Map([...own, ...installedPackages(dependencies)].map((one) => [purlOf(one), one]))
-  for (const one of bundledPackages(name, dist))
+  for (const one of bundledPackages(name, dist)) {
     packages.set(purlOf(one), { ...packages.get(purlOf(one)), ...one, isBundled: true })
+  }
   return {
     bomFormat: 'CycloneDX',
     specVersion: '1.5',

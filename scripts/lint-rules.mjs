@@ -49,8 +49,9 @@ const oneVariable = {
     "VariableDeclarator[id.type='ArrayPattern'], AssignmentExpression[left.type='ArrayPattern']"(node) {
       const value = node.init ?? node.right
       const list = /^TS(As|Satisfies)Expression$/.test(value?.type) ? value.expression : value
-      if (list?.type === 'ArrayExpression' && !list.elements.some((element) => element?.type === 'SpreadElement'))
+      if (list?.type === 'ArrayExpression' && !list.elements.some((element) => element?.type === 'SpreadElement')) {
         context.report({ node, message: 'Declare or assign one variable at a time.' })
+      }
     },
   }),
 }

@@ -12,10 +12,11 @@ const RELEASE = '0fdf34a91d9177bb73eba021de2193700ce3cac7'
 export function buildRevision(revision) {
   const git = ['rev-parse', '--verify', '--quiet', `${revision}^{commit}`]
   const commit = spawnSync('git', git, { cwd: root, encoding: 'utf8' }).stdout?.trim()
-  if (!commit)
+  if (!commit) {
     throw new Error(
       `the Git history of ${root} does not have ${revision}; use a full clone, or run "git fetch --unshallow"`,
     )
+  }
   return cached(commit, (directory) => {
     execFileSync('git', ['archive', `--output=${directory}/source.tar`, commit], { cwd: root })
     execFileSync('tar', ['-xf', 'source.tar'], { cwd: directory })

@@ -98,8 +98,9 @@ export async function setUp(...names) {
     }
     // Programs in the clone import the clients by name. These are copies, because not every file system has links.
     await remove('node_modules/@raftmq')
-    if (existsSync(inRoot('dist/packages')))
+    if (existsSync(inRoot('dist/packages'))) {
       await cp(inRoot('dist/packages'), inRoot('node_modules/@raftmq'), { recursive: true })
+    }
   } finally {
     await remove(`${LOCK}/${process.pid}`)
     await removeEmptyLock()
@@ -173,8 +174,9 @@ function hashOf(paths) {
   const hash = createHash('sha256')
   const add = (path, entry) => {
     if (entry.isDirectory()) {
-      for (const child of readdirSync(inRoot(path), { withFileTypes: true }))
+      for (const child of readdirSync(inRoot(path), { withFileTypes: true })) {
         if (child.name !== 'node_modules') add(`${path}/${child.name}`, child)
+      }
     } else if (paths.includes(path) || /\.(tsx?|mjs|css|svg)$|^(src|console)\/.*\.(md|html)$/.test(path)) {
       hash.update(`${path}\0`).update(readFileSync(inRoot(path)))
     }

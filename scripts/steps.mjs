@@ -110,8 +110,9 @@ export function npm() {
     join(beside, '../share/npm/bin/npm-cli.js'),
   ]
   const found = candidates.find((path) => existsSync(path))
-  if (found === undefined)
+  if (found === undefined) {
     throw new Error('npm was not found next to node; run this as an npm script (npm start, npm test)')
+  }
   return found
 }
 
@@ -150,8 +151,9 @@ export async function main(work, usage) {
   try {
     checkNodeVersion()
     if (usage !== undefined && args.includes('--help')) return console.log(usage)
-    if (usage !== undefined && args.length > 0)
+    if (usage !== undefined && args.length > 0) {
       throw new Error(`unexpected argument ${args[0]}: this script takes no options`)
+    }
     process.exitCode = (await work(args)) ?? 0
   } catch (error) {
     console.error(error instanceof Error ? error.message : error)

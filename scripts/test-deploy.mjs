@@ -83,8 +83,9 @@ async function runSuite(name, previous) {
   } catch (error) {
     return skip(`${engine} could not be downloaded: ${error.message}`)
   }
-  if (name === 'systemd' || name === 'helm-upgrade')
+  if (name === 'systemd' || name === 'helm-upgrade') {
     variables.DEPLOY_PREVIOUS = previous === undefined ? buildPreviousRelease() : buildRevision(previous)
+  }
   const before = describeHost()
   const code = await inSandbox(engine, variables, [process.execPath, script, ...args], capture)
   const after = describeHost()

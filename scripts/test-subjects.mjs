@@ -73,7 +73,8 @@ function testsOf(subject) {
   const files = readdirSync(join(root, 'test'), { recursive: true })
     .map((path) => `test/${path.replaceAll(sep, '/')}`)
     .filter((path) => path.endsWith('.test.ts') && (isInDirectory(path) || isRelated(path)))
-  if (files.length === 0)
+  if (files.length === 0) {
     throw new Error(`${subject} has no tests of its own; run npm test -- ${ownLayer ?? 'gateway'}`)
+  }
   return files.sort()
 }

@@ -41,7 +41,8 @@ await main((args) => {
     if (values.check) stale.push(path)
     else writeFileSync(join(root, path), updated)
   }
-  if (stale.length > 0)
+  if (stale.length > 0) {
     throw new Error(`${stale.join(', ')} must name version ${version}; run node scripts/version.mjs`)
+  }
   return 0
 })

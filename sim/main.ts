@@ -131,8 +131,9 @@ async function runMany(options: Options, budgetMs: number): Promise<ChunkReport>
     },
   })
   progress.end()
-  for (const { seed, rule, message } of sum.failures)
+  for (const { seed, rule, message } of sum.failures) {
     addRegressionSeed(files.seeds, seedOptions(settings, seed), `${rule}: ${message}`)
+  }
   // Shrinking takes minutes, so a run with a time budget leaves it to the replay.
   for (const { seed } of sum.failures.slice(0, options.minutes === undefined ? FAILURES_SHOWN : 0)) {
     if (sum.failures.find((each) => each.seed === seed)?.rule !== 'process') await runOne(options, seed)
@@ -141,8 +142,9 @@ async function runMany(options: Options, budgetMs: number): Promise<ChunkReport>
   console.log(
     `${scope}: ${sum.seeds} seeds from ${from}, ${hours} simulated hours, ${sum.leaders} leaders, ${sum.commits} entries`,
   )
-  for (const [name, count] of Object.entries(sum.faults))
+  for (const [name, count] of Object.entries(sum.faults)) {
     if (name.startsWith(SEEDS_WITH)) console.log(`  ${count} ${name}`)
+  }
   if (settings.isSelfTest && sum.failures.length === 0) checkActivity(scope, sum)
   if (isCampaign) console.log(tallyTables(tally, readRegressionSeeds(files.seeds)))
   return sum

@@ -63,19 +63,22 @@ async function main(args: readonly string[]): Promise<number> {
   const caught = results.flatMap(({ mutant, failures: [first] }) => (first === undefined ? [] : { mutant, ...first }))
   const moved = caught.filter(({ mutant, seed }) => seed !== mutant.seed)
   if (flags.writeSeeds === true) for (const { mutant, seed } of moved) writeSeed(mutant, seed)
-  else if (survey === undefined && moved.length > 0)
+  else if (survey === undefined && moved.length > 0) {
     console.log(
       `${moved.length} mutants were detected by a seed other than their own; --write-seeds stores the new ones`,
     )
+  }
   console.log(`mutants: ${results.length} run, ${results.length - caught.length} survived`)
   return caught.length === results.length ? 0 : 1
 }
 
 /** CI runs only the mutants of the core, so every run checks that all of them still match the compiled code. */
 function checkCompiledText(): void {
-  for (const mutant of mutants)
-    for (const edit of editsOf(mutant))
+  for (const mutant of mutants) {
+    for (const edit of editsOf(mutant)) {
       applyEdit(mutant.name, edit, readFileSync(join(tree, 'src', `${edit.file}.js`), 'utf8'))
+    }
+  }
 }
 
 /** Runs seeds until one detects the mutant, or exactly `survey` seeds. */
@@ -118,8 +121,9 @@ function writeSeed({ name }: Mutant, seed: number): void {
   for (const file of readdirSync(directory)) {
     const lines = readFileSync(join(directory, file), 'utf8').split('\n')
     const at = lines.findIndex((line) => /^ {4}name: .(.*).,$/.exec(line)?.[1] === name) + 1
-    if (at > 0 && lines[at]?.startsWith('    seed: ') === true)
+    if (at > 0 && lines[at]?.startsWith('    seed: ') === true) {
       return writeFileSync(join(directory, file), lines.with(at, `    seed: ${seed},`).join('\n'))
+    }
   }
   throw new Error(`cannot store seed ${seed} for the mutant "${name}"; put its seed on the line after its name`)
 }

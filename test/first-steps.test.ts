@@ -90,8 +90,9 @@ test('npm start runs a cluster that delivers a message and serves the console', 
   expect(await (await fetch(`http://127.0.0.1:${port + 1}`)).text()).toContain('/assets/')
   await run(`node examples/batch.mjs ${namesrv}`)
   expect(['typescript', 'oxlint', 'vitest'].filter(isInstalled)).toEqual([])
-  for (const name of ['package.json', 'package-lock.json'])
+  for (const name of ['package.json', 'package-lock.json']) {
     expect(readFileSync(join(clone, name), 'utf8')).toBe(readFileSync(join(checkout, name), 'utf8'))
+  }
 })
 
 test('verify kills the leader and passes', async () => {

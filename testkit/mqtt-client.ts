@@ -56,8 +56,9 @@ export class RawMqttClient {
         this.#packets.splice(this.#packets.indexOf(found), 1)
         return found
       }
-      if (this.socket.closed)
+      if (this.socket.closed) {
         throw new Error(`closed while waiting for ${cmd}; unread: ${JSON.stringify(this.#packets).slice(0, 500)}`)
+      }
       await new Promise<void>((resolve) => (this.#wake = resolve))
     }
   }

@@ -59,8 +59,9 @@ export function writeStockStore(root: string, messages: Iterable<StockMessage>, 
   flush(true)
   for (const [key, units] of queues) {
     const bytes = Buffer.alloc((units.length / 2 + 1) * UNIT_BYTES)
-    for (let at = 0; at < units.length; at += 2)
+    for (let at = 0; at < units.length; at += 2) {
       bytes.writeInt32BE(units[at + 1] ?? 0, bytes.writeBigInt64BE(BigInt(units[at] ?? 0), (at / 2) * UNIT_BYTES))
+    }
     mkdirSync(join(root, 'consumequeue', key), { recursive: true })
     writeFileSync(join(root, 'consumequeue', key, fileName(0)), bytes)
   }

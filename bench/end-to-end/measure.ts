@@ -53,8 +53,9 @@ export class Session {
     await generator.run('open', topic, row.mode, running.address)
     await generator.run('start', 128, 200, 16, this.#bodies(128))
     const wait = { withinMs: READY_WITHIN_MS, everyMs: POLL_MS }
-    if (!(await eventually(async () => (await generator.run('report')).delivered > 0, wait)))
+    if (!(await eventually(async () => (await generator.run('report')).delivered > 0, wait))) {
       throw new Error(`the consumer did not receive a message within ${READY_WITHIN_MS / 1_000} s`)
+    }
     let window = await generator.run('stop')
     while (window.backlog > 0) {
       await sleep(QUIET_MS)
@@ -146,8 +147,9 @@ export class Session {
   async #start(bodyBytes: number, offered: number): Promise<void> {
     const { generator, row } = this.#deps
     const isDrained = async (): Promise<boolean> => (await generator.run('report')).backlog <= this.#skipped
-    if (this.#hasBacklog && !(await eventually(isDrained, { withinMs: DRAIN_WITHIN_MS, everyMs: POLL_MS })))
+    if (this.#hasBacklog && !(await eventually(isDrained, { withinMs: DRAIN_WITHIN_MS, everyMs: POLL_MS }))) {
       await this.open()
+    }
     this.#hasBacklog = true
     await generator.run('start', bodyBytes, offered, row.inFlight, this.#bodies(bodyBytes))
   }

@@ -53,8 +53,9 @@ async function compare(bench: Bench, all: readonly System[], isGoodput: boolean)
     samples.add(`${pointName(point)}: delivered`, '/s', point.delivered)
     if (point.offered > 0) samples.add(`${pointName(point)}: p99`, 'ms', point.p99)
   }
-  for (const { title, steps } of run.curves)
+  for (const { title, steps } of run.curves) {
     for (const step of steps) samples.add(`${title}, ${step.title}: goodput`, '/s', goodputOf(step))
+  }
   if (run.measured.length > 0) notes.push(`\n${tablesOf(run.points)}`)
   if (run.curves.length > 0) notes.push(`\n${goodputTable(run.curves)}`)
   const failed = run.failures.length === 0 ? {} : { failed: run.failures.join('\n') }
@@ -146,8 +147,9 @@ class Run {
           break
         }
       }
-      for (const system of isGoodput ? systems : [])
+      for (const system of isGoodput ? systems : []) {
         await this.#turn(system, (withRow) => this.#goodput(system, withRow))
+      }
     } finally {
       await this.#deployments.close()
     }
@@ -214,8 +216,9 @@ class Run {
         this.#record(name, row, round, await session.measure(bodyBytes, this.#half(round, peak)))
       }
     }
-    for (const row of rows)
+    for (const row of rows) {
       await this.#attempt(`${name}, ${row.name}`, () => withRow(row, (session, isNew) => measure(row, session, isNew)))
+    }
   }
 
   async #goodput({ name, rows }: System, withRow: WithRow): Promise<void> {

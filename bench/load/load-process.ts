@@ -62,7 +62,8 @@ export async function runLoad(run: LoadRun): Promise<ReadonlyMap<string, LoadRes
     child.once('close', resolve)
   }).finally(() => clearTimeout(timer))
   const missing = workloads.find(({ name }) => !results.has(name))
-  if (code !== 0 || missing !== undefined)
+  if (code !== 0 || missing !== undefined) {
     throw new Error(`the load generator exited with code ${code}: ${stderr.trim()}`)
+  }
   return results
 }

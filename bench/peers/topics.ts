@@ -32,6 +32,7 @@ export async function createTopic(namesrv: string, topic: string): Promise<void>
     return responses.every(({ code }) => code === ResponseCode.SUCCESS)
   }
   const hasRoute = async (): Promise<boolean> => (await brokersOf(namesrv, topic)).has(MASTER_ID)
-  if (!(await eventually(isCreated, WAIT)) || !(await eventually(hasRoute, WAIT)))
+  if (!(await eventually(isCreated, WAIT)) || !(await eventually(hasRoute, WAIT))) {
     throw new Error(`topic ${topic} was not created within ${WAIT.withinMs / 1_000} s`)
+  }
 }

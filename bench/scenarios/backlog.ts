@@ -202,8 +202,9 @@ async function send({ bench, cluster }: Run, count: number, message: () => Outgo
       if (await eventually(() => acknowledged >= count, { withinMs: 20_000, everyMs: 10 })) return
       bench.log(`sent ${acknowledged} of ${count} messages`)
       if (acknowledged > before) progressMs = clock.monotonicMs()
-      if (clock.monotonicMs() - progressMs > STALL_MS)
+      if (clock.monotonicMs() - progressMs > STALL_MS) {
         throw new Error(`sends stalled; last error: ${errorMessage(lastError)}`)
+      }
     }
   } finally {
     isStopped = true

@@ -25,8 +25,9 @@ export const compaction: Scenario = {
     const samples = new Samples()
     try {
       await producer.start()
-      for (const keys of bench.isQuick ? [2_000] : [100_000, 1_000_000])
+      for (const keys of bench.isQuick ? [2_000] : [100_000, 1_000_000]) {
         await measure({ bench, cluster, connection, producer, samples }, keys)
+      }
       return { metrics: samples.metrics, notes: [] }
     } finally {
       await producer.close()
@@ -82,8 +83,9 @@ async function measure({ bench, cluster, connection, producer, samples }: Setup,
       Number((await admin.runtimeInfo(await leader())).get(name))
     const end = await logOffset('commitLogMaxOffset')
     // Completes the active segment.
-    for (let sent = 0; sent <= SEGMENT_BYTES; sent += 65_536)
+    for (let sent = 0; sent <= SEGMENT_BYTES; sent += 65_536) {
       await producer.send({ topic: 'Filler', body: crypto.getRandomValues(new Uint8Array(65_536)) })
+    }
     await admin.updateConfig(BROKER, { fileReservedTime: '0' })
     await connection.invoke(await leader(), { code: RequestCode.DELETE_EXPIRED_COMMITLOG })
     await admin.updateConfig(BROKER, { fileReservedTime: '72' })

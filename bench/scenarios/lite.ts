@@ -40,8 +40,9 @@ export const lite: Scenario = {
 
       async function settle(address: string, group: string, popped: readonly Popped[]): Promise<void> {
         const batches = new Map<Popped['checkpoint'], Popped[]>()
-        for (const one of popped)
+        for (const one of popped) {
           if (batches.get(one.checkpoint)?.push(one) === undefined) batches.set(one.checkpoint, [one])
+        }
         await Promise.all(
           Array.from(batches, ([checkpoint, batch]) =>
             checkpoint === undefined

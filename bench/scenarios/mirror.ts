@@ -95,15 +95,17 @@ async function measurePromotion(samples: Samples, title: string, sites: Sites, s
   // A standby that does not respond in time lists nothing.
   while ((state = (await mirrors.list()).mirrors[0])?.phase !== 'promoted') {
     if (state?.phase === 'copying') throw new Error(`the promotion was refused: ${JSON.stringify(state.promotion)}`)
-    if (clock.monotonicMs() - start.ms > PROMOTION_TIMEOUT_MS)
+    if (clock.monotonicMs() - start.ms > PROMOTION_TIMEOUT_MS) {
       throw new Error('the promotion has not completed in time')
+    }
     await sleep(clock, POLL_MS)
   }
   const end = now()
   await sending
   const promotion = state?.promotion
-  if (promotion?.carried?.scheduled !== scheduled)
+  if (promotion?.carried?.scheduled !== scheduled) {
     throw new Error(`${promotion?.carried?.scheduled} of ${scheduled} scheduled messages were carried over`)
+  }
   samples.add(`${title}: pause of writes in a promotion`, 'ms', end.ms - last.ms)
   if (scheduled === 0) return
   samples.add(`${title}: CPU time in the pause, all nodes`, 'ms', (end.cpuMicros - last.cpuMicros) / 1_000 || undefined)
@@ -117,13 +119,15 @@ export const mirror: Scenario = {
   title: 'lag of a mirror at 20,000 messages/s of 128 bytes, and the pause of its promotion',
   async run(bench) {
     const samples = new Samples()
-    for (let round = 0; round < bench.rounds; round++)
-      for (const queues of bench.isQuick ? [8] : [8, 1_000])
+    for (let round = 0; round < bench.rounds; round++) {
+      for (const queues of bench.isQuick ? [8] : [8, 1_000]) {
         await withSites(bench, queues, async (sites) => {
           const title = `${queues.toLocaleString('en-US')} queues`
           await measureLag(bench, samples, title, sites)
           await measurePromotion(samples, title, sites, 0)
         })
+      }
+    }
     return { metrics: samples.metrics, notes }
   },
 }
@@ -135,12 +139,14 @@ export const promotion: Scenario = {
     const samples = new Samples()
     const timers = bench.isQuick ? SENDS_AT_A_TIME : 100_000
     const timer = { topic: TOPIC, body: Buffer.alloc(128), delayMs: HOUR_MS }
-    for (let round = 0; round < bench.rounds; round++)
+    for (let round = 0; round < bench.rounds; round++) {
       await withSites(bench, 8, async (sites) => {
-        for (let sent = 0; sent < timers; sent += SENDS_AT_A_TIME)
+        for (let sent = 0; sent < timers; sent += SENDS_AT_A_TIME) {
           await Promise.all(Array.from({ length: SENDS_AT_A_TIME }, () => sites.producer.send(timer)))
+        }
         await measurePromotion(samples, `${timers.toLocaleString('en-US')} pending timers`, sites, timers)
       })
+    }
     return { metrics: samples.metrics, notes }
   },
 }

@@ -131,8 +131,9 @@ export const mqttFleet: Scenario = {
         await publishAll(addresses[0] ?? '', retained, topicOf, true)
         measure('with both')
         const follower = cluster.nodes.find((node) => node !== cluster.leader)
-        if (follower !== undefined)
+        if (follower !== undefined) {
           samples.add('restart of a follower', 'ms', await timeRestart(cluster, follower, 'kill'))
+        }
         measure('after the restart')
         // MQTT 3.1.1 does not report that a message was not retained.
         const client = await connectSession(addresses[0] ?? '', 'reader')

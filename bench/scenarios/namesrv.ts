@@ -68,8 +68,9 @@ export const namesrv: Scenario = {
     const measure = async (name: string, operations: number, run: () => Promise<unknown>): Promise<void> => {
       const before = cpuMicrosOf(pid)
       await run()
-      if (before !== undefined)
+      if (before !== undefined) {
         samples.add(`${name}, CPU`, 'ms', ((cpuMicrosOf(pid) ?? 0) - before) / 1_000 / operations)
+      }
     }
     const registerAll = async (some: typeof nodes, term: number): Promise<void> => {
       await Promise.all(some.map(({ group, node, client }) => invoke(client, registration(group, node, term))))

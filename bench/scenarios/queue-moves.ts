@@ -38,8 +38,9 @@ export const queueMoves: Scenario = {
 const count = (value: number): string => value.toLocaleString('en-US')
 
 async function inBatches(total: number, run: (at: number) => Promise<unknown>): Promise<void> {
-  for (let from = 0; from < total; from += 1_000)
+  for (let from = 0; from < total; from += 1_000) {
     await Promise.all(Array.from({ length: Math.min(1_000, total - from) }, (_, at) => run(from + at)))
+  }
 }
 
 async function measure({ isQuick, rounds }: Bench, connection: AdminConnection, producer: Producer): Promise<Samples> {
@@ -52,8 +53,9 @@ async function measure({ isQuick, rounds }: Bench, connection: AdminConnection, 
   async function move(topic: string, queueCount: number, brokerName: string): Promise<number> {
     const startMs = clock.monotonicMs()
     await admin.moveQueues(Array.from({ length: queueCount }, (_, queueId) => ({ topic, queueId, brokerName })))
-    while ((await admin.staticTopics({ topic }))[0]?.queues.some(({ movingTo }) => movingTo !== undefined) === true)
+    while ((await admin.staticTopics({ topic }))[0]?.queues.some(({ movingTo }) => movingTo !== undefined) === true) {
       await sleep(clock, 50 + queueCount)
+    }
     return clock.monotonicMs() - startMs
   }
 

@@ -286,8 +286,9 @@ async function retry(attempt: () => Promise<unknown>, everyMs = 20): Promise<voi
     try {
       return void (await attempt())
     } catch (error) {
-      if (clock.monotonicMs() > deadlineMs)
+      if (clock.monotonicMs() > deadlineMs) {
         throw new Error(`gave up after ${TIMEOUT_MS} ms: ${errorMessage(error)}`, { cause: error })
+      }
     }
     await sleep(clock, everyMs)
   }

@@ -42,8 +42,9 @@ export const restart: Scenario = {
   async run(bench) {
     const logBytes = bench.isQuick ? 5e7 : 5e9
     const { bavail, bsize } = statfsSync(bench.dir)
-    if (bavail * bsize < 4 * logBytes)
+    if (bavail * bsize < 4 * logBytes) {
       return { skipped: `needs ${(4 * logBytes) / 1e9} GB of free space in ${bench.dir}` }
+    }
     return withGroup(bench, {}, async (cluster) => {
       const samples = new Samples()
       const fill = saturating('fill', { bodyBytes: 32_768, warmSeconds: 0, seconds: 2 })

@@ -30,12 +30,13 @@ export const tenants: Scenario = {
   title: `a tenant at ${LIGHT_PER_SECOND} messages/s beside one that saturates the group, 128 B, sync flush`,
   async run(bench) {
     const samples = new Samples()
-    for (let round = 1; round <= bench.rounds; round++)
+    for (let round = 1; round <= bench.rounds; round++) {
       await withGroup(
         bench,
         { properties: () => properties, environment: () => ({ RAFTMQ_CLUSTER_SECRET: PASSWORD.repeat(4) }) },
         (cluster) => measure(bench, cluster, samples),
       )
+    }
     return { metrics: samples.metrics, notes: [] }
   },
 }
@@ -75,8 +76,9 @@ async function measure(bench: Bench, cluster: ProcessCluster, samples: Samples):
     const alone = await run(light)
     samples.add('light tenant alone: p99', 'ms', alone.p99)
     for (const variant of ['no quota', `a quota of ${QUOTA_PER_SECOND}/s`]) {
-      if (variant !== 'no quota')
+      if (variant !== 'no quota') {
         await admin.setQuota({ type: 'user', name: heavy.name, messagesPerSecond: QUOTA_PER_SECOND })
+      }
       const isSaturated = deferred<void>()
       const [flood, beside] = await Promise.all([
         run({ ...heavy, seconds: light.warmSeconds + light.seconds + OVERLAP_SECONDS }, () => isSaturated.resolve()),

@@ -62,12 +62,13 @@ export const tier: Scenario = {
       return values[values.length >>> 1] ?? Number.NaN
     }
     for (const { name } of setups.slice(1)) {
-      for (const metric of ['replay', 'send p99', 'send p99 during a replay'])
+      for (const metric of ['replay', 'send p99', 'send p99 during a replay']) {
         samples.add(
           `${name}: ${metric}, relative to the log`,
           '×',
           median(`${name}: ${metric}`) / median(`${LOCAL}: ${metric}`),
         )
+      }
       samples.add(`${name}: extra memory`, 'MB', median(`${name}: peak RSS`) - median(`${LOCAL}: peak RSS`))
     }
     const notes = [
@@ -111,8 +112,9 @@ async function measure(
   const sends = paced(`${name}: sends`, SENDS_PER_SECOND, { bodyBytes: BODY_BYTES, seconds: SEND_SECONDS })
   const send = () => runWorkload(bench, cluster, sends, SENT)
   try {
-    for (const topic of [REPLAYED, SENT])
+    for (const topic of [REPLAYED, SENT]) {
       await updateTopic(connection.invoke, await leader(), { topic, queues: 16 }, tierUrl === undefined ? {} : YEAR)
+    }
     const backlog = bench.isQuick ? BACKLOG_MESSAGES / 20 : BACKLOG_MESSAGES
     await fill(namesrv, REPLAYED, backlog)
     const backlogEnd = Number((await admin.runtimeInfo(await leader())).get('commitLogMaxOffset'))
@@ -122,8 +124,9 @@ async function measure(
       await deleteExpired(connection.invoke, await leader())
       return tierStateOf(await admin.runtimeInfo(await leader())).logStart >= backlogEnd
     }
-    if (tierUrl !== undefined && !(await eventually(isOnlyTiered, { withinMs: 120_000, everyMs: 500 })))
+    if (tierUrl !== undefined && !(await eventually(isOnlyTiered, { withinMs: 120_000, everyMs: 500 }))) {
       throw new Error(`${name}: the backlog was not uploaded and deleted from the log`)
+    }
     for (let round = 0; round < bench.rounds; round++) {
       const report = await replay()
       const received = numberAt(report, 'messages')

@@ -22,8 +22,9 @@ async function compile(dir: string, source: string, ...options: string[]): Promi
 /** Why this machine cannot run the deployed layout, or undefined if it can. */
 export function missingForDeployed(): string | undefined {
   const probe = 'cc --version && ip tuntap add dev probe mode tun && ip rule add pref 1 lookup main'
-  if (spawnSync('unshare', ['--net', 'sh', '-c', probe]).status !== 0)
+  if (spawnSync('unshare', ['--net', 'sh', '-c', probe]).status !== 0) {
     return 'it needs root on Linux, iproute2, TUN devices and a C compiler'
+  }
   return hasHaproxy() ? undefined : 'it needs HAProxy; run node scripts/haproxy.mjs'
 }
 

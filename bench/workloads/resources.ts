@@ -52,8 +52,9 @@ export async function createResources(admin: AdminConnection, name: string, row:
       admin.leader(await admin.brokerOf('broker-a'), { code, body: Buffer.from(JSON.stringify(body)) }),
     )
   const isFifo = row.name === 'grpc-fifo'
-  for (const groupName of groups)
+  for (const groupName of groups) {
     await send(RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, { groupName, consumeMessageOrderly: isFifo })
+  }
   await send(RequestCode.UPDATE_AND_CREATE_TOPIC_LIST, {
     topicConfigList: topics.map((topicName) => ({
       topicName,
@@ -68,6 +69,7 @@ export async function createResources(admin: AdminConnection, name: string, row:
     await send(RequestCode.SET_MESSAGE_REQUEST_MODE, mode)
   }
   const last = topics.at(-1) ?? ''
-  if (!(await eventually(async () => (await admin.route(last)) !== undefined, WAIT)))
+  if (!(await eventually(async () => (await admin.route(last)) !== undefined, WAIT))) {
     throw new Error(`topic ${last} has no route after ${WAIT.withinMs / 1_000} s`)
+  }
 }

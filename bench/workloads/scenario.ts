@@ -62,8 +62,9 @@ export const workloads: Scenario = {
       else if (!(await measureLayout(bench, plan, record))) failures.push(`${layout}: see the errors above`)
     }
     const samples = new Samples()
-    for (const { layout, system, row, outcome } of cells)
+    for (const { layout, system, row, outcome } of cells) {
       if (typeof outcome !== 'string') samples.add(`${layout}, ${system}, ${row}: delivered`, '/s', outcome.delivered)
+    }
     const failed = failures.length === 0 ? {} : { failed: failures.join('; ') }
     return { metrics: samples.metrics, notes: [...notes, `\n${tablesOf(cells)}`], ...failed }
   },
@@ -88,8 +89,9 @@ async function measureLayout({ children }: Bench, plan: Plan, record: (cell: Cel
   const [command = '', ...args] = plan.layout === 'deployed' ? ['unshare', '--net', ...program] : program
   const child = children.start(command, args, { stdio: ['ignore', 'pipe', 'inherit'] })
   const closed = once(child, 'close')
-  if (child.stdout !== null)
+  if (child.stdout !== null) {
     for await (const line of createInterface({ input: child.stdout })) record(Cell.parse(JSON.parse(line)))
+  }
   await closed
   return child.exitCode === 0
 }

@@ -184,8 +184,9 @@ export class Session {
     const micros = cpu.end(report.acknowledged)
     const compilingPercent = compiling()
     if (profileDir !== undefined) await this.#saveProfiles(profileDir, row, brokers)
-    if (leaderPid === undefined || leaderPid !== (await system.leaderPid()))
+    if (leaderPid === undefined || leaderPid !== (await system.leaderPid())) {
       throw new Error('the group did not keep one leader during the measurement')
+    }
     return {
       sent: report.acknowledged / report.seconds,
       delivered: report.delivered / report.seconds,

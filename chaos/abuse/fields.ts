@@ -81,8 +81,9 @@ export async function tryEveryField(caller: Caller, { subject, maySucceed }: Exp
       }
     }
   }
-  if (violations.length > 0)
+  if (violations.length > 0) {
     throw new Error([`${violations.length} violations`, ...violations.slice(0, VIOLATIONS_SHOWN)].join('\n  '))
+  }
   return `${requests} requests of ${clientOperations.length} operations, ${successes} successful`
 }
 

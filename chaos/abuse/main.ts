@@ -136,8 +136,9 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
     ["shop, in another tenant's group", shop, { subject: subject('shop', HONEST_NAME), maySucceed: 'own' }],
     ['shop', shop, { subject: subject('shop', 'shop'), maySucceed: 'own' }],
   ]
-  for (const [name, user, expectation] of fields)
+  for (const [name, user, expectation] of fields) {
     await attack(`every field as ${name}`, () => connect(user, (caller) => tryEveryField(caller, expectation)))
+  }
 
   const fuzzer = await RequestFuzzer.load()
   for (const user of [nobody, shop]) {
@@ -214,8 +215,9 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
       const filled: string[] = []
       // Filling one table uses up the share of the total, so the order decides what the others get.
       const first = seed % filledTables.length
-      for (const budget of [...filledTables.slice(first), ...filledTables.slice(0, first)])
+      for (const budget of [...filledTables.slice(first), ...filledTables.slice(0, first)]) {
         filled.push(await fillTable(tenant, budget, false, cacheBytesMax))
+      }
       return `${filled.join(', ')}; ${await serveHonestTenant()}`
     }),
   )

@@ -155,8 +155,9 @@ export function* variantsOf(
     }
     case 'tuple': {
       const items = description.items.map((item) => valid(item))
-      for (const [at, item] of description.items.entries())
+      for (const [at, item] of description.items.entries()) {
         yield* within(item, `${at}`, (value) => items.with(at, value))
+      }
       return
     }
     case 'record': {

@@ -121,8 +121,9 @@ export function fillTable(tenant: Tenant, budget: string, mustGrow: boolean, cac
     const { refusal, failure, bytes } = await (isCache
       ? repeat(step, measure, CACHE_STALLED_ROUNDS_MAX, cacheBytesMax)
       : repeat(step, measure, STALLED_ROUNDS_MAX))
-    if ((refusal === undefined && !isCache) || (mustGrow && bytes === 0))
+    if ((refusal === undefined && !isCache) || (mustGrow && bytes === 0)) {
       throw new Error(`${budget} stopped at ${bytes} bytes: ${errorMessage(refusal ?? failure ?? 'without an error')}`)
+    }
     return `${budget} ${Math.round(bytes / 1_024)} KiB`
   })
 }
@@ -160,8 +161,9 @@ export function fillCompactedTopics(tenant: Tenant, other: Tenant): Promise<stri
     const { refusal, failure, bytes } = await repeat(step, measure, STALLED_ROUNDS_MAX)
     const budgets = await tenant.admin.call('getUsage', { maxOwners: 0 })
     const total = budgets.find(({ name }) => name === 'compactedMessages')?.bytes ?? Infinity
-    if (refusal === undefined || total > 0.75 * COMPACTED_BYTES_MAX)
+    if (refusal === undefined || total > 0.75 * COMPACTED_BYTES_MAX) {
       throw new Error(`compacted topics hold ${total} bytes: ${errorMessage(refusal ?? failure ?? 'without an error')}`)
+    }
     await other.connect(async (honest) => sendKeyed(honest, await create(honest, other), 'k'))
     return `compactedMessages ${Math.round(bytes / 1_024)} KiB`
   })
@@ -189,8 +191,9 @@ export function fillLogicalQueues(tenant: Tenant, other: Tenant): Promise<string
     await send('first')
     const measure = async (): Promise<number> => (await usageOf(tenant)).get('logicalQueues') ?? 0
     const { refusal, failure, bytes } = await repeat(send, measure, STALLED_ROUNDS_MAX)
-    if (refusal === undefined)
+    if (refusal === undefined) {
       throw new Error(`logical queues hold ${bytes} bytes: ${errorMessage(failure ?? 'without an error')}`)
+    }
     await send('first')
     await other.connect(async (honest) => (await sender(honest, other))('k'))
     return `logicalQueues ${Math.round(bytes / 1_024)} KiB`
@@ -241,10 +244,11 @@ export const fillPendingMessages =
       await deleteOwnTopics(tenant)
       // A send that the log refused is charged until the next measurement, so a few more may fit now.
       const bytes = await fill()
-      if (bytes < acknowledged * PENDING_BODY_BYTES)
+      if (bytes < acknowledged * PENDING_BODY_BYTES) {
         throw new Error(
           `after deleting its topic, the tenant is charged only ${bytes} bytes of ${budget} for ${acknowledged} messages`,
         )
+      }
       await other.connect(async (honest) => (await sender(honest, other))())
       return `${budget} ${Math.round(bytes / 1_024)} KiB`
     })

@@ -73,8 +73,9 @@ const popsOf =
       const group = await createGroup(caller, padded(`${topic}-${key}`, 120))
       const pop = { topic, group, ordered, maxCount: ordered ? 32 : 1, invisibleMs: HOUR_MS, initMode: 'min' } as const
       const attemptId = ordered ? padded(key, 1_024) : undefined
-      for (let round = 0; round < (ordered ? 1 : 4); round++)
+      for (let round = 0; round < (ordered ? 1 : 4); round++) {
         await Promise.all(times(16, (queueId) => caller.call('pop', { queueId, attemptId, ...pop })))
+      }
     }
   }
 
@@ -133,8 +134,9 @@ const sessionsOf =
         actions: actions(`${gateway}/${key}`),
         ...connection,
       })
-      if (rejections.some(([, reason]) => reason !== 'notAuthorized'))
+      if (rejections.some(([, reason]) => reason !== 'notAuthorized')) {
         throw brokerError('BROKER_LIMIT_EXCEEDED', 'an MQTT packet was refused with quotaExceeded')
+      }
     }
   }
 

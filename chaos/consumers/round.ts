@@ -217,8 +217,9 @@ export class ConsumerRound {
     const id = parseWorkloadBody(this.#topic, body)
     if (id === undefined) return
     group.heard.add(id.producer)
-    if (group.isSubscribed)
+    if (group.isSubscribed) {
       this.#append({ type: 'delivered', atMs: clock.monotonicMs(), group: group.name, ...id, ...position })
+    }
   }
 
   #subscribe(group: Group): void {

@@ -112,9 +112,11 @@ class AmqpWire extends Wire {
       this.settleAll(`${FAILED} ${outcomeOf(frame.composite(0))}`)
       this.close()
     }
-    if (name === 'detach')
-      for (const event of ['attach', 'flow', 'detach', 'transfer'])
+    if (name === 'detach') {
+      for (const event of ['attach', 'flow', 'detach', 'transfer']) {
         this.settle(`${event} ${frame.uint(0)}`, outcomeOf(frame.composite(2)))
+      }
+    }
     if (name === 'transfer' && frame.uint(1) !== none) {
       this.settle(`transfer ${frame.uint(0)}`, OK)
       const { settlement } = this
@@ -125,8 +127,9 @@ class AmqpWire extends Wire {
     const first = frame.requiredUint(1)
     const state = frame.composite(4)
     if (state?.name === 'declared') this.#transactionId = state.bytes(0)
-    for (let id = first; id <= (frame.uint(2) ?? first); id++)
+    for (let id = first; id <= (frame.uint(2) ?? first); id++) {
       this.settle(`delivery ${id}`, state?.name === 'rejected' ? outcomeOf(state.composite(0)) : OK)
+    }
   }
 }
 

@@ -59,8 +59,9 @@ export class Corpus {
 
   add(input: Input, results: readonly StepResult[], runMs: number): void {
     const offer = (key: string, score: number, at: number): void => {
-      if (score > (this.#elites.get(key)?.score ?? -1))
+      if (score > (this.#elites.get(key)?.score ?? -1)) {
         this.#elites.set(key, { score, runMs, input: { ...input, steps: input.steps.slice(0, at + 1) } })
+      }
     }
     for (const [at, result] of results.entries()) {
       const kind = `${result.action} ${result.outcome === OK}`

@@ -55,8 +55,9 @@ function* sitesOf(gene: Gene, path = '', replace = (other: Gene): Gene => other)
   yield { gene, path, replace }
   if (gene.kind === 'encoded') yield* sitesOf(gene.gene, `${path}>`, (other) => replace({ ...gene, gene: other }))
   if (gene.kind === 'list') {
-    for (const [at, [item, count]] of gene.items.entries())
+    for (const [at, [item, count]] of gene.items.entries()) {
       yield* sitesOf(item, `${path}[]`, (other) => replace({ ...gene, items: gene.items.with(at, [other, count]) }))
+    }
   }
   if (gene.kind !== 'object') return
   for (const [name, field] of Object.entries(gene.fields)) {
@@ -208,15 +209,17 @@ export class Breeder {
         ),
       }
     }
-    if (roll < 0.18)
+    if (roll < 0.18) {
       return { ...input, steps: [...steps.slice(0, at + 1), ...other.steps.slice(-random.integer(1, 2))] }
+    }
     if (roll < 0.26 && at < steps.length - 1) return { ...input, steps: steps.toSpliced(at, 1) }
     if (roll < 0.28) return { ...input, attributes: pick(random, TOPIC_KINDS) }
     if (roll < 0.31) return { ...input, queues: pick(random, QUEUE_COUNTS) }
     const isRepeatable = /store|other/.test(roleOf(step.action) ?? '')
     if (roll > 0.85 && step.size < 1 && isRepeatable) return { ...input, steps: steps.with(at, { ...step, size: 1 }) }
-    if (roll < 0.38 && isRepeatable)
+    if (roll < 0.38 && isRepeatable) {
       return { ...input, steps: steps.with(at, { ...step, times: anyCount(random, timesMax(step.action)) }) }
+    }
     return { ...input, steps: steps.with(at, this.#mutateStep(step, input.attributes, other.steps)) }
   }
 
@@ -260,10 +263,12 @@ export class Breeder {
     const { runs, grammar, bytesMax } = gene
     const at = random.integer(1, Math.max(1, runs.length - 2))
     const run = runs.length > 2 ? runs[at] : undefined
-    if (roll < (weightOf(grammar) < 1 ? 0.9 : 0.15))
+    if (roll < (weightOf(grammar) < 1 ? 0.9 : 0.15)) {
       return { ...gene, runs: [...runs.slice(0, -1), anySeed(random, grammar)] }
-    if (run === undefined || (roll < 0.4 && runs.length < 8))
+    }
+    if (run === undefined || (roll < 0.4 && runs.length < 8)) {
       return { ...gene, runs: runs.toSpliced(random.integer(1, runs.length - 1), 0, anyRun(random, grammar, bytesMax)) }
+    }
     if (roll < 0.5) return { ...gene, runs: runs.toSpliced(at, 1) }
     if (roll < 0.65) return { ...gene, runs: runs.with(at, withCount(anyRun(random, grammar, bytesMax), run[1])) }
     return { ...gene, runs: runs.with(at, withCount(run, this.#scaled(run[1], bytesMax))) }
@@ -278,15 +283,18 @@ export function* simplifications(input: Input): Iterable<Input> {
   if (input.queues > 1) yield { ...input, queues: 1 }
   for (const [at, step] of steps.entries()) {
     if (step.times > 1) yield { ...input, steps: steps.with(at, { ...step, times: 1 }) }
-    for (const site of sitesOf(step.gene))
-      for (const gene of simplerGenes(site.gene))
+    for (const site of sitesOf(step.gene)) {
+      for (const gene of simplerGenes(site.gene)) {
         yield { ...input, steps: steps.with(at, { ...step, gene: site.replace(gene) }) }
+      }
+    }
   }
 }
 
 function* simplerGenes(gene: Gene): Iterable<Gene> {
-  if (gene.kind === 'text')
+  if (gene.kind === 'text') {
     for (let at = 1; at < gene.runs.length - 1; at++) yield { ...gene, runs: gene.runs.toSpliced(at, 1) }
+  }
   if (gene.kind !== 'list') return
   for (const [at, [item, count]] of gene.items.entries()) {
     if (gene.items.length > 1) yield { ...gene, items: gene.items.toSpliced(at, 1) }
@@ -300,10 +308,12 @@ const timesText = (count: number): string => (count > 1 ? `*${count}` : '')
 export function summaryOf(gene: Gene): string {
   if (gene.kind === 'choice' || gene.kind === 'number') return JSON.stringify(gene.value)
   if (gene.kind === 'encoded') return summaryOf(gene.gene)
-  if (gene.kind === 'list')
+  if (gene.kind === 'list') {
     return `[${gene.items.map(([item, count]) => summaryOf(item) + timesText(count)).join(', ')}]`
-  if (gene.kind === 'text')
+  }
+  if (gene.kind === 'text') {
     return gene.runs.flatMap(([open, count]) => (open === '' ? [] : JSON.stringify(open) + timesText(count))).join('+')
+  }
   const fields = Object.entries(gene.fields).filter(([name]) => !gene.omitted.includes(name))
   return `{${fields.map(([name, field]) => `${name}: ${summaryOf(field)}`).join(', ')}}`
 }

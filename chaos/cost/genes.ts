@@ -152,8 +152,9 @@ export class Expansion {
 
   #text(runs: readonly Run[], bytesMax: number, position: number): string {
     let bytes = 0
-    for (const [open, count, close = ''] of runs)
+    for (const [open, count, close = ''] of runs) {
       bytes += count * Buffer.byteLength(this.#fill(open + close, position, count))
+    }
     const scale = Math.min(1, Math.max(0, Math.min(bytesMax, this.#bytesLeft)) / Math.max(1, bytes))
     let start = ''
     let end = ''

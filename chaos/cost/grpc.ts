@@ -37,8 +37,9 @@ function outcomeOf(method: string, bytes: Buffer, { names }: Client): string | u
     const { status, message, entries }: Partial<Reply> = methodNamed(method).response.decode(
       bytes.subarray(at + 5, end),
     )
-    for (const [name, value] of Object.entries({ ...entries?.[0], ...message?.systemProperties }))
+    for (const [name, value] of Object.entries({ ...entries?.[0], ...message?.systemProperties })) {
       if (typeof value === 'string' && /Handle$|Id$/.test(name)) names.set(name, value)
+    }
     if (status) {
       const isInternal = status.code === Code.INTERNAL_SERVER_ERROR
       outcome =

@@ -41,8 +41,9 @@ function descriptionOf(
   if (type === 'boolean') return { kind: 'boolean' }
   if (type === 'array') return { kind: 'list', item: descriptionOf(schema.items), max: schema.maxItems ?? Infinity }
   if (type !== 'object') return { kind: 'number', min: schema.minimum ?? 0, max: Infinity, isInteger: true }
-  if (properties === undefined)
+  if (properties === undefined) {
     return { kind: 'record', key: { kind: 'unknown' }, item: descriptionOf(schema.additionalProperties), max: Infinity }
+  }
   const fields = Object.entries(properties).map(([name, field]): [string, Description] => {
     const value = descriptionOf(field)
     return [name, required.includes(name) ? value : { kind: 'optional', value }]

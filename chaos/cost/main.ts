@@ -133,12 +133,13 @@ async function search(dir: string): Promise<void> {
     if (brief) return undefined
     const parser = pick(random, parserActions)
     const parsed = corpus.chooseForParser(random, parser.name)
-    if (parserCpuMs < PARSER_SHARE * cpuMs())
+    if (parserCpuMs < PARSER_SHARE * cpuMs()) {
       return breeder.forParser(
         parser,
         chance(random, FRESH_SHARE) ? undefined : parsed,
         corpus.chooseForParser(random, parser.name),
       )
+    }
     const [parent, other] = chance(random, FRESH_SHARE) ? [] : [corpus.choose(random), corpus.choose(random)]
     const input = parent === undefined || other === undefined ? breeder.generate() : breeder.mutate(parent, other)
     return parsed !== undefined && chance(random, GRAFT_SHARE) ? breeder.graft(input, parsed) : input

@@ -62,8 +62,9 @@ export const maintenanceActions: readonly Action[] = [
       bornTimestamp: 0,
       flag: 0,
     }
-    for (let bytes = 0; bytes < SEGMENT_BYTES; bytes += PADDING_BYTES)
+    for (let bytes = 0; bytes < SEGMENT_BYTES; bytes += PADDING_BYTES) {
       await target.asAdmin({ code: RequestCode.SEND_MESSAGE, header, body: Buffer.alloc(PADDING_BYTES) })
+    }
     await sleep(systemClock, 1_200)
     await configure(0)
     await target.asAdmin({ code: RequestCode.DELETE_EXPIRED_COMMITLOG })

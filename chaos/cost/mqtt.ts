@@ -83,8 +83,9 @@ class MqttWire extends Wire {
     const reply = (first: number, idAt: number): void =>
       this.write(Buffer.of(first, 2, head[idAt] ?? 0, head[idAt + 1] ?? 0))
     if (type === Type.connack) this.settle('connack', reason(head[at + 1]) ?? OK)
-    if (type === Type.publish && (flags & 6) !== 0)
+    if (type === Type.publish && (flags & 6) !== 0) {
       reply((flags & 4) === 0 ? 0x40 : 0x50, at + 2 + head.readUInt16BE(at))
+    }
     if (type === Type.pubrec) reply(0x62, at)
     if (type === Type.pubrel) reply(0x70, at)
     if (type === Type.puback || type === Type.pubrec) this.#refusal ??= reason(head[at + 2])

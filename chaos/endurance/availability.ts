@@ -43,16 +43,18 @@ export class GapWatch {
 
   /** Call it much more often than every `STALL_MS`. */
   poll(nowMs: number): void {
-    if (this.#streams.length > 0 && nowMs - this.#polledMs > STALL_MS)
+    if (this.#streams.length > 0 && nowMs - this.#polledMs > STALL_MS) {
       this.disruptions.push({
         name: 'a stall of the clients',
         broker: undefined,
         startMs: this.#polledMs,
         endMs: nowMs,
       })
+    }
     this.#polledMs = nowMs
-    for (const stream of this.#streams)
+    for (const stream of this.#streams) {
       if (stream.count < stream.workload.counts[COUNTERS[stream.activity]]) this.#endGap(stream, nowMs)
+    }
   }
 
   /** Ends the open gaps. Idempotent. */

@@ -21,10 +21,11 @@ export async function progress(workloads: Workloads, count: number, timeoutMs: n
 
 /** Reads the topics of finished workloads again. */
 export async function audit(workloads: Workloads, reader: string, { connection }: Site): Promise<void> {
-  for (const workload of workloads)
+  for (const workload of workloads) {
     await workload.audit(reader, connection).catch((error: unknown) => {
       throw new Error(`${workload.description}, ${reader}: ${errorMessage(error)}`, { cause: error })
     })
+  }
 }
 
 const endOf = async ({ admin }: Site, topic: string): Promise<number> =>
@@ -36,7 +37,8 @@ export async function mirrorCaughtUp({ primary, standby }: Sites, workloads: Wor
     const { mirrors } = await new MirrorAdmin(standby.connection).list()
     const problems = mirrors.flatMap((mirror) => mirror.progress.problems)
     if (problems.length > 0) throw new Error(problems.map(({ message }) => message).join('; '))
-    for (const { topic } of workloads)
+    for (const { topic } of workloads) {
       if ((await endOf(standby, topic)) !== (await endOf(primary, topic))) throw new Error(`${topic} lags`)
+    }
   })
 }

@@ -40,8 +40,9 @@ async function fill(site: Site, topic: string, prefix: string, count: number): P
   const producer = new Producer({ ...site.access, namesrv: site.namesrv })
   try {
     await producer.start()
-    for (const body of bodies)
+    for (const body of bodies) {
       await repeat(`${body} is sent`, () => producer.send({ topic, body, queue, properties: { PADDING } }))
+    }
   } finally {
     await producer.close()
   }
@@ -79,9 +80,9 @@ async function promoteRecreatedTopic({ sites, round, recoverWithinMs }: EpisodeD
   await until('the mirror is promoted', async () => {
     const { mirrors: parts, unavailable } = await mirrors.list(name)
     const copying = parts.filter(({ phase }) => phase === 'copying')
-    if (copying.some(({ progress }) => progress.problems.some(({ kind }) => kind === 'recreated')))
+    if (copying.some(({ progress }) => progress.problems.some(({ kind }) => kind === 'recreated'))) {
       await mirrors.resync(name, { isDryRun: false })
-    else if (copying.length > 0) await mirrors.promote(name, false)
+    } else if (copying.length > 0) await mirrors.promote(name, false)
     return unavailable.length === 0 && parts.every(({ phase }) => phase === 'promoted')
   })
   await expectStored(standby, name, bodies)

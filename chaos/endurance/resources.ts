@@ -41,8 +41,9 @@ export async function fillAuditLog({ connection }: Site): Promise<void> {
   const request = { code: RaftmqCode.DELETE_ROWS, body: RowKeys.encode({ budget: 'offsets', keys: [] }) }
   const writers = (await connection.brokersOf({})).flatMap((group) =>
     Array.from({ length: AUDIT_WRITERS }, async () => {
-      for (let count = 0; count < POOL_CAPACITY.administrators / AUDIT_WRITERS; count++)
+      for (let count = 0; count < POOL_CAPACITY.administrators / AUDIT_WRITERS; count++) {
         await repeat('the audit log is filled', () => connection.leader(group, request))
+      }
     }),
   )
   await Promise.all(writers)
@@ -71,8 +72,9 @@ export async function sampleResources(usage: Usage, { primary, standby, tierDir 
   const tables = await rowsByTable(first)
   if (tables !== undefined) usage.addRows("rows in the first node's tables between rounds", tables)
   const rows = new Map<string, number>()
-  for (const budget of await sampleBudgets(usage, primary))
+  for (const budget of await sampleBudgets(usage, primary)) {
     rows.set(budget.name, (rows.get(budget.name) ?? 0) + budget.rows)
+  }
   if (rows.size > 0) usage.addRows("rows in the leaders' budgets between rounds", rows)
 }
 

@@ -141,8 +141,9 @@ export class EnduranceRound {
     await this.#clear()
     await this.#runEpisode()
     count('checks: bystander workloads')
-    for (const { combination } of this.workloads)
+    for (const { combination } of this.workloads) {
       for (const feature of ['all', ...featuresOf(combination)]) count(`combinations: ${feature}`)
+    }
     rmSync(this.#dir, { recursive: true })
   }
 
@@ -215,11 +216,12 @@ export class EnduranceRound {
     const fork = (): Random => seededRandom(random.integer(0, 2 ** 30))
     const ended = new AbortController()
     const meanwhile = async (own: Random, name: string, request: (random: Random) => Promise<unknown>) => {
-      for (; !ended.signal.aborted; await sleep(own.integer(300, 2_000)))
+      for (; !ended.signal.aborted; await sleep(own.integer(300, 2_000))) {
         await request(own).then(
           () => count(name),
           () => undefined,
         )
+      }
     }
     const activities = workloads.flatMap(({ topic, combination: { placement, kind } }) => {
       const move = (own: Random) =>
@@ -274,8 +276,9 @@ export class EnduranceRound {
       await heal()
     } finally {
       // The primary must not depend on its standby.
-      if (this.#primary.groups.includes(cluster))
+      if (this.#primary.groups.includes(cluster)) {
         this.gaps.disruptions.push({ name, broker: last.plan.broker, startMs, endMs: clock.monotonicMs() })
+      }
     }
     count(`${isPartial ? 'partial failures' : 'faults'}: ${name}`)
     await cluster.waitUntilServing(recoverWithinMs)

@@ -44,8 +44,9 @@ export async function runEndurance(dir: string, request: RunRequest): Promise<Ou
 
   function addStockResults({ stockResults }: EnduranceRound): void {
     for (const { name, acknowledged, failedSends, duplicates, sendGapMs, deliveryGapMs } of stockResults) {
-      for (const [item, amount] of Object.entries({ acknowledged, failed: failedSends, redelivered: duplicates }))
+      for (const [item, amount] of Object.entries({ acknowledged, failed: failedSends, redelivered: duplicates })) {
         count(`stock client ${name}: ${item}`, amount)
+      }
       for (const [activity, gapMs] of Object.entries({ sends: sendGapMs, deliveries: deliveryGapMs })) {
         const key = `stock client ${name}: longest gap in ${activity} (ms)`
         totals.set(key, Math.max(totals.get(key) ?? 0, Math.round(gapMs)))
@@ -96,8 +97,9 @@ export async function runEndurance(dir: string, request: RunRequest): Promise<Ou
       // An unexplained gap fails the run but does not end it, because the cluster is intact.
       longestMs = availability.add(round.gaps.judge(rounds.length + 1, isLong ? 1 : SHORT_RUN_SLOWNESS))
     }
-    for (const name of ['acknowledged', 'rejected', 'indeterminate', 'repeated', 'delivered', 'redelivered'] as const)
+    for (const name of ['acknowledged', 'rejected', 'indeterminate', 'repeated', 'delivered', 'redelivered'] as const) {
       count(`messages: ${name}`, sumOf(round, name))
+    }
     addStockResults(round)
     return {
       gapMs: longestMs.sends,

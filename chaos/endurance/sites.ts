@@ -87,8 +87,9 @@ export class Site {
     await Promise.all(this.groups.map((group) => group.waitUntilServing(withinMs)))
     await repeat('the cluster is healthy', async () => {
       const { groups, problems } = await this.admin.health()
-      if (problems.length > 0 || groups.length !== this.groups.length)
+      if (problems.length > 0 || groups.length !== this.groups.length) {
         throw new Error(problems.map(({ problem }) => problem).join('; ') || 'a group has not joined')
+      }
     })
   }
 
@@ -301,8 +302,9 @@ async function createApplication(access: Access): Promise<void> {
     decision: 'Allow' as const,
   }))
   await repeat('the user exists', async () => {
-    if ((await access.user(accessKey)) === undefined)
+    if ((await access.user(accessKey)) === undefined) {
       await access.createUser(accessKey, { password, userType: 'Normal' })
+    }
     await access.setAcl(accessKey, rules)
   })
 }

@@ -80,8 +80,9 @@ export class StockClients {
       await until(`the stock client ${name} has received every acknowledged message`, () => periods.isDrained)
       const sumOf = (key: keyof Periods['counts'][number]): number =>
         periods.counts.reduce((sum, counts) => sum + counts[key], 0)
-      if (sumOf('reordered') > 0)
+      if (sumOf('reordered') > 0) {
         throw new Error(`the stock client ${name} received ${sumOf('reordered')} messages out of order`)
+      }
       const counts = {
         acknowledged: sumOf('acknowledged'),
         failedSends: sumOf('failedSends'),

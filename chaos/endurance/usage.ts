@@ -86,8 +86,9 @@ export class Usage {
       lines.push(`${line}; ${isLevel ? 'level' : 'not level'} within ${tolerance.percent}% + ${tolerance.amount}`)
       if (!isLevel) violations.push(`no leveling off: ${line}`)
     }
-    if ([...this.#series.values()].some(({ values }) => values.length < MIN_SAMPLES))
+    if ([...this.#series.values()].some(({ values }) => values.length < MIN_SAMPLES)) {
       lines.push(`these are the last values; growth is judged from ${MIN_SAMPLES} rounds on`)
+    }
     return { lines: [...lines, ...this.#tableLines()], violations }
   }
 
@@ -101,8 +102,9 @@ export class Usage {
       yield `${subject}${samples.length < MIN_SAMPLES ? '' : ', by third'}: ${items.join(', ')}`
     }
     const fills = [...this.#fills].filter(([, fraction]) => fraction > 0).sort((a, b) => b[1] - a[1])
-    if (fills.length > 0)
+    if (fills.length > 0) {
       yield `highest use of each budget: ${fills.map(([name, fraction]) => `${name} ${(100 * fraction).toFixed(1)}%`).join(', ')}`
+    }
   }
 }
 

@@ -121,8 +121,9 @@ async function measureTotalFailures(flags: Flags): Promise<Verdict[]> {
   const run = (lane: Lane) => runLane<Sample>('lane.js', lane, (samples) => flags.keep ?? !isCorrect(samples))
   for (const lanes of stages) results.push(...(await Promise.all(lanes.map(run))))
   const measured = results.flatMap((samples) => samples ?? [])
-  if (flags.record === true && results.every(isCorrect))
+  if (flags.record === true && results.every(isCorrect)) {
     record('matrix', (recorded, description) => recordedMatrix(recorded, measured, description))
+  }
   console.log(`\n${matrixTable(measured)}\n`)
   return results.map((samples) => (isCorrect(samples) ? 'passed' : 'failed'))
 }
@@ -149,8 +150,9 @@ async function measurePartialFailures(flags: Flags): Promise<Verdict[]> {
 
 async function measure(flags: Flags): Promise<Verdict[]> {
   const isPartial = flags.partial === true || flags.cell !== undefined
-  if (isPartial && (flags.fault ?? flags.target) !== undefined)
+  if (isPartial && (flags.fault ?? flags.target) !== undefined) {
     throw new Error('select partial failures with --cell, not with --fault or --target')
+  }
   const partialOnly = flags.client?.find((name) => !(name in CLIENTS))
   if (!isPartial && partialOnly !== undefined) throw new Error(`--client ${partialOnly} needs --partial`)
   const tool = hasHaproxy() ? await missingTool() : 'haproxy'

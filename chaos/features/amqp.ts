@@ -90,8 +90,9 @@ export class AmqpClients {
       outcomes,
       sender: target === undefined ? undefined : connection.open_sender(target),
     }
-    if (receiver !== undefined)
+    if (receiver !== undefined) {
       connection.open_receiver({ source: receiver.source, autoaccept: false, credit_window: 50 })
+    }
     let isLost = false
     for (const event of ['accepted', 'rejected']) {
       container.on(event, ({ delivery }: EventContext) => {

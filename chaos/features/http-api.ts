@@ -82,9 +82,11 @@ class Callers {
       if (output === undefined || output.items.length === 0) break
       for (const { name, messagesPerSecond } of output.items) limits.set(name, Number(messagesPerSecond))
     }
-    for (const [name, register] of this.#quotas)
-      if (!register.mayEndAs(limits.get(name)))
+    for (const [name, register] of this.#quotas) {
+      if (!register.mayEndAs(limits.get(name))) {
         throw new Violation('metadata', `quota ${name} is ${limits.get(name)} after the writes ${String(register)}`)
+      }
+    }
   }
 
   async close(): Promise<void> {
@@ -117,8 +119,9 @@ class Callers {
     const id = run.idOf(Buffer.from(body, bodyEncoding))
     if (id === undefined) return
     driver.guard(() => {
-      if (requestedMs > (this.#acknowledgedMs.get(id) ?? Infinity))
+      if (requestedMs > (this.#acknowledgedMs.get(id) ?? Infinity)) {
         throw new Violation('pop', `${id} was received again after its acknowledgement`)
+      }
     })
     if (!run.isStopped && driver.random.next() < ABANDONED_SHARE) return
     // The acknowledgement may take effect even if it fails, so no further delivery is owed.

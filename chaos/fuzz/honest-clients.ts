@@ -151,8 +151,9 @@ export async function retrying(attempt: () => Promise<unknown>): Promise<void> {
     try {
       return void (await attempt())
     } catch (error) {
-      if (systemClock.monotonicMs() > endMs)
+      if (systemClock.monotonicMs() > endMs) {
         throw new Error(`after ${TIMEOUT_MS} ms: ${errorMessage(error)}`, { cause: error })
+      }
       await sleep(systemClock, 100)
     }
   }

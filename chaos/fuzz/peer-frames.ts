@@ -65,8 +65,9 @@ export function peerConversation(random: Random, to: string, members: readonly s
   }
   const fixedLayoutMeta = (): Buffer => {
     const bytes = Buffer.alloc(49, pick(random, [1, 2]))
-    for (let at = 1; at < bytes.length; at += 8)
+    for (let at = 1; at < bytes.length; at += 8) {
       bytes.writeBigInt64BE(BigInt.asIntN(64, BigInt(Math.trunc(pick(random, edgeNumbers)))), at)
+    }
     return bytes
   }
   const generators = [

@@ -142,8 +142,9 @@ export class RequestFuzzer {
       )
       const tables = Object.entries(module).filter(([name]) => !name.includes('Response'))
       for (const [name, spec] of tables.flatMap(([, header]) => Object.entries(header.fields ?? {}))) {
-        for (const key of [name, spec.short ?? name])
+        for (const key of [name, spec.short ?? name]) {
           if (fields.get(key)?.spec.required !== true) fields.set(key, { name, spec })
+        }
       }
     }
     const golden = new URL('../../../test/remoting/golden/', import.meta.url)

@@ -40,8 +40,9 @@ export class Trial {
     for (const file of readdirSync(this.dir, { recursive: true, encoding: 'utf8' })) {
       if (!/(node|namesrv)\.log$/.test(file)) continue
       const lines = readFileSync(join(this.dir, file), 'utf8').split('\n')
-      for (const line of lines.filter((text) => !/^$|"level":[1-4]0/.test(text)).slice(-10))
+      for (const line of lines.filter((text) => !/^$|"level":[1-4]0/.test(text)).slice(-10)) {
         console.log(`${file}: ${line}`)
+      }
     }
   }
 
@@ -94,8 +95,9 @@ export async function withstand(
   const attempts = await served
   await clients.progress()
   checkAlive()
-  if (rssMbMax !== undefined && termOf(target) !== term)
+  if (rssMbMax !== undefined && termOf(target) !== term) {
     throw new Error(`the term rose from ${term} to ${termOf(target)}`)
+  }
   const sends = `${clients.acknowledged - acknowledged} sends acknowledged, ${clients.failedSends - failedSends} failed`
   return `${summary}; ${sends}; 4 MB sent at attempt ${attempts}; ${checkMemory(target, rssMbMax)}`
 }

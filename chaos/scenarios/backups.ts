@@ -66,8 +66,9 @@ async function backUpAndRestore(group: OwnGroup): Promise<void> {
       for (const node of cluster.nodes) node.start()
       await cluster.waitUntilServing()
     })
-    if (verified.transactions === 0 || verified.offsets === 0)
+    if (verified.transactions === 0 || verified.offsets === 0) {
       throw new Error(`the backup lacked a kind of state: ${JSON.stringify(verified)}`)
+    }
   }
 
   await load.start()

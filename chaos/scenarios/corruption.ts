@@ -166,8 +166,9 @@ export const corruptionScenarios: readonly Scenario[] = [
       try {
         // A node that has just restarted may be too slow for the first transfer.
         for (let attempts = 0; (await context.cluster.waitForLeader()) !== next; attempts++) {
-          if (attempts === MAX_TRANSFER_ATTEMPTS)
+          if (attempts === MAX_TRANSFER_ATTEMPTS) {
             throw new Error(`${next.id} is not the leader after ${attempts} transfer attempts`)
+          }
           await admin.transferLeader({ broker: next.plan.broker, to: next.id }).catch(() => context.sleep(500))
         }
       } finally {

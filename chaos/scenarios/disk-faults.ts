@@ -62,8 +62,9 @@ export const diskScenarios: readonly Scenario[] = [
         context.cluster.leader === leader || context.cluster.leader === undefined;
         waitedMs += 50
       ) {
-        if (waitedMs > SLOW_LEADER_STEP_DOWN_MS)
+        if (waitedMs > SLOW_LEADER_STEP_DOWN_MS) {
           throw new Error(`${leader.id} is still the leader after ${waitedMs} ms`)
+        }
         await context.sleep(50)
       }
       await context.acknowledged(200)

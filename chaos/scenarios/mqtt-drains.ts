@@ -102,8 +102,9 @@ class DrainRound {
   async #check(): Promise<void> {
     const published = this.#published
     const offline = await this.#resume('offline', published)
-    if (offline.join() !== published.join())
+    if (offline.join() !== published.join()) {
       throw new Error(`an offline session received ${offline.join()} instead of ${published.join()}`)
+    }
     await this.#resume('member', published)
     await this.#resume('witness', [WILL])
     const { client, received } = await this.#connect('newcomer', { clean: true })

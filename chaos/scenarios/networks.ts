@@ -166,8 +166,9 @@ export const networkScenarios: readonly Scenario[] = [
         await context.sleep(context.random.integer(0, 150))
         context.note(`isolate ${next.id}, reconnect ${old.id}`)
         await isolate(context, next.id)
-        for (const { id } of context.cluster.nodes)
+        for (const { id } of context.cluster.nodes) {
           if (id !== old.id && id !== next.id) await proxies.reconnect(old.id, id)
+        }
         old = next
       }
       return heal(context)

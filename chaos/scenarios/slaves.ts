@@ -57,8 +57,9 @@ async function loseMaster(group: OwnGroup, role: Role): Promise<void> {
   await destroy([slave])
   const goneMs = systemClock.nowMs()
   await acknowledged(ACKS)
-  if (load.lastConfirmedMs > goneMs !== (role === 'ASYNC_MASTER'))
+  if (load.lastConfirmedMs > goneMs !== (role === 'ASYNC_MASTER')) {
     throw new Error(`without its slave, the ${role} ${role === 'SYNC_MASTER' ? 'returned' : 'never returned'} SEND_OK`)
+  }
   slave.start()
   await untilConfirmed()
   await load.stop()

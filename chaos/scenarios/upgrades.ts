@@ -100,8 +100,9 @@ async function upgrade(context: FaultContext): Promise<void> {
   const before = listing(last)
   last.start(PREVIOUS)
   await last.ended
-  if (!readFileSync(join(last.plan.dir, 'node.log'), 'utf8').includes('A finalized upgrade cannot be rolled back'))
+  if (!readFileSync(join(last.plan.dir, 'node.log'), 'utf8').includes('A finalized upgrade cannot be rolled back')) {
     throw new Error('the previous build did not say why it refuses a finalized directory')
+  }
   if (listing(last) !== before) throw new Error('the previous build has changed a finalized directory')
   last.start(NEXT)
 }

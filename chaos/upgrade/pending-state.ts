@@ -92,10 +92,11 @@ class Clients {
     await this.using(
       new this.library.Producer({ ...this.options, sendTimeoutMs: RESPONSE_TIMEOUT_MS }),
       async (producer) => {
-        for (const message of messages)
+        for (const message of messages) {
           await repeat('a message is sent', async () =>
             results.push(await producer.send({ topic: this.name, ...message })),
           )
+        }
       },
     )
     return results

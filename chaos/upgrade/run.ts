@@ -298,8 +298,9 @@ class UpgradeRun {
       await this.#expectRuntime(group.nodes, 'featureLevel', FEATURE_LEVEL)
     }
     const { standby } = this.#deps.sites
-    for (const group of standby.groups)
+    for (const group of standby.groups) {
       await this.#cli(thisBuild, ['upgrade', 'finalize', '--broker', brokerOf(group), '--yes'], standby)
+    }
   }
 
   #lead(group: ProcessCluster, at: number): Promise<void> {
@@ -360,9 +361,11 @@ class UpgradeRun {
       }
       return (await Promise.all(group.nodes.map(ask))).includes(true)
     })
-    for (const [index, digests] of reports)
-      if (new Set(digests.values()).size > 1)
+    for (const [index, digests] of reports) {
+      if (new Set(digests.values()).size > 1) {
         throw new Error(`the tables of ${brokerOf(group)} differ at index ${index}: ${[...digests].join(' ')}`)
+      }
+    }
   }
 
   async #check(state: PendingState): Promise<void> {

@@ -59,8 +59,9 @@ function decode({ files, type: wanted, body, maxLength }: Job): Decoded {
       0,
     )
     const maxBytes = Math.floor((2 * OBJECTS_MAX) / (2 + collections))
-    if (body.length > maxBytes)
+    if (body.length > maxBytes) {
       throw new Error(`the body has ${body.length} bytes; the maximum for this schema is ${maxBytes}`)
+    }
     const type = root.lookupType(`.${name}`)
     const object = type.toObject(type.decode(body), { longs: String, enums: String, bytes: String, json: true })
     // A long name in the schema can occur once for every two bytes of the body.

@@ -141,8 +141,9 @@ test('plain text is found and highlighted, whatever it contains', async ({ page,
   const topic = 'texts'
   const texts = ['c-102', `it's "a.*b" (x`, '订单已支付', "TAGS = 'paid'", '<img src=x onerror=alert(1)>']
   await shared.api('createTopic', { topic, queues: 1 })
-  for (const text of texts)
+  for (const text of texts) {
     await shared.api('sendMessage', { topic, tag: 'paid', body: `${'.'.repeat(20_000)}${text}.` })
+  }
   await page.goto(`/topics/${topic}/search`)
   await page.getByLabel('Search by').selectOption('Content')
   for (const text of texts) {

@@ -9,8 +9,9 @@ test('a lite group shows the keys that are behind', async ({ page, own }, { outp
   await act(page, 'Send message', { Body: 'placed', 'Lite topic': 'order-1' })
   await page.goto(`${own.url}/groups`)
   await act(page, 'Create group', { Name: 'billing', 'Parent topic': 'Orders' })
-  for (const liteTopic of ['order-1', 'order-2'])
+  for (const liteTopic of ['order-1', 'order-2']) {
     await own.api('sendMessage', { topic: 'Orders', liteTopic, body: 'paid' })
+  }
 
   const consumer = new client.LiteConsumer({ namesrv: own.namesrv, group: 'billing', topic: 'Orders' })
   try {

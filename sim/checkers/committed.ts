@@ -55,8 +55,9 @@ export class CommittedChecker {
     this.#committedIn.set(replica.term, Math.max(index, this.#committedIn.get(replica.term) ?? 0))
     for (let at = Math.max(from, replica.startIndex) + 1; at <= index; at++) {
       const entry = replica.entryAt(at)
-      if (entry === undefined)
+      if (entry === undefined) {
         throw new Violation('committed', `${replica.id} committed index ${at}, which is missing from its log`)
+      }
       if (at === this.#log.length + 1) {
         // This is the first commit of the entry.
         if (!onMajority(at, entry)) {

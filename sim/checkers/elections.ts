@@ -15,8 +15,9 @@ export class ElectionChecker {
 
   recordLeader(id: NodeId, term: Term): void {
     const other = this.#leaders.get(term)
-    if (other !== undefined && other !== id)
+    if (other !== undefined && other !== id) {
       throw new Violation('election', `${other} and ${id} are both leader in term ${term}`)
+    }
     this.#leaders.set(term, id)
   }
 

@@ -33,13 +33,15 @@ export const strikes: readonly ((cluster: Cluster, leader: Machine, random: Rand
   },
   // Its requests and responses to other groups arrive after their timeouts.
   (cluster, leader, random) => {
-    for (const { host, brokerName } of cluster.machines)
+    for (const { host, brokerName } of cluster.machines) {
       if (brokerName !== leader.brokerName) cluster.network.partitions.block(leader.host, host)
+    }
     healLater(cluster, random)
   },
   (cluster, leader) => {
-    for (const { host, brokerName } of cluster.machines)
+    for (const { host, brokerName } of cluster.machines) {
       if (brokerName !== leader.brokerName) cluster.network.reset(leader.host, host)
+    }
   },
 ]
 

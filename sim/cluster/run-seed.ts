@@ -151,8 +151,9 @@ async function audit(harness: Harness): Promise<void> {
  */
 function expectUnflushed({ cluster, blackouts, messages }: Harness, lost: readonly string[]): void {
   for (const id of lost) {
-    if (!blackouts.mayHaveUndone(messages.history.sendTimeOf(id)))
+    if (!blackouts.mayHaveUndone(messages.history.sendTimeOf(id))) {
       throw new Violation('loss', `${id} is lost, although no blackout came before it was flushed`)
+    }
     cluster.counts.add(LOST_IN_BLACKOUT)
   }
 }

@@ -135,8 +135,9 @@ export class OpenDisk implements LogStore<number>, StableStore {
         index++
       }
     }
-    if (index !== entries.last + 1)
+    if (index !== entries.last + 1) {
       throw this.#invalidFrames(`expected frames to end at ${entries.last}, got ${index - 1}`)
+    }
     return frames
   }
 
@@ -286,8 +287,9 @@ export class OpenDisk implements LogStore<number>, StableStore {
         this.#written = this.#changes
         this.#pendingTruncations = []
       })
-      if (meta.start.index < this.startIndex)
+      if (meta.start.index < this.startIndex) {
         throw raftErrors.create('RAFT_BAD_ENTRIES', 'the snapshot is older than the log start')
+      }
       return this.state()
     } finally {
       this.#isInstallingSnapshot = false

@@ -36,8 +36,9 @@ export class Requests {
       const minIndex = highestCommit()
       running.replica.readIndex().then(
         (index) => {
-          if (index < minIndex)
+          if (index < minIndex) {
             fail(new Violation('read', `${id} returned read index ${index}, but ${minIndex} was already committed`))
+          }
         },
         () => {},
       )

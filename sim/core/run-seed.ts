@@ -127,13 +127,15 @@ async function expectRecovery(sim: Simulation): Promise<void> {
     if (sim.scheduler.nowMs >= startMs + WRITE_TIMEOUT_MS && !isWriting()) {
       throw new Violation('liveness', `no commit within ${WRITE_TIMEOUT_MS} ms after faults stopped: ${stateOf(sim)}`)
     }
-    if (sim.scheduler.nowMs >= endMs)
+    if (sim.scheduler.nowMs >= endMs) {
       throw new Violation('liveness', `not recovered within ${RECOVERY_TIMEOUT_MS} ms: ${stateOf(sim)}`)
+    }
     // A failing sync that was already in flight can still stop a process during recovery.
     for (const id of sim.ids) sim.boot(id)
     const leader = sim.leader
-    if (leader !== undefined && sim.requests.propose(leader.id))
+    if (leader !== undefined && sim.requests.propose(leader.id)) {
       target = Math.min(target, leader.process?.disk.lastIndex ?? Infinity)
+    }
     if (await sim.run(sim.scheduler.nowMs + 100, isRecovered)) break
   }
   for (const id of sim.ids) {

@@ -273,8 +273,9 @@ export class Simulation {
   #onCommitted(machine: Machine, index: Index): void {
     const running = this.#processOf(machine)
     const from = running.committed
-    if (index < from)
+    if (index < from) {
       throw new Violation('committed', `the commit index of ${machine.id} decreased from ${from} to ${index}`)
+    }
     running.committed = index
     this.committed.committed(viewOf(machine), from, index, (at, entry) =>
       this.durability.isOnMajority(running, at, entry),
@@ -310,14 +311,16 @@ export class Simulation {
     this.counts.add('committed entries lost in power loss')
     this.committed.discardAfter(first - 1)
     this.highestCommit = Math.min(this.highestCommit, first - 1)
-    for (const { disk, process: running } of this.machines.values())
+    for (const { disk, process: running } of this.machines.values()) {
       if (Math.max(disk.startIndex, running?.committed ?? 0) >= first) disk.hasLostEntries = true
+    }
   }
 
   /** Mirrors the broker: a node that committed entries which the group then lost stops, and restarts with no data. */
   #onDiverged(machine: Machine, index: Index): never {
-    if (!machine.disk.hasLostEntries)
+    if (!machine.disk.hasLostEntries) {
       throw new Violation('committed', `the leader conflicts with entries that ${machine.id} committed after ${index}`)
+    }
     this.counts.add('resync of a diverged node')
     this.wipe(machine.id)
     this.scheduler.after(0, () => this.boot(machine.id))
@@ -330,13 +333,14 @@ export class Simulation {
       const { id, process: running } = machine
       if (running === undefined) continue
       const { commitIndex } = running.replica.status()
-      if (commitIndex < running.committed)
+      if (commitIndex < running.committed) {
         this.fail(
           new Violation(
             'committed',
             `the commit index of ${id} is ${commitIndex}, but it already reported ${running.committed}`,
           ),
         )
+      }
     }
     this.scheduler.after(POLL_INTERVAL_MS, () => this.#checkStatus())
   }

@@ -125,8 +125,9 @@ export async function runDeletionSeed({
     await expectDelivered({ cluster, features: [feature] })
     const audited = feature.check(pick(cluster.machines, random), { isSettled: true, declared: noLoss })
     await runWithTimeout(cluster, SETTLE_MS, 'the audit completes', audited)
-    if (!isMirrored && stepRandom(seed, ELECTIONS_STEP).next() < 0.4 && !without.has(ELECTIONS_STEP))
+    if (!isMirrored && stepRandom(seed, ELECTIONS_STEP).next() < 0.4 && !without.has(ELECTIONS_STEP)) {
       await runWithTimeout(cluster, ELECTIONS_MS, 'the lock of a dead client is released', repeatElections())
+    }
   } catch (error) {
     violation = error
   }

@@ -86,8 +86,9 @@ export async function startStockClient(host: ClientHost, topic: string, progress
     for (;;) {
       const request = { code: RequestCode.PULL_MESSAGE, header: { ...header } }
       const response = await host.invoke(address, request, { timeoutMs: STOCK.pullTimeoutMs }).catch(() => undefined)
-      if (response?.code === ResponseCode.SUCCESS)
+      if (response?.code === ResponseCode.SUCCESS) {
         for (const { body } of decodeRecords(response.body)) progress.receive(body)
+      }
       const next = response?.fields.get('nextBeginOffset')
       if (next === undefined) await host.sleep(STOCK.errorDelayMs)
       else header.queueOffset = Number(next)

@@ -114,8 +114,9 @@ export async function runLivenessSeed({
       const observed = await runWithTimeout(cluster, DIAGNOSIS_MS, 'the nodes report', host.admin.nodes())
       const problems = fitnessFindings(observed).map(({ problem }) => problem)
       if (problems.length === expected.length && expected.every((text) => problems.join().includes(text))) return
-      if (cluster.scheduler.nowMs > deadlineMs)
+      if (cluster.scheduler.nowMs > deadlineMs) {
         throw new Violation('diagnosis', `expected ${describeFaults()}, but status says: ${problems.join('; ')}`)
+      }
     }
   }
 

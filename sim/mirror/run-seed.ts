@@ -50,8 +50,9 @@ const hostsOf = (cluster: Cluster, site: string): string[] => cluster.machinesOf
 const faults = {
   ...environmentFaults,
   cutLink({ cluster }, random) {
-    for (const host of hostsOf(cluster, STANDBY))
+    for (const host of hostsOf(cluster, STANDBY)) {
       cluster.network.partitions.isolate(host, [...hostsOf(cluster, BROKER), ...NAMESRV_HOSTS])
+    }
     healLater(cluster, random)
   },
   strikeLeader({ cluster }, random) {
@@ -160,10 +161,11 @@ async function move(harness: Harness, durationMs: number): Promise<void> {
     const during = (): void => {
       if (random.next() < 0.5 || interruptions-- <= 0) return
       if (random.next() < 0.25) sites.cancel(name)
-      else
+      else {
         cluster.scheduler.after(random.next() * 60, () =>
           faults[random.next() < 0.8 ? 'strikeLeader' : 'cutLink'](harness, random),
         )
+      }
     }
     await sites.promote(name, { during })
   }

@@ -42,8 +42,9 @@ export class Sites {
       network: cluster.network,
       endpoint: (one) => cluster.endpoint(one),
     })
-    for (const machine of cluster.addGroup(STANDBY, nodes))
+    for (const machine of cluster.addGroup(STANDBY, nodes)) {
       machine.properties = { brokerName: BROKER, namesrvAddr: namesrvsOf(STANDBY).join(';') }
+    }
   }
 
   get passive(): string {
@@ -96,8 +97,9 @@ export class Sites {
     for (let last = ''; ; await this.#host.sleep(POLL_MS * this.#host.random.next())) {
       const { phase, promotion, progress } = await this.stateOf(name)
       const diverged = progress.problems.find(({ kind }) => kind !== 'unreachable' && kind !== 'failing')
-      if (diverged !== undefined && !resyncs)
+      if (diverged !== undefined && !resyncs) {
         throw new Violation('mirror', `a healthy source is reported: ${diverged.message}`)
+      }
       if (phase !== last) this.#cluster.log(`${name} is ${phase}: ${JSON.stringify(promotion)}`)
       if (phase === 'promoted') break
       if (phase === 'copying') {

@@ -92,8 +92,9 @@ export class MqttWorkload {
       if (received.has(id) && !isResend) throw new Violation('duplicate', `the ${name} subscriber got ${id} twice`)
       // A shared subscription takes back what its member had not been sent, and assigns it again in any order.
       if (received.has(id) || name === 'shared') return
-      if (Number(count) < (this.#latest.get(token) ?? 0))
+      if (Number(count) < (this.#latest.get(token) ?? 0)) {
         throw new Violation('order', `${id} arrived after ${token} ${this.#latest.get(token)}`)
+      }
       this.#latest.set(token, Number(count))
     })
     received.add(id)

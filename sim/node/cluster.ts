@@ -415,8 +415,9 @@ export class Cluster {
     this.log(`${nameOf(machine)} exits: ${errorMessage(reason)}`)
     const text = `${errorCode(reason) ?? ''} ${errorMessage(reason)}`
     if (errorCode(reason) === 'BROKER_REMOVED') machine.isRemoved = true
-    else if (!DISK_ERRORS.test(text))
+    else if (!DISK_ERRORS.test(text)) {
       this.fail(new Violation('unexpected-exit', `${nameOf(machine)} exited unexpectedly: ${text}`))
+    }
     this.kill(machine)
     if (!machine.isRemoved) this.scheduler.after(REBOOT_MS, () => this.boot(machine))
   }

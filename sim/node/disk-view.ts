@@ -81,8 +81,9 @@ export class DiskView extends MemoryFileSystem {
 
   protected override scheduleWrite(path: string, write: () => void): Promise<void> | undefined {
     const { random, faults } = this.#disk
-    if (faults.isReadOnly || faults.hangs === 'everything' || random.next() >= SYNCHRONOUS_WRITE_RATE)
+    if (faults.isReadOnly || faults.hangs === 'everything' || random.next() >= SYNCHRONOUS_WRITE_RATE) {
       return super.scheduleWrite(path, write)
+    }
     if (this.#deps.injectCrash()) return hang()
     try {
       write()

@@ -175,8 +175,9 @@ export class History {
     const queue = queueName(message)
     const { queueOffset } = message
     const sent = this.#byId.get(id)
-    if (sent === undefined)
+    if (sent === undefined) {
       throw new Violation('content', `${queue}:${queueOffset} contains ${id}, which was never sent`)
+    }
     return { atMs: this.#atMs, queue, queueOffset, producer: sent.producer, sequence: sent.sequence }
   }
 

@@ -82,7 +82,8 @@ export async function checkMemoryUsage(cluster: Cluster, host: ClientHost, machi
 function expectWithinLimits(id: string, rows: Rows, bounds: MemoryBounds): void {
   for (const { description, bound, read } of gauges) {
     const count = read(rows)
-    if (count > bounds[bound])
+    if (count > bounds[bound]) {
       throw new Violation('memory', `${id} has ${count} ${description}, which exceeds ${bound}`)
+    }
   }
 }

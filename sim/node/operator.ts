@@ -100,8 +100,9 @@ export class Operator {
       const own = declaredLossOf(runtime).isUntrusted ? undefined : modes.known
       const isOwn = own === undefined || (own.flush === flush && own.replication === replication)
       if (isOwn && !runtime.has('raftmq.mode.returnsTo')) return
-      if (scheduler.nowMs > endMs)
+      if (scheduler.nowMs > endMs) {
         throw new Violation('temporary-mode', `${machine.id} has not returned from ${flush} × ${replication}`)
+      }
       await this.#host.sleep(TEMPORARY_MODE_TIMEOUT_MS / 2)
     }
   }
@@ -116,8 +117,9 @@ export class Operator {
     )
     const voters = available.map(({ id }) => id)
     // Retry unresponsive nodes, as a real operator would.
-    for (const machine of available)
+    for (const machine of available) {
       void this.#host.retryForever(() => this.#host.admin.acceptUntrustedVotes(addressOf(machine), voters))
+    }
   }
 
   /** Adds a voter. */

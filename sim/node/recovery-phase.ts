@@ -116,8 +116,9 @@ export async function expectDelivered({ cluster, features }: Pick<Harness, 'clus
     if (waiting.length === 0) return
     for (const late of waiting) {
       const timeMs = SETTLE_MS + (late.stallMs ?? 0)
-      if (nowMs >= startMs + timeMs)
+      if (nowMs >= startMs + timeMs) {
         throw new Violation('liveness', `not delivered within ${timeMs} ms: ${late.undelivered().join(', ')}`)
+      }
     }
     await cluster.run(nowMs + RETRY_MS)
   }

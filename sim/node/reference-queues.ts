@@ -163,8 +163,9 @@ function add(
   const queue = queues.get(key) ?? { topic, queueId, first, units: [] }
   queues.set(key, queue)
   const next = queue.first + queue.units.length
-  if (queueOffset !== next)
+  if (queueOffset !== next) {
     throw new Violation('queue', `the log has queueOffset ${queueOffset} of ${key}, expected ${next}`)
+  }
   queue.units.push({ offset, bytes })
 }
 

@@ -168,8 +168,9 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
 
   #slices(bytes: Buffer): readonly Buffer[] {
     const { random, sliceRate, bytesPerMs } = this.#network
-    if (bytesPerMs.has(this.link.from) && bytes.length > SLOW_READ_BYTES)
+    if (bytesPerMs.has(this.link.from) && bytes.length > SLOW_READ_BYTES) {
       return [bytes.subarray(0, SLOW_READ_BYTES), ...this.#slices(bytes.subarray(SLOW_READ_BYTES))]
+    }
     if (bytes.length < 2 || sliceRate === 0 || random.next() >= sliceRate) return [bytes]
     const at = random.integer(1, bytes.length - 1)
     return [bytes.subarray(0, at), bytes.subarray(at)]

@@ -122,8 +122,9 @@ export class StreamNetwork {
   transmit(socket: SimulatedSocket, arrive: () => void, bytes = 0): void {
     const { flow, link } = socket
     const bytesPerMs = this.bytesPerMs.get(link.from)
-    if (bytesPerMs !== undefined)
+    if (bytesPerMs !== undefined) {
       this.#lastMs.set(flow, Math.max(this.#deps.scheduler.nowMs, this.#lastMs.get(flow) ?? 0) + bytes / bytesPerMs)
+    }
     const inFlight = this.#inFlight.get(flow) ?? []
     inFlight.push(arrive)
     this.#inFlight.set(flow, inFlight)
@@ -149,8 +150,9 @@ export class StreamNetwork {
   }
 
   #detach(endpoint: Endpoint, onDetach: (socket: SimulatedSocket) => void): void {
-    for (const [address, listener] of this.#listeners)
+    for (const [address, listener] of this.#listeners) {
       if (listener.endpoint === endpoint) this.#listeners.delete(address)
+    }
     for (const socket of this.#sockets) {
       if (socket.endpoint !== endpoint) continue
       this.#sockets.delete(socket)

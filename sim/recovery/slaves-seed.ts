@@ -101,8 +101,9 @@ export function runSlavesSeed(request: SeedRequest): Promise<SeedReport> {
     if (!hasCopy(master)) throw new Violation('durability', `${id} got ${status} before the master had stored it`)
     if (!isSyncMaster && status !== 'SEND_OK') throw new Violation('status', `an ASYNC_MASTER returned ${status}`)
     const copies = 1 + slaves.filter(hasCopy).length
-    if (isSyncMaster && status === 'SEND_OK' && copies < inSyncReplicas && !cluster.expired.has(id))
+    if (isSyncMaster && status === 'SEND_OK' && copies < inSyncReplicas && !cluster.expired.has(id)) {
       throw new Violation('durability', `${id} got SEND_OK with ${copies} of ${inSyncReplicas} copies`)
+    }
   }
 
   let lostUntilMs = Infinity

@@ -29,8 +29,9 @@ export class Flood {
   async run(perSecond: number, forMs: number): Promise<Outcomes> {
     const outcomes = { stored: 0, refused: 0, unknown: 0 }
     for (let ms = 0; ms < forMs; ms += PERIOD_MS) {
-      for (let count = 0; count < (perSecond * PERIOD_MS) / 1_000; count++)
+      for (let count = 0; count < (perSecond * PERIOD_MS) / 1_000; count++) {
         void this.#send().then((outcome) => outcomes[outcome]++)
+      }
       await this.#host.sleep(PERIOD_MS)
     }
     return outcomes

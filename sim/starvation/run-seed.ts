@@ -65,11 +65,13 @@ export async function runStarvationSeed({ seed, nodes = 3, trace }: SeedRequest)
     const recovered = await flood.run(LIGHT_PER_SECOND, MEASURED_MS / 2)
     await flood.settle()
     cluster.log(`overloaded: ${JSON.stringify(overloaded)}; recovered: ${JSON.stringify(recovered)}`)
-    if (cluster.terms > termsMax)
+    if (cluster.terms > termsMax) {
       throw new Violation('elections', `slowness alone caused ${cluster.terms - termsMax} elections`)
+    }
     overloaded.forEach(checkGoodput)
-    if (recovered.refused + recovered.unknown > 0)
+    if (recovered.refused + recovered.unknown > 0) {
       throw new Violation('liveness', `sends still fail after the load has dropped: ${JSON.stringify(recovered)}`)
+    }
     for (const machine of cluster.machines) machine.process?.clock.cpu.setLimit(undefined)
     if (killed !== undefined) cluster.boot(killed)
   }

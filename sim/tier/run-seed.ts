@@ -116,8 +116,9 @@ export async function runTierSeed({ seed, nodes = 3, without = new Set(), trace 
       'the log is uploaded and no garbage is left',
       settle(harness),
     )
-    for (const machine of members)
+    for (const machine of members) {
       await runWithTimeout(cluster, SETTLE_MS, `the tiered topics are read from ${machine.id}`, workload.audit(machine))
+    }
   } catch (error) {
     violation = error
   }
@@ -138,8 +139,9 @@ async function settle({ cluster, host, operator, store }: Harness): Promise<read
     const state = runtime && tierStateOf(runtime)
     if (state === undefined || state.pendingBytes > 0) continue
     if (state.objects === store.keys.length) return members
-    if (state.objects > store.keys.length && polls * POLL_MS > REPAIR_MS)
+    if (state.objects > store.keys.length && polls * POLL_MS > REPAIR_MS) {
       throw new Violation('tier', `the store has lost ${state.objects - store.keys.length} of ${state.objects} objects`)
+    }
     // An upload that arrives after the last collection stays until the hourly one, or until the next leader's.
     if (polls % 50 === 0) operator.transferLeader(members.find((member) => member !== leader)?.id ?? '')
   }

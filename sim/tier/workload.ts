@@ -123,16 +123,18 @@ export class TierWorkload {
       const key = keys[0] ?? ''
       const byKey = await host.retryForever(() => messages.byKey({ topic, key }))
       const byId = await host.retryForever(() => messages.byId(messageId, topic))
-      if (!byKey.some((found) => found.queueOffset === queueOffset) || byId?.keys[0] !== key)
+      if (!byKey.some((found) => found.queueOffset === queueOffset) || byId?.keys[0] !== key) {
         throw new Violation('tier', `${key} is not found by its key and id`)
+      }
       // The store times of a leader whose clock has jumped are interpreted, which has tests of its own.
       if (this.#cluster.isTimeShifted) continue
       const found = await host.retryForever(() => searchOffset(host.invoke, addressOf(machine), { queue, timestampMs }))
       const first = all.find(
         (other) => other.topic === topic && other.queueId === queueId && other.storeTimestampMs >= timestampMs,
       )
-      if (found !== first?.queueOffset)
+      if (found !== first?.queueOffset) {
         throw new Violation('tier', `the time of ${key} leads to ${found}, not to ${first?.queueOffset}`)
+      }
     }
     for (const key of [...this.#deleted].slice(-2)) {
       const found = await host.retryForever(() => messages.byKey({ topic: RECREATED, key }))
@@ -199,11 +201,13 @@ export class TierWorkload {
     for (const { queueOffset, keys, body } of found) {
       const key = keys[0] ?? ''
       const expected = queue.keys.get(queueOffset) ?? key
-      if (key !== expected || body.toString() !== bodyOf(key) || this.#deleted.has(key))
+      if (key !== expected || body.toString() !== bodyOf(key) || this.#deleted.has(key)) {
         throw fail(`returned ${body.toString().slice(0, 10)} at ${queueOffset}`)
+      }
     }
-    for (let queueOffset = Math.max(from, queue.floor); queueOffset < response.nextOffset; queueOffset++)
+    for (let queueOffset = Math.max(from, queue.floor); queueOffset < response.nextOffset; queueOffset++) {
       if (!found.some((message) => message.queueOffset === queueOffset)) throw fail(`skipped ${queueOffset}`)
+    }
     return found
   }
 

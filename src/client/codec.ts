@@ -131,8 +131,9 @@ function validateWithZod(schema: Zod4Schema, value: unknown): SchemaResult<unkno
     // As in Zod, a check that throws does not show that the value is invalid.
     return Promise.reject(toError(error))
   }
-  if (!(result instanceof Promise))
+  if (!(result instanceof Promise)) {
     return result.issues.length === 0 ? { value: result.value } : schema['~standard'].validate(value)
+  }
   return result.then(async (payload) => {
     if (payload.issues.length === 0) return { value: payload.value }
     const { data, error } = await schema.safeParseAsync(value)

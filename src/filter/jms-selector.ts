@@ -299,8 +299,9 @@ class Parser {
 
   #like(): (text: string) => boolean {
     const source = this.#expect('string')
-    if ((this.#patternsLength += source.length + 1) > PATTERNS_LENGTH_MAX)
+    if ((this.#patternsLength += source.length + 1) > PATTERNS_LENGTH_MAX) {
       throw this.#error(`the LIKE patterns exceed ${PATTERNS_LENGTH_MAX} characters`)
+    }
     const escape = this.#accept('ESCAPE') === undefined ? undefined : this.#expect('string')
     if (escape !== undefined && escape.length !== 1) throw this.#error('ESCAPE requires one character')
     const pattern: number[] = []
@@ -322,8 +323,9 @@ class Parser {
   #arithmetic(operators: readonly string[], operand: () => Node): Node {
     const first = operand()
     const rest: (readonly [operator: string, Evaluate])[] = []
-    for (let operator; (operator = this.#accept(...operators)) !== undefined; )
+    for (let operator; (operator = this.#accept(...operators)) !== undefined; ) {
       rest.push([operator, this.#as('number', operand())])
+    }
     if (rest.length === 0) return first
     const start = this.#as('number', first)
     return {

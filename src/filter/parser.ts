@@ -134,10 +134,12 @@ class Parser {
     if (word === 'IN') return this.#in(left, leftToken, isNegated)
     if (word === 'BETWEEN') return this.#between(this.#orderable(left, leftToken), isNegated)
     const token = this.#expect('string', 'a string')
-    if (word === 'CONTAINS' && token.text.length > SEARCH_LENGTH_MAX)
+    if (word === 'CONTAINS' && token.text.length > SEARCH_LENGTH_MAX) {
       throw this.#error(token, `CONTAINS takes at most ${SEARCH_LENGTH_MAX} characters`)
-    if (word === 'CONTAINS' && this.#searches.push(token.text) > SEARCHES_MAX)
+    }
+    if (word === 'CONTAINS' && this.#searches.push(token.text) > SEARCHES_MAX) {
       throw this.#error(token, `CONTAINS may be used at most ${SEARCHES_MAX} times`)
+    }
     return { kind: 'text', test: word, of: left, search: token.text, negated: isNegated }
   }
 

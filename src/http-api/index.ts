@@ -101,11 +101,12 @@ export async function startConsole(options: ConsoleOptions): Promise<RunningCons
 }
 
 function checkExposure({ host, tls, allowPlaintext, allowedHosts, log }: ConsoleOptions, login: boolean): void {
-  if (!login && allowedHosts?.includes('*') === true)
+  if (!login && allowedHosts?.includes('*') === true) {
     throw consoleError(
       'CONSOLE_INSECURE',
       '--allowed-hosts "*" permits DNS rebinding without login; list the host names',
     )
+  }
   if (isLoopback(host)) return
   if (!login) log.warn({ host }, 'login is disabled: everyone who can reach the console controls the cluster')
   else if (tls === undefined && allowPlaintext !== true) {

@@ -56,8 +56,9 @@ export function unpackBounded(bytes: Uint8Array, maxValues = bytes.length): unkn
     else if (marker >= 0xc0 && marker < 0xe0) {
       const [width = 0, valuesPerUnit = 0] = prefixed[marker] ?? []
       const fixed = width > 0 ? 0 : fixedBytes[marker]
-      if (fixed === undefined || (marker === 0xd4 && bytes[at] !== 0))
+      if (fixed === undefined || (marker === 0xd4 && bytes[at] !== 0)) {
         throw new Error('msgpack extensions are not allowed')
+      }
       let length = 0
       for (const end = at + width; at < end; at++) length = length * 256 + (bytes[at] ?? 0)
       children = length * valuesPerUnit

@@ -129,8 +129,9 @@ export async function collectPaced<T, Result>(
 export async function admitListing<T>(clock: TurnClock, units: number, list: () => Promise<T>): Promise<T> {
   if (units < 2 * UNITS_PER_TURN) return list()
   const pacer = pacerOf(clock)
-  if (pacer.listings >= LISTINGS_MAX)
+  if (pacer.listings >= LISTINGS_MAX) {
     throw pacingErrors.create('RMQ_TOO_MANY_LISTINGS', `${LISTINGS_MAX} large listings are in progress; try again`)
+  }
   pacer.listings++
   return list().finally(() => pacer.listings--)
 }

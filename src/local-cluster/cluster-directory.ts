@@ -39,8 +39,9 @@ export function readTopology(dir: string): ClusterTopology | undefined {
     throw error
   }
   const topology = parse(text, dir)
-  if (typeof topology !== 'object' || topology === null || !('nodes' in topology) || !('brokers' in topology))
+  if (typeof topology !== 'object' || topology === null || !('nodes' in topology) || !('brokers' in topology)) {
     return undefined
+  }
   const { nodes, brokers } = topology
   if (typeof nodes !== 'number' || typeof brokers !== 'number') return undefined
   const removed: unknown = 'removed' in topology ? topology.removed : []

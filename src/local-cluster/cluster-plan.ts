@@ -134,12 +134,14 @@ export function planCluster(request: ClusterRequest): readonly NodePlan[] {
   const { nodes, brokers, flush, replication, removed = [] } = request
   const maxNodes = removed.length === 0 ? MAX_NODES : MAX_IDS
   if (!isCount(nodes, maxNodes)) throw invalid(`nodes must be an integer from 1 to ${maxNodes}, got ${inspect(nodes)}`)
-  if (!isCount(brokers, MAX_BROKERS))
+  if (!isCount(brokers, MAX_BROKERS)) {
     throw invalid(`brokers must be an integer from 1 to ${MAX_BROKERS}, got ${inspect(brokers)}`)
+  }
   // JavaScript callers can pass any value, and a typo must not silently select async.
   for (const [name, value] of Object.entries({ flush, replication })) {
-    if (value !== undefined && parseSyncMode(value) === undefined)
+    if (value !== undefined && parseSyncMode(value) === undefined) {
       throw invalid(`${name} must be sync or async, got ${value}`)
+    }
   }
   const plans = range(brokers).flatMap((group) => planGroup(request, group))
   return plans.map((plan) => withGrpc(withProtocols(plan), plans))
@@ -156,8 +158,9 @@ function withProtocols(plan: NodePlan): NodePlan {
   const properties = new Map(plan.properties)
   for (const [name, port] of protocolPortsOf(plan.ports)) {
     const { label, enableKey, portKey } = optionalProtocols[name]
-    if (port > 65_535)
+    if (port > 65_535) {
       throw invalid(`${label} port ${port} for ${plan.broker} exceeds 65535; choose a lower --${name}-port`)
+    }
     properties.set(enableKey, 'true').set(portKey, String(port))
   }
   return { ...plan, properties }
@@ -198,8 +201,9 @@ function planGroup(request: ClusterRequest, group: number): readonly NodePlan[] 
       // Disabled by default in RocketMQ, but useful in a cluster meant for experimenting.
       ['enablePropertyFilter', 'true'],
     ])
-    if (ports.metrics !== undefined && ports.metrics <= 65_535)
+    if (ports.metrics !== undefined && ports.metrics <= 65_535) {
       properties.set('metricsExporterType', 'PROM').set('metricsPromExporterPort', String(ports.metrics))
+    }
     if (group > 0) properties.set('metadataBrokerName', brokerName(0))
     if (ports.hasVip !== true) properties.set('vipChannel', 'false')
     const { flush, replication, clusterSecretFile } = request

@@ -171,8 +171,9 @@ export async function startCluster(options: StartClusterOptions = {}): Promise<C
   if (problem !== undefined) throw planErrors.create('CLUSTER_INVALID', problem)
   // A broker only warns about unknown keys, which would go unnoticed in a test.
   const unknown = Object.keys(options.properties ?? {}).find((key) => brokerKeys.of(key).class === 'unknown')
-  if (unknown !== undefined)
+  if (unknown !== undefined) {
     throw planErrors.create('CLUSTER_INVALID', `properties: ${brokerKeys.rejectionMessage(unknown)}`)
+  }
   const dir = options.dir === undefined ? mkdtempSync(join(tmpdir(), 'raftmq-')) : resolve(options.dir)
   await rejectRocketMqStore(nodeFileSystem, dir)
   for (let attempt = 1; ; attempt++) {
@@ -316,8 +317,9 @@ class InProcessCluster implements Cluster {
     const { readyTimeoutMs = READY_TIMEOUT_MS } = this.#options
     const readiness = deferred<void>()
     const check = (): void => {
-      if (this.#closing !== undefined)
+      if (this.#closing !== undefined) {
         readiness.reject(clusterErrors.create('CLUSTER_NOT_READY', 'the cluster was closed'))
+      }
       const up = this.#available
       const hasRunningNode = ({ broker }: Member): boolean => up.some((other) => other.broker === broker)
       const isDeposed = (member: Member): boolean =>

@@ -191,10 +191,12 @@ export function statusEvents(
 ): string[] {
   const events: string[] = []
   if (current.isDiskFull && previous?.isDiskFull !== true) events.push('is rejecting writes because its disk is full')
-  if (!current.isDiskFull && previous?.isDiskFull === true)
+  if (!current.isDiskFull && previous?.isDiskFull === true) {
     events.push('is accepting writes again; disk space is available')
-  if (isClusterReady && isReadyLeader(current) && !isReadyLeader(previous))
+  }
+  if (isClusterReady && isReadyLeader(current) && !isReadyLeader(previous)) {
     events.push(`became leader (term ${current.term})`)
+  }
   return events
 }
 

@@ -104,8 +104,9 @@ export function plainDraftLength(draft: MessagesDraft): number {
 /** Writes the draft's records contiguously at `at` and returns the end position. */
 export function writeDraft(draft: MessagesDraft, destination: RecordsTarget, at: number): number {
   const { target } = destination
-  if (!('batch' in draft))
+  if (!('batch' in draft)) {
     return at + writeRecord(draft, target, at, nextStamp(destination, at, draft.originalStoreTimestampMs))
+  }
   const { head, batch, range, packed } = draft
   if (packed !== undefined) {
     const size = writeBatchRecord(head, packed, target, at, nextStamp(destination, at))

@@ -49,8 +49,9 @@ export function scanBatch(topic: string, batch: Buffer, { start, end }: BatchRan
     const { count } = keys
     const row = messages * INDEX_ROW_BYTES
     if (row + INDEX_ROW_BYTES > rows.length) rows = grown(rows, row + INDEX_ROW_BYTES)
-    if (hashesEnd + count * INDEX_HASH_BYTES > hashes.length)
+    if (hashesEnd + count * INDEX_HASH_BYTES > hashes.length) {
       hashes = grown(hashes, hashesEnd + count * INDEX_HASH_BYTES)
+    }
     writeInt32(rows, row, next - start)
     writeInt32(rows, row + 4, keys.tagsCode)
     rows[row + 8] = count >>> 8

@@ -133,8 +133,9 @@ export function logRecordError(bytes: Buffer, at: number, end: number, checkCrc 
   const problem = recordError(bytes, at, end, checkCrc, BATCH_MAGIC_BIT)
   if (problem !== undefined) return problem
   const sysFlag = recordSysFlag(bytes, at)
-  if (transactionType(sysFlag) !== 0 || (sysFlag & (SysFlag.listed | SysFlag.survivor)) !== 0)
+  if (transactionType(sysFlag) !== 0 || (sysFlag & (SysFlag.listed | SysFlag.survivor)) !== 0) {
     return `a batch record has the sysFlag ${sysFlag}`
+  }
   const body = recordBodyStart(bytes, at)
   const bodyBytes = recordBodyLength(bytes, at)
   const messages = readInt32(bytes, body)
@@ -142,8 +143,9 @@ export function logRecordError(bytes: Buffer, at: number, end: number, checkCrc 
   const storedBytes = readInt32(bytes, body + 8)
   const plainBytes = readInt32(bytes, body + 12)
   const fits = storedBytes > 0 && HEADER_BYTES + indexBytes + storedBytes <= bodyBytes
-  if (messages < 1 || indexBytes < messages * INDEX_ROW_BYTES || !fits)
+  if (messages < 1 || indexBytes < messages * INDEX_ROW_BYTES || !fits) {
     return `a batch record of ${bodyBytes} bytes has ${messages} messages and sections of ${indexBytes} and ${storedBytes} bytes`
+  }
   const isPlausible =
     readInt32(bytes, body + 16) === 0
       ? plainBytes === storedBytes
@@ -240,8 +242,9 @@ export class BatchRecord {
   /** Validates a message of the opened `batch` and returns its position there. Throws `MESSAGE_BAD_BATCH`. */
   locate(batch: Buffer, n: number): number {
     const start = this.#startOf(n)
-    if (start < 0 || checkedEndInBatch(batch, start, batch.length) !== this.#startOf(n + 1))
+    if (start < 0 || checkedEndInBatch(batch, start, batch.length) !== this.#startOf(n + 1)) {
       throw badBatch(`message ${n} of the record at offset ${this.offset} does not match its index`)
+    }
     return start
   }
 

@@ -176,8 +176,9 @@ export function contentInBatch(bytes: Buffer, at: number, memory: ArrayBufferLik
 
 /** Whether any message has a property with one of these names. */
 export function hasPropertyInBatch(bytes: Buffer, { start, end }: BatchRange, names: NameSet): boolean {
-  for (let at = start; at < end; at = nextInBatch(bytes, at))
+  for (let at = start; at < end; at = nextInBatch(bytes, at)) {
     if (hasProperty(bytes, propertiesStartInBatch(bytes, at), nextInBatch(bytes, at), names)) return true
+  }
   return false
 }
 

@@ -69,8 +69,9 @@ export function decompressBody(body: Buffer, sysFlag: number, maxBytes: number):
   try {
     decompressed = codecs[type].decompress(body, maxBytes)
   } catch (cause) {
-    if (errorCode(cause) !== 'MESSAGE_COMPRESSION_UNSUPPORTED')
+    if (errorCode(cause) !== 'MESSAGE_COMPRESSION_UNSUPPORTED') {
       throw badCompression(`cannot decompress a ${type} body: ${errorMessage(cause)}`, cause)
+    }
     isCodecMissing = true
     throw cause
   }

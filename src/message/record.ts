@@ -107,8 +107,9 @@ export function recordError(
   const size = readInt32(buffer, at)
   if (size < RECORD_BYTES_MIN || size > end - at) return `invalid record size ${size} with ${end - at} bytes available`
   const magic = readUInt32(buffer, at + 4)
-  if (magic !== RECORD_MAGIC_V1 + magicBit && magic !== RECORD_MAGIC_V2 + magicBit)
+  if (magic !== RECORD_MAGIC_V1 + magicBit && magic !== RECORD_MAGIC_V2 + magicBit) {
     return `magic code ${magic.toString(16)}`
+  }
   const bodyStart = recordBodyStart(buffer, at)
   const recordEnd = at + size
   if (bodyStart > recordEnd) return 'record ends before its body'
@@ -122,8 +123,9 @@ export function recordError(
   if (propertiesLength > PROPERTIES_BYTES_MAX || topicEnd + 2 + propertiesLength !== recordEnd) {
     return `properties length ${propertiesLength} does not match the record size`
   }
-  if (checkCrc && bodyCrc(buffer.subarray(bodyStart, topicLengthAt)) !== recordBodyCrc(buffer, at))
+  if (checkCrc && bodyCrc(buffer.subarray(bodyStart, topicLengthAt)) !== recordBodyCrc(buffer, at)) {
     return 'body checksum'
+  }
   if (!isSafeInt64(buffer, at + 20)) return 'queueOffset is not a safe integer'
   if (!isSafeInt64(buffer, at + 28)) return 'offset is not a safe integer'
   return undefined
@@ -174,8 +176,9 @@ export function decodeRecords(buffer: Buffer): StoredMessage[] {
 /** Views of the concatenated records in `bytes`, which must be valid. */
 export function splitRecords(bytes: Buffer): Buffer[] {
   const records: Buffer[] = []
-  for (let at = 0; at < bytes.length; at += recordSize(bytes, at))
+  for (let at = 0; at < bytes.length; at += recordSize(bytes, at)) {
     records.push(bytes.subarray(at, at + recordSize(bytes, at)))
+  }
   return records
 }
 

@@ -33,8 +33,9 @@ const SEND_ID = /^([\w-]{1,64}):(\d{1,15}):(\d{1,15})$/
 /** Throws `MESSAGE_BAD_ID`. */
 export function parseSendId(text: string): SendId {
   const [, producerId, sequence, firstPending] = SEND_ID.exec(text) ?? []
-  if (producerId !== undefined && Number(firstPending) <= Number(sequence))
+  if (producerId !== undefined && Number(firstPending) <= Number(sequence)) {
     return { producerId, sequence: Number(sequence), firstPending: Number(firstPending) }
+  }
   throw messageErrors.create(
     'MESSAGE_BAD_ID',
     `sendId must be producerId:sequence:firstPending with firstPending <= sequence, got ${JSON.stringify(text.slice(0, 100))}`,

@@ -105,11 +105,13 @@ export function decodeSendParts(bytes: Buffer, maxParts = 65_536): SendPart[] {
   const parts: SendPart[] = []
   for (let at = 0; at < bytes.length; ) {
     if (parts.length === maxParts) throw malformed(`more than ${maxParts} parts`)
-    if (bytes.length - at < PART_FIXED_BYTES)
+    if (bytes.length - at < PART_FIXED_BYTES) {
       throw malformed(`${bytes.length - at} trailing bytes are too short for a part`)
+    }
     const size = readInt32(bytes, at)
-    if (size < PART_FIXED_BYTES || size > bytes.length - at)
+    if (size < PART_FIXED_BYTES || size > bytes.length - at) {
       throw malformed(`invalid size ${size} of the part at byte ${at}`)
+    }
     const topicAt = at + PART_FIXED_BYTES
     const batchAt = topicAt + readUInt16(bytes, topicAt - 2)
     if (batchAt > at + size) throw malformed(`invalid length of the topic at byte ${topicAt}`)
@@ -166,8 +168,9 @@ export function decodePartResults(bytes: Buffer, count: number): PartResponse[] 
   const results: PartResponse[] = []
   let at = 0
   while (at < bytes.length && results.length < count) {
-    if (bytes.length - at < RESULT_FIXED_BYTES)
+    if (bytes.length - at < RESULT_FIXED_BYTES) {
       throw malformed(`${bytes.length - at} trailing bytes are too short for a result`)
+    }
     const code = readInt32(bytes, at)
     const n = readInt32(bytes, at + 4)
     const restAt = at + RESULT_FIXED_BYTES

@@ -130,8 +130,9 @@ export class StockPops {
     const tag = findProperty(properties, PropertyName.TAGS)
     const json = parsed(body)
     const checkpoint = isCheckpoint(json) ? json : undefined
-    if (!isAck(json) || (tag !== 'ack' && tag !== 'bAck' && checkpoint === undefined))
+    if (!isAck(json) || (tag !== 'ack' && tag !== 'bAck' && checkpoint === undefined)) {
       throw messageErrors.create('MESSAGE_BAD_RECORD', 'the record is neither a POP checkpoint nor an acknowledgement')
+    }
     const { t: topic, c: group, q: queueId, so: start, pt: popTimeMs, ao = -1, aol = [] } = json
     const key = [topic, group, queueId, start, popTimeMs].join('@')
     const row = this.#rows.get(key) ?? { acknowledged: [] }

@@ -55,8 +55,9 @@ export class KvConfig {
       ['value', value],
     ] as const) {
       const max = LENGTHS_MAX[field]
-      if (length > max)
+      if (length > max) {
         throw namesrvErrors.create('NAMESRV_LIMIT', `${field} has ${length} characters; the maximum is ${max}`)
+      }
     }
     this.#replace(namespace, new Map(this.#table.get(namespace)).set(key, value), FILE_BYTES_MAX)
   }

@@ -58,7 +58,8 @@ export async function namesrvMetricsText(deps: NamesrvMetricsDeps): Promise<stri
   for await (const chunk of exposition([...metrics, ...tlsMetrics(deps.tls)], {
     ...Object.fromEntries(deps.labels),
     node_type: 'nameserver',
-  }))
+  })) {
     text += chunk
+  }
   return text
 }

@@ -166,8 +166,9 @@ export class Namesrv {
       this.#deps.log.warn({ broker: brokerName, address: brokerAddr }, 'broker removed: heartbeat timed out')
     }
     const channels = new Set(expired.map(({ channel }) => channel))
-    for (const connection of this.#server.connections)
+    for (const connection of this.#server.connections) {
       if (channels.has(connection)) connection.close('broker heartbeat timed out')
+    }
   }
 }
 

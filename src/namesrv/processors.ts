@@ -166,8 +166,9 @@ function brokers(deps: ProcessorDeps): Route<unknown>[] {
         const { clusterName, brokerAddr } = header
         const reported = DataVersion.decode(call.body)
         const known = table.dataVersion(clusterName, brokerAddr)
-        if (known === undefined || !table.isCurrent(header, call.connection))
+        if (known === undefined || !table.isCurrent(header, call.connection)) {
           return { ...success, header: { changed: true } }
+        }
         table.heartbeat(clusterName, brokerAddr, clock.monotonicMs())
         return { ...success, header: { changed: !sameDataVersion(known, reported) }, body: DataVersion.encode(known) }
       },

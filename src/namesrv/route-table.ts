@@ -183,8 +183,9 @@ export class RouteTable {
       registration.isComplete === false &&
       registration.page !== 'first' &&
       known?.topicsChannel !== channel
-    )
+    ) {
       return { kind: 'unknown-broker' }
+    }
     this.#claims.delete(key)
     const group = known ?? this.#addGroup(registration)
     // True if this broker was displaced by a master with the same term and still claims leadership.
@@ -339,8 +340,9 @@ export class RouteTable {
   #checkLimits(registration: Registration): void {
     const { clusterName, brokerName, brokerAddr, haServerAddr, zoneName, logId, filterServers, topics } = registration
     if (filterServers.length > FILTER_SERVERS_MAX) throw limitError(`more than ${FILTER_SERVERS_MAX} filter servers`)
-    for (const name of [clusterName, brokerName, brokerAddr, haServerAddr, zoneName, logId, ...filterServers])
+    for (const name of [clusterName, brokerName, brokerAddr, haServerAddr, zoneName, logId, ...filterServers]) {
       checkLength(name)
+    }
     checkLength(registration.stable?.address)
     for (const { topicName } of topics.topicConfigTable.values()) checkLength(topicName)
     for (const { bname, scope, topic } of topics.topicQueueMappingInfoMap.values()) {
@@ -353,8 +355,9 @@ export class RouteTable {
     if (this.#live.has(keyOf(registration))) return
     if (this.#live.size >= BROKERS_MAX) throw limitError(`${BROKERS_MAX} brokers are registered already`)
     const ofChannel = [...this.#live.values()].filter(({ channel }) => channel === registration.channel).length
-    if (ofChannel >= BROKERS_PER_CHANNEL_MAX)
+    if (ofChannel >= BROKERS_PER_CHANNEL_MAX) {
       throw limitError(`this connection has registered ${ofChannel} brokers already`)
+    }
   }
 
   #checkCapacity(growth: number, size = this.topics.size): void {

@@ -105,8 +105,9 @@ function syncedWrite(path: string, bytes: Buffer, replaced: Stats | undefined): 
     // `open` applies the umask, and does not change the mode of a file left over from a crash.
     fchmodSync(file, mode)
     // A file that root replaces must stay readable by its owner.
-    if (replaced !== undefined && fstatSync(file).uid === 0 && replaced.uid !== 0)
+    if (replaced !== undefined && fstatSync(file).uid === 0 && replaced.uid !== 0) {
       fchownSync(file, replaced.uid, replaced.gid)
+    }
     // Unlike `writeSync`, this does not return after a short write on a full disk.
     writeFileSync(file, bytes)
     fsyncSync(file)

@@ -157,8 +157,9 @@ export class RaftmqServer extends Server<RaftmqEvents, RaftmqStatus> implements 
     const matching = group.handlersByTopic.get(topic)?.filter(({ tags }) => tags?.includes(tag) ?? true) ?? []
     // A retried message may be meant for a handler that was removed, or that only other members have. Fail rather than
     // drop it.
-    if (matching.length === 0)
+    if (matching.length === 0) {
       throw clientErrors.create('CLIENT_STATE', `no handler for topic ${topic} and tag "${tag}"`)
+    }
     const responder = matching.findLast(({ isEvent }) => !isEvent)
     const listeners = matching.filter(({ isEvent }) => isEvent)
     const contextOf = ({ pattern }: Handler): RaftmqContext => new RaftmqContext([message, delivery, pattern])

@@ -126,8 +126,9 @@ function checkLite({ options }: Declaration, { pattern }: Handler, { handlersByT
     (name) => options[name] !== undefined,
   )
   if (other !== undefined) throw optionError(`the handler of ${pattern} cannot combine "lite" with "${other}"`)
-  if (handlersByTopic.size > 0)
+  if (handlersByTopic.size > 0) {
     throw optionError(`the lite handler of ${pattern} shares its group; give it its own "group"`)
+  }
 }
 
 function handlerOf({ pattern: declared, callback, isEvent, options }: Declaration, log: Log): Handler {

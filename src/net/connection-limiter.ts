@@ -35,8 +35,9 @@ export class ConnectionLimiter<T extends object = object> {
   /** The oldest connection of `host`, and the number of its connections. The default is the host that has the most. */
   oldestOf(host?: string): { readonly oldest: T | undefined; readonly count: number } {
     let most = host === undefined ? undefined : this.#byHost.get(host)
-    if (host === undefined)
+    if (host === undefined) {
       for (const connections of this.#byHost.values()) if (connections.size > (most?.size ?? 0)) most = connections
+    }
     const [oldest] = most ?? []
     return { oldest, count: most?.size ?? 0 }
   }

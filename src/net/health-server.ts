@@ -30,8 +30,9 @@ export async function listenForHealthChecks(deps: HealthServerDeps): Promise<Lis
     socket.on('data', (chunk: Buffer) => {
       request += chunk.toString('latin1')
       if (socket.writableEnded || request.length > REQUEST_BYTES_MAX) socket.destroy()
-      else if (request.includes('\r\n\r\n'))
+      else if (request.includes('\r\n\r\n')) {
         socket.end(`HTTP/1.1 ${statusOf(request, deps.checks)}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n`)
+      }
     })
   }
   const port = deps.listeners.port({ protocol: 'health', sockets: deps.sockets, accept, ...PORT_LIMITS })

@@ -113,8 +113,9 @@ export class Intake implements BufferHolder, Reader {
     let taken = 0
     this.#isRunning = true
     try {
-      if ((allowanceMs > 0 || this.#isOnlyCopied(chunk)) && !this.#isPaused)
+      if ((allowanceMs > 0 || this.#isOnlyCopied(chunk)) && !this.#isPaused) {
         taken = this.#splitter.pushWhile(chunk, this.#mayContinue)
+      }
     } finally {
       this.#charge(startMs)
     }

@@ -356,8 +356,9 @@ export class Port {
     if (!this.#isUser(username)) return undefined
     const { users, connectionLimitOf, otherWorkers } = this.#shared
     const limit = connectionLimitOf?.(username) ?? Infinity
-    if (users.countFrom(username) + (otherWorkers?.connections.countOf(username, name) ?? 0) >= limit)
+    if (users.countFrom(username) + (otherWorkers?.connections.countOf(username, name) ?? 0) >= limit) {
       return `user ${username} has reached its limit of ${limit} connections to this server; close one or raise its quota`
+    }
     // Allow one more, because the connection that is authenticating is already counted under its address.
     if (this.#connections.hasCapacity(ownerOfUser(username), this.#deps.connectionsMax + 1)) return undefined
     return `user ${username} has too many of the ${this.#deps.connectionsMax} connections of this port; close one`

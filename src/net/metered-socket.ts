@@ -115,8 +115,9 @@ export class MeteredSocket extends Duplex {
       this.account()
     }
     // HTTP/2 writes each frame header separately. Copying such pieces costs less than passing each to the socket.
-    if (chunks.length > 1 && this.writableLength < chunks.length * SMALL_CHUNK_BYTES)
+    if (chunks.length > 1 && this.writableLength < chunks.length * SMALL_CHUNK_BYTES) {
       return void socket.write(Buffer.concat(chunks.map(({ chunk }) => chunk)), written)
+    }
     socket.cork()
     for (const [at, { chunk }] of chunks.entries()) socket.write(chunk, at === chunks.length - 1 ? written : undefined)
     socket.uncork()

@@ -69,8 +69,9 @@ export class DirectoryStore implements ObjectStore {
         await makeDirectories(dirname(path), this.url)
         await rename(partial, path)
         // Another writer may have created a directory of the key without having synced its parent yet.
-        for (let at = dirname(path); at.length >= this.url.length && at !== dirname(at); at = dirname(at))
+        for (let at = dirname(path); at.length >= this.url.length && at !== dirname(at); at = dirname(at)) {
           await syncDirectory(at)
+        }
       })
     } catch (error) {
       const removed = this.#request(`delete ${partial}`, {}, () => rm(partial, { force: true })).catch(() => undefined)

@@ -26,15 +26,18 @@ export function parseStoreUrl(text: string): StoreLocation {
   if (!/^\w+:\//.test(text) || /^\w:/.test(text)) return { kind: 'directory', path: resolve(text) }
   const url = URL.canParse(text) ? new URL(text) : undefined
   if (url?.protocol === 'file:' && url.host === '') return { kind: 'directory', path: resolve(fileURLToPath(url)) }
-  if (url?.protocol !== 's3:' || !/^[\w.-]+$/.test(url.host))
+  if (url?.protocol !== 's3:' || !/^[\w.-]+$/.test(url.host)) {
     throw invalid('use s3://BUCKET/PREFIX, with ?endpoint=URL for another server than AWS, or the path of a directory')
+  }
   const unknown = [...url.searchParams.keys()].find((name) => !PARAMETERS.includes(name))
   if (unknown !== undefined) throw invalid(`its parameters are ${PARAMETERS.join(' and ')}, got ${unknown}`)
   const endpoint = url.searchParams.get('endpoint') ?? undefined
-  if (url.username + url.password !== '' || endpoint?.includes('@') === true)
+  if (url.username + url.password !== '' || endpoint?.includes('@') === true) {
     throw invalid('it must not contain credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead')
-  if (endpoint !== undefined && !(/^https?:\/\//.test(endpoint) && URL.canParse(endpoint)))
+  }
+  if (endpoint !== undefined && !(/^https?:\/\//.test(endpoint) && URL.canParse(endpoint))) {
     throw invalid(`endpoint must start with https:// or http://, got ${endpoint}`)
+  }
   const path = url.pathname.replaceAll(/^\/|\/$/g, '')
   if (path !== '' && !isKey(path)) throw invalid(`its prefix may contain letters, digits and _ . = - /, got ${path}`)
   const region = url.searchParams.get('region') ?? undefined

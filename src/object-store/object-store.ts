@@ -82,16 +82,18 @@ const KEY_LENGTH_MAX = 900
 export const isKey = (key: string): boolean => key.length <= KEY_LENGTH_MAX && KEY.test(key)
 
 export function checkKey(key: string): void {
-  if (!isKey(key))
+  if (!isKey(key)) {
     throw objectStoreErrors.create('OBJECT_STORE_INVALID', `${JSON.stringify(key)} is not a valid object key`)
+  }
 }
 
 export function checkDirectory(directory: string): void {
-  if (directory !== '' && !(directory.endsWith('/') && isKey(directory.slice(0, -1))))
+  if (directory !== '' && !(directory.endsWith('/') && isKey(directory.slice(0, -1)))) {
     throw objectStoreErrors.create(
       'OBJECT_STORE_INVALID',
       `${JSON.stringify(directory)} is not a valid directory of objects`,
     )
+  }
 }
 
 export function notFound(url: string, key: string, range?: ByteRange): Error {

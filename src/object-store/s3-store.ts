@@ -46,11 +46,13 @@ const isDenied = (error: unknown): boolean =>
   [301, 401, 403].includes(statusOf(error) ?? 0) || nameOf(error) === 'NoSuchBucket'
 
 function remedyOf(error: unknown): string | undefined {
-  if (nameOf(error) === 'CredentialsProviderError')
+  if (nameOf(error) === 'CredentialsProviderError') {
     return `${errorMessage(error)}; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use a profile or a role`
+  }
   // The SDK gives this error no name or code.
-  if (errorMessage(error) === 'Region is missing')
+  if (errorMessage(error) === 'Region is missing') {
     return 'the region is unknown; set AWS_REGION, or add ?region=NAME or ?endpoint=URL to the URL'
+  }
   return undefined
 }
 
@@ -127,8 +129,12 @@ export class S3Store implements ObjectStore {
         if (ContentLength === undefined) throw new Error('the response has no length')
         if (range !== undefined && ContentLength < range.length) throw notFound(this.url, key, range)
         // A proxy that ignores the range sends the whole object.
-        if (range !== undefined && (ContentLength > range.length || (range.position > 0 && ContentRange === undefined)))
+        if (
+          range !== undefined &&
+          (ContentLength > range.length || (range.position > 0 && ContentRange === undefined))
+        ) {
           throw new Error('the response is not the requested range')
+        }
         const bytes = Buffer.allocUnsafe(ContentLength)
         let length = 0
         for await (const chunk of body as AsyncIterable<Buffer>) length += chunk.copy(bytes, length)

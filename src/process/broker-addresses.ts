@@ -89,9 +89,9 @@ export async function checkAddresses(
       `but the node listens for them on ${formatAddress(peerListen)}`
     if (self.port !== peerListen.port || (await isUnreachable(peerListen.host, await resolve(self.host)))) {
       // A master works without slaves, and raftListen exists for forwarded ports.
-      if (!isGroup || explicitKeys.has('raftListen'))
+      if (!isGroup || explicitKeys.has('raftListen')) {
         warnings.push(`${mismatch}: something must forward the connections`)
-      else problems.push(`${mismatch}. Change bindAddress, or set raftListen to the address for peers`)
+      } else problems.push(`${mismatch}. Change bindAddress, or set raftListen to the address for peers`)
     }
     const remote = options.dialPeers.find(({ host }) => canonicalIp(host) !== undefined && !isLocal(host))
     if (isLoopback(self.host) && remote !== undefined && !explicitKeys.has('raftPeerAddresses')) {

@@ -76,8 +76,9 @@ async function run(
   )
   for (const warning of warnings) log.warn({}, warning)
   const namesrvs = await discoverNamesrvs(options, { resolve: resolveHost, clock: systemClock, log })
-  if (namesrvs === undefined && options.namesrvAddr.length === 0)
+  if (namesrvs === undefined && options.namesrvAddr.length === 0) {
     log.warn({}, 'namesrvAddr is not set, so clients cannot discover this broker')
+  }
   try {
     const clusterSecret = loadClusterSecret(options)
     for (const warning of brokerSecurityWarnings(options, clusterSecret !== undefined)) log.warn({}, warning)

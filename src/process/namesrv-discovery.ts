@@ -33,18 +33,20 @@ export async function discoverNamesrvs(
   { resolve, clock, log }: DiscoveryDeps,
 ): Promise<((listed?: readonly Address[]) => readonly string[]) | undefined> {
   let { namesrvAddr } = options
-  if (!(namesrvAddr.length > 0 ? options.fetchNameSrvAddrByDnsLookup : options.fetchNamesrvAddrByAddressServer))
+  if (!(namesrvAddr.length > 0 ? options.fetchNameSrvAddrByDnsLookup : options.fetchNamesrvAddrByAddressServer)) {
     return undefined
+  }
   const resolved = new WeakMap<Address, readonly Address[]>()
   const lookUp = async (listed: Address): Promise<readonly Address[]> => {
     const ips = options.fetchNameSrvAddrByDnsLookup ? await resolve(listed.host) : []
     // A server that has addresses of both families is still one name server.
     const hosts = ips.filter((ip) => ip.includes(':') === ips[0]?.includes(':'))
-    if (hosts.length > 0)
+    if (hosts.length > 0) {
       resolved.set(
         listed,
         hosts.map((host) => ({ host, port: listed.port })),
       )
+    }
     return resolved.get(listed) ?? [listed]
   }
   let namesrvs: readonly string[] = []

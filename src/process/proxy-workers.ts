@@ -288,8 +288,9 @@ export class ProxyWorkers {
     for (const { number, worker } of this.#slots) {
       if (worker?.state !== 'loaded') continue
       worker.state = 'starting'
-      for (const { claims } of this.#workers)
+      for (const { claims } of this.#workers) {
         for (const claim of claims.values()) worker.handle.send({ type: 'counted', by: 1, ...claim })
+      }
       worker.handle.send({ type: 'start', worker: number, properties, verbose })
     }
   }
@@ -310,8 +311,9 @@ export class ProxyWorkers {
   #count(worker: Worker, username: string, name: string, by: 1 | -1): void {
     this.#connections.change(username, name, by)
     for (const { worker: other } of this.#slots) {
-      if (other !== worker && (other?.state === 'starting' || other?.state === 'listening'))
+      if (other !== worker && (other?.state === 'starting' || other?.state === 'listening')) {
         other.handle.send({ type: 'counted', username, name, by })
+      }
     }
   }
 

@@ -266,8 +266,9 @@ export class RemotingClient {
     const nowMs = this.#deps.clock.monotonicMs()
     const { waiting } = pendingConnect
     pendingConnect.waiting = waiting.filter(({ deadlineMs }) => deadlineMs > nowMs)
-    for (const { deadlineMs } of pendingConnect.waiting)
+    for (const { deadlineMs } of pendingConnect.waiting) {
       pendingConnect.overdue.fireBy(Math.max(deadlineMs, nowMs + SWEEP_MS))
+    }
     for (const { done, deadlineMs } of waiting) if (deadlineMs <= nowMs) done(connectTimeoutError(address), undefined)
   }
 

@@ -161,8 +161,9 @@ function parseJson(text: string): Readonly<Record<string, unknown>> {
 function integerOf(header: Readonly<Record<string, unknown>>, name: string): number {
   const value = header[name]
   if (value === undefined || value === null) return 0
-  if (typeof value !== 'number' || (value | 0) !== value)
+  if (typeof value !== 'number' || (value | 0) !== value) {
     throw malformed(`${name} of the header is not a 32-bit integer`)
+  }
   return value
 }
 

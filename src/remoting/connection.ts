@@ -232,8 +232,9 @@ export class Connection implements Origin {
   /** Enforces timeouts and returns the next deadline. Called by `Sweeper`. */
   sweep(nowMs: number): number {
     const dueMs = this.#invocations.sweep(nowMs, this.remoteAddress)
-    if (nowMs >= this.#slowReader.deadlineMs)
+    if (nowMs >= this.#slowReader.deadlineMs) {
       this.#closeWithWarning('the peer reads too slowly', { outgoingBytes: this.outgoingBytes })
+    }
     const idleMs = this.#activity.idleMs(nowMs)
     if (idleMs > this.#limits.idleMs) this.#finish('idle')
     else if (idleMs > RELEASE_AFTER_MS) this.#outgoing.release()

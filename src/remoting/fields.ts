@@ -79,8 +79,9 @@ export class Fields {
     for (let at = binary?.start ?? 0, end = binary?.end ?? 0; at < end; ) {
       const nameEnd = at + 2 + bytes.readUInt16BE(at)
       const valueEnd = nameEnd + 4 + readLength(bytes, nameEnd)
-      if (valueEnd > nameEnd + 4 && isName(bytes, at + 2, nameEnd, name))
+      if (valueEnd > nameEnd + 4 && isName(bytes, at + 2, nameEnd, name)) {
         value = bytes.toString('utf8', nameEnd + 4, valueEnd)
+      }
       at = valueEnd
     }
     return value

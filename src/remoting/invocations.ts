@@ -64,8 +64,9 @@ export class Invocations {
     }
     this.#nextDeadlineMs = next
     for (const [opaque] of due) this.#waiting.take(opaque)
-    for (const [, done] of due)
+    for (const [, done] of due) {
       done(remotingErrors.create('REMOTING_TIMEOUT', `the request to ${peer} timed out`), undefined)
+    }
     return next
   }
 

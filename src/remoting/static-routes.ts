@@ -24,8 +24,9 @@ export function staticRouteOf(route: TopicRouteData): StaticRoute | undefined {
   const mappings = [...byBroker].sort(([a, x], [b, y]) => x.epoch - y.epoch || (a < b ? -1 : 1))
   const count = Math.min(QUEUES_MAX, Math.max(...mappings.map(([, { totalQueues }]) => totalQueues)))
   const homes = Array.from({ length: count }, () => NO_HOME)
-  for (const [brokerName, { currIdMap }] of mappings)
+  for (const [brokerName, { currIdMap }] of mappings) {
     for (const queueId of currIdMap.keys()) if (queueId >= 0 && queueId < count) homes[queueId] = brokerName
+  }
   const result = { homes, perm: queueDatas.reduce((all, { perm }) => all | perm, 0) }
   parsed.set(route, result)
   return result

@@ -41,8 +41,9 @@ export class Sweeper {
   #sweepAll(): void {
     const nowMs = this.#clock.monotonicMs()
     let nextMs = Number.POSITIVE_INFINITY
-    for (const connection of this.#connections())
+    for (const connection of this.#connections()) {
       nextMs = Math.min(nextMs, connection.sweep(nowMs), nowMs + IDLE_CHECK_MS)
+    }
     if (nextMs < Number.POSITIVE_INFINITY) this.onDeadline(nextMs)
   }
 }

@@ -254,8 +254,9 @@ export class BrokerNode implements RunningBroker {
   async #leaderToResyncFrom(): Promise<KnownLeader | undefined> {
     const { peers, locator } = this.#network
     const waitMs = this.#options.role !== 'slave' && peers.ids.length > 0 ? RESYNC_LEADER_WAIT_MS : 0
-    for (let waitedMs = 0; waitedMs < waitMs && locator.current() === undefined; waitedMs += RESYNC_POLL_MS)
+    for (let waitedMs = 0; waitedMs < waitMs && locator.current() === undefined; waitedMs += RESYNC_POLL_MS) {
       await sleep(this.#parts.clock, RESYNC_POLL_MS)
+    }
     return locator.current()
   }
 

@@ -72,8 +72,9 @@ export class MetadataInit {
     const missing = pendingCommands(tables, options)
     const users = initialUsers(options).filter(({ username }) => !tables.users.has(username))
     if (this.#deps.definesUsers()) missing.push(...users.map((user) => userCommands.create(user, true)))
-    else if (users.length > 0)
+    else if (users.length > 0) {
       log.warn({ users: users.map(({ username }) => username) }, 'only the metadata group creates its initial users')
+    }
     // A new group has no earlier build to return to, so it starts at the highest level that all members support.
     if (!tables.featureLevel.isInitialized) missing.unshift(featureLevelCommands.initialize(this.#deps.commonLevel()))
     if (missing.length === 0) return this.#finish()

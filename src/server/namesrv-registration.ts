@@ -133,8 +133,9 @@ export class NamesrvRegistration {
 
   /** Registers again immediately after a role change. */
   roleChanged(): void {
-    for (const target of this.#targets.values())
+    for (const target of this.#targets.values()) {
       Object.assign(target, { confirmed: undefined, failedChecks: 0, pausedUntilMs: 0 })
+    }
     this.#schedule()
   }
 
@@ -336,8 +337,9 @@ export class NamesrvRegistration {
       if (this.#closed) return
       // After packet loss, TCP backoff can stall a connection for minutes once the network recovers, so reconnect.
       if (errorCode(error) === 'REMOTING_TIMEOUT') client.disconnect(address, 'the request timed out')
-      if (!target.warned)
+      if (!target.warned) {
         log.warn({ namesrv: address, reason: errorMessage(error) }, 'cannot register with a name server')
+      }
       target.warned = true
       this.#deps.changed()
       return
@@ -347,8 +349,9 @@ export class NamesrvRegistration {
     this.#noteLeaderRegistered(target)
     this.#pruneChanges()
     // Send the changes that were made while this request was in flight.
-    if (!this.#closed && this.#isBehind(target) && this.#deps.isWithdrawn?.() !== true)
+    if (!this.#closed && this.#isBehind(target) && this.#deps.isWithdrawn?.() !== true) {
       void this.#register(address, target)
+    }
   }
 
   /** Returns the last response, or undefined if the role or the connection has changed between two pages. */
@@ -408,8 +411,9 @@ export class NamesrvRegistration {
   }
 
   #warnIfUnsecured(namesrv: string, target: Target, response: RemotingCommand): void {
-    if (!this.#deps.controlsAccess || target.warnedUnsecured || response.fields.get('raftmqIdentified') === 'true')
+    if (!this.#deps.controlsAccess || target.warnedUnsecured || response.fields.get('raftmqIdentified') === 'true') {
       return
+    }
     target.warnedUnsecured = true
     const advice =
       'a name server did not authenticate this node, so its routes may be unprotected: configure the cluster secret on the name server'

@@ -136,8 +136,9 @@ export class NodeCore {
     const { leadership, network, parts } = this.#deps
     if (leadership.isReady) network.dispatcher.close()
     const deadlineMs = parts.clock.monotonicMs() + withinMs
-    while (this.#local.inFlightBytes > 0 && parts.clock.monotonicMs() < deadlineMs)
+    while (this.#local.inFlightBytes > 0 && parts.clock.monotonicMs() < deadlineMs) {
       await sleep(parts.clock, DRAIN_POLL_MS)
+    }
   }
 
   /** Stops applying entries. Resolves when no disk I/O is pending. */

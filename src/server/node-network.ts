@@ -181,11 +181,12 @@ export class NodeNetwork {
     })
     const { openFilesMax } = deps.parts
     const connectionsMax = remotingConnectionsMax(options, openFilesMax)
-    if (connectionsMax < CONNECTIONS_MAX)
+    if (connectionsMax < CONNECTIONS_MAX) {
       log.warn(
         { openFilesMax, clients: connectionsMax },
         'the open file limit (ulimit -n) is low, reducing the maximum number of client connections',
       )
+    }
     this.server = new RemotingServer({
       host: options.bindAddress,
       port: options.listenPort,
@@ -284,12 +285,13 @@ export class NodeNetwork {
     const { options, parts } = this.#deps
     const wasDisplaced = this.#addresses.isDisplaced
     this.#link(this.#addresses.membersChanged(current, committed))
-    if (this.#addresses.isDisplaced && !wasDisplaced)
+    if (this.#addresses.isDisplaced && !wasDisplaced) {
       parts.log.warn(
         { recorded: this.#addresses.recorded(options.nodeId) },
         'the log has another address for this node than dLegerPeers, so it dials its peers as dLegerPeers lists them; ' +
           'record each new address with raftmq member move --broker GROUP --id NODE --address ADDRESS, and give a copy of a group its own name servers',
       )
+    }
     this.#deps.groupClock.votersChanged(current.membership.voters)
   }
 

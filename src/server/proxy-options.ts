@@ -276,8 +276,9 @@ export function parseProxyConfig(text: string, source: string): Properties {
   } catch {
     // The parser's message quotes the file, which may contain passwords.
   }
-  if (!isObject(json))
+  if (!isObject(json)) {
     throw invalidOptions([`${source} must contain one JSON object, such as {"grpcServerPort": 8081}`])
+  }
   const entries = Object.entries(json).map(([key, value]) => ({
     key,
     value: typeof value === 'string' ? value.trim() : value === null ? '' : JSON.stringify(value),

@@ -109,8 +109,9 @@ export class SingleNodeRecovery {
   static async open(options: BrokerOptions, parts: BrokerParts): Promise<SingleNodeRecovery> {
     const { storePathRootDir: path, nodeId: id } = options
     const owner = await DataDirectory.ownerOf(parts.fileSystem ?? nodeFileSystem, path)
-    if (owner === undefined)
+    if (owner === undefined) {
       throw storeErrors.create('STORE_NOT_DATA_DIRECTORY', `${path} is not a data directory of any node`)
+    }
     if (options.role === 'slave') throw brokerError('BROKER_REJECTED', slaveRecoveryError(owner.nodeId, options))
     const directory = await openDataDirectory(options, parts)
     let state: StoredState | undefined
@@ -167,8 +168,9 @@ export class SingleNodeRecovery {
     const { log, tableStore } = this.#state
     const directory = this.#directory
     if (this.lost.tables) await tableStore.replace(log.start.index, [])
-    if (this.lost.queueStarts)
+    if (this.lost.queueStarts) {
       await saveQueueStarts(directory.fileSystem, derivedPathOf(directory), log.start.offset, [])
+    }
   }
 
   /** Records the number of lost bytes first, so that the next leader reports the loss. */
@@ -239,15 +241,17 @@ async function contentsOf(
   const { log, tableStore, unrecoverable } = state
   const lost = { tables: areTablesLost(state), queueStarts: queuesIndex === undefined }
   const bytes = log.state().memberships.at(-1)?.bytes
-  if (bytes === undefined)
+  if (bytes === undefined) {
     throw brokerError('BROKER_REJECTED', `${id} never received the group's log: there is nothing to recover`)
+  }
   const membership = decodeMembership(bytes)
   const corrupt = await findCorruptRanges(log, Math.min(tableStore.appliedIndex, queuesIndex ?? 0))
   const corruptRanges = corrupt.filter(
     ({ first, last }) => !unrecoverable.ranges.some((one) => one.first <= first && one.last >= last),
   )
-  if (isOnlyVoter(membership, id) && corruptRanges.length === 0 && !lost.tables && !lost.queueStarts)
+  if (isOnlyVoter(membership, id) && corruptRanges.length === 0 && !lost.tables && !lost.queueStarts) {
     throw brokerError('BROKER_REJECTED', `${id} is already the only voter of its group: start it normally`)
+  }
   return { membership, corruptRanges, lost }
 }
 

@@ -365,8 +365,9 @@ export class MessageStore {
     return result.then((value) => {
       if (request.isLocal === true) return value
       // The messages left the queue during the disk read, and a provider may have them now.
-      if ((queue.isRemoved || queueOffset < queue.min) && this.#olderOf(request.topic) !== undefined)
+      if ((queue.isRemoved || queueOffset < queue.min) && this.#olderOf(request.topic) !== undefined) {
         return this.pull(request)
+      }
       if (queue.isRemoved) return value
       if (queueOffset < queue.min && this.olderRefusal() !== undefined) return this.pull(request)
       const minQueueOffset = this.#visibleMin(queue)
@@ -382,8 +383,9 @@ export class MessageStore {
   /** Like `recordAt`, but also asks the providers of older messages, and so may reject like them. */
   async anyRecordAt(offset: number, owner?: string): Promise<Buffer | undefined> {
     let record = await this.recordAt(offset, owner)
-    if (offset < this.logStart)
+    if (offset < this.logStart) {
       for (const provider of this.#providers) record ??= await provider.recordAt(offset, owner)
+    }
     return record
   }
 
@@ -432,14 +434,17 @@ export class MessageStore {
     from = 0,
   ): Promise<number> {
     const queue = this.#writer.queues.queue(topic, queueId)
-    if (queue === undefined)
+    if (queue === undefined) {
       return isLogical(topic, queueId) ? this.logical.queueOffsetByTime(topic, timestampMs, boundary) : 0
+    }
     const min = Math.min(queue.next, Math.max(from, this.#visibleMin(queue)))
     const older = this.#olderOf(topic)
-    if (older === undefined)
+    if (older === undefined) {
       return this.#times.queueOffset(queue, { timestampMs, boundary, timeline: this.#timeline(timestampMs) }, min)
-    if (boundary === 'upper')
+    }
+    if (boundary === 'upper') {
       return Math.max(min, (await this.queueOffsetByTime(topic, queueId, timestampMs + 1, 'lower', from)) - 1)
+    }
     const query = { timestampMs, boundary, timeline: this.#timeline(timestampMs) }
     const local = await this.#times.queueOffset(queue, query, Math.max(min, olderEnd(older, queue)))
     const end = olderEnd(older, queue)
@@ -483,8 +488,9 @@ export class MessageStore {
     const queue = this.#writer.queues.queue(topic, queueId)
     const { recentQueueBytes, recentQueueMs } = this.#writer.options
     const row = queue === undefined && isLogical(topic, queueId) ? this.#writer.logical.names.find(topic) : undefined
-    if (row !== undefined)
+    if (row !== undefined) {
       return this.endOffset - this.#writer.logical.names.get(row, Field.minOffset) <= recentQueueBytes
+    }
     if (queue === undefined || queue.next === 0) return true
     if (queue.min !== 0 || this.#visibleMin(queue) !== 0) return false
     if (this.endOffset - queue.minUnitOffset <= recentQueueBytes) return true
@@ -624,8 +630,9 @@ export class MessageStore {
 
   #olderOf(topic: string): OlderMessages | undefined {
     let older: OlderMessages | undefined
-    for (const provider of this.#providers)
+    for (const provider of this.#providers) {
       if (provider.keeps(topic)) older = older === undefined ? provider : chained(older, provider)
+    }
     return older
   }
 
@@ -641,8 +648,9 @@ export class MessageStore {
     // A gap at the end of the provider's part leads to the next message in the log.
     const { count, nextQueueOffset: queueOffset } = read
     const older = this.#olderOf(request.topic)
-    if (count === 0 && older !== undefined && queueOffset >= olderEnd(older, queue) && queueOffset < queue.next)
+    if (count === 0 && older !== undefined && queueOffset >= olderEnd(older, queue) && queueOffset < queue.next) {
       return this.pull({ ...request, queueOffset })
+    }
     return { status: read.count > 0 ? 'found' : 'noMatched', minQueueOffset, maxQueueOffset: queue.next, ...read }
   }
 

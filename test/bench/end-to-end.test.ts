@@ -58,8 +58,9 @@ test('a run replaces only its own rows, from its first round on', () => {
 
 test('bodies are JSON documents of the requested size that compress like real events', () => {
   const bodies = jsonBodies(1_024).subarray(0, 128 * 1_024)
-  for (let at = 0; at < bodies.length; at += 1_024)
+  for (let at = 0; at < bodies.length; at += 1_024) {
     expect(JSON.parse(bodies.toString('utf8', at, at + 1_024))).toHaveProperty('items')
+  }
   const ratio = bodies.length / deflateRawSync(bodies).length
   expect(ratio).toBeGreaterThan(3)
   expect(ratio).toBeLessThan(6)

@@ -140,8 +140,9 @@ test('the draw reaches every choice, and pairs each kind of topic with the featu
   const random = seededRandom(1)
   const drawn = Array.from({ length: 2_000 }, () => drawCombination(random))
   const working = drawn.filter((one) => refusalOf(one) === undefined)
-  for (const [name, values] of Object.entries(EVERY_CHOICE))
+  for (const [name, values] of Object.entries(EVERY_CHOICE)) {
     expect(new Set(working.map((one): unknown => Reflect.get(one, name)))).toEqual(new Set<unknown>(values))
+  }
   const compacted = working.filter(({ kind }) => kind === 'compacted').flatMap(featuresOf)
   expect([...new Set(compacted)]).toEqual(
     expect.arrayContaining(['placement=static', 'mirror', 'deduplication', 'delay', 'transaction', 'filter=script']),

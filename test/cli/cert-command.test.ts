@@ -84,8 +84,9 @@ test('no command overwrites or deletes a key', async () => {
   appendFileSync(join(dir, 'hosts/a/node.pem'), keys['hosts/a/node.key'] ?? '')
   expect((await run('renew')).error).toContain('also contains a private key')
   rmSync(join(dir, 'hosts/a/node.pem'))
-  for (const line of ['issue --host a', 'rotate-ca trust', 'rotate-ca reissue --force', 'rotate-ca finish --force'])
+  for (const line of ['issue --host a', 'rotate-ca trust', 'rotate-ca reissue --force', 'rotate-ca finish --force']) {
     await succeed(line)
+  }
   expect(keysIn(dir)).toMatchObject(keys)
   await succeed('renew --host a --new-key')
   const replaced = keysIn(dir)

@@ -189,8 +189,9 @@ test('the commands that change a group or mirror create none, and group create c
   await succeed(groups, 'topic create L --type LITE')
   expect((await groups.run('group set G --lite L')).error).toContain('No group')
   expect((await groups.run('mirror set dr --from 127.0.0.1:1 --topics T')).error).toContain('there is no mirror dr')
-  for (const line of ['group mode G -t L --mode pop', 'group filter set G ()=>true'])
+  for (const line of ['group mode G -t L --mode pop', 'group filter set G ()=>true']) {
     expect((await groups.run(line)).error, line).toContain('raftmq group create G')
+  }
   await succeed(groups, 'group create G')
   expect((await succeed(groups, 'quota set topic M --connections 1')).notes).toContain('topic M does not exist yet')
   expect((await groups.run('group create G --lite L')).error).toContain('raftmq group set G --lite L')
@@ -202,6 +203,7 @@ test('consume fails at once with a wrong password, whether or not the topic exis
   const groups = await SeparateGroups.start(A)
   await succeed(groups, 'topic create T')
   await send(groups, 'T')
-  for (const line of ['consume -t T', 'consume -t T -g G', 'consume -t Missing'])
+  for (const line of ['consume -t T', 'consume -t T -g G', 'consume -t Missing']) {
     expect((await runOther(groups, line, { ...root, secretKey: 'wrong' })).error, line).toMatch(/NO_PERMISSION/)
+  }
 })

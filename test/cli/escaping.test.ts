@@ -45,8 +45,9 @@ test('tables, status lines and errors are escaped, and a cell cannot add a row',
   await printJson(at.io, HOSTILE)
   await new Promise(setImmediate)
   const table = formatTable(['id'], [[`${HOSTILE}\nforged`]])
-  for (const text of [table, describeError(new Error(HOSTILE)), at.text().notes, at.text().out])
+  for (const text of [table, describeError(new Error(HOSTILE)), at.text().notes, at.text().out]) {
     expect(text).not.toMatch(CONTROL)
+  }
   expect(table.trimEnd().split('\n')).toHaveLength(2)
 })
 

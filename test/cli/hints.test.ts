@@ -11,8 +11,9 @@ const byNpxOnWindows = {
 
 test('a hint for any command is runnable where the package is not on the path', async () => {
   const names = (await buildProgram([], '1')).commands.map((command) => command.name())
-  for (const launch of [byNpx, byNpmStart, byNpxOnWindows])
+  for (const launch of [byNpx, byNpmStart, byNpxOnWindows]) {
     for (const name of names) expect(runnableHints(`run "raftmq ${name} x"`, launch)).toBe(`run "npx raftmq ${name} x"`)
+  }
 })
 
 test('an installed command, and other uses of the name, stay as they are', () => {

@@ -239,8 +239,9 @@ test('moves every node and the name server of a replaced host, and can be repeat
   expect(current.filter((entry) => /10\.0\.0\.1\b/.test(entry.join())).map(([path]) => path)).toEqual([])
   expect(after['hosts/10.0.0.4/namesrv.properties']).toContain('orderMessageEnable=true')
   expect(adminEnvironment(out).NAMESRV_ADDR).toBe('10.0.0.4:9876;10.0.0.11:9876;10.0.0.3:9876')
-  for (const group of ['broker-a', 'broker-b'])
+  for (const group of ['broker-a', 'broker-b']) {
     expect((await optionsOf(out, '10.0.0.3', group)).peers.map(({ id }) => id)).toEqual(['n1', 'n2', 'n3'])
+  }
   expect((await replace()).error).toBeUndefined()
   expect(contentsOf(out)).toEqual(after)
 })

@@ -76,8 +76,9 @@ test('up serves the console and metrics, and a separate console reaches the same
   const up = raftmq(...(await upArguments()), '--nodes', '1', '--console-port', '0')
   await up.waitForOutput(READY)
   const ready = JSON.parse(up.output())
-  for (const address of [ready.namesrvMetrics, ready.nodes[0].metrics])
+  for (const address of [ready.namesrvMetrics, ready.nodes[0].metrics]) {
     expect(await (await fetch(`http://${address}/metrics`)).text()).toContain('raftmq_event_loop_delay_seconds_bucket')
+  }
   const creation = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{"topic":"orders"}' }
   expect(await (await fetch(`${ready.console}/api/v1/topics`, creation)).json()).toEqual({})
 

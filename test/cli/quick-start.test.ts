@@ -35,8 +35,9 @@ test('concurrent consumers without a group keep separate topics and filters', as
     ['payments', 'A'],
   ] as const
   const sendAll = async (suffix: string): Promise<void> => {
-    for (const [topic, tag] of subscriptions)
+    for (const [topic, tag] of subscriptions) {
       await run(['produce', '-t', topic, '--tag', tag, `${topic} ${tag} ${suffix}`])
+    }
   }
   await sendAll('1')
   const consumers = subscriptions.map(([topic, tag]) => {

@@ -23,8 +23,9 @@ async function install() {
   const home = temporaryDirectory()
   const root = join(home, 'raft mq')
   const { files }: { files: string[] } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'))
-  for (const name of ['package.json', ...files.filter((file) => !/^(docs|!)/.test(file))])
+  for (const name of ['package.json', ...files.filter((file) => !/^(docs|!)/.test(file))]) {
     copyTree(join(checkout, name), join(root, name))
+  }
   symlinkSync(join(checkout, 'node_modules'), join(root, 'node_modules'))
   const first = await freePorts(9)
   const ports = { namesrv: first, broker: first + 3, grpc: first + 5, remoting: first + 6, other: first + 7 }

@@ -61,8 +61,9 @@ test('call reaches only public operations, with a valid request and the permissi
   expect(await inA('call', 'finalizeUpgrade', '{')).toContain('JSON')
 
   await root('user', 'create', 'shop', '--password', 'secret')
-  for (const operation of ['describeUpgrade', 'finalizeUpgrade'])
+  for (const operation of ['describeUpgrade', 'finalizeUpgrade']) {
     expect((await runAs('shop', 'call', operation, '--broker', 'broker-a')).error).toMatch(/permission/)
+  }
 })
 
 test('an upgrade is shown as pending until it is finalized, for each group', async () => {

@@ -149,10 +149,11 @@ describe('TypedTopic', () => {
   test('reports a value that has no JSON', () => {
     const circular: unknown[] = []
     circular.push(circular)
-    for (const value of [1n, circular])
+    for (const value of [1n, circular]) {
       expect(() => new TypedTopic('T', json()).message(value)).toThrow(
         expect.objectContaining({ code: 'CLIENT_PAYLOAD' }),
       )
+    }
   })
 
   test('supports custom codecs and reports encoding errors', () => {

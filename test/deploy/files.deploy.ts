@@ -51,8 +51,9 @@ test.skipIf(!has('helm'))('the chart defaults to TLS, memory limits and a Networ
     expect(resources.limits.memory).toMatch(/Gi$/)
     if (name === 'console') expect(args).toContain('--tls-cert')
     else expect(env).toContainEqual({ name: `RAFTMQ_${name.toUpperCase()}_TLS_SERVER_MODE`, value: 'enforcing' })
-    for (const port of ports)
+    for (const port of ports) {
       expect(sourcesOf(port.containerPort)[0]).toEqual(port.name === 'peer' ? undefined : { podSelector: {} })
+    }
   }
   const exposed = await rendered('networkPolicy.clients=[],proxy.service.type="LoadBalancer"')
   expect([exposed.sourcesOf(10_911), exposed.sourcesOf(8_081)]).toEqual([[], ['all']])

@@ -71,14 +71,16 @@ async function check(title: string, level: number, supported: number): Promise<v
   })
   await eventually(async () => {
     const status = await raftmq(['upgrade', 'status'], environment)
-    for (const group of GROUPS)
+    for (const group of GROUPS) {
       expect(status).toMatch(
         new RegExp(`^${group} +${level} +n0: ${supported}, n1: ${supported}, n2: ${supported}`, 'm'),
       )
+    }
   })
   await expectSetting(RETENTION)
-  for (const address of [`raftmq-broker-a.${DOMAIN}:10911`, `raftmq-proxy.${DOMAIN}:8080`])
+  for (const address of [`raftmq-broker-a.${DOMAIN}:10911`, `raftmq-proxy.${DOMAIN}:8080`]) {
     await eventually(() => load.sendThrough(address))
+  }
   await eventually(() => oldRaftmq(['produce', '--topic=deploy', title]))
   await load.check(`Helm, ${title}`)
 }
@@ -113,8 +115,9 @@ test('helm rollback returns to the previous release', async () => {
 test('the second upgrade is finalized', async () => {
   await upgrade()
   await check('second upgrade', PREVIOUS_LEVEL, FEATURE_LEVEL)
-  for (const group of GROUPS)
+  for (const group of GROUPS) {
     await eventually(() => raftmq(['upgrade', 'finalize', '--broker', group, '--yes'], environment))
+  }
   await check('finalization', FEATURE_LEVEL, FEATURE_LEVEL)
   await eventually(async () => expect(await doctorFindings(environment)).toEqual([]))
 })

@@ -21,8 +21,9 @@ const upgrade = (values: string): Promise<string> =>
   shell(`helm upgrade raftmq deploy/helm/raftmq --reuse-values ${WAIT} --set '${values}'`)
 
 async function expectOpen(expected: Record<Client, string[]>): Promise<void> {
-  for (const client of CLIENTS)
+  for (const client of CLIENTS) {
     await eventually(async () => expect(await openPorts(client), client).toEqual(expected[client].toSorted()), 120_000)
+  }
 }
 
 async function expectPlaces(expected: unknown[]): Promise<void> {
@@ -104,8 +105,9 @@ test('a leader that loses its volume copies the log, and can lead again', async 
   const claim = `pvc/data-${podOf(id)}`
   const volume = (): Promise<string> => shell(`kubectl get ${claim} -o jsonpath='{.spec.volumeName}'`)
   const lost = await volume()
-  for (const line of commandsOf('containers.md', 'Replace a lost volume'))
+  for (const line of commandsOf('containers.md', 'Replace a lost volume')) {
     await shell(line.replaceAll(podOf('n1'), podOf(id)))
+  }
   await waitUntilReady(podOf(id))
   expect(await volume()).not.toBe(lost)
   await eventually(() => raftmq(['member', 'transfer-leader', '--broker', 'broker-a', '--to-node', id], environment))
@@ -143,8 +145,9 @@ test('a group is added without restarting the others, and leaves only when it is
 
   const without = `helm upgrade raftmq deploy/helm/raftmq --reuse-values ${WAIT} --set-json 'groups=[{"name":"broker-a"}]'`
   await expect(shell(without)).rejects.toThrow('broker-c is installed but missing from groups')
-  for (const line of commandsOf('containers.md', 'Add or remove a group'))
+  for (const line of commandsOf('containers.md', 'Add or remove a group')) {
     await raftmq(line.split(' ').slice(1), environment)
+  }
   expect(await shell(`${without} --set 'removedGroups={broker-c}'`)).toContain('The volumes of broker-c were kept')
   await shell('kubectl get pvc data-raftmq-broker-c-0')
   await eventually(async () => expect(await pods('{.metadata.uid}')).toEqual(before))

@@ -151,8 +151,9 @@ describe('a secured cluster under load', () => {
   })
   stopAtFirstFailure(() => journals(hosts))
   afterEach(({ task }) => {
-    if (task.result?.state === 'pass' && !isVerified)
+    if (task.result?.state === 'pass' && !isVerified) {
       console.log([task.name, ...applications.map((each) => each.takeSummary())].join('\n  '))
+    }
   })
   afterAll(async () => {
     await Promise.all(applications.map((application) => application.close()))

@@ -60,8 +60,9 @@ test('a host that fails its checks stops the playbook before it changes any', as
 
 test('the playbook deploys the previous release without a network, and prints no secret', async () => {
   const output = await deploy(`${PREVIOUS} --diff -vv`)
-  for (const path of ['admin/password', 'hosts/mq0/cluster.secret'])
+  for (const path of ['admin/password', 'hosts/mq0/cluster.secret']) {
     expect(output).not.toContain(readFileSync(config(path), 'utf8').trim())
+  }
   expect(output).not.toContain('PRIVATE KEY')
   await load.start()
   expect(await findings()).toContainEqual(expect.stringContaining('there is no stable address for broker-a'))
@@ -94,10 +95,11 @@ test('a second run changes nothing, and a renewed certificate restarts nothing',
   expect((await deploy()).match(/changed=\d+/g)).toEqual(HOSTS.map(() => 'changed=0'))
   await raftmq(['cert', 'renew', '--dir', config()])
   await deploy()
-  for (const machine of machines)
+  for (const machine of machines) {
     expect(await machine.shell('cat /etc/raftmq/node.pem')).toBe(
       readFileSync(config('hosts', machine.name, 'node.pem'), 'utf8'),
     )
+  }
   expect(await processIds()).toEqual(before)
 })
 

@@ -66,8 +66,9 @@ test('tiered messages outlive the log, and a restored group takes them over', { 
       'bench send': () => operator.send('Events', 'oldest'),
       async 'tier status'() {
         await operator.run(['raftmq topic create Filling'])
-        while (readdirSync(log).filter((name) => /^\d+$/.test(name)).length < 2)
+        while (readdirSync(log).filter((name) => /^\d+$/.test(name)).length < 2) {
           await operator.run(['raftmq bench send -t Filling --size 16384 --seconds 1 --rate 100'])
+        }
       },
       // The guide says to repeat the command if it leaves segments.
       'bench consume': () =>

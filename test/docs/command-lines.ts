@@ -10,8 +10,9 @@ function prepare(command: Command): void {
   command.exitOverride().configureOutput({ writeOut: () => undefined, writeErr: () => undefined })
   for (const input of [...command.options, ...command.registeredArguments]) {
     const { parseArg } = input
-    if (parseArg !== undefined)
+    if (parseArg !== undefined) {
       input.argParser((text, previous) => (PLACEHOLDER.test(text) ? text : parseArg.call(input, text, previous)))
+    }
   }
   command.commands.forEach(prepare)
 }
@@ -30,8 +31,9 @@ export async function problemOf(line: string, isComplete: boolean, then?: Then):
   let command = program
   for (const word of argv) {
     const child = command.commands.find((each) => each.name() === word)
-    if (child === undefined && command.commands.length > 0 && !isComplete && /^[a-z]/.test(word))
+    if (child === undefined && command.commands.length > 0 && !isComplete && /^[a-z]/.test(word)) {
       return `no command ${word}`
+    }
     if (child === undefined) break
     command = child
   }

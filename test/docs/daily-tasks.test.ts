@@ -73,8 +73,9 @@ test('users, limits and diagnostics', { timeout }, async () => {
   await operator.follow('retention.md', 'Compacted topics', {
     before: {
       async compact() {
-        for (const body of ['old', 'new'])
+        for (const body of ['old', 'new']) {
           await prices.send({ topic: 'Prices', body, keys: ['tea'], shardingKey: 'tea' })
+        }
       },
     },
   })

@@ -59,8 +59,9 @@ function textsOf(path: string, source: string): string[] {
     JSXText: ({ value }) => void texts.push(value),
     ArrayExpression({ elements }) {
       const [first] = elements
-      if (first?.type === 'Literal' && first.value === 'raftmq')
+      if (first?.type === 'Literal' && first.value === 'raftmq') {
         texts.push(elements.flatMap((word) => (word === null ? [] : textOf(word))).join(' '))
+      }
     },
   }).visit(parseSync(path, source).program)
   return texts

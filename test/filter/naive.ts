@@ -93,16 +93,18 @@ function operandText(operand: Operand): string {
 
 export function naive(tree: Tree, properties: Readonly<Record<string, string>>): Truth {
   const of = (name: string): string | null => properties[name] ?? null
-  if ('all' in tree)
+  if ('all' in tree) {
     return logical(
       tree.all.map((part) => naive(part, properties)),
       false,
     )
-  if ('any' in tree)
+  }
+  if ('any' in tree) {
     return logical(
       tree.any.map((part) => naive(part, properties)),
       true,
     )
+  }
   if ('not' in tree) return negate(naive(tree.not, properties))
   if ('is' in tree) return (of(tree.is) !== null) === tree.set
   if ('compare' in tree) return comparison(of(tree.left), tree.compare, tree.right, of)

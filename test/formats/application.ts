@@ -117,8 +117,9 @@ export async function fill(node: Node): Promise<Receipts> {
   ])
   await admin.setQuota({ type: 'topic', name: 'Filler', messagesPerSecond: 5 })
   await new ScriptFilters(connection).set('filtered', "(message) => message.tag === 'second'")
-  for (const topic of ['Plain', 'Compressed', 'Scheduled', 'Transfers', 'Popped', 'Purged', 'jobs'])
+  for (const topic of ['Plain', 'Compressed', 'Scheduled', 'Transfers', 'Popped', 'Purged', 'jobs']) {
     await admin.createTopic({ topic, queues: 1 })
+  }
   await admin.createTopic({ topic: 'Batched', queues: 1, queueType: 'BatchCQ' })
   await admin.createTopic({ topic: 'Compacted', queues: 1, cleanupPolicy: 'COMPACTION' })
   await admin.createTopic({ topic: 'Deduplicated', queues: 1, deduplicationWindowMs: DAY_MS })
@@ -142,8 +143,9 @@ export async function fill(node: Node): Promise<Receipts> {
   })
   await admin.createGroup('resumed')
   await call('commitOffset', { topic: 'Plain', group: 'resumed', queueId: 0, queueOffset: 1 })
-  for (const compression of COMPRESSIONS)
+  for (const compression of COMPRESSIONS) {
     await (await clients.producer(compression)).send({ topic: 'Compressed', body: LARGE })
+  }
   await producer.sendBatch(BATCH.map((body) => ({ topic: 'Batched', body })))
   await producer.send({ topic: 'Static', body: 'static' })
   for (const priority of [0, 1]) await producer.send({ topic: 'Urgent', body: `priority ${priority}`, priority })
@@ -161,8 +163,9 @@ export async function fill(node: Node): Promise<Receipts> {
   await producer.send({ topic: 'Scheduled', body: 'delay level', delayLevel: 17 })
   const { recallHandle = '' } = await producer.send({ topic: 'Scheduled', body: 'tomorrow', delayMs: DAY_MS })
   const transactions = await clients.transactions(() => 'unknown')
-  for (const state of ['commit', 'rollback', 'unknown'] as const)
+  for (const state of ['commit', 'rollback', 'unknown'] as const) {
     await transactions.send({ topic: 'Transfers', body: state }, () => state)
+  }
 
   for (const body of ['acknowledged', 'in flight']) await producer.send({ topic: 'Popped', body })
   await admin.createGroup('poppers')
@@ -244,7 +247,7 @@ export async function verify(node: Node, { recallHandle, deduplicatedId }: Recei
     receive(new PopConsumer({ ...group('poppers'), pollMs: 500 }).subscribe('Popped'), 1),
     receive(lite, 2),
   ])
-  for (const [name, wanted] of Object.entries(expected))
+  for (const [name, wanted] of Object.entries(expected)) {
     expect(
       all
         .filter(({ topic }) => topic === name)
@@ -252,6 +255,7 @@ export async function verify(node: Node, { recallHandle, deduplicatedId }: Recei
         .sort(),
       name,
     ).toEqual(wanted.toSorted())
+  }
   expect(others.map((messages) => messages.map(bodyOf))).toEqual([
     ['unread'],
     ['unread'],

@@ -88,15 +88,17 @@ function* formatsIn({ recorded, scripted, peers }: Contents): Generator<string> 
     for (const record of recordFormat.splitRecords(recordsOf(frame))) {
       const magic = record.readUInt32BE(4)
       const sysFlag = recordFormat.recordSysFlag(record, 0)
-      for (const [name, code] of magicCodes)
+      for (const [name, code] of magicCodes) {
         if (name.endsWith('_BIT') ? (magic & code) !== 0 : magic === code) yield `record type ${name}`
+      }
       for (const [name, bits] of Object.entries(SysFlag)) if ((sysFlag & bits) === bits) yield `record flag ${name}`
     }
     const command = frameKind(frame, 0) === FrameKind.data ? frameCommand(frame, 0) : undefined
     if (command === undefined) continue
     const { table, op, args } = decodeCommand(command)
-    for (const name of [op, ...args.flatMap((arg) => [...kindsIn(arg)])].filter(isString))
+    for (const name of [op, ...args.flatMap((arg) => [...kindsIn(arg)])].filter(isString)) {
       yield `command ${table} ${name}`
+    }
   }
   for (const frame of [
     ...peers.handshake,

@@ -72,8 +72,9 @@ describe.each(frozenLevels())('the fixtures of feature level %i', (level) => {
     async (name) => {
       const entries = open(level)[name]
       const replayed = await replay(entries.map(({ frame }) => frame))
-      for (const [at, { frame: _frame, ...meaning }] of entries.entries())
+      for (const [at, { frame: _frame, ...meaning }] of entries.entries()) {
         expect({ ...replayed[at], frame: undefined }, `entry ${at + 1}`).toEqual(meaning)
+      }
     },
   )
 
@@ -86,8 +87,9 @@ describe.each(frozenLevels())('the fixtures of feature level %i', (level) => {
         else saved.get(table)?.set(key, row)
       }
       for (const [name, table] of byName) table.load(asStored([...(saved.get(name) ?? [])]))
-      for (const name of new Set(changes.map(([table]) => table)))
+      for (const name of new Set(changes.map(([table]) => table))) {
         expect(new Map(asStored([...(byName.get(name)?.rows() ?? [])])), name).toEqual(saved.get(name))
+      }
     }
   })
 

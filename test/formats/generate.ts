@@ -45,8 +45,9 @@ test(`writes ${archivePath(level)}`, async () => {
     const segments = join(directory, 'store/commitlog')
     for (const name of readdirSync(segments).filter((one) => /^\d{20}$/.test(one))) {
       const bytes = readFileSync(join(segments, name))
-      for (let at = 0; frameError(bytes, at, bytes.length) === undefined; at += frameLength(bytes, at))
+      for (let at = 0; frameError(bytes, at, bytes.length) === undefined; at += frameLength(bytes, at)) {
         frames[frameIndex(bytes, at) - 1] = bytes.subarray(at, at + frameLength(bytes, at))
+      }
     }
   }
   async function backUp(name: string, ...flags: string[]): Promise<void> {
@@ -79,15 +80,17 @@ test(`writes ${archivePath(level)}`, async () => {
 
   expect(Buffer.concat(peers.responses).includes(directory)).toBe(false)
   // LevelDB's diagnostic logs name the machine's paths.
-  for (const path of readdirSync(directory, { recursive: true, encoding: 'utf8' }))
+  for (const path of readdirSync(directory, { recursive: true, encoding: 'utf8' })) {
     if (/\bLOG(\.old)?$/.test(path)) rmSync(join(directory, path))
+  }
   // The header of a backup names the tier, under a checksum. Nothing else may name the temporary directory.
   const namesDirectory = (path: string): boolean =>
     readFileSync(path, 'latin1')
       .replaceAll(/"externalStore":"[^"]*"/g, '')
       .includes(directory)
-  for (const entry of readdirSync(directory, { recursive: true, withFileTypes: true }))
+  for (const entry of readdirSync(directory, { recursive: true, withFileTypes: true })) {
     if (entry.isFile()) expect(namesDirectory(join(entry.parentPath, entry.name)), entry.name).toBe(false)
+  }
   writeArchive(level, directory, {
     stoppedMs: systemClock.nowMs(),
     receipts,

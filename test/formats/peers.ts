@@ -362,11 +362,12 @@ export function verifyPeerFrames({ handshake, raft, calls, outcomes }: PeerFixtu
     expect([isMessage(decoded), decoded]).toEqual([true, message])
     expect(encodeRaft(message), message.type).toEqual(frame)
   }
-  for (const { name, bytes, request } of calls.filter(isKept))
+  for (const { name, bytes, request } of calls.filter(isKept)) {
     expect(
       decodeCall(bytes, (one) => allOperations.get(one)),
       name,
     ).toMatchObject({ operation: { name }, request, principal: context.principal })
+  }
   for (const { name, bytes, result } of outcomes.filter(isKept)) {
     // A body of several buffers arrives as one.
     const body: unknown = isObject(result) ? result['body'] : undefined

@@ -42,8 +42,9 @@ test.each([
 ])('gRPC: the time %d is delivered as one in %d', (ms, year) => {
   const properties = new Map([['TIMER_DELIVER_MS', String(ms)]])
   const { systemProperties: system } = toMessage(stored({ bornTimestampMs: ms }), properties, { topic: 'T' })
-  for (const time of [system?.bornTimestamp, system?.deliveryTimestamp])
+  for (const time of [system?.bornTimestamp, system?.deliveryTimestamp]) {
     expect(new Date(toMs(time)).getUTCFullYear()).toBe(year)
+  }
 })
 
 test('AMQP: a time is in range, and a property that is listed many times is sent once', () => {

@@ -127,18 +127,21 @@ function compareParts(before: Schema, after: Schema, side: Side, where: string):
     const field = `${where}.${name}`
     const successor = after.properties?.[name]
     if (successor === undefined) found.push(`${field} was removed`)
-    else if (side === 'response' && isRequired(before, name) && !isRequired(after, name))
+    else if (side === 'response' && isRequired(before, name) && !isRequired(after, name)) {
       found.push(`${field} is now optional`)
-    else found.push(...compareSchemas(schema, successor, side, field))
+    } else found.push(...compareSchemas(schema, successor, side, field))
   }
-  if (side === 'request')
-    for (const name of after.required ?? [])
+  if (side === 'request') {
+    for (const name of after.required ?? []) {
       if (!isRequired(before, name)) found.push(`${where}.${name} is now required`)
+    }
+  }
   for (const key of ['items', 'propertyNames', 'additionalProperties'] as const) {
     const part = before[key]
     const successor = after[key]
-    if (typeof part === 'object' && typeof successor === 'object')
+    if (typeof part === 'object' && typeof successor === 'object') {
       found.push(...compareSchemas(part, successor, side, `${where}[]`))
+    }
   }
   return found
 }

@@ -119,10 +119,12 @@ describe('entry frame', () => {
     expect(frameKind(frame, 0)).toBe(FrameKind.empty)
     expect(positionError(frame, 0, { ...one, minTerm: one.term })).toBeUndefined()
     expect(positionError(frame, 0, { ...one, minTerm: 0, previousCrc: undefined })).toBeUndefined()
-    if (other.index !== one.index)
+    if (other.index !== one.index) {
       expect(positionError(frame, 0, { ...one, minTerm: 0, index: other.index })).toMatch('index')
-    if (other.offset !== one.offset)
+    }
+    if (other.offset !== one.offset) {
       expect(positionError(frame, 0, { ...one, minTerm: 0, offset: other.offset })).toMatch('offset')
+    }
     expect(positionError(frame, 0, { ...one, minTerm: one.term + 1 })).toMatch('term')
     const crc = (one.previousCrc + 1) >>> 0
     expect(positionError(frame, 0, { ...one, minTerm: 0, previousCrc: crc })).toBe('chain')

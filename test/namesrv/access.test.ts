@@ -143,8 +143,9 @@ describe('node identity', () => {
       const dial = createTlsDialer({ context: fixedContext(own), tlsOptions: { rejectUnauthorized: false } })
       return connect(undefined, { ...nodeSockets, connect: dial })
     }
-    for (const name of ['client', 'stranger', undefined])
+    for (const name of ['client', 'stranger', undefined]) {
       expect(await as(name).code(registration())).toBe(NO_PERMISSION)
+    }
     expect(await as('node').code(registration())).toBe(SUCCESS)
     expect(await as().code({ code: RequestCode.GET_ROUTEINFO_BY_TOPIC, header: { topic: 'T' } })).toBe(SUCCESS)
   })

@@ -114,8 +114,9 @@ describe('broker registration', () => {
     const logged: unknown[] = []
     const log: Log = { ...silentLog, info: (fields, text) => text === 'broker registered' && logged.push(fields) }
     const { invoke } = await start('', undefined, undefined, log)
-    for (const brokerId of [1, 1, 0, 0])
+    for (const brokerId of [1, 1, 0, 0]) {
       await invoke(RequestCode.REGISTER_BROKER, { ...registerHeader, brokerId }, twoTopics)
+    }
     const logFields = { broker: 'broker-a', address: identity.brokerAddr }
     expect(logged).toEqual([
       { ...logFields, id: 1 },

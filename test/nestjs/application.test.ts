@@ -178,8 +178,9 @@ test('a lite handler takes keys in parallel, each in order, and retries a failur
   await new Admin(connection).createTopic({ topic: 'Accounts', messageType: 'LITE' })
   await new GroupSettings(connection).bind('ledger', { topic: 'Accounts', mode: 'wildcard' })
   await serve({ controllers: [Accounts] }, {})
-  for (const liteTopic of ['a', 'b'])
+  for (const liteTopic of ['a', 'b']) {
     for (const step of [0, 1]) await emit('Accounts', new RaftmqRecord(step, { liteTopic }))
+  }
   await expect.poll(() => seen, { timeout: 60_000 }).toEqual(['b0', 'b1', 'a0', 'a1'])
 })
 

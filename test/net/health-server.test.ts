@@ -31,10 +31,11 @@ test('answers health checks despite garbage and idle connections', async () => {
         .on('data', (chunk) => (text += String(chunk)))
       socket.end(request).once('close', () => resolve(text.slice(9, 12)))
     })
-  for (let idle = 0; idle < 100; idle++)
+  for (let idle = 0; idle < 100; idle++) {
     connect(port, host)
       .on('error', () => undefined)
       .resume()
+  }
   for (const bytes of fc.sample(fc.uint8Array({ maxLength: 6_000, size: 'max' }), { seed: 1, numRuns: 50 })) {
     expect(['', '400']).toContain(await statusOf(Buffer.concat([bytes, Buffer.from('\r\n\r\n')])))
   }

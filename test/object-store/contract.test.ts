@@ -20,8 +20,9 @@ let count = 0
 
 beforeAll(async () => {
   if (hasS3()) s3 = await startS3()
-  for (const [name, value] of Object.entries(s3?.env ?? { AWS_ACCESS_KEY_ID: 'a', AWS_SECRET_ACCESS_KEY: 'b' }))
+  for (const [name, value] of Object.entries(s3?.env ?? { AWS_ACCESS_KEY_ID: 'a', AWS_SECRET_ACCESS_KEY: 'b' })) {
     vi.stubEnv(name, value)
+  }
 })
 
 afterAll(async () => {
@@ -94,15 +95,17 @@ for (const [name, open] of Object.entries(stores)) {
     test('lists a directory of more than one page, with sizes and times', async () => {
       const store = await open()
       const keys = Array.from({ length: name === 's3' ? 1_010 : 110 }, (_, at) => `a/b/${10_000 + at}`)
-      for (let at = 0; at < keys.length; at += 10)
+      for (let at = 0; at < keys.length; at += 10) {
         await Promise.all(keys.slice(at, at + 10).map((key) => store.put(key, Buffer.alloc(0))))
+      }
       const startMs = Date.now()
       await store.put('ab/c', Buffer.from('four'))
       expect([await keysOf(store, 'a/'), await keysOf(store, 'none/')]).toEqual([keys, []])
       expect(await keysOf(store)).toEqual([...keys, 'ab/c'])
       const listed = []
-      for await (const { modifiedMs, ...object } of store.list('ab/'))
+      for await (const { modifiedMs, ...object } of store.list('ab/')) {
         listed.push({ ...object, isRecent: modifiedMs > startMs - 2_000 && modifiedMs <= Date.now() })
+      }
       expect(listed).toEqual([{ key: 'ab/c', bytes: 4, isRecent: true }])
     })
 
@@ -170,8 +173,9 @@ describe('the directory store', () => {
     await writer.put('a/b', Buffer.alloc(1))
     await reader.get('a/b')
     rmSync(path, { recursive: true })
-    for (const store of [writer, reader])
+    for (const store of [writer, reader]) {
       await expect(store.put('a/c', Buffer.alloc(1))).rejects.toThrow('no longer exists')
+    }
     expect(readdirSync(join(root, 'vanishing'))).toEqual([])
   })
 

@@ -48,8 +48,9 @@ test('follows the address server, and keeps its last valid list', async () => {
     { status: 200, text: '<html>' },
     { status: 200, text: '' },
     { status: 200, text: 'c:3;'.repeat(2_000) },
-  ])
+  ]) {
     expect(await refresh()).toEqual(['a:1', 'b:2'])
+  }
   response = { status: 200, text: 'c:3\n' }
   expect(await refresh()).toEqual(['c:3'])
 })

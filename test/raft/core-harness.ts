@@ -88,8 +88,9 @@ export class CoreHarness {
   /** The term of each entry in the log. */
   get terms(): number[] {
     const terms: number[] = []
-    for (const run of this.core.node.log.toRuns())
+    for (const run of this.core.node.log.toRuns()) {
       for (let index = run.first; index <= run.last; index++) terms.push(run.term)
+    }
     return terms
   }
 
@@ -160,11 +161,13 @@ export class CoreHarness {
   elect(voters: readonly string[] = ['b']): Message[] {
     this.wait(1040)
     const { term } = this.core
-    for (const voter of voters)
+    for (const voter of voters) {
       this.receive<'preVoteReply'>(voter, { type: 'preVoteReply', term: term + 1, granted: true })
+    }
     const out: Message[] = []
-    for (const voter of voters)
+    for (const voter of voters) {
       out.push(...this.receive<'voteReply'>(voter, { type: 'voteReply', term: term + 1, granted: true }))
+    }
     return out
   }
 

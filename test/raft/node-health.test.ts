@@ -99,8 +99,9 @@ test('prefers a healthy successor over an equally up-to-date unhealthy one', () 
   for (const voter of ['b', 'c']) leader.ack(voter, 2)
   expect(leader.core.leaderState?.bestSuccessor()).toBe('b')
   const heartbeats = ofType(leader.wait(100), 'heartbeat')
-  for (const heartbeat of heartbeats)
+  for (const heartbeat of heartbeats) {
     leader.replyToHeartbeat(heartbeat.to, heartbeat, heartbeat.to === 'b' ? { diskBad: true } : {})
+  }
   expect(leader.core.leaderState?.bestSuccessor()).toBe('c')
 })
 

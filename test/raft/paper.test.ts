@@ -100,8 +100,9 @@ describe('elections', () => {
       const voters = ['a', 'b', 'c', 'd', 'e'].slice(0, size)
       const node = new CoreHarness({ voters, log: [1] })
       node.wait(1040)
-      for (const voter of voters.slice(1))
+      for (const voter of voters.slice(1)) {
         node.receive<'preVoteReply'>(voter, { type: 'preVoteReply', term: 2, granted: true })
+      }
       for (const voter of voters.slice(1, 1 + granted)) {
         node.receive<'voteReply'>(voter, { type: 'voteReply', term: 2, granted: true })
       }

@@ -70,8 +70,9 @@ describe('LogRuns behaves like an array of terms', () => {
     expect(runs.lastIndex).toBe(log.length)
     expect(runs.lastTerm).toBe(log.at(-1) ?? 0)
     const first = Math.min(at, log.length) + 1
-    for (let index = 0; index <= log.length + 2; index++)
+    for (let index = 0; index <= log.length + 2; index++) {
       expect(runs.termAt(index)).toBe(index === 0 ? 0 : log[index - 1])
+    }
     if (log.length > 0) expect(runs.slice(first, log.length)).toEqual(runsOf(log.slice(first - 1), first - 1))
   })
 

@@ -102,8 +102,9 @@ export class ScriptedGroup {
       const at = args.includes('/') ? args.indexOf('/') : args.length
       this.#membership = { voters: args.slice(0, at), outgoing: [], learners: args.slice(at + 1) }
       for (const id of args) {
-        if (id !== '/')
+        if (id !== '/') {
           this.#nodes.set(id, { id, disk: new Disk(0), incarnation: 0, process: undefined, slowReads: false })
+        }
       }
     },
     boot: (ids) => ids.forEach((id) => this.#boot(id)),
@@ -171,8 +172,9 @@ export class ScriptedGroup {
     },
     // bootstrap VOTERS [/ LEARNERS]: a bootstrapped group; see bootstrap.txt for the steps
     bootstrap: async (args) => {
-      for (const command of [`group ${args.join(' ')}`, `boot ${args.filter((id) => id !== '/').join(' ')}`])
+      for (const command of [`group ${args.join(' ')}`, `boot ${args.filter((id) => id !== '/').join(' ')}`]) {
         await this.run(command)
+      }
       await this.run(`stabilize ${[...this.#nodes.keys()].join(' ')}`)
       this.#lines = []
       await this.run('status')
@@ -187,8 +189,9 @@ export class ScriptedGroup {
     },
     lose: (ids) => {
       // Drops all in-flight messages to and from these nodes.
-      for (const link of this.#links.keys())
+      for (const link of this.#links.keys()) {
         if (ids.some((id) => link.split('>').includes(id))) this.#links.delete(link)
+      }
     },
     transfer: ([from = '', to = '']) => {
       this.#process(from)

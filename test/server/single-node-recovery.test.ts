@@ -43,8 +43,9 @@ async function stopped({ hard, membership = threeNodes, isApplied = true }: Repl
   const { log, store } = state
   await state.stableStore.save({ ...emptyHardState, term: 3, vote: 'n1', isSynced: true, clusterId: 'c', ...hard })
   log.appendMembership({ index: 1, term: 1 }, encodeMembership(membership))
-  for (let index = 2; index <= ENTRIES; index++)
+  for (let index = 2; index <= ENTRIES; index++) {
     log.append({ index, term: 3 }, { ...draftOf(index), queueOffsets: [index - 2] })
+  }
   await log.flush()
   if (isApplied) {
     for (const { id, frame } of await entryReader(log, machine.clock)(1, ENTRIES, 2 ** 20, new Lease())) {

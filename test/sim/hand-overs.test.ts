@@ -29,8 +29,9 @@ async function withVictim(side: 'home' | 'other') {
     ask: (group: string, operation: string, request: object = {}) => call(to(group), operation, request),
     send: async (group: string, topic: string, properties = '') => {
       const header = { ...sendHeader(topic), properties }
-      for (const body of BODIES)
+      for (const body of BODIES) {
         await run(to(group)({ code: RequestCode.SEND_MESSAGE, header, body: Buffer.from(body) }))
+      }
     },
     bodiesIn: async (group: string, topic: string) => {
       const { messages } = await retry(() => readQueue(host, leaderOf(group), { topic, queueId: 0 }))
@@ -89,8 +90,9 @@ test('a group that has handed over the metadata does not take it back after a po
   const others = cluster.machinesOf(other).map(({ host }) => host)
   for (const { host } of cluster.machinesOf(home)) cluster.network.partitions.isolate(host, others)
   await wait(3_000)
-  for (const group of [home, other])
+  for (const group of [home, other]) {
     expect(await retry(() => ask(group, 'describeCluster'))).toMatchObject({ metadataGroup: other })
+  }
 })
 
 test.each(['openQueueCopy', 'activateQueue'])(

@@ -53,8 +53,9 @@ test('a member without a leader answers the reports of stock tools, and nothing 
     RequestCode.GET_BROKER_CONSUME_STATS,
     RequestCode.QUERY_TOPIC_CONSUME_BY_WHO,
     RequestCode.QUERY_CONSUME_TIME_SPAN,
-  ])
+  ]) {
     expect(await ask(code), String(code)).toEqual([ResponseCode.SUCCESS, 'true'])
+  }
   expect(await ask(RequestCode.GET_CONSUMER_CONNECTION_LIST)).toEqual([ResponseCode.CONSUMER_NOT_ONLINE, 'true'])
 
   const address = addressOf(survivor)

@@ -58,8 +58,9 @@ test('a key stays in its group through a spread, other queue counts, an election
   await wait(2_000)
   const producer = new Producer({ ...host.producerOptions('shop'), batch: {} })
   await run(producer.start())
-  for (const n of [2, 3])
+  for (const n of [2, 3]) {
     await run(Promise.all(KEYS.map((liteTopic) => producer.send({ topic, liteTopic, body: liteTopic + n }))))
+  }
   await run(producer.close())
   const stored = await bodiesIn(home)
   for (const key of KEYS) expect(stored.filter((body) => body[0] === key)).toEqual([0, 1, 2, 3].map((n) => key + n))

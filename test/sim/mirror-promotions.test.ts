@@ -102,14 +102,16 @@ test('a fenced source takes no retry or dead letter of its topics, but those of 
   await run(host.admin.createTopic({ topic: bystander, queues: 1 }))
   await run(host.admin.createGroup('workers'))
   const offsets = new Map<string, number>()
-  for (const name of [topic, bystander])
+  for (const name of [topic, bystander]) {
     offsets.set(name, Number.parseInt((await send(name, 'fails')).fields.get('msgId')?.slice(-16) ?? '', 16))
+  }
   await run(host.admin.call(BROKER, 'fenceTopics', fence))
 
   for (const [origin, offset] of offsets) {
     const codes = []
-    for (const delayLevel of [0, -1])
+    for (const delayLevel of [0, -1]) {
       codes.push((await sendRequest(RequestCode.CONSUMER_SEND_MSG_BACK, { group: 'workers', offset, delayLevel })).code)
+    }
     // After an error, a stock consumer sends its own copy.
     for (const reconsumeTimes of [1, 100]) {
       const header = {
@@ -131,12 +133,13 @@ test('a member that arrives late with its position in the retry topic of the sou
   await run(host.admin.createGroup(group))
   await send(topic, 'fails')
   await sendRequest(RequestCode.UPDATE_CONSUMER_OFFSET, { consumerGroup: group, topic, queueId: 0, commitOffset: 1 })
-  for (let count = 0; count < 5; count++)
+  for (let count = 0; count < 5; count++) {
     await sendRequest(
       RequestCode.SEND_MESSAGE,
       { ...sendHeader(retries), properties: `RETRY_TOPIC\x01${topic}` },
       Buffer.from('retry'),
     )
+  }
   const commit = { consumerGroup: group, topic: retries, queueId: 0, commitOffset: 2 }
   await sendRequest(RequestCode.UPDATE_CONSUMER_OFFSET, commit)
   await run(sites.createMirror('out', [topic]))

@@ -61,8 +61,9 @@ test('the pause of a move does not grow with the consumer groups, whose offsets 
     await request({ code: RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG, header: { group } })
     await commit(group, queueOffset)
   }
-  for (let from = 0; from < offsets.size; from += 250)
+  for (let from = 0; from < offsets.size; from += 250) {
     await run(Promise.all([...offsets].slice(from, from + 250).map(create)))
+  }
 
   let isMoving = true
   const keepCommitting = async (): Promise<void> => {
@@ -98,9 +99,11 @@ test('a popped message whose invisible time ends during a move is redelivered on
   }
   // Slow disks leave time for a redelivery to be proposed behind the seal.
   for (const { disk } of cluster.machines) disk.faults = { ...disk.faults, slowSyncRate: 1, slowSyncMs: 100 }
-  for (const endMs = cluster.scheduler.nowMs + 16_000; cluster.scheduler.nowMs < endMs; )
-    for (const target of [other, home])
+  for (const endMs = cluster.scheduler.nowMs + 16_000; cluster.scheduler.nowMs < endMs; ) {
+    for (const target of [other, home]) {
       await run(host.admin.moveQueue(topic, 0, target).then(() => operator.waitForMoves()))
+    }
+  }
   for (const { disk } of cluster.machines) disk.faults.slowSyncRate = 0
   await cluster.run(cluster.scheduler.nowMs + 5_000)
   const again: string[] = []

@@ -68,8 +68,9 @@ describe('a temporary mode', () => {
     expect(await begin({ id: 'b', flush: 'sync' })).toContain('another comparison')
     await call('endTemporaryMode', { id: 'b' })
     expect(await modes()).toBe(TEMPORARY)
-    for (let times = 0; times < 2; times++)
+    for (let times = 0; times < 2; times++) {
       expect(await call('endTemporaryMode', { id: 'a' })).toEqual({ isByElection: false })
+    }
     expect(await modes()).toBe(OWN)
   })
 

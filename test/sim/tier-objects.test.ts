@@ -20,7 +20,8 @@ test(`a tier of ${OBJECTS} objects stays bounded and paced`, { timeout: 1_800_00
     expiry: FEW + 1.2 * OBJECTS,
     verification: FEW + 5 * OBJECTS,
   }
-  for (const [activity, max] of Object.entries(requestsMax))
+  for (const [activity, max] of Object.entries(requestsMax)) {
     expect(costs.get(activity)?.requests, activity).toBeLessThan(max)
+  }
   for (const [activity, { listedPerTurn }] of costs) expect(listedPerTurn, activity).toBeLessThan(1_000)
 })

@@ -183,8 +183,9 @@ describe('objects', () => {
   test('their number does not grow with the messages of topics that all have different periods', async () => {
     const { define, put, wait, expire, readAll, store, state } = await tieredGroup()
     const topics = numbered('Period', 80)
-    for (const [at, topic] of topics.entries())
+    for (const [at, topic] of topics.entries()) {
       await define(topic, { 'retention.ms': String(Math.round(2 ** (28 + at / 4))) })
+    }
     await wait(3_000)
     for (const key of numbered('m', 4)) for (const topic of topics) await put(topic, [key])
     await expire()

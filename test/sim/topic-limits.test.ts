@@ -72,8 +72,9 @@ test('delayed and half messages hold their room through elections and restarts, 
   const kept = await send('orders', 'committed', { ...HALF, DELAY: '1' })
   const undone = await send('orders', 'x', HALF)
   const expectFull = async (): Promise<void> => {
-    for (const properties of [{}, { DELAY: '1' }, { TIMER_DELAY_SEC: '1' }, HALF])
+    for (const properties of [{}, { DELAY: '1' }, { TIMER_DELAY_SEC: '1' }, HALF]) {
       expect((await send('orders', 'refused', properties)).remark).toContain('4 delayed or transactional messages')
+    }
   }
   await expectFull()
   await restart([leader()])

@@ -26,8 +26,9 @@ describe('a leader that reaches its peers but no name server', () => {
     })
     const [, second, third] = cluster.machines
     expect(leader.id).toBe('n0')
-    for (const machine of [leader, present(second, 'a member')])
+    for (const machine of [leader, present(second, 'a member')]) {
       partitions.isolate(machine.host, [CLIENT_HOST, ...NAMESRV_HOSTS])
+    }
     const roleOfThird = (): string | undefined => third?.process?.broker?.status.role
     await wait(9_000)
     expect(roleOfThird()).toBe('leader')

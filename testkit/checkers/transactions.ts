@@ -21,8 +21,9 @@ export class TransactionChecker {
   /** The chosen outcome, without reporting it. Throws if the broker asks about an unknown transaction. */
   outcomeOf(id: string): Outcome {
     const outcome = this.#outcomes.get(id)
-    if (outcome === undefined)
+    if (outcome === undefined) {
       throw new Violation('content', `the broker checked transaction ${id}, which was never sent`)
+    }
     return outcome
   }
 

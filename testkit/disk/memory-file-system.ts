@@ -59,8 +59,9 @@ export abstract class MemoryFileSystem implements FileSystem {
     const { volume } = this
     await this.enter('open', path)
     if (!volume.names.has(path)) {
-      if (mode === 'read' || mode === 'write' || !volume.directories.has(directoryOf(path)))
+      if (mode === 'read' || mode === 'write' || !volume.directories.has(directoryOf(path))) {
         throw systemError('ENOENT', path)
+      }
       await this.enter('create', path)
     }
     // Checked again because a concurrent call may have created the file.

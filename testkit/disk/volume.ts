@@ -41,8 +41,9 @@ export class Volume {
 
   /** The old directory stays, so that its files are found again if a power loss undoes the move. */
   moveDirectory(from: string, to: string): void {
-    for (const directory of Array.from(this.directories))
+    for (const directory of Array.from(this.directories)) {
       if (isIn(directory, from)) this.directories.add(to + directory.slice(from.length))
+    }
     this.change({ kind: 'moveDirectory', from, to })
   }
 

@@ -95,8 +95,9 @@ async function createBucket(port: number, isRunning: () => boolean): Promise<voi
       try {
         await client.send(new CreateBucketCommand({ Bucket }), abort).catch(() => undefined)
         // The first write creates a volume, and the server then holds the next one until it has warmed up.
-        for (const length of [1, 2])
+        for (const length of [1, 2]) {
           await client.send(new PutObjectCommand({ Bucket, Key: 'ready', Body: Buffer.alloc(length) }), abort)
+        }
         await client.send(new DeleteObjectCommand({ Bucket, Key: 'ready' }), abort)
         return
       } catch (error) {

@@ -46,8 +46,9 @@ export class AgedRetries {
   async start(): Promise<boolean> {
     const { driver } = this.#run
     const { admin, brokerName: broker } = driver
-    if ((await driver.retry(() => new BrokerStats(this.#connection).config(broker))).get('fileReservedTime') === '0')
+    if ((await driver.retry(() => new BrokerStats(this.#connection).config(broker))).get('fileReservedTime') === '0') {
       return false
+    }
     await driver.retry(() => admin.createTopic({ topic: AGED, broker, queues: 1, limits: { maxAgeMs: MAX_AGE_MS } }))
     for (const group of [POPPERS, RETURNERS]) await driver.retry(() => admin.createGroup(group))
     this.#loops = 2
@@ -84,8 +85,9 @@ export class AgedRetries {
       for (const [at, message] of page.entries()) {
         const { queueOffset, body } = message
         this.#checkAge(message, requestedMs)
-        for (let skipped = (page[at - 1]?.queueOffset ?? queueOffset) + 1; skipped < queueOffset; skipped++)
+        for (let skipped = (page[at - 1]?.queueOffset ?? queueOffset) + 1; skipped < queueOffset; skipped++) {
           this.#checkSkipped(seen.get(skipped))
+        }
         if (!seen.has(queueOffset)) void this.#return(message)
         seen.set(queueOffset, this.#run.idOf(body))
         end = Math.max(end, queueOffset + 1)
@@ -106,8 +108,9 @@ export class AgedRetries {
     const ageMs = Math.round(requestedMs - (this.#acknowledgedMs.get(id) ?? Infinity))
     this.#run.driver.note(`retry ${reconsumeTimes} of ${id} is delivered at an age of ${ageMs} ms`)
     this.#run.driver.guard(() => {
-      if (ageMs > MAX_AGE_MS + TOLERANCE_MS && !this.#isExempt())
+      if (ageMs > MAX_AGE_MS + TOLERANCE_MS && !this.#isExempt()) {
         throw new Violation('retry', `retry ${reconsumeTimes} of ${id} was delivered at an age of ${ageMs} ms`)
+      }
     })
   }
 
@@ -115,8 +118,9 @@ export class AgedRetries {
     const { driver, sends } = this.#run
     const ageMs = Math.round(driver.nowMs() - (sends.all.get(id ?? '')?.startedMs ?? -Infinity))
     driver.guard(() => {
-      if (ageMs < MAX_AGE_MS - TOLERANCE_MS && !this.#isExempt())
+      if (ageMs < MAX_AGE_MS - TOLERANCE_MS && !this.#isExempt()) {
         throw new Violation('removal', `a retry of ${id} was skipped at an age of ${ageMs} ms`)
+      }
     })
   }
 }

@@ -220,8 +220,9 @@ export class BystanderWorkload implements Workload {
     const { driver, name } = this.#target
     // A request is unlikely to need a second attempt right after another one has succeeded.
     // This report waits 30 s for a node that has lost power, so it is not awaited to its end.
-    if (!this.#isInDoubt)
+    if (!this.#isInDoubt) {
       await Promise.race([driver.retry(() => driver.admin.topicStorage(name)), driver.sleep(10_000)])
+    }
     const startMs = driver.nowMs()
     const isApplied = await request().then(
       () => true,
@@ -255,8 +256,9 @@ export class BystanderWorkload implements Workload {
         if (id === undefined) continue
         driver.note(`${id} of ${topic.name} is popped by ${group} from ${popped.message.storedTopic}`)
         driver.guard(() => {
-          if (isBystander && acknowledged.has(id))
+          if (isBystander && acknowledged.has(id)) {
             throw new Violation('pop', `${id} of ${topic.name} was popped after ${group} had acknowledged it`)
+          }
         })
         if (!run.isStopped && random.next() < 0.5) continue
         topic.checker.consumed(id, group)
@@ -275,8 +277,9 @@ export class BystanderWorkload implements Workload {
    */
   async #watch(): Promise<void> {
     const { driver } = this.#run
-    for (; !this.#isClosed; await driver.sleep(POLL_MS))
+    for (; !this.#isClosed; await driver.sleep(POLL_MS)) {
       for (const topic of this.#all.slice(1)) await this.#checkMinimum(topic).catch(() => undefined)
+    }
   }
 
   async #checkMinimum({ name, driver, checker, maxAgeMs }: Topic): Promise<void> {
@@ -294,8 +297,9 @@ export class BystanderWorkload implements Workload {
       const connection = this.#run.own(new AdminConnection(driver.clientOptions()))
       const stored = new Map<number, string>()
       await driver.retry(async () => {
-        for await (const { queueOffset, body } of new Messages(connection).range({ topic: name }))
+        for await (const { queueOffset, body } of new Messages(connection).range({ topic: name })) {
           stored.set(queueOffset, idOf(body))
+        }
         await this.#checkMinimum(topic)
       })
       checker.checkStored(stored)

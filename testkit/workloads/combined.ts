@@ -180,9 +180,9 @@ export class CombinedWorkload implements Workload {
     driver.note(`${this.name} combines ${featuresOf(this.combination).join(' ')}`)
     await this.#configure(connection)
     this.#history.append({ type: 'subscribed', atMs: driver.nowMs(), group: this.group, from: 'first', order: 'none' })
-    if (consumer === 'grpc' || consumer === 'amqp' || consumer === 'mqtt')
+    if (consumer === 'grpc' || consumer === 'amqp' || consumer === 'mqtt') {
       await present(gateways, 'gateways').consumer(this, run, (body) => this.#handle(body))
-    else await this.#consume()
+    } else await this.#consume()
     const send = await (producer === 'remoting' ? this.#produce() : present(gateways, 'gateways').producer(this, run))
     return {
       send: (id, sender) => this.#send(send, id, sender),
@@ -191,8 +191,9 @@ export class CombinedWorkload implements Workload {
         // Also a message whose send was not acknowledged must be delivered, once it is stored.
         const missing = (): string | undefined => stored.find((id) => !this.#delivered.has(id) && !this.#mayMiss(id))
         for (let waitedMs = 0; missing() !== undefined; waitedMs += DELIVERY_POLL_MS) {
-          if (waitedMs > DELIVERY_TIMEOUT_MS)
+          if (waitedMs > DELIVERY_TIMEOUT_MS) {
             throw new Violation('progress', `${missing()} is stored but not delivered`)
+          }
           await driver.sleep(DELIVERY_POLL_MS)
         }
         this.#judge('the cluster', stored, true)
@@ -228,8 +229,9 @@ export class CombinedWorkload implements Workload {
     // A delivery that a fault swallows counts as an attempt, and no message may become a dead letter.
     const config = subscriptionGroup(group, { retryMaxTimes: 1_000, attributes: consumer === 'lite' ? binding : {} })
     await driver.retry(() => admin.call(driver.brokerName, 'defineGroup', { group: config }))
-    if (filter === 'script')
+    if (filter === 'script') {
       await driver.retry(() => new ScriptFilters(connection).set(group, `({ tag }) => tag === '${ACCEPTED}'`))
+    }
     if (quota !== 'none') {
       const name = quota === 'topic' ? topic : group
       await driver.retry(() => admin.setQuota({ type: quota, name, messagesPerSecond: quota === 'topic' ? 15 : 40 }))
@@ -368,8 +370,9 @@ export class CombinedWorkload implements Workload {
       if (this.#filtered.has(id)) throw new Violation('phantom', `${id} was delivered although the filter rejects it`)
       if (transaction) this.#transactions.checkDelivery(id)
       this.#dueTimes.checkDelivery(id, driver.exemptions.isTimeShifted ? undefined : driver.nowMs())
-      if ((consumer === 'ordered' || consumer === 'lite') && this.#hasKeys && !delay && !transaction)
+      if ((consumer === 'ordered' || consumer === 'lite') && this.#hasKeys && !delay && !transaction) {
         this.#order.checkDelivery(id, (earlier) => run.sends.isDeliverable(earlier))
+      }
     })
     // Few, because each failure holds up an ordered key for a second.
     if (retries && isFirst && context !== undefined && driver.random.next() < 0.02) {

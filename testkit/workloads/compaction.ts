@@ -48,8 +48,9 @@ export const compaction: Workload = {
     async function compactAll(): Promise<void> {
       for (const broker of (await connection.requireRoute(topic)).brokers.keys()) {
         const request = { topic, untilMs: Number.MAX_SAFE_INTEGER - 1 }
-        while (!JSON.stringify(await admin.call(broker, 'compactTopic', request)).includes('"pendingQueues":0'))
+        while (!JSON.stringify(await admin.call(broker, 'compactTopic', request)).includes('"pendingQueues":0')) {
           await driver.sleep(50)
+        }
       }
     }
 
@@ -76,8 +77,9 @@ export const compaction: Workload = {
       const stored = found.map(({ body, queueOffset }) => {
         const write = sent.find(({ id }) => id === idOf(body))
         if (write === undefined) throw new Violation('phantom', `${idOf(body)} was not sent with the key ${key}`)
-        if (isDurable(write.id) && write.queueOffset !== queueOffset)
+        if (isDurable(write.id) && write.queueOffset !== queueOffset) {
           throw new Violation('queue', `${write.id} moved from queueOffset ${write.queueOffset} to ${queueOffset}`)
+        }
         return write
       })
       // A send with an unknown outcome may take effect at any time.
@@ -88,10 +90,12 @@ export const compaction: Workload = {
         last === undefined
           ? latest !== undefined && !candidates.some(({ isMarker }) => isMarker)
           : !candidates.includes(last)
-      )
+      ) {
         throw new Violation('lost', `the latest message of ${key} is ${last?.id ?? 'missing'}, expected ${latest?.id}`)
-      if (finalCompaction === 'done' && stored.filter(({ id }) => isDurable(id)).length > 1)
+      }
+      if (finalCompaction === 'done' && stored.filter(({ id }) => isDurable(id)).length > 1) {
         throw new Violation('phantom', `compaction has left ${stored.map(({ id }) => id).join(', ')} of ${key}`)
+      }
     }
 
     return {
@@ -129,12 +133,13 @@ export const compaction: Workload = {
       async check(address) {
         if (exemptions.mayHaveLostCommitted) return
         const all = await driver.retry(() => read(address))
-        for (const [key, sent] of writes)
+        for (const [key, sent] of writes) {
           checkKey(
             key,
             sent,
             all.filter(({ keys }) => keys[0] === key),
           )
+        }
       },
     }
   },

@@ -26,8 +26,9 @@ export const delayed: Workload = {
       const timeOf = (name: string): number => Number(message.property(name) ?? 0)
       const earlyMs = timeOf(PropertyName.TIMER_OUT_MS) - timeOf(PropertyName.TIMER_DEQUEUE_MS)
       driver.guard(() => {
-        if (earlyMs > 0)
+        if (earlyMs > 0) {
           throw new Violation('early', `${id} was delivered ${earlyMs} ms early according to the leader's clock`)
+        }
         dueTimes.checkDelivery(id, driver.exemptions.isTimeShifted ? undefined : driver.nowMs())
       })
     })

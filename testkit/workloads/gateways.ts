@@ -77,8 +77,9 @@ function throughGateway<Message>(
       driver.note(`${id} is delivered to subscription ${subscription}`)
       const earlier = receivers.get(id) ?? new Set<number>()
       driver.guard(() => {
-        if (deliversOnce && earlier.has(subscription))
+        if (deliversOnce && earlier.has(subscription)) {
           throw new Violation('duplicate', `${id} was delivered to subscription ${subscription} twice`)
+        }
       })
       receivers.set(id, earlier.add(subscription))
       if (earlier.size === subscriptions) run.finish(id)

@@ -79,14 +79,16 @@ export class LeftoverWorkload {
     const keyed = this.#name('keyed')
     const workers = this.#name('workers')
     const failing = this.#name('failing')
-    for (const topic of [busy, unread, this.#name('light')])
+    for (const topic of [busy, unread, this.#name('light')]) {
       await this.#driver.retry(() => admin.createTopic({ topic, broker, queues: 1 }))
+    }
     await admin.createTopic({ topic: keyed, broker, queues: 2, messageType: 'LITE' })
     const attributes = { [`+${LiteAttribute.bindTopic}`]: keyed, [`+${LiteAttribute.wildcard}`]: 'true' }
     await admin.call(brokerName, 'defineGroup', { group: subscriptionGroup(this.#name('keys'), { attributes }) })
     await this.#producer.start()
-    for (let bytes = 0; bytes <= backlogBytes; bytes += bodyBytes)
+    for (let bytes = 0; bytes <= backlogBytes; bytes += bodyBytes) {
       await this.#driver.retry(() => this.#producer.send({ topic: unread, body: Buffer.alloc(bodyBytes) }))
+    }
 
     // The same group then consumes the rest of the busy topic, so this message is a single one in a consumed queue.
     await this.#driver.retry(() => this.#producer.send({ topic: busy, body: 'popped' }))
@@ -99,8 +101,9 @@ export class LeftoverWorkload {
     const { message } = await this.#driver.retry(async () => present((await pops.pop())?.[0], 'the popped message'))
     const header = { offset: message.offset, group: failing, delayLevel: -1 }
     await this.#driver.invoke(this.#driver.nodeAddress(), { code: RequestCode.CONSUMER_SEND_MSG_BACK, header })
-    for (const topic of [busy, unread, dlqTopic(failing)])
+    for (const topic of [busy, unread, dlqTopic(failing)]) {
       this.#held.push(...(await this.#driver.retry(() => this.#read(topic))))
+    }
 
     const consumer = new PushConsumer({ ...this.#driver.consumerOptions(), group: workers }).subscribe(busy)
     this.#consumers.push(consumer)
@@ -149,9 +152,11 @@ export class LeftoverWorkload {
       const { storedTopic: topic, brokerName, queueId, queueOffset, offsetMessageId } = held
       const found = await this.#driver.retry(() => messages.byOffset({ topic, brokerName, queueId }, queueOffset))
       const byId = await this.#driver.retry(() => messages.byId(offsetMessageId))
-      for (const one of [found, byId])
-        if (identityOf(one) !== identityOf(held))
+      for (const one of [found, byId]) {
+        if (identityOf(one) !== identityOf(held)) {
           throw new Violation('loss', `${topic} has ${identityOf(one)} instead of ${identityOf(held)}`)
+        }
+      }
     }
   }
 
@@ -177,8 +182,9 @@ export class LeftoverWorkload {
     const deadlineMs = this.#driver.nowMs() + timeoutMs
     for (const topic of ['busy', 'keyed', 'light'] as const) {
       for (; this.#missing(topic).length > 0; await this.#driver.sleep(10)) {
-        if (this.#driver.nowMs() > deadlineMs)
+        if (this.#driver.nowMs() > deadlineMs) {
           throw new Violation('loss', `messages ${this.#missing(topic).join()} of ${topic} were not delivered`)
+        }
         for (const popped of (await readers[topic]?.pop()) ?? []) {
           const id = Number(popped.message.body)
           const skipped = this.#missing('keyed').find((earlier) => earlier < id && earlier % KEYS === id % KEYS)

@@ -42,8 +42,9 @@ export const limits: Workload = {
       [TRIMMED]: { maxBytes: MAX_BYTES },
       [UNLIMITED]: {},
     }
-    for (const [topic, chosen] of Object.entries(settings))
+    for (const [topic, chosen] of Object.entries(settings)) {
       await driver.retry(() => admin.createTopic({ topic, broker, queues: topic === TRIMMED ? 2 : 1, limits: chosen }))
+    }
     const isExempt = (): boolean => exemptions.wasAsync || exemptions.mayHaveLostCommitted
     const connection = run.own(new AdminConnection(driver.clientOptions()))
     const producer = await run.producer('limited')
@@ -77,10 +78,12 @@ export const limits: Workload = {
       const { minOffset, maxOffset } = (await admin.topicStats(BOUNDED))[0] ?? { minOffset: floor, maxOffset: floor }
       driver.guard(() => {
         if (isExempt()) return
-        if (minOffset < floor)
+        if (minOffset < floor) {
           throw new Violation('rollback', `${BOUNDED} starts at ${minOffset} after a purge to ${floor}`)
-        if (maxOffset - minOffset > BACKLOG_MESSAGES)
+        }
+        if (maxOffset - minOffset > BACKLOG_MESSAGES) {
           throw new Violation('quota', `${BOUNDED} has ${maxOffset - minOffset} messages, above its backlog limit`)
+        }
       })
       const page = await pullStored(connection, driver.nodeAddress(), queue, minOffset, 32)
       for (const { body } of page) run.finish(run.idOf(body) ?? '')
@@ -111,8 +114,9 @@ export const limits: Workload = {
       const removed = (await admin.topicStats(topic)).reduce((sum, { minOffset }) => sum + minOffset, 0)
       const { bytes = 0, deleted = [] } = storage ?? {}
       const { messages, causes } = deleted[0] ?? { messages: 0, causes: [] as string[] }
-      if (topic === TRIMMED && bytes > MAX_BYTES)
+      if (topic === TRIMMED && bytes > MAX_BYTES) {
         return new Violation('progress', `${topic} stays above its size limit`)
+      }
       const isExact = topic === UNLIMITED || causes.every((cause) => cause === 'purge' || cause === 'bytes')
       if (messages === removed || (messages > removed && !isExact)) return undefined
       return new Violation('queue', `${removed} messages of ${topic} were removed, but ${messages} were counted`)
@@ -139,11 +143,12 @@ export const limits: Workload = {
         if (isExempt()) return
         const floor = purgedTo
         const [first] = await driver.retry(() => pullStored(connection, address ?? driver.nodeAddress(), queue, 0, 1))
-        if (first !== undefined && first.queueOffset < floor)
+        if (first !== undefined && first.queueOffset < floor) {
           throw new Violation(
             'rollback',
             `${address} shows ${BOUNDED} from ${first.queueOffset} after a purge to ${floor}`,
           )
+        }
         for (const topic of [BOUNDED, TRIMMED, UNLIMITED]) {
           for (let attempt = 0, problem; (problem = await driver.retry(() => unsettled(topic))); attempt++) {
             if (attempt === SETTLE_ATTEMPTS) throw problem

@@ -44,8 +44,9 @@ export const lite: Workload = {
         ...(isWildcard && { [`+${LiteAttribute.wildcard}`]: 'true' }),
       }
       await call('defineGroup', { group: subscriptionGroup(group, { retryMaxTimes: 1_000, attributes }) })
-      for (const clientId of isWildcard ? [] : CLIENTS)
+      for (const clientId of isWildcard ? [] : CLIENTS) {
         await call('syncLiteSubscription', { topic, group, clientId, action: 'add', liteTopics: KEYS })
+      }
       groups.push(run.own(new Group(run, group, finish)))
     }
     const producer = await run.producer('keyed_producers')
@@ -58,8 +59,9 @@ export const lite: Workload = {
       check() {
         // An election with untrusted logs may lose acknowledgements.
         const { isTimeShifted, mayHaveLostCommitted } = driver.exemptions
-        if (!isTimeShifted && !mayHaveLostCommitted)
+        if (!isTimeShifted && !mayHaveLostCommitted) {
           for (const { pops } of groups) pops.check((id) => run.sends.all.has(id))
+        }
       },
     }
   },

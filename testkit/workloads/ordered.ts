@@ -44,8 +44,9 @@ export const ordered: Workload = {
     }
 
     const producer = await run.producer('ordered_producers')
-    for (let consumer = 0; consumer < 2; consumer++)
+    for (let consumer = 0; consumer < 2; consumer++) {
       await run.consume({ topic, group: 'ordered_consumers', ordered: true }, handle)
+    }
     return {
       send(id, sender) {
         const shardingKey = `key ${sender}`

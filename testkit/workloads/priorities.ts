@@ -49,8 +49,9 @@ export const priorities: Workload = {
     async function consume(): Promise<void> {
       while (!state.isClosed) {
         const counts = await Promise.all(Array.from({ length: CONSUMERS }, pop))
-        if (counts.every((count) => count < 3))
+        if (counts.every((count) => count < 3)) {
           await driver.sleep(run.isStopped ? 100 : driver.random.next() * BACKLOG_MS)
+        }
       }
     }
 
@@ -111,11 +112,12 @@ class PriorityChecker {
       )
       this.#deliveries.push({ id, priority, at: ++this.#now, requestedAt, visibleAt })
       this.#visibleAt = Math.max(this.#visibleAt, requestedAt)
-      if (earlier !== undefined)
+      if (earlier !== undefined) {
         throw new Violation(
           'priority',
           `${earlier.id} of priority ${earlier.priority} has overtaken ${id} of priority ${priority}`,
         )
+      }
     }
   }
 }

@@ -107,8 +107,9 @@ class ChangingQuota {
     const { type, name } = this.#subject
     const all = await driver.retry(() => driver.admin.quotas())
     const rate = all.find((quota) => quota.type === type && quota.name === name)?.messagesPerSecond
-    if (rate !== this.#rate && !this.#uncertainRates.has(rate))
+    if (rate !== this.#rate && !this.#uncertainRates.has(rate)) {
       throw new Violation('rollback', `the quota of ${name} is ${rate} instead of ${this.#rate}`)
+    }
     const search = JSON.stringify({ type, entity: name, messagesPerSecond: this.#rate }).slice(1, -1)
     const pages = await driver.retry(async () => {
       const groups = await driver.admin.brokers()
@@ -116,8 +117,9 @@ class ChangingQuota {
         groups.map(({ brokerName }) => driver.admin.call(brokerName, 'listAuditEntries', { search, limit: 1 })),
       )
     })
-    if (!pages.some((page) => AuditPage(page) && page.entries.length > 0))
+    if (!pages.some((page) => AuditPage(page) && page.entries.length > 0)) {
       throw new Violation('rollback', `the audit log lacks the acknowledged quota ${search}`)
+    }
   }
 
   async #set(messagesPerSecond: number): Promise<void> {

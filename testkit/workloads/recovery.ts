@@ -184,11 +184,13 @@ export class RecoveryLoad {
       await this.#expectAll('loss', 'acknowledged messages were not delivered', ids, found)
       this.#found = [...found.keys()]
       // A consumer can be ahead of a queue that has lost committed messages.
-      if (!driver.exemptions.mayHaveLostCommitted)
+      if (!driver.exemptions.mayHaveLostCommitted) {
         await this.#expectAll('skipped', `messages never reached ${LIVE_GROUP}`, this.#found, this.#consumed)
+      }
       const late = all.find(({ id, sentMs }) => sentMs > sentUntilMs && found.has(id))
-      if (late !== undefined)
+      if (late !== undefined) {
         throw new Violation('too-recent', `${late.id} was sent ${late.sentMs - sentUntilMs} ms too late to exist`)
+      }
       for (const message of all) if (!found.has(message.id)) message.acknowledged = undefined
       return { messages: expected.length, timers, transactions, offsets }
     } finally {
@@ -317,8 +319,9 @@ export class RecoveryLoad {
         if (message === undefined) throw new Violation('phantom', `${id} was never sent`)
         if (driver.nowMs() < (message.dueMs ?? 0)) throw new Violation('early', `${id} was delivered before it was due`)
         const { transaction } = message
-        if (transaction !== undefined && (transaction.isHeld || transaction.outcome === 'rollback'))
+        if (transaction !== undefined && (transaction.isHeld || transaction.outcome === 'rollback')) {
           throw new Violation('transaction', `${id} was delivered, but never committed`)
+        }
         onMessage(message, received)
       }),
     )

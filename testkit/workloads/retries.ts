@@ -37,8 +37,9 @@ export const retries: Workload = {
       // After a loss of committed entries, a consumer's offsets may name other messages or lie past their queues.
       const isIntact = !exemptions.mayHaveLostCommitted
       if (reconsumeTimes > maxReconsumeTimes) throw new Violation('retry', `${id} was retried ${reconsumeTimes} times`)
-      if (reconsumeTimes > 0 && (isIntact || dueTimes.isScheduled(retry)))
+      if (reconsumeTimes > 0 && (isIntact || dueTimes.isScheduled(retry))) {
         dueTimes.checkDelivery(retry, exemptions.isTimeShifted ? undefined : driver.nowMs())
+      }
       if (isIntact) order.checkDelivery(id, (earlier) => sends.isDeliverable(earlier))
     }
 
@@ -60,8 +61,9 @@ export const retries: Workload = {
     await run.consume({ topic: dlqTopic(group), group: 'dead_letter_readers', rebalanceIntervalMs }, (id) => {
       run.finish(id)
       driver.guard(() => {
-        if (failures.get(id) !== Infinity && !exemptions.mayHaveLostCommitted)
+        if (failures.get(id) !== Infinity && !exemptions.mayHaveLostCommitted) {
           throw new Violation('retry', `${id} was dead-lettered with retries left`)
+        }
       })
     })
     return {

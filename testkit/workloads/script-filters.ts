@@ -37,8 +37,9 @@ export const scriptFilters: Workload = {
     await run.consume({ topic, group }, (id, { tag }) => {
       run.finish(id)
       driver.guard(() => {
-        if (tag === String(Verdict.rejected) && !exemptions.wasAsync)
+        if (tag === String(Verdict.rejected) && !exemptions.wasAsync) {
           throw new Violation('phantom', `${id} was delivered although the filter rejects it`)
+        }
       })
     })
     let replaceAtMs = 0
@@ -56,8 +57,9 @@ export const scriptFilters: Workload = {
         if (exemptions.wasAsync) return
         const listed = await driver.retry(() => filters.list(group))
         // A request whose outcome was unknown may take effect after a later one, so any version is valid.
-        if (listed.filters.length === 0)
+        if (listed.filters.length === 0) {
           throw new Violation('rollback', `the acknowledged filter of ${group} is missing`)
+        }
       },
     }
   },

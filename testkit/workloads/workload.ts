@@ -96,8 +96,9 @@ export class WorkloadRun {
   async prepare(): Promise<void> {
     const { driver, queues } = this
     const createTopic = driver.createTopic ?? ((options) => driver.admin.createTopic(options))
-    for (const topic of this.workload.topics)
+    for (const topic of this.workload.topics) {
       await driver.retry(() => createTopic({ topic, queues, ...this.workload.topicSettings }))
+    }
     this.#started = await this.workload.start(this)
   }
 

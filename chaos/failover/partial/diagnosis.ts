@@ -60,7 +60,8 @@ export async function checkDiagnosis(site: Site, { name, causes }: Cell, logFile
   })
   // Every rolling restart passes through these two causes, so they are only warnings.
   const isWarning = sources.status.some(({ cause }) => cause === 'unreachable' || cause === 'catching-up')
-  if (!isWarning && status.hasFailed !== (faulty !== undefined))
+  if (!isWarning && status.hasFailed !== (faulty !== undefined)) {
     problems.push(`status ${status.hasFailed ? 'fails' : 'succeeds'}`)
+  }
   return { problems, diagnosis: [...new Set(sources.status.map(({ cause }) => cause))].join(', ') || 'none' }
 }

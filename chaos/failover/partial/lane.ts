@@ -92,10 +92,12 @@ async function measure(run: Run, cell: Cell): Promise<CellResult> {
   await held
   const stalled = await stalledClients(run, isSmoke ? TIMEOUT_MS : RECOVERY_MS_MAX)
   if (stalled.length > 0) problems.push(`stalled: ${stalled.join(', ')}`)
-  if (cell.causes.length === 0 && !isSmoke && !(await isReached(() => isHealthy(site), RECOVERY_MS_MAX)))
+  if (cell.causes.length === 0 && !isSmoke && !(await isReached(() => isHealthy(site), RECOVERY_MS_MAX))) {
     problems.push('a node stays unhealthy')
-  if (cell.restarts === true && !isSmoke && problems.length === 0)
+  }
+  if (cell.restarts === true && !isSmoke && problems.length === 0) {
     await isReached(() => sleep(clock, 500).then(() => isDiagnosedByLeader(site, cell)), RECOVERY_MS_MAX)
+  }
   const diagnosed = isSmoke ? undefined : await checkDiagnosis(site, cell, join(dir, 'diagnoses.log'))
   problems.push(...(diagnosed?.problems ?? []))
   for (const repair of repairs) await repair()

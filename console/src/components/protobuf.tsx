@@ -55,10 +55,11 @@ export function Protobuf({ state: [schema, setSchema], body, maxLength, children
   async function upload(selected: readonly File[]): Promise<void> {
     const size = selected.reduce((sum, file) => sum + file.size, 0)
     setTooLarge(size > SCHEMA_BYTES_MAX)
-    if (selected.length > 0 && size <= SCHEMA_BYTES_MAX)
+    if (selected.length > 0 && size <= SCHEMA_BYTES_MAX) {
       setSchema({
         files: await Promise.all(selected.map(async (file) => ({ name: file.name, text: await file.text() }))),
       })
+    }
     setUploads(uploads + 1)
   }
   const hasSchema = schema.files.length > 0

@@ -28,7 +28,8 @@ export function combinationOf(
   if (without?.has(COMBINATION_STEP) === true || random.next() >= SHARE) return undefined
   for (;;) {
     const combination = drawCombination(random, { ...SIMULATED, ...choices })
-    if (refusalOf(combination) === undefined)
+    if (refusalOf(combination) === undefined) {
       return new CombinedWorkload({ combination, name: 'combined', idPrefix: 'cb', brokers: [BROKER] })
+    }
   }
 }

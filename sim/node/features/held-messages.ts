@@ -123,8 +123,9 @@ export class HeldMessagesWorkload implements Feature {
         const settlements = messages.map(({ record }) => {
           const { body, properties, queueOffset } = decodeRecord(record, 0)
           const group = findProperty(properties, JmsProperty.groupId)
-          if ((owners.get(group) ?? consumer) !== consumer)
+          if ((owners.get(group) ?? consumer) !== consumer) {
             this.#violation ??= `message group ${group} moved to ${consumer}`
+          }
           owners.set(group, consumer)
           this.#received.jms.add(idOf(body))
           return { consumer, topic: TOPIC, queueId: 0, queueOffset, attempt, outcome: 'accept' } as const

@@ -96,8 +96,9 @@ export class OrderedPopChecker {
         const done = batch.deliveries.find(
           (delivery) => delivery.queueOffset === queueOffset && delivery.ackConfirmedMs < requestedMs,
         )
-        if (done !== undefined)
+        if (done !== undefined) {
           return `queueOffset ${queueOffset} was popped after ${requestedMs} although it was acknowledged at ${done.ackConfirmedMs}`
+        }
       }
     }
     return undefined

@@ -106,8 +106,14 @@ export class RecallWorkload implements Feature {
     if (recallHandle === undefined || host.random.next() < 0.4) return
     await host.sleep(host.random.next() * delayMs)
     await this.#recall({ id, recallHandle, isKnown: sent.isDurable, epoch })
-    if (!this.#resends || this.#isStopped || this.#recalls.get(id) !== 'confirmed' || this.#deps.cluster.isTimeShifted)
+    if (
+      !this.#resends ||
+      this.#isStopped ||
+      this.#recalls.get(id) !== 'confirmed' ||
+      this.#deps.cluster.isTimeShifted
+    ) {
       return
+    }
     this.#recalls.delete(id)
     await this.#sends.send(id, () => this.#producer.send(message))
   }

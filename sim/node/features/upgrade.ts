@@ -31,8 +31,9 @@ export class UpgradeWorkload implements Feature {
     this.#deps = deps
     this.#old = new Set(deps.cluster.machines.map(({ id }) => id))
     const applied = ({ table }: Command): void => {
-      if (table === STAMPS && this.#state === 'pending')
+      if (table === STAMPS && this.#state === 'pending') {
         deps.cluster.fail(new Violation('upgrade', 'a command of the next level was committed before the finalization'))
+      }
     }
     const observer = defineFeature({
       directory: 'management/observer',
@@ -60,8 +61,9 @@ export class UpgradeWorkload implements Feature {
     if (this.#state === 'unknown' || flush || replication) return
     const described = await host.retryForever(() => host.admin.call(BROKER, 'describeUpgrade'))
     const level = isObject(described) ? described['level'] : undefined
-    if (level !== (this.#state === 'finalized' ? NEXT_LEVEL : NEXT_LEVEL - 1))
+    if (level !== (this.#state === 'finalized' ? NEXT_LEVEL : NEXT_LEVEL - 1)) {
       throw new Violation('upgrade', `the feature level is ${String(level)}, but the upgrade is ${this.#state}`)
+    }
   }
 
   async #run(): Promise<void> {
@@ -116,8 +118,9 @@ export class UpgradeWorkload implements Feature {
     // A machine that has left the group is no obstacle, and never returns.
     const { members } = await host.retryForever(() => host.admin.members(BROKER))
     const obstacle = old.find((id) => members.some((member) => member.id === id))
-    if (obstacle !== undefined && (isFinalized || isStamped))
+    if (obstacle !== undefined && (isFinalized || isStamped)) {
       throw new Violation('upgrade', `the next feature level is in use although ${obstacle} has the previous build`)
+    }
     if (obstacle !== undefined) this.#state = before
     else this.#old.clear()
     if (!isFinalized) return

@@ -13,7 +13,8 @@ export const passphraseOption = (purpose: string): Option =>
 export async function passphraseOf({ passphraseFile }: PassphraseFlags, io: SecretIo): Promise<string | undefined> {
   if (passphraseFile !== undefined) return readSecret(passphraseFile, io)
   const passphrase = process.env['RAFTMQ_BACKUP_PASSPHRASE']
-  if (passphrase?.trim() === '')
+  if (passphrase?.trim() === '') {
     throw new Error('RAFTMQ_BACKUP_PASSPHRASE is empty: set it to a passphrase or unset it')
+  }
   return passphrase
 }

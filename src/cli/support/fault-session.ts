@@ -82,11 +82,12 @@ export function addTargetOptions(command: Command, withoutTarget?: string): Comm
 export function selectDefaultTarget(command: Command): void {
   const isChosen = command.getOptionValueSource('target') === 'cli'
   if (isChosen || hasLocalTarget(LOCAL_DIRECTORY) || !existsSync(join(DEFAULT_DIRECTORY, FAULTS_FILE))) return
-  if (command.opts<SessionFlags>().yes === true)
+  if (command.opts<SessionFlags>().yes === true) {
     usageError(
       command,
       `no local cluster is running here; to use the machines of ${DEFAULT_DIRECTORY} with --yes, add --target hosts`,
     )
+  }
   command.setOptionValue('target', 'hosts')
 }
 
@@ -95,8 +96,9 @@ export function selectDefaultTarget(command: Command): void {
  * cluster.
  */
 function accessOf(command: Command, io: ClientIo, hostsDirectory: string | undefined): ClusterAccess {
-  if (hostsDirectory === undefined || command.getOptionValueSource('namesrv') !== 'default')
+  if (hostsDirectory === undefined || command.getOptionValueSource('namesrv') !== 'default') {
     return { namesrv: command.opts<SessionFlags>().namesrv, ...io.connectionOptions }
+  }
   const environment = { ...process.env, ...adminEnvironment(hostsDirectory) }
   return { namesrv: environment.NAMESRV_ADDR, ...io.connectionOptions, ...connectionOptionsFromEnv(environment) }
 }

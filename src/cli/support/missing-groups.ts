@@ -5,9 +5,10 @@ import { type ClientIo, printStatus } from './client-io.ts'
 
 export async function warnOfMissingGroups(connection: AdminConnection, io: ClientIo, topic?: string): Promise<void> {
   const missing = await missingGroups(connection, { topic })
-  if (missing.length > 0)
+  if (missing.length > 0) {
     printStatus(
       io,
       `warning: the output is incomplete, because of missing broker groups: ${missing.join(', ')}; see raftmq status`,
     )
+  }
 }

@@ -162,11 +162,12 @@ export class DeadLetters {
   async resend(send: (message: ResendMessage) => Promise<unknown>, options: ResendOptions = {}): Promise<number> {
     checkFunction('send', send)
     const { ids, toTopic, discardSkipped } = parseOptions(resendSchema, options, 'resend')
-    if (discardSkipped && ids !== undefined)
+    if (discardSkipped && ids !== undefined) {
       throw clientErrors.create(
         'CLIENT_OPTION',
         'a resend by ID records no progress, so it cannot discard skipped letters',
       )
+    }
     const remainingIds = ids === undefined ? undefined : new Set(ids)
     if (remainingIds === undefined) await new Admin(this.#connection).createGroup(RESEND_GROUP)
     let count = 0
@@ -242,10 +243,12 @@ export class DeadLetters {
       return undefined
     } catch (error) {
       const detail = errorMessage(error).slice(0, REPORTED_LENGTH_MAX)
-      if (errorCode(error) === 'CLIENT_MESSAGE_ILLEGAL')
+      if (errorCode(error) === 'CLIENT_MESSAGE_ILLEGAL') {
         return { reason: 'the message is not valid for a send', detail }
-      if (toTopic && (await this.#isUnusable(letter.topic, error)))
+      }
+      if (toTopic && (await this.#isUnusable(letter.topic, error))) {
         return { reason: 'the topic accepts no sends', detail }
+      }
       throw error
     }
   }

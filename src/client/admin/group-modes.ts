@@ -37,11 +37,12 @@ export interface GroupModeState {
 /** Returns the durability mode of every broker group, or only of `broker`. Throws the errors of {@link Admin}. */
 export async function groupModes(admin: Admin, broker?: string): Promise<GroupModeState[]> {
   const groups = (await admin.brokers()).filter(({ brokerName }) => broker === undefined || brokerName === broker)
-  if (groups.length === 0)
+  if (groups.length === 0) {
     throw clientErrors.create(
       'CLIENT_OPTION',
       `no broker group${broker === undefined ? '' : ` ${broker}`} is registered`,
     )
+  }
   return Promise.all(
     groups.map(async (group) => {
       const leader = leaderOf(group)

@@ -10,8 +10,9 @@ import { averagely, type AllocateQueues } from './allocate-queues.ts'
  * @throws `CLIENT_OPTION` if no machine room is given.
  */
 export function machineRoom(...rooms: readonly string[]): AllocateQueues {
-  if (rooms.length === 0)
+  if (rooms.length === 0) {
     throw clientErrors.create('CLIENT_OPTION', 'machineRoom requires at least one machine room name')
+  }
   const wanted = new Set(rooms)
   return ({ clientId, queues, clientIds }) => {
     const eligible = queues.filter(({ brokerName }) => {

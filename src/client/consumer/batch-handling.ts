@@ -123,8 +123,9 @@ export class BatchDelivery implements Delivery {
   constructor(first: Delivery, maxMessages: number) {
     const { feed } = first
     const members = [first]
-    while (first.deliveries === 0 && members.length < maxMessages && feed.nextDeliveries === 0)
+    while (first.deliveries === 0 && members.length < maxMessages && feed.nextDeliveries === 0) {
       members.push(present(feed.take(), 'a feed with a next message has one to take'))
+    }
     this.feed = feed
     this.message = first.message
     this.deliveries = first.deliveries

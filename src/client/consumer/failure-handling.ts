@@ -69,8 +69,9 @@ export class FailureHandling {
     const { ordered, model, maxReconsumeTimes, counts } = this.#deps
     const { message, deliveries } = delivery
     if (message.isBodyCorrupt || deliveries >= maxReconsumeTimes) return TO_DEAD_LETTERS
-    if (maxReconsumeTimes === INT32_MAX || counts === undefined || !(delivery instanceof QueueDelivery))
+    if (maxReconsumeTimes === INT32_MAX || counts === undefined || !(delivery instanceof QueueDelivery)) {
       return undefined
+    }
     // If the broker cannot count the failure, send the message back where that is possible. A stock broker counts only
     // the retries that go through its retry topic.
     if (!(await counts.fail(delivery))) return !ordered && model === 'cluster' ? 0 : undefined

@@ -207,9 +207,9 @@ export class HandlerScheduler {
   /** Runs the handler on a message pushed by CONSUME_MESSAGE_DIRECTLY. */
   async handleDirectly(message: ReceivedMessage): Promise<void> {
     if (this.#handler === undefined) throw clientErrors.create('CLIENT_STATE', 'this consumer has no handler')
-    if (typeof this.#handler !== 'function')
+    if (typeof this.#handler !== 'function') {
       await this.#handler.call(new BatchRun(this.#contextSettings, [message], undefined))
-    else await this.#handler(message, new Context(this.#contextSettings, message.reconsumeTimes, undefined))
+    } else await this.#handler(message, new Context(this.#contextSettings, message.reconsumeTimes, undefined))
   }
 
   #markReady(feed: Feed): void {
@@ -334,8 +334,9 @@ export class HandlerScheduler {
 
   /** Resolves once every handler has finished or timed out. */
   async #whenQuiet(): Promise<void> {
-    while (!this.#isStopped && this.#running.all().some(({ isDone, context }) => !isDone && !context.isAborted))
+    while (!this.#isStopped && this.#running.all().some(({ isDone, context }) => !isDone && !context.isAborted)) {
       await sleep(this.#deps.clock, QUIET_CHECK_MS, this.#stopping.signal).catch(() => undefined)
+    }
   }
 
   #begin(delivery: Delivery, context: Context, startMs: number): RunningDelivery {

@@ -75,8 +75,9 @@ export class LiteConsumer extends PoppingConsumer {
   }
 
   #checked(liteTopics: string | readonly string[]): string[] {
-    if (this.state === 'closing' || this.state === 'closed')
+    if (this.state === 'closing' || this.state === 'closed') {
       throw clientErrors.create('CLIENT_CLOSED', 'the consumer is closed')
+    }
     const names = [liteTopics].flat()
     for (const name of names) checkLiteTopic(name)
     return names

@@ -36,11 +36,12 @@ export class LiteSubscriptions {
 
   /** After a failure, some broker groups may have the change until the next renewal. */
   async change(change: SubscriptionChange): Promise<void> {
-    if (this.#early === undefined)
+    if (this.#early === undefined) {
       return this.#inTurn(async () => {
         await Promise.all(await this.#send(change))
         this.#record(change)
       })
+    }
     this.#early.push(change)
     this.#record(change)
   }

@@ -173,8 +173,9 @@ export class OffsetCommits {
     const known = this.#stored.get(feed)
     // Ignore a stored offset between the last known one and this feed's position. It may be this feed's own commit,
     // whose response was lost.
-    if (stored === undefined || stored === known || (stored >= (known ?? 0) && stored <= feed.messages.commitOffset))
+    if (stored === undefined || stored === known || (stored >= (known ?? 0) && stored <= feed.messages.commitOffset)) {
       return true
+    }
     this.#deps.log.info(
       { queue: feed.queue, queueOffset: stored },
       'another member committed an offset; continuing there',

@@ -74,11 +74,12 @@ export class PollBuffer {
    */
   refuse(message: ReceivedMessage, method: string): QueueDelivery {
     const delivery = this.#inFlight.find((one) => one.message === message)
-    if (delivery === undefined)
+    if (delivery === undefined) {
       throw clientErrors.create(
         'CLIENT_STATE',
         `${method}() takes a message of the last poll, once and before commit()`,
       )
+    }
     this.#inFlight = this.#inFlight.filter((one) => one !== delivery)
     this.#observed.refused(message, method)
     return delivery

@@ -237,8 +237,9 @@ export abstract class PoppingConsumer extends MonitoredClient implements AsyncIt
     this.#checkSubscribed()
     const { group, clock } = this.#options
     // The retry topic holds resent dead letters and messages sent back by pulling members.
-    if (this.#options.isLite !== true)
+    if (this.#options.isLite !== true) {
       this.#subscriptions.set(retryTopic(group), subscriptionOf(retryTopic(group), '*', clock.nowMs()))
+    }
     this.#state = 'started'
     this.#core.start()
     await this.#observed.start()
@@ -307,8 +308,9 @@ export abstract class PoppingConsumer extends MonitoredClient implements AsyncIt
   }
 
   #checkSubscribed(): void {
-    if (this.#subscriptions.size === 0)
+    if (this.#subscriptions.size === 0) {
       throw clientErrors.create('CLIENT_STATE', 'the consumer has no subscriptions; call subscribe() first')
+    }
   }
 
   #checkOpen(): void {

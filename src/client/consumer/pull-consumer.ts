@@ -149,8 +149,9 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
   subscribe(topic: string, filter: Filter = '*'): this {
     checkTopicName(topic)
     this.#checkOpen()
-    if (this.#assigned !== undefined)
+    if (this.#assigned !== undefined) {
       throw clientErrors.create('CLIENT_STATE', 'cannot call subscribe() after assign(); use a second consumer')
+    }
     this.#membership.subscribe(subscriptionOf(this.#namespace.wrap(topic), filter, this.#options.clock.nowMs()))
     if (this.#namespace.wrap(topic) === this.#retryTopic) this.#retryTopic = undefined
     return this
@@ -500,8 +501,9 @@ async function resolveSeekTarget(
   if (target === 'begin') return begin()
   if (target === 'end') return end()
   if ('time' in target) {
-    if (!isDate(target.time))
+    if (!isDate(target.time)) {
       throw clientErrors.create('CLIENT_OPTION', `time must be a Date, got ${String(target.time)}`)
+    }
     const timestampMs = target.time.getTime()
     if (Number.isNaN(timestampMs)) throw clientErrors.create('CLIENT_OPTION', 'time must be a valid Date')
     const at = { queue, timestampMs }

@@ -375,8 +375,9 @@ export class QueueFeed implements Feed {
     if (response.nextOffset >= messages.pulledTo) return messages.append([], response.nextOffset)
     // Drain the buffer before moving backwards, but do not wait for messages that have failed. An ordered consumer
     // retries those locally, so they may never leave the buffer.
-    while (messages.size > this.#releaseCounts.size && !this.#isDropped && messages === this.#messages)
+    while (messages.size > this.#releaseCounts.size && !this.#isDropped && messages === this.#messages) {
       await this.#waitForWake()
+    }
     if (!this.#isDropped && messages === this.#messages) this.override(response.nextOffset)
   }
 

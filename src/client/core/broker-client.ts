@@ -323,8 +323,9 @@ export function succeeded(response: RemotingCommand): RemotingCommand {
 export function rejection(response: { readonly code: number; readonly remark: string | undefined }): ClientError {
   const remark = response.remark ?? ''
   const cause: BrokerResponse = { responseCode: response.code, remark }
-  if (response.code === ResponseCode.SYSTEM_ERROR && remark.startsWith('UNKNOWN,'))
+  if (response.code === ResponseCode.SYSTEM_ERROR && remark.startsWith('UNKNOWN,')) {
     return clientErrors.create('CLIENT_OUTCOME_UNKNOWN', remark, cause)
+  }
   const isUnauthenticated = UNAUTHENTICATED.test(remark)
   return clientErrors.create(
     'CLIENT_REJECTED',

@@ -25,8 +25,9 @@ export function credentialsOf(options: CredentialOptions): Credentials | (() => 
   const { credentials } = options
   const fixed = validated(options)
   if (credentials === undefined) return fixed
-  if (fixed !== undefined)
+  if (fixed !== undefined) {
     throw optionError('credentials cannot be combined with accessKey, secretKey or securityToken')
+  }
   return cached(credentials, options)
 }
 

@@ -163,8 +163,9 @@ export class HealthMonitor {
     }
     const nowMs = this.#deps.clock.monotonicMs()
     const failingMs = nowMs - (this.#failingSinceMs ??= nowMs)
-    if (this.#health.status !== 'healthy' || failingMs >= CONFIRMATION_MS - TIMER_SLACK_MS)
+    if (this.#health.status !== 'healthy' || failingMs >= CONFIRMATION_MS - TIMER_SLACK_MS) {
       this.#publish({ status: 'unhealthy', problems })
+    }
     // Replace the timer. The failed requests of this check have scheduled an earlier check through `suspect`.
     this.#timer?.cancel()
     this.#timer = undefined
@@ -203,8 +204,9 @@ export class HealthMonitor {
     const summaryOf = ({ status, problems }: ClientHealth): string => [status, ...problems.map(errorCode)].join()
     if (summaryOf(health) === summaryOf(before)) return
     const { status, problems } = health
-    if (status === 'unhealthy' || (status === 'healthy' && before.status === 'unhealthy'))
+    if (status === 'unhealthy' || (status === 'healthy' && before.status === 'unhealthy')) {
       this.#deps.log.info({ problems: problems.map(({ message }) => message) }, `the client is ${status}`)
+    }
     for (const listener of this.#listeners) listener(health)
   }
 }

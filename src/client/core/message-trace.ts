@@ -201,8 +201,12 @@ function messagesOf(records: readonly TraceRecord[]): TraceMessage[] {
   }
   for (const record of records) {
     const addedCharacters = record.keys.reduce((sum, key) => sum + key.length + 1, 0)
-    if (body.length + record.text.length > BODY_CHARACTERS_MAX || keyCharacters + addedCharacters > KEY_CHARACTERS_MAX)
+    if (
+      body.length + record.text.length > BODY_CHARACTERS_MAX ||
+      keyCharacters + addedCharacters > KEY_CHARACTERS_MAX
+    ) {
       close()
+    }
     body += record.text
     for (const key of record.keys) keys.add(key)
     keyCharacters += addedCharacters

@@ -57,8 +57,9 @@ export function subscriptionOf(topic: string, filter: Filter, subVersion: number
     if (typeof filter?.sql !== 'string') {
       throw clientErrors.create('CLIENT_OPTION', `filter for ${topic} must be a string or sql('…')`)
     }
-    if (filter.sql.trim() === '')
+    if (filter.sql.trim() === '') {
       throw clientErrors.create('CLIENT_OPTION', `filter for ${topic} has an empty SQL expression`)
+    }
     return { ...base, subString: filter.sql, tagsSet: [], codeSet: [], expressionType: 'SQL92' }
   }
   const tags = tagsOf(filter)

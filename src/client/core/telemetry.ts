@@ -145,8 +145,9 @@ export class Telemetry {
           const { routes, options } = this.#client
           const server = serverAttributes(routes.leader(routes.groupOf(options.namespace.wrapQueue(stored.queue))))
           Object.assign(bounded, server)
-          for (const [name, value] of Object.entries({ ...server, ...positionAttributes(stored) }))
+          for (const [name, value] of Object.entries({ ...server, ...positionAttributes(stored) })) {
             span.setAttribute(name, value)
+          }
         }
         this.#end(started, error, 'operation')
         this.#instruments?.sent.add(1, bounded)

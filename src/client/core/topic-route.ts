@@ -168,7 +168,8 @@ function sameQueues(a: readonly MessageQueue[], b: readonly MessageQueue[]): boo
 }
 
 function queueCount(topic: string, count: number): number {
-  if (count < 0 || count > QUEUES_MAX)
+  if (count < 0 || count > QUEUES_MAX) {
     throw clientErrors.create('CLIENT_PROTOCOL', `the route of ${topic} has an invalid queue count, ${count}`)
+  }
   return count
 }

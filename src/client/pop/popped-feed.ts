@@ -306,8 +306,9 @@ export class PoppedFeed implements Feed {
    * handler.
    */
   #releaseAll(): void {
-    for (const { popped, deliveries } of this.#waiting.splice(0))
+    for (const { popped, deliveries } of this.#waiting.splice(0)) {
       this.#track(this.changeInvisible(popped, RELEASE_INVISIBLE_MS, deliveries === popped.deliveries))
+    }
   }
 
   #acknowledge(popped: Popped): Promise<void> {

@@ -122,16 +122,18 @@ export class Batcher<Result, Handle> {
       this.#send(batch)
       batch = undefined
     }
-    if (batch === undefined)
+    if (batch === undefined) {
       this.#pending.set(key, (batch = newBatch(message, prepared, limits.maxMessages, expectedBytes)))
-    else if (batch.content instanceof EncodedBatch) batch.content.add(prepared)
-    else
+    } else if (batch.content instanceof EncodedBatch) batch.content.add(prepared)
+    else {
       batch.content = EncodedBatch.of(
         [present(batch.content, 'a pending batch has content'), prepared],
         batch.expectedBytes,
       )
-    if (message.topic === MQTT_TOPIC || message.properties?.[PropertyName.INNER_MULTI_DISPATCH] !== undefined)
+    }
+    if (message.topic === MQTT_TOPIC || message.properties?.[PropertyName.INNER_MULTI_DISPATCH] !== undefined) {
       batch.maxMessages = Math.min(batch.maxMessages, LISTED_MESSAGES_MAX)
+    }
     const at = batch.callbacks.push(done) - 1
     batch.bytes += bytes
     this.#messages += 1
@@ -203,21 +205,23 @@ export class Batcher<Result, Handle> {
       return
     }
     const positions = cancelled && [...callbacks.keys()].filter((at) => callbacks[at] !== undefined)
-    if (cancelled !== undefined)
+    if (cancelled !== undefined) {
       content = EncodedBatch.of(decodeMembers(content.whole()).filter((_, at) => callbacks[at] !== undefined))
+    }
     const isSplit = isForAnyQueue(to) && this.#deps.inFlight() < SPLIT_BELOW_IN_FLIGHT
     const length = isSplit ? splitLength(messages) : messages
-    for (const [part, body] of content.split(length).entries())
+    for (const [part, body] of content.split(length).entries()) {
       this.#sendPart(batch, body, (n) => positions?.[part * length + n] ?? part * length + n)
+    }
   }
 
   /** `positionOf` finds the nth message of `body` in the batch. */
   #sendPart(batch: PendingBatch<Result, Handle>, body: BatchBody, positionOf: (n: number) => number): void {
     this.#deps.sendBatch(batch.to, body, (error, resultOf) => {
       const code = errorCode(error)
-      if (code === 'CLIENT_REJECTED' || code === 'CLIENT_MESSAGE_ILLEGAL')
+      if (code === 'CLIENT_REJECTED' || code === 'CLIENT_MESSAGE_ILLEGAL') {
         for (const [n, prepared] of decodeMembers(body).entries()) this.#sendSingle(batch, positionOf(n), prepared)
-      else for (let n = 0; n < body.ids.length; n++) settle(batch, positionOf(n), error, resultOf?.(n))
+      } else for (let n = 0; n < body.ids.length; n++) settle(batch, positionOf(n), error, resultOf?.(n))
     })
   }
 

@@ -53,8 +53,9 @@ export class FailureDetector {
   /** Records a request. Must be paired with one call to `requestEnded`. */
   requestStarted(address: string): void {
     let pending = this.#pending.get(address)
-    if (pending === undefined)
+    if (pending === undefined) {
       this.#pending.set(address, (pending = { requests: 0, sinceMs: 0, latencyMs: 0, latencyAtMs: 0 }))
+    }
     pending.requests += 1
     if (pending.requests > 1) return
     pending.sinceMs = this.#deps.clock.monotonicMs()

@@ -27,8 +27,9 @@ const keys = knownKeys<OutgoingMessage>({
  * @throws `CLIENT_MESSAGE_ILLEGAL`
  */
 export function checkMessage(message: OutgoingMessage): void {
-  if (typeof message !== 'object' || message === null)
+  if (typeof message !== 'object' || message === null) {
     throw illegal(`message must be an object, got ${String(message)}`)
+  }
   for (const name in message) {
     // Fast path for common fields; a set lookup is three times slower.
     switch (name) {
@@ -40,8 +41,9 @@ export function checkMessage(message: OutgoingMessage): void {
       case 'shardingKey':
         break
       default:
-        if (Array.isArray(message))
+        if (Array.isArray(message)) {
           throw illegal('message must be an object, got an array; use sendBatch() to send several messages')
+        }
         if (!keys.has(name)) throw illegal(unknownName('message field', name, keys))
     }
   }
@@ -70,8 +72,9 @@ function checkOptionalFields({ keys, properties, deliverAt, queue }: OutgoingMes
 
 function illegalBody(body: unknown): Error {
   // Commonly returned by `fetch`. The JSON.stringify hint below would be wrong for it.
-  if (isAnyArrayBuffer(body))
+  if (isAnyArrayBuffer(body)) {
     return illegal('body must be a string or a Uint8Array, got an ArrayBuffer; wrap it in new Uint8Array()')
+  }
   const hint = typeof body === 'object' ? '; serialize objects with JSON.stringify()' : ''
   return illegal(`body must be a string or a Uint8Array${hint}`)
 }

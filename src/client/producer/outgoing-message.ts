@@ -104,8 +104,9 @@ export function propertiesText(message: OutgoingMessage, messageId: string): str
   let text = `${PropertyName.UNIQ_KEY}\u0001${messageId}\u0002`
   const { tag, keys, shardingKey, idempotencyKey, properties } = message
   // Accept an empty array, which is what a received message without keys has.
-  if (keys !== undefined && (typeof keys === 'string' || keys.length > 0))
+  if (keys !== undefined && (typeof keys === 'string' || keys.length > 0)) {
     text += pair(PropertyName.KEYS, keysText(keys))
+  }
   if (tag !== undefined) text += pair(PropertyName.TAGS, tag)
   if (isDelayed(message)) text += delayText(message)
   if (shardingKey !== undefined) text += pair(PropertyName.SHARDING_KEY, shardingKey)
@@ -142,8 +143,9 @@ function priorityText(message: OutgoingMessage, priority: number): string {
 /** The other fields would select another queue, possibly in another broker group, and break the order. */
 function liteTopicText({ shardingKey, priority, queue }: OutgoingMessage, liteTopic: string): string {
   checkLiteTopic(liteTopic)
-  if ((shardingKey ?? priority ?? queue) !== undefined)
+  if ((shardingKey ?? priority ?? queue) !== undefined) {
     throw illegal('liteTopic cannot be combined with shardingKey, priority or queue')
+  }
   return pair(PropertyName.LITE_TOPIC, liteTopic)
 }
 

@@ -374,8 +374,9 @@ export class Producer extends MonitoredClient {
 
   #stateError(): Error | undefined {
     if (this.#state === 'started') return undefined
-    if (this.#state === 'new')
+    if (this.#state === 'new') {
       return clientErrors.create('CLIENT_STATE', 'the producer is not started; call start() first')
+    }
     return clientErrors.create('CLIENT_CLOSED', 'the producer is closed')
   }
 }

@@ -65,12 +65,13 @@ export async function recallMessage(
       { timeoutMs: sendTimeoutMs },
     )
   } catch (error) {
-    if (attempts.wasResponseLost)
+    if (attempts.wasResponseLost) {
       throw clientErrors.create(
         'CLIENT_OUTCOME_UNKNOWN',
         'a response was lost, so the message may or may not be recalled',
         error,
       )
+    }
     if (errorCode(error) === 'CLIENT_REJECTED') onResponse?.(messageId, false)
     throw error
   }

@@ -78,8 +78,9 @@ export class RetryQueue {
   /** The earliest send deadline, or Infinity if nothing is parked. */
   get firstDeadlineMs(): number {
     let firstMs = Number.POSITIVE_INFINITY
-    for (const { sends } of this.#byTopic.values())
+    for (const { sends } of this.#byTopic.values()) {
       for (const { deadlineMs } of sends) firstMs = Math.min(firstMs, deadlineMs)
+    }
     return firstMs
   }
 

@@ -327,8 +327,9 @@ class CapabilityProbe {
 
   #record(connection: Connection, response: RemotingCommand | undefined): void {
     if (response?.code === ResponseCode.SUCCESS) this.#byConnection.set(connection, 'supported')
-    else if (response?.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
+    else if (response?.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) {
       this.#byConnection.set(connection, 'unsupported')
+    }
     // Any other result is inconclusive; probe again.
     else this.#byConnection.delete(connection)
   }

@@ -206,8 +206,9 @@ export class Sender {
     const nowMs = this.#clock.monotonicMs()
     if (nowMs >= send.deadlineMs) {
       // A send without an address has been waiting for a route.
-      if (releasedBy === undefined && (send.lastVerdict !== undefined || send.address === ''))
+      if (releasedBy === undefined && (send.lastVerdict !== undefined || send.address === '')) {
         return this.#expire(send, send.lastVerdict ?? verdictOfFailure('noLeader'))
+      }
       return this.#expireCongested(send)
     }
     const { topic, choice } = send.request

@@ -213,8 +213,9 @@ export class TransactionProducer extends MonitoredClient {
       tag: message.tag,
       keys: keysOf(message),
     }
-    if (state !== 'unknown')
+    if (state !== 'unknown') {
       await this.#end(half, state, false).catch((error: unknown) => this.#logUnresolved(half, error))
+    }
     if (unconfirmed !== undefined) throw unconfirmed
     return { ...stored, state }
   }

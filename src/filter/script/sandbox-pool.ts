@@ -93,8 +93,9 @@ export class SandboxPool {
       while (backlog.waiters[0] !== undefined && isExpired(backlog.waiters[0])) this.#startNext(backlog, undefined)
       if (backlog.isRunning) continue
       if (backlog.waiters.length === 0) this.#backlogs.delete(owner)
-      else if (this.#free.length > 0 && !(this.#isQuarantineBusy && this.#isQuarantined(owner)))
+      else if (this.#free.length > 0 && !(this.#isQuarantineBusy && this.#isQuarantined(owner))) {
         this.#startNext(backlog, this.#isQuarantined(owner) ? this.#free.shift() : this.#free.pop())
+      }
     }
   }
 

@@ -39,8 +39,9 @@ function headOf(record: Buffer): string {
 function bodyOf(record: Buffer): SandboxMessage['body'] {
   const stored = recordBody(record, 0)
   const sysFlag = recordSysFlag(record, 0)
-  if (isZlib(sysFlag) && stored.length > ZLIB_BLOCKING_BYTES_MAX)
+  if (isZlib(sysFlag) && stored.length > ZLIB_BLOCKING_BYTES_MAX) {
     return `the body is unavailable: it has ${stored.length} bytes of zlib, and the limit is ${ZLIB_BLOCKING_BYTES_MAX}`
+  }
   try {
     // Copied, because posting a view to a thread would copy the whole underlying block.
     return new Uint8Array(decompressBody(stored, sysFlag, BODY_BYTES_MAX))

@@ -62,8 +62,9 @@ export class ThreadSandbox implements Sandbox {
       const onError = (error: unknown): void => void (failure = errorMessage(error))
       const onExit = (): void => {
         end()
-        if (!isStuck && Atomics.load(progress, 1) === 0)
+        if (!isStuck && Atomics.load(progress, 1) === 0) {
           return reject(filterErrors.create('FILTER_SANDBOX', `the sandbox for script filters failed: ${failure}`))
+        }
         const at = Math.min(Atomics.load(progress, 0), verdicts.length - 1)
         verdicts[at] = isStuck ? Verdict.timeout : Verdict.exception
         const error = isStuck ? `the filter ran longer than ${job.timeoutMs} ms` : `the sandbox ended: ${failure}`

@@ -24,15 +24,19 @@ export const randomId = (): string => randomBytes(16).toString('hex')
 
 export function parseAddress(name: string | undefined, capabilities: readonly string[]): Address {
   const [, prefix, bare = ''] = /^(?:(queue|topic):\/\/)?(.*)$/s.exec(name ?? '') ?? []
-  if (name === undefined || bare.trim() === '' || name.length > NAME_LENGTH_MAX)
+  if (name === undefined || bare.trim() === '' || name.length > NAME_LENGTH_MAX) {
     throw new AmqpError('invalid-field', `an address must have 1 to ${NAME_LENGTH_MAX} characters`)
-  if (/(?:^|[./])[*>#](?:$|[./])/.test(bare))
+  }
+  if (/(?:^|[./])[*>#](?:$|[./])/.test(bare)) {
     throw new AmqpError('not-implemented', `wildcard addresses are not supported, got ${quoted(name)}`)
+  }
   const topic = topicOfDestination(bare)
-  if (isTemporaryTopic(topic))
+  if (isTemporaryTopic(topic)) {
     return { name, topic, domain: topic.startsWith(`${TEMPORARY_PREFIX}T`) ? 'topic' : 'queue' }
-  if (capabilities.some((capability) => capability.startsWith('temporary-')))
+  }
+  if (capabilities.some((capability) => capability.startsWith('temporary-'))) {
     throw new AmqpError('not-found', `the temporary destination ${quoted(name)} does not exist`)
+  }
   const domain = (['queue', 'topic'] as const).find((one) => (prefix ? prefix === one : capabilities.includes(one)))
   return { name, topic, domain }
 }
@@ -70,8 +74,9 @@ export function readerOf(
     else if (NO_LOCAL_FILTER.includes(descriptor?.value)) excludedOrigin = client.origin
     else throw new AmqpError('not-implemented', `the filter ${quoted(name)} is not supported; use a JMS selector`)
   }
-  if (selectors.length > 1)
+  if (selectors.length > 1) {
     throw new AmqpError('not-implemented', `a link may have only one selector, got ${selectors.length}`)
+  }
   const isDurable = (source.uint(1) ?? 0) > 0
   const isCopy = source.text(6) === 'copy'
   const isShared = capabilities.includes('shared')
@@ -82,8 +87,9 @@ export function readerOf(
     const definition = { ...common, kind: 'queue', name: '', isShared: true, excludedOrigin: '' } as const
     return { definition, isBrowser: isCopy, filters: confirmed }
   }
-  if (isDurable && isTemporaryTopic(address.topic))
+  if (isDurable && isTemporaryTopic(address.topic)) {
     throw new AmqpError('not-allowed', 'a temporary topic cannot have a durable subscription')
+  }
   const name = isDurable || isShared ? subscriptionName(client.linkName, client.containerId, capabilities) : randomId()
   const definition = { ...common, kind: isDurable ? 'durable' : 'volatile', name, excludedOrigin } as const
   return { definition, isBrowser: false, filters: confirmed }

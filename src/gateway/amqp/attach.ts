@@ -45,13 +45,15 @@ export async function attachIncoming(port: Port, attach: Composite): Promise<Att
   const target = attach.composite(6)
   const count = attach.uint(9) ?? 0
   if (target?.name === 'coordinator') {
-    if (target.symbols(0).some((capability) => DISTRIBUTED_TRANSACTIONS.includes(capability)))
+    if (target.symbols(0).some((capability) => DISTRIBUTED_TRANSACTIONS.includes(capability))) {
       throw new AmqpError('not-implemented', XA_REFUSED)
+    }
     const link = new IncomingLink(port, peer.transactions.coordinator(port.channel), count)
     return { link, terminus: composite('coordinator', symbols(...LOCAL_TRANSACTIONS)) }
   }
-  if (target !== undefined && target.name !== 'target')
+  if (target !== undefined && target.name !== 'target') {
     throw new AmqpError('invalid-field', `the target is invalid: expected a target or coordinator, got ${target.name}`)
+  }
   const name = target?.text(0)
   const isDynamic = target?.flag(4) === true
   const capabilities = target?.symbols(6) ?? []
@@ -68,8 +70,9 @@ export async function attachOutgoing(port: Port, attach: Composite): Promise<Att
   const { containerId, origin } = peer
   const linkName = attach.text(0) ?? ''
   const source = attach.composite(5)
-  if (source !== undefined && source.name !== 'source')
+  if (source !== undefined && source.name !== 'source') {
     throw new AmqpError('invalid-field', `the source is invalid: expected a source, got ${source.name}`)
+  }
   const isDynamic = source?.flag(4) === true
   const capabilities = source?.symbols(10) ?? attach.symbols(12)
   const dynamic = isDynamic ? temporaryAddress(capabilities) : undefined

@@ -199,11 +199,12 @@ export class BrokerClient {
     const { cluster, clock } = this.#deps
     for (const startMs = clock.monotonicMs(); ; await sleep(clock, RETRY_MS)) {
       const names = new Set([...brokers].map((name) => (name === HOLDER ? cluster.holder('jms').brokerName : name)))
-      if (names.size > 1)
+      if (names.size > 1) {
         throw new AmqpError(
           'not-allowed',
           `a transaction must acknowledge messages of one broker group, not ${[...names].join(', ')}`,
         )
+      }
       const routes = [...sendRoutes]
         .filter(([topic]) => !isTemporaryTopic(topic))
         .map(([topic, { brokers: brokerNames, writeQueueNums: queueCount }]) => ({ topic, brokerNames, queueCount }))
@@ -337,8 +338,9 @@ export class BrokerClient {
             : new AmqpError('internal-error', 'the message is stored, but no slave confirmed it'),
         ),
       (error: unknown) => {
-        if (!isDraining(error) || !this.#isPatient((sending.refusedMs ??= this.#deps.clock.monotonicMs())))
+        if (!isDraining(error) || !this.#isPatient((sending.refusedMs ??= this.#deps.clock.monotonicMs()))) {
           return this.#end(sending, toError(error))
+        }
         if (!this.#redirections.has(topic)) this.#redirections.set(topic, this.#redirect(topic, broker, toError(error)))
       },
     )

@@ -187,8 +187,9 @@ export class Connection implements Peer {
     // The client is not at fault while this side waits for a broker.
     if (this.#blocker !== undefined || this.#isOverworked) this.#lastInputMs = nowMs
     this.#socket.account()
-    if (nowMs - this.#lastInputMs > limitMs)
+    if (nowMs - this.#lastInputMs > limitMs) {
       this.abort(new AmqpError('resource-limit-exceeded', `the connection was idle for ${limitMs} ms`))
+    }
     if (this.#phase !== 'open') return
     for (const session of this.#sessions.values()) for (const link of session.links()) link.tick?.()
   }
@@ -279,8 +280,9 @@ export class Connection implements Peer {
     const error = toAmqpError(cause)
     const { counters, warnings } = this.#deps
     counters.errors.set(error.condition, (counters.errors.get(error.condition) ?? 0) + 1)
-    if (error.condition === 'internal-error')
+    if (error.condition === 'internal-error') {
       warnings.warn({ client: this.session.remoteAddress, error: formatErrorForLog(cause) }, 'an AMQP request failed')
+    }
     return error
   }
 
@@ -337,8 +339,9 @@ export class Connection implements Peer {
     const isHeader = this.#phase === 'header' || this.#phase === 'amqpHeader'
     const size = isHeader ? 8 : input.readUInt32BE(0)
     const maxBytes = this.#phase === 'open' ? FRAME_BYTES_MAX : HANDSHAKE_FRAME_BYTES_MAX
-    if (size < 8 || size > maxBytes)
+    if (size < 8 || size > maxBytes) {
       throw new AmqpError('connection:framing-error', `a frame must have 8 to ${maxBytes} bytes, got ${size}`)
+    }
     if (input.length < size) return false
     this.#input = size === input.length ? EMPTY : input.subarray(size)
     const blocker = isHeader ? this.#onHeader(input.subarray(0, 8)) : this.#onFrame(input.subarray(0, size))
@@ -368,8 +371,9 @@ export class Connection implements Peer {
     const bodyStart = 4 * bytes.readUInt8(4)
     const channel = bytes.readUInt16BE(6)
     const isSasl = this.#phase === 'sasl' || this.#phase === 'saslResponse'
-    if (bodyStart < 8 || bodyStart > bytes.length || bytes[5] !== (isSasl ? SASL_FRAME : AMQP_FRAME))
+    if (bodyStart < 8 || bodyStart > bytes.length || bytes[5] !== (isSasl ? SASL_FRAME : AMQP_FRAME)) {
       throw new AmqpError('connection:framing-error', 'the frame has an invalid data offset or type')
+    }
     const body = bytes.subarray(bodyStart)
     const [performative] = decode(body, 1, this.#phase === 'open' ? ValuesMax.performative : ValuesMax.handshake)
     if (performative === undefined) return undefined
@@ -379,8 +383,9 @@ export class Connection implements Peer {
     if (frame.name === 'close') return this.#close(frame.value(0) === undefined ? 'ended' : 'lost', undefined)
     const session = this.#sessions.get(channel)
     if (frame.name === 'begin') {
-      if (channel > CHANNEL_MAX || session !== undefined || frame.value(0) !== undefined)
+      if (channel > CHANNEL_MAX || session !== undefined || frame.value(0) !== undefined) {
         throw new AmqpError('connection:framing-error', `a session needs a free channel up to ${CHANNEL_MAX}`)
+      }
       return void this.#sessions.set(channel, new Session(this, channel, frame))
     }
     if (session === undefined) throw new AmqpError('illegal-state', `channel ${channel} has no session`)
@@ -391,8 +396,9 @@ export class Connection implements Peer {
 
   async #onSasl(frame: Composite): Promise<void> {
     const isInit = this.#phase === 'sasl'
-    if (frame.name !== (isInit ? 'sasl-init' : 'sasl-response'))
+    if (frame.name !== (isInit ? 'sasl-init' : 'sasl-response')) {
       throw new AmqpError('illegal-state', `unexpected ${frame.name} frame`)
+    }
     const [mechanism, response] = isInit ? [frame.text(0), frame.bytes(1)] : ['PLAIN', frame.bytes(0) ?? EMPTY]
     if (mechanism === 'PLAIN' && response === undefined) {
       this.#phase = 'saslResponse'
@@ -417,11 +423,12 @@ export class Connection implements Peer {
     const containerId = open.text(0)
     const maxFrameBytes = open.uint(2) ?? 2 ** 32 - 1
     const idleMs = open.uint(4) ?? 0
-    if (containerId === undefined || containerId.length > 1_024 || maxFrameBytes < 512)
+    if (containerId === undefined || containerId.length > 1_024 || maxFrameBytes < 512) {
       throw new AmqpError(
         'invalid-field',
         'the container id must be present with at most 1024 characters, and the maximum frame size at least 512',
       )
+    }
     this.containerId = containerId
     this.maxFrameBytes = maxFrameBytes
     this.reportsFailures = entriesOf(open.value(9)).get('product')?.value === 'QpidJMS'
@@ -501,8 +508,9 @@ export class Connection implements Peer {
 /** RFC 4616. Brokers verify signatures, so the gateway signs with the password. */
 function plainCredentials(mechanism: string | undefined, response: Buffer | undefined): SignedCredentials {
   const [actAs, username = '', password, ...rest] = response?.toString().split('\0') ?? []
-  if (mechanism !== 'PLAIN' || password === undefined || rest.length > 0 || (actAs !== '' && actAs !== username))
+  if (mechanism !== 'PLAIN' || password === undefined || rest.length > 0 || (actAs !== '' && actAs !== username)) {
     throw new AmqpError('unauthorized-access', 'the SASL mechanism must be PLAIN or ANONYMOUS, with a valid response')
+  }
   const content = Buffer.from(AMQP_REQUEST.name)
   return { username, content, signature: new SigningKey(password).sign('', [content]) }
 }

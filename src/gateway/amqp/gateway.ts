@@ -55,8 +55,9 @@ export class AmqpGateway implements ProtocolGateway {
     this.#timer?.cancel()
     const stopped = this.#port.stopListening()
     if (graceMs > 0) {
-      for (const connection of this.#connections)
+      for (const connection of this.#connections) {
         connection.abort(new AmqpError('connection:forced', 'this node is stopping; connect to another one'))
+      }
       const deadlineMs = clock.monotonicMs() + graceMs
       await withKeepAlive(clock, async () => {
         while (this.#connections.size > 0 && clock.monotonicMs() < deadlineMs) await sleep(clock, DRAIN_POLL_MS)

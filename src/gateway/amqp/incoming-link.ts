@@ -58,8 +58,9 @@ export class IncomingLink implements Link {
     const { peer } = this.#port
     if (transfer.flag(8)) return this.#port.fail(new AmqpError('not-implemented', 'deliveries cannot be resumed'))
     if (this.#partial === undefined) {
-      if (this.#credit === 0)
+      if (this.#credit === 0) {
         return this.#port.fail(new AmqpError('link:transfer-limit-exceeded', 'the link has no credit'))
+      }
       const id = transfer.requiredUint(1)
       const format = transfer.uint(3) ?? 0
       this.#partial = { id, format, parts: [], transactionId: undefined, isSettled: false, bytes: 0, heldBytes: 0 }
@@ -95,8 +96,9 @@ export class IncomingLink implements Link {
     const { peer } = this.#port
     const finish = (outcome: Value | void): void => {
       const state = outcome ?? composite('accepted')
-      if (!isSettled)
+      if (!isSettled) {
         this.#port.settle(id, transactionId ? composite('transactional-state', transactionId, state) : state)
+      }
       this.#inFlight--
       this.start()
     }
@@ -112,11 +114,12 @@ export class IncomingLink implements Link {
     const complete: Incoming['complete'] = (work) =>
       work === undefined ? finish() : peer.track(work.then(finish, reject), bytes)
     try {
-      if (bytes > peer.maxMessageBytes)
+      if (bytes > peer.maxMessageBytes) {
         throw new AmqpError(
           'link:message-size-exceeded',
           `the message has ${bytes} bytes, above the limit of ${peer.maxMessageBytes}; see maxMessageSize`,
         )
+      }
       if (format !== 0) throw new AmqpError('not-implemented', `message format ${format} is not supported`)
       const sections = new Sections(parts.length === 1 && parts[0] !== undefined ? parts[0] : Buffer.concat(parts))
       const receiving = this.#sink.receive({ sections, bytes, transactionId, complete })

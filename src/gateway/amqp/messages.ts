@@ -81,8 +81,9 @@ export class Sections {
         else isValid &&= MAP_SECTIONS.includes(name) && (kind === 'map' || kind === 'null')
         this.#others.set(name, section)
       }
-      if (!isValid)
+      if (!isValid) {
         throw new AmqpError('decode-error', `the message has an invalid or repeated section: ${name ?? kind}`)
+      }
     }
   }
 
@@ -150,8 +151,9 @@ function timerOf(annotations: ReadonlyMap<string, Value>): [property: string, ms
   const delay = annotations.get('x-opt-delivery-delay')
   if (time === undefined && delay === undefined) return undefined
   const ms = integerOf(time ?? delay)
-  if (ms === undefined)
+  if (ms === undefined) {
     throw new AmqpError('invalid-field', 'the delivery time or delay must be a number of milliseconds')
+  }
   return ms > 0 ? [time === undefined ? PropertyName.TIMER_DELAY_MS : PropertyName.TIMER_DELIVER_MS, ms] : undefined
 }
 
@@ -159,8 +161,9 @@ function bodyOf(sections: Sections): [kind: string, body: Buffer] {
   const [only, ...others] = sections.body
   if (only !== undefined && others.length === 0) {
     if (kindOf(only) === 'string') return ['text', Buffer.from(String(only.value))]
-    if (kindOf(only) === 'binary' && Buffer.isBuffer(only.value))
+    if (kindOf(only) === 'binary' && Buffer.isBuffer(only.value)) {
       return [nameOf(only) === 'data' ? 'data' : 'binary', only.value]
+    }
   }
   return ['sections', Buffer.concat(sections.body.map((section) => sections.raw(section)))]
 }
@@ -217,8 +220,9 @@ export const isCompressed = ({ sysFlag }: StoredMessage): boolean => (sysFlag & 
  */
 export function toAmqp(stored: StoredMessage, failures: number, nowMs: number, plain?: Buffer): Buffer {
   const properties = decodeProperties(stored.properties)
-  if (plain === undefined && isCompressed(stored))
+  if (plain === undefined && isCompressed(stored)) {
     properties.set(COMPRESSION_PROPERTY, compressionTypeOf(stored.sysFlag) ?? 'unknown')
+  }
   const expirationMs = deadlineMsOf(properties)
   const header = composite(
     'header',
@@ -289,8 +293,9 @@ function bodySections(body: Buffer, kind: string | undefined): [encoded: Buffer,
   if (sections !== undefined) return [Buffer.concat(sections.body.map((section) => sections.raw(section))), false]
   const text = (kind === undefined || kind === 'text') && isUtf8(body) ? body.toString() : undefined
   // oxlint-disable-next-line no-control-regex -- they indicate binary data
-  if (text !== undefined && (kind === 'text' || !/[\u0000-\u0008\u000e-\u001f]/.test(text)))
+  if (text !== undefined && (kind === 'text' || !/[\u0000-\u0008\u000e-\u001f]/.test(text))) {
     return [encode(described('amqp-value', text)), true]
+  }
   return [encode(described(kind === 'binary' ? 'amqp-value' : 'data', body)), false]
 }
 

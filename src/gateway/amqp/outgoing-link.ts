@@ -68,8 +68,9 @@ export class OutgoingLink implements Link {
   start(): void {}
 
   onFlow(flow: Composite): void {
-    if (entriesOf(flow.value(10)).has('txn-id'))
+    if (entriesOf(flow.value(10)).has('txn-id')) {
       return this.#port.fail(new AmqpError('not-implemented', 'transactional acquisition is not supported'))
+    }
     const credit = flow.uint(6)
     const unseen = (this.#deliveryCount - (flow.uint(5) ?? 0)) | 0
     if (credit !== undefined) this.#credit = Math.min(Math.max(0, credit - unseen), 2 ** 32 - 1)
@@ -118,8 +119,9 @@ export class OutgoingLink implements Link {
     this.#releaseFetched()
     await Promise.all(Array.from(this.#supplies.values(), ({ feed }) => feed.close()))
     if (kind !== 'durable' || ending !== 'closed') return
-    for (const broker of this.#supplies.keys())
+    for (const broker of this.#supplies.keys()) {
       await client.request(broker, jmsOperations.deleteSubscription, { name, topic })
+    }
   }
 
   async #add(broker: string, sinceMs?: number): Promise<void> {
@@ -139,8 +141,9 @@ export class OutgoingLink implements Link {
       const found = brokers.includes(broker)
         ? undefined
         : await client.call(broker, jmsOperations.findSubscription, { name })
-      if (found !== undefined && found.topic !== topic)
+      if (found !== undefined && found.topic !== topic) {
         await client.call(broker, jmsOperations.deleteSubscription, { name, topic: found.topic })
+      }
     }
   }
 
@@ -158,9 +161,9 @@ export class OutgoingLink implements Link {
         const next = this.#credit === 0 ? undefined : this.#fetched.at(-1)
         if (next !== undefined) {
           // The credit may be gone after the decompression, so the loop checks everything again.
-          if (isCompressed(next.stored) && decompressed?.of !== next)
+          if (isCompressed(next.stored) && decompressed?.of !== next) {
             decompressed = { of: next, body: await this.#decompress(next) }
-          else {
+          } else {
             this.#fetched.pop()
             this.#send(next, decompressed?.body)
             decompressed = undefined

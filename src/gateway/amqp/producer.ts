@@ -30,11 +30,12 @@ export function producer(peer: Peer, target: Address | undefined): Sink {
   function store(message: Incoming, { topic, domain }: Address, sendRoute: SendRoute): void {
     const { sections, transactionId } = message
     const userId = sections.composite('properties')?.bytes(1)?.toString() ?? ''
-    if (userId !== '' && peer.username !== '' && userId !== peer.username)
+    if (userId !== '' && peer.username !== '' && userId !== peer.username) {
       throw new AmqpError(
         'unauthorized-access',
         'the user-id of the message is not that of the connection; omit it, or set it to the user name',
       )
+    }
     const { body, properties, bornMs } = toStored(sections, peer.clock.nowMs())
     if (domain !== undefined) properties.set(JmsProperty.domain, domain)
     if (domain !== 'queue') properties.set(JmsProperty.origin, peer.origin)

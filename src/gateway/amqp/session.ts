@@ -106,14 +106,16 @@ export class Session {
     const isReceiver = attach.flag(2)
     const settleMode = attach.uint(3) ?? 2
     const clientAddress = attach.composite(isReceiver ? 6 : 5)?.text(0)
-    if (name === undefined || name.length > 2_048 || settleMode > 2)
+    if (name === undefined || name.length > 2_048 || settleMode > 2) {
       throw new AmqpError(
         'invalid-field',
         'a link must have a name of at most 2048 characters, and a sender settlement mode from 0 to 2',
       )
+    }
     if (this.#slots.has(handle)) throw new AmqpError('session:handle-in-use', `the handle ${handle} is in use`)
-    if (peer.linkCount >= LINKS_MAX)
+    if (peer.linkCount >= LINKS_MAX) {
       throw new AmqpError('resource-limit-exceeded', `a connection may have at most ${LINKS_MAX} links`)
+    }
     const slot: Slot = { attached: undefined, isFree: false, isTransacted: false }
     this.#slots.set(handle, slot)
     peer.linkCount++

@@ -106,8 +106,9 @@ export class Transactions {
   }
 
   #declare(coordinator: Sink): Buffer {
-    if (this.#open.size >= OPEN_MAX)
+    if (this.#open.size >= OPEN_MAX) {
       throw new AmqpError('resource-limit-exceeded', `a connection may have at most ${OPEN_MAX} open transactions`)
+    }
     const id = Buffer.from(String(++this.#lastId))
     this.#open.set(id.toString('hex'), { sends: [], enlistments: [], coordinator, bytes: 0 })
     return id
@@ -141,8 +142,9 @@ export class Transactions {
   async #commit({ sends, enlistments, failure }: Transaction, slot: number): Promise<AmqpError | undefined> {
     const { client } = this.#peer()
     if (failure !== undefined) return rolledBack(failure.message)
-    if (enlistments.length > TRANSACTION_MESSAGES_MAX)
+    if (enlistments.length > TRANSACTION_MESSAGES_MAX) {
       return rolledBack(`a transaction may acknowledge at most ${TRANSACTION_MESSAGES_MAX} messages`)
+    }
     if (sends.length + enlistments.length === 0) return undefined
     const transaction = {
       lease: client.lease,

@@ -75,9 +75,9 @@ class Scan {
       const field = type?.fieldsById[tag >>> 3]
       const wireType = tag & 7
       if (field !== undefined) this.#field(field, wireType)
-      else if (type === undefined ? wireType !== LENGTH_DELIMITED : wireType === START_GROUP)
+      else if (type === undefined ? wireType !== LENGTH_DELIMITED : wireType === START_GROUP) {
         throw new RangeError(`field ${tag >>> 3} has the unexpected wire type ${wireType}`)
-      else if (type === undefined) this.#text()
+      } else if (type === undefined) this.#text()
       else reader.skipType(wireType)
     }
     if (reader.pos > end) throw new RangeError('a field extends beyond its message')
@@ -86,14 +86,17 @@ class Scan {
   #field(field: protobuf.Field, wireType: number): void {
     const reader = this.#reader
     const nested = field.resolvedType instanceof protobuf.Type ? field.resolvedType : undefined
-    if (field.repeated && field.resolvedType instanceof protobuf.Enum && wireType === LENGTH_DELIMITED)
+    if (field.repeated && field.resolvedType instanceof protobuf.Enum && wireType === LENGTH_DELIMITED) {
       return this.#packedEnums()
+    }
     const isNested = nested !== undefined || field.map
-    if (wireType !== (isNested ? LENGTH_DELIMITED : (WIRE_TYPES[field.type] ?? 0)))
+    if (wireType !== (isNested ? LENGTH_DELIMITED : (WIRE_TYPES[field.type] ?? 0))) {
       throw new RangeError(`${field.name} has the unexpected wire type ${wireType}`)
+    }
     if (isNested) {
-      if (!field.map && ++this.#messages > MESSAGES_MAX)
+      if (!field.map && ++this.#messages > MESSAGES_MAX) {
         throw new RangeError(`the message has more than ${MESSAGES_MAX} nested messages`)
+      }
       const length = reader.uint32()
       this.message(nested, reader.pos + length)
     } else if (field.type === 'string') this.#text()

@@ -44,11 +44,12 @@ export function checkLiteMode(config: SubscriptionGroup, isLite: boolean, topic:
     const problem = isLite ? 'regular group cannot use LITE mode' : 'lite group must use LITE mode'
     throw new StatusError('ILLEGAL_CONSUMER_GROUP', `${problem}: ${groupName}`)
   }
-  if (isLite && topic !== undefined && topic !== bound)
+  if (isLite && topic !== undefined && topic !== bound) {
     throw new StatusError(
       'ILLEGAL_TOPIC',
       `lite group ${groupName} is expected to bind topic ${bound}, but actual is ${topic}`,
     )
+  }
 }
 
 export function liteHandlers(deps: LiteDeps) {
@@ -84,8 +85,9 @@ export async function syncSubscription(deps: LiteDeps, context: CallContext, cha
 function startOf(option: OffsetOption | null): LiteStart | undefined {
   if (option?.offsetType === undefined) return undefined
   const { offsetType } = option
-  if (offsetType !== 'policy')
+  if (offsetType !== 'policy') {
     return { from: offsetType === 'tailN' ? 'tail' : offsetType, value: toNumber(option[offsetType]) }
+  }
   const from = POLICIES[option.policy]
   if (from === undefined) throw new StatusError('BAD_REQUEST', `unknown offset policy ${option.policy}`)
   return { from }
@@ -102,8 +104,9 @@ export async function popLite(
   const maxPerKey = isNodeSdk(call.call) ? 1 : undefined
   const request = { topic, group, clientId: call.clientId, maxCount, maxPerKey, invisibleMs, waitMs, attemptId, holder }
   const result = await callBroker(deps, [brokerName, liteOperations.popLite], polling, request)
-  for (const liteTopic of result.unsubscribed)
+  for (const liteTopic of result.unsubscribed) {
     deps.clients.find(call)?.telemetry?.write({ notifyUnsubscribeLiteCommand: { liteTopic } })
+  }
   const receipt = { start: 0, popTimeMs: result.popTimeMs, ordered: true }
   const popped = result.slices.flatMap(decodeRecords).map((stored, at): Popped => {
     const { liteTopic, queueOffset, reconsumeTimes } = present(result.deliveries[at], 'each record has a delivery')

@@ -66,8 +66,9 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
     async SendMessage(request, context) {
       const received = limited(request.messages, 'messages')
       const charge = (bytes: number): void => {
-        if (!context.call.chargeDecoded(bytes))
+        if (!context.call.chargeDecoded(bytes)) {
           throw new StatusError('TOO_MANY_REQUESTS', 'too many decompressed messages are in flight; retry later')
+        }
       }
       const [topic, messages] = validate(
         received.some(isGzip)
@@ -85,8 +86,9 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       const isPlain = ({ type, orderKey }: Outgoing): boolean =>
         (type === 'NORMAL' || type === 'FIFO' || type === 'LITE') && orderKey === first.orderKey
       // The broker stores a batch atomically, but only in one queue and without delays, transactions or priorities.
-      if (messages.length === 1 || messages.every(isPlain))
+      if (messages.length === 1 || messages.every(isPlain)) {
         return withEntries(await send(topic, route, messages, context))
+      }
       const entries = messages.map((message) =>
         send(topic, route, [message], context).catch((error: unknown) => [
           { status: statusOf(error), messageId: message.messageId },
@@ -253,8 +255,9 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
 
 function writableQueues(route: TopicRouteData): Queue[] {
   const found = staticRouteOf(route)
-  if (found !== undefined)
+  if (found !== undefined) {
     return found.perm & Perm.write ? found.homes.map((brokerName, queueId) => ({ brokerName, queueId })) : []
+  }
   return route.queueDatas
     .toSorted(byBrokerName)
     .flatMap((data) => Array.from({ length: writeCount(data) }, (_, queueId) => ({ ...data, queueId })))

@@ -81,8 +81,9 @@ export function receiveHandlers(deps: ReceiveDeps) {
       while (responses.length === 0) {
         const popped = await poll(receive)
         // SDKs repeat the attempt id only after this status. That recovers what the interrupted pop may have taken.
-        if (popped === undefined && ordered && request.attemptId)
+        if (popped === undefined && ordered && request.attemptId) {
           context.call.end('DEADLINE_EXCEEDED', 'the gateway is stopping; repeat the request')
+        }
         if (popped === undefined || popped.length === 0) break
         responses = await deliver(receive, popped)
         emptyStatus = NO_MATCHES
@@ -109,8 +110,9 @@ export function receiveHandlers(deps: ReceiveDeps) {
     const settings = await metadata.group({ group, topic }, context, 'cached')
     if (!settings.consumeEnable) throw new StatusError('FORBIDDEN', `subscription group no permission, ${group}`)
     const isLite = bindTopicOf(settings) !== undefined
-    if (isLite && filter.type !== 'TAG')
+    if (isLite && filter.type !== 'TAG') {
       throw new StatusError('ILLEGAL_FILTER_EXPRESSION', 'a lite consumer cannot filter with SQL')
+    }
     const ordered = settings.consumeMessageOrderly || isLite
     // The consumer may hold messages of any broker group of the topic from a gateway that has failed.
     const holder =
@@ -175,9 +177,9 @@ export function receiveHandlers(deps: ReceiveDeps) {
       const properties = decodeProperties(stored.properties)
       // If the acknowledgement or the dead-lettering fails, the message reappears and is handled here again.
       if (!receive.matches(properties)) ack(deps, background(context), message).catch(statusOf)
-      else if (deliveries > receive.retryMaxTimes)
+      else if (deliveries > receive.retryMaxTimes) {
         deadLetter(deps, background(context), message, properties.get(PropertyName.UNIQ_KEY)).catch(statusOf)
-      else {
+      } else {
         const converted = bodyOf(stored)
         const body = converted instanceof Promise ? await converted : converted
         if (body === undefined) {

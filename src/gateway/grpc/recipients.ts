@@ -100,9 +100,11 @@ export class Recipients {
       if (response.isReceived) reportTo(response.brokerName).received.push(response)
       else reportTo(response.brokerName).alive.push(response.id)
     }
-    for (const [name, { alive, received }] of reports)
-      for (let at = 0; at < Math.max(alive.length, received.length); at += ROWS_MAX)
+    for (const [name, { alive, received }] of reports) {
+      for (let at = 0; at < Math.max(alive.length, received.length); at += ROWS_MAX) {
         this.#report(name, alive.slice(at, at + ROWS_MAX), received.slice(at, at + ROWS_MAX))
+      }
+    }
   }
 
   /**

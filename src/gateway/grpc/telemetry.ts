@@ -68,8 +68,9 @@ export function telemetryHandlers(
       // Lite subscriptions are cleared only on termination, and not when the telemetry stream ends, because a client
       // that loses its gateway continues through another one.
       const topic = consumer?.messageModel === LITE_MODEL ? consumer.subscriptionDataSet[0]?.topic : undefined
-      if (consumer !== undefined && topic !== undefined)
+      if (consumer !== undefined && topic !== undefined) {
         await syncSubscription(deps, context, { topic, group: consumer.groupName, action: 'clear', liteTopics: [] })
+      }
       return { status: OK }
     },
   } satisfies Partial<MethodHandlers>
@@ -131,8 +132,9 @@ export function telemetryHandlers(
     }
     const requestTimeoutMs = toMs(requestTimeout)
     const client = clients.register(context, { producerTopics: [], consumer, requestTimeoutMs })
-    if (consumer.consumeType === 'CONSUME_PASSIVELY' && (isLite || config.consumeMessageOrderly))
+    if (consumer.consumeType === 'CONSUME_PASSIVELY' && (isLite || config.consumeMessageOrderly)) {
       void report(context, client, subscriptionDataSet)
+    }
     await announce(context, client)
     return {
       backoffPolicy: backoffPolicyOf(config),

@@ -396,8 +396,9 @@ export class Call extends Session {
     for (this.#expected = PREFIX_BYTES; bytes.length - at >= PREFIX_BYTES; this.#expected = PREFIX_BYTES) {
       const length = bytes.readUInt32BE(at + 1)
       if (bytes[at] !== 0) return this.#reject('INTERNAL', 'a message is compressed, but the call has no grpc-encoding')
-      if (length > bytesMax)
+      if (length > bytesMax) {
         return this.#reject('RESOURCE_EXHAUSTED', `the request exceeds the limit of ${bytesMax} bytes`)
+      }
       this.#expected += length
       if (bytes.length - at < this.#expected) break
       this.#onMessage(bytes.subarray(at + PREFIX_BYTES, (at += this.#expected)))
@@ -591,8 +592,9 @@ export class Transport {
   #onStream(connection: Connection, stream: ServerHttp2Stream, headers: IncomingHttpHeaders, raw: string[]): void {
     stream.on('error', ignore)
     if (stream.closed || stream.destroyed) return void stream.destroy()
-    if (headers['content-type']?.startsWith(CONTENT_TYPE) !== true)
+    if (headers['content-type']?.startsWith(CONTENT_TYPE) !== true) {
       return stream.respond({ ':status': 415 }, WITHOUT_BODY)
+    }
     if (headers[':method'] !== 'POST') return stream.respond({ ':status': 405 }, WITHOUT_BODY)
     const method = this.#methods.get(headers[':path'])
     if (method !== undefined) return new Call({ method, stream, headers, connection, transport: this.#deps }).start(raw)

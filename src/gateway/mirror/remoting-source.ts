@@ -298,8 +298,9 @@ export class RemotingSource implements MirrorSource, StockBroker {
   async checkTopicUpdate(config: TopicConfig): Promise<void> {
     const address = this.#address
     const response = await this.#client.invoke(address, updateRequest(config, MALFORMED_ATTRIBUTE), TRANSFER_TIMEOUT_MS)
-    if (response.code !== ResponseCode.SUCCESS && response.remark?.includes(MALFORMED_ATTRIBUTE) !== true)
+    if (response.code !== ResponseCode.SUCCESS && response.remark?.includes(MALFORMED_ATTRIBUTE) !== true) {
       throw failureOf(address, response)
+    }
   }
 
   async settings(): Promise<ReadonlyMap<string, string>> {
@@ -395,8 +396,9 @@ export class RemotingSource implements MirrorSource, StockBroker {
       const { body, fields } = await this.#succeed(request(from), TRANSFER_TIMEOUT_MS, address)
       const { rows, dataVersion } = add(body)
       // If the table changes between pages, rows could be skipped, and the mirror would take them for deleted.
-      if (!sameDataVersion((version ??= dataVersion), dataVersion))
+      if (!sameDataVersion((version ??= dataVersion), dataVersion)) {
         throw busy('a table of the source changed while it was read')
+      }
       total = rows === 0 ? 0 : Math.min(TABLE_ROWS_MAX, Number(fields.get(totalField) ?? 0))
       from += rows
     }
@@ -486,8 +488,9 @@ function messagesOf(queue: Queue, records: Buffer, from: number): StoredMessage[
       const isInOrder =
         message.queueOffset > (messages.at(-1)?.queueOffset ?? -1) &&
         takesQueueOffset(message.sysFlag & ~SysFlag.survivor)
-      if (message.topic !== queue.topic || message.queueId !== queue.queueId || !isInOrder)
+      if (message.topic !== queue.topic || message.queueId !== queue.queueId || !isInOrder) {
         throw malformed(`a message of queue ${queue.queueId} of ${queue.topic}`)
+      }
       messages.push(message)
     }
   }

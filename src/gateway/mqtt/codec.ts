@@ -141,8 +141,9 @@ export class OutgoingMessage {
     if (contentType !== undefined) parts.push(Buffer.of(0x03), ...prefixed(contentType))
     if (responseTopic !== undefined) parts.push(Buffer.of(0x08), ...prefixed(responseTopic))
     if (correlationData !== undefined) parts.push(Buffer.of(0x09), ...prefixed(correlationData))
-    for (const [name, value] of userProperties)
+    for (const [name, value] of userProperties) {
       parts.push(Buffer.of(USER_PROPERTY), ...prefixed(name), ...prefixed(value))
+    }
     this.message = message
     this.expiresAtMs = expiresAtMs
     this.#topic = Buffer.from(message.topic)

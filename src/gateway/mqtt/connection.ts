@@ -212,8 +212,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     const idleMs = nowMs - this.#activeAtMs
     if (this.#isEnding && idleMs > LINGER_MS) this.#channel.destroy()
     if (outbox === undefined) return this.#socket.account()
-    if (this.#keepAliveMs > 0 && idleMs > 1.5 * this.#keepAliveMs)
+    if (this.#keepAliveMs > 0 && idleMs > 1.5 * this.#keepAliveMs) {
       this.fail(new ProtocolError('keepAliveTimeout', `no packet arrived for ${Math.round(idleMs)} ms`))
+    }
     const isStalled = outbox.sent === this.#sentAtSweep
     this.#sentAtSweep = outbox.sent
     let bytes = isStalled ? outbox.queuedBytes + this.#channel.backlogBytes : 0
@@ -361,8 +362,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     const isNew = this.#state === 'new'
     if (isNew && first !== PacketType.connect << 4) throw violation('the first packet must be CONNECT')
     const bytesMax = isNew ? CONNECT_BYTES_MAX : maxMessageSize
-    if (size > bytesMax)
+    if (size > bytesMax) {
       throw new ProtocolError('packetTooLarge', `a packet of ${size} bytes exceeds the limit of ${bytesMax}`)
+    }
   }
 
   #handle({ packet, userProperties, bytes }: Decoded): void {
@@ -390,8 +392,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
         return this.#respond(PINGRESP)
       case 'disconnect': {
         const expirySeconds = packet.properties?.sessionExpiryInterval
-        if (!this.#isPersistent && (expirySeconds ?? 0) > 0)
+        if (!this.#isPersistent && (expirySeconds ?? 0) > 0) {
           throw violation('the Session Expiry Interval of CONNECT was 0')
+        }
         this.#release = { discardsWill: (packet.reasonCode ?? 0) === 0, expirySeconds }
         return this.#end('clientDisconnected')
       }
@@ -410,15 +413,18 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     const { properties = {}, clean: isClean = false, will } = packet
     this.#packetBytesMax = properties.maximumPacketSize ?? Infinity
     if (this.#packetBytesMax < CONNACK_BYTES_MIN) throw this.#tooLarge('CONNACK')
-    if (properties.authenticationMethod !== undefined)
+    if (properties.authenticationMethod !== undefined) {
       throw new ProtocolError(
         'badAuthenticationMethod',
         'enhanced authentication is not supported; use a user name and password',
       )
-    if (properties.authenticationData !== undefined)
+    }
+    if (properties.authenticationData !== undefined) {
       throw violation('Authentication Data requires an Authentication Method')
-    if (packet.clientId === '' && this.#version < 5 && (!isClean || this.#version === 3))
+    }
+    if (packet.clientId === '' && this.#version < 5 && (!isClean || this.#version === 3)) {
       throw new ProtocolError('clientIdNotValid', 'an empty client identifier requires a clean session')
+    }
     if (packet.clientId.length > CLIENT_ID_LENGTH_MAX) {
       const problem = `clientId has ${packet.clientId.length} characters; the maximum is ${CLIENT_ID_LENGTH_MAX}`
       throw new ProtocolError('clientIdNotValid', problem)
@@ -526,8 +532,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
 
   /** A request must not take effect if its response cannot be sent. */
   #checkResponseSize(cmd: 'suback' | 'unsuback', filters: readonly unknown[]): void {
-    if (this.#firstFitting({ cmd, messageId: 1, granted: filters.map(() => 0) }) === undefined)
+    if (this.#firstFitting({ cmd, messageId: 1, granted: filters.map(() => 0) }) === undefined) {
       throw this.#tooLarge(cmd.toUpperCase())
+    }
   }
 
   #tooLarge(name: string): ProtocolError {
@@ -572,8 +579,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
         if (qos === 0) return
         const rejection = outcome === 'notRetained' ? 'quotaExceeded' : outcome
         // MQTT 3.1.1 has no negative acknowledgement, and a positive one would promise that the message is stored.
-        if (rejection !== undefined && this.#version < 5)
+        if (rejection !== undefined && this.#version < 5) {
           return this.fail(new ProtocolError(rejection, 'a publish was refused'))
+        }
         this.#respond(encodeAcknowledgement(qos === 1 ? 'puback' : 'pubrec', packetId, Reason[rejection ?? 'success']))
       },
     )
@@ -581,12 +589,14 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
 
   #resolveAlias({ topic, properties }: IPublishPacket): string {
     const alias = properties?.topicAlias
-    if (alias === 0 || (alias ?? 0) > TOPIC_ALIAS_MAX)
+    if (alias === 0 || (alias ?? 0) > TOPIC_ALIAS_MAX) {
       throw new ProtocolError('topicAliasInvalid', `the topic alias must be 1 to ${TOPIC_ALIAS_MAX}, got ${alias}`)
+    }
     if (alias !== undefined && topic !== '') (this.#aliases ??= new Map()).set(alias, topic)
     const resolved = alias === undefined ? topic : this.#aliases?.get(alias)
-    if (resolved === undefined || resolved === '')
+    if (resolved === undefined || resolved === '') {
       throw violation('the message has no topic name and no known topic alias')
+    }
     return resolved
   }
 
@@ -619,15 +629,17 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   }
 
   #unsubscribe(messageId: number, filters: readonly string[], outbox: OutgoingMessages): void {
-    if (!filters.every(isTopicFilter))
+    if (!filters.every(isTopicFilter)) {
       throw malformed('a topic filter is invalid: it is empty, or misuses +, # or $share')
+    }
     this.#checkResponseSize('unsuback', filters)
     const granted: number[] = []
     for (const filter of filters) {
       this.#updates.add({ kind: 'unsubscribe', filter }, filter.length, () => {
         granted.push(outbox.unsubscribe(filter) ? Reason.success : Reason.noSubscriptionExisted)
-        if (granted.length === filters.length)
+        if (granted.length === filters.length) {
           this.#respond(encode({ cmd: 'unsuback', messageId, granted }, this.#version))
+        }
       })
     }
   }
@@ -638,8 +650,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   }
 
   #countResponse(): void {
-    if (this.#channel.isBackedUp && ++this.#unreadResponses > UNREAD_RESPONSES_MAX)
+    if (this.#channel.isBackedUp && ++this.#unreadResponses > UNREAD_RESPONSES_MAX) {
       this.fail(new ProtocolError('quotaExceeded', 'the client does not read its responses'))
+    }
   }
 
   /** Whether the permissions were checked recently. If not, it checks them, and then continues the deliveries. */
@@ -665,8 +678,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     const isConnected = this.#state === 'connected'
     if (this.#version !== 5) {
       const returnCode = RETURN_CODES[reason]
-      if (!isConnected && returnCode !== undefined)
+      if (!isConnected && returnCode !== undefined) {
         this.#channel.write(encode({ cmd: 'connack', sessionPresent: false, returnCode }, 4))
+      }
       return
     }
     // CONNACK and DISCONNECT each allow only some of the reason codes, so the others are replaced.
@@ -718,10 +732,12 @@ function messageOf(
   userProperties: UserProperties | undefined,
 ): MqttMessage {
   const responseTopic = properties?.responseTopic
-  if (!isTopicName(topic))
+  if (!isTopicName(topic)) {
     throw new ProtocolError('topicNameInvalid', 'a topic name must not be empty or contain + or #')
-  if (responseTopic !== undefined && !isTopicName(responseTopic))
+  }
+  if (responseTopic !== undefined && !isTopicName(responseTopic)) {
     throw violation('the Response Topic is not a valid topic name')
+  }
   const body = typeof payload === 'string' ? Buffer.from(payload) : payload
   // Leave out the optional fields if there are none, because even undefined ones are encoded when the request is
   // forwarded.

@@ -213,10 +213,11 @@ export class MqttGateway implements ProtocolGateway {
   }
 
   #dispatch({ evicted, assignments }: MqttEvents): void {
-    for (const token of evicted)
+    for (const token of evicted) {
       this.#connections
         .get(token)
         ?.fail(new ProtocolError('sessionTakenOver', 'the session is no longer held by this connection'))
+    }
     for (const [token, list] of assignments) this.#connections.get(token)?.assign(list)
   }
 
@@ -227,12 +228,15 @@ export class MqttGateway implements ProtocolGateway {
   #reconcile(owned: ReadonlySet<number>, polledAtMs: number): void {
     const { link, gateway } = this.#shared
     for (const connection of this.#connections.values()) {
-      if (connection.establishedAtMs < polledAtMs && !owned.has(connection.token))
+      if (connection.establishedAtMs < polledAtMs && !owned.has(connection.token)) {
         connection.fail(new ProtocolError('sessionTakenOver', 'the session is no longer held by this connection'))
+      }
     }
-    for (const token of owned)
-      if (!this.#connections.has(token))
+    for (const token of owned) {
+      if (!this.#connections.has(token)) {
         link.call(mqttOperations.mqttDisconnect, { gateway, token }).catch(() => undefined)
+      }
+    }
   }
 
   #idleSessions(): RequestOf<typeof mqttOperations.mqttPoll>['idle'] {

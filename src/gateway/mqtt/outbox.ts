@@ -165,8 +165,9 @@ export class OutgoingMessages implements Subscriber {
     const existed = this.unsubscribe(filter)
     this.#route(subscription, end)
     if (isShared(filter) || retainHandling === 2 || (retainHandling === 1 && existed)) return
-    if (++this.#queries > QUERIES_MAX)
+    if (++this.#queries > QUERIES_MAX) {
       throw new ProtocolError('quotaExceeded', `more than ${QUERIES_MAX} subscriptions wait for retained messages`)
+    }
     this.#queue.push({ source: 'query', subscription, from: 0, to: existed ? end : from })
   }
 
@@ -212,8 +213,9 @@ export class OutgoingMessages implements Subscriber {
     const delivery = this.#inflight.get(packetId)
     const release = (): void => channel.write(encodeAcknowledgement('pubrel', packetId))
     if (delivery === undefined) return cmd === 'pubrec' && !isRefused ? release() : undefined
-    if ((cmd === 'puback') !== (delivery.qos === 1))
+    if ((cmd === 'puback') !== (delivery.qos === 1)) {
       throw violation(`${cmd.toUpperCase()} for a QoS ${delivery.qos} message`)
+    }
     if (cmd === 'pubrec' && !isRefused) {
       this.#inflight.set(packetId, { isReceived: true, ...delivery })
       // Store the PUBREC before sending PUBREL. After PUBREL the client forgets the packet id, and would take a PUBLISH
@@ -240,8 +242,9 @@ export class OutgoingMessages implements Subscriber {
     }
     if (count > 0) this.#queue.splice(0, count)
     const [head] = this.#queue
-    if (head !== undefined && !this.#isLoading && (head.source === 'query' || head.message === undefined))
+    if (head !== undefined && !this.#isLoading && (head.source === 'query' || head.message === undefined)) {
       void this.#load(head)
+    }
     // Take further messages only once the queue is half empty, so that a slow subscriber makes few large reads.
     if (this.#queueBytes <= QUEUE_BYTES_MAX / 2) feed.follow(this)
   }

@@ -104,13 +104,14 @@ export class AccessCheck {
   #reject(call: CheckedCall, failure: Failure | undefined, isFinal: boolean): Reply | undefined {
     if (failure === undefined) return undefined
     const [kind, remark] = failure
-    if (isFinal)
+    if (isFinal) {
       this.#deps.authThrottle.record(
         kind,
         { request: requestCodeName(call.code), connection: call.connection },
         usernameOf(call),
         remark,
       )
+    }
     return accessDenied(call.code, remark)
   }
 
@@ -217,8 +218,9 @@ export function adminVerification(check: () => Pick<AccessCheck, 'precheck'> | u
     request: EmptyHeader,
     handle(_, call) {
       const access = check()
-      if (access === undefined)
+      if (access === undefined) {
         return { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'access control is not enabled on this node' }
+      }
       const { code, signedCode, version, fields, body, remoteHost } = VerifyAdminBody.decode(call.body)
       const frame = { fields: Fields.ofRecord(Object.fromEntries(fields)), body: Buffer.from(body, 'base64') }
       return access.precheck({ code, signedCode, version, ...frame, connection: { remoteHost } }) ?? SUCCESS

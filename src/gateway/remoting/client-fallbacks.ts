@@ -131,7 +131,8 @@ const permanentErrorRequests: ReadonlySet<number> = new Set([
 ])
 
 function isTransient(call: Call, { code, remark }: Reply): boolean {
-  if (code === ResponseCode.SYSTEM_ERROR && permanentErrorRequests.has(call.code))
+  if (code === ResponseCode.SYSTEM_ERROR && permanentErrorRequests.has(call.code)) {
     return remark?.startsWith('UNKNOWN') === true
+  }
   return transientCodes.has(code)
 }

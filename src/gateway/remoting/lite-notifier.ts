@@ -49,9 +49,11 @@ export class LiteNotifier {
     if (typeof lost !== 'string') return
     const client = { consumerGroup: fields.get('consumerGroup'), clientId: fields.get('clientId') }
     const subscribing = this.#connections.get(keyOf(client.consumerGroup, client.clientId))?.origin.deref()
-    for (const target of new Set([connection, subscribing ?? connection]))
-      for (const liteTopic of lost.split(','))
+    for (const target of new Set([connection, subscribing ?? connection])) {
+      for (const liteTopic of lost.split(',')) {
         target.invokeOneway({ code: RequestCode.NOTIFY_UNSUBSCRIBE_LITE, header: { liteTopic, ...client } })
+      }
+    }
   }
 }
 

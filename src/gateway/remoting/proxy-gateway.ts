@@ -117,8 +117,9 @@ export class ProxyGateway {
    * Only newer Java clients repeat a request on GO_AWAY (RocketMQ NettyRemotingAbstract). Others are served to the end.
    */
   #sendAway(call: Call): boolean {
-    if (!this.#isDraining || call.oneway || call.language !== LanguageCode.JAVA || call.version <= Version.V5_3_1)
+    if (!this.#isDraining || call.oneway || call.language !== LanguageCode.JAVA || call.version <= Version.V5_3_1) {
       return false
+    }
     call.respond({ code: ResponseCode.GO_AWAY, remark: 'this proxy is stopping' })
     return true
   }
@@ -182,8 +183,9 @@ export class ProxyGateway {
           done(...outcome)
         }
         call.hold()
-        if (named !== undefined && named !== STATIC_BROKER_NAME)
+        if (named !== undefined && named !== STATIC_BROKER_NAME) {
           return cluster.broker(named).call(operation, context, request, settle)
+        }
         this.#candidates(isForAll ? undefined : request).then(
           (names) => {
             if (names.length === 0) return done(brokerError('BROKER_NOT_LEADER', 'no broker group is available'))
@@ -228,8 +230,9 @@ function brokerNameOf({ code, fields, body }: Call, request: unknown): string | 
   // `n` is the name in the short header of a send.
   const name = fields.get('bname') ?? fields.get('brokerName') ?? fields.get('n') ?? ''
   if (name !== '') return name
-  if (code === RequestCode.BATCH_ACK_MESSAGE && body.length > 0)
+  if (code === RequestCode.BATCH_ACK_MESSAGE && body.length > 0) {
     return BatchAckMessageRequestBody.decode(body).brokerName
+  }
   // Clients lock the queues of one group at a time.
   const brokerName = queueOf(request)?.['brokerName']
   return typeof brokerName === 'string' ? brokerName : undefined

@@ -38,11 +38,12 @@ export function publicOperationsRoute({ api, operations }: PublicOperationsDeps)
       if (!operation.request(request)) throw invalidRequest(operation, request)
       // A misspelled optional field must not silently select its default.
       const unknown = unknownField(describe(operation.request), request)
-      if (unknown !== undefined)
+      if (unknown !== undefined) {
         throw brokerError(
           'BROKER_INVALID_PARAMETER',
           `${operation.name} has no field ${JSON.stringify(unknown.slice(0, 100))}`,
         )
+      }
       const context = {
         principal: { username: usernameOf(call) },
         session: sessionOf(call.connection),
@@ -70,11 +71,12 @@ function unknownField(description: Description, value: unknown): string | undefi
 }
 
 function parseRequest(body: Buffer): unknown {
-  if (body.length > REQUEST_BYTES_MAX)
+  if (body.length > REQUEST_BYTES_MAX) {
     throw brokerError(
       'BROKER_INVALID_PARAMETER',
       `the request has ${body.length} bytes; the maximum is ${REQUEST_BYTES_MAX}`,
     )
+  }
   try {
     return JSON.parse(body.toString())
   } catch (error) {

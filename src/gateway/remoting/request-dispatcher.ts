@@ -156,15 +156,17 @@ export class RequestDispatcher {
   }
 
   readonly #dispatch = (call: Call): void => {
-    if (call.code === RequestCode.UPDATE_CONSUMER_OFFSET)
+    if (call.code === RequestCode.UPDATE_CONSUMER_OFFSET) {
       this.#forwarder.commitArrived(call, this.#deps.clock.monotonicMs())
+    }
     if (this.#isClosed) return call.respond(this.#stopping(call))
     if (this.#routes !== undefined) return this.#routes.dispatch(call)
     if (call instanceof AttemptedCall) return call.respond(NOT_LEADER)
     const policy = policyOf(call.code)
     if (policy !== undefined && isForwardedDuringRecovery(policy)) return this.#forward(call)
-    if (this.#waiting.length >= WAITING_MAX)
+    if (this.#waiting.length >= WAITING_MAX) {
       return call.respond({ code: ResponseCode.SYSTEM_BUSY, remark: 'this node is starting' })
+    }
     // Recovery may take minutes, so one-way requests count towards flow control as well.
     call.hold()
     this.#waiting.push(call)

@@ -125,8 +125,9 @@ export class ClusterClient implements ClusterApi {
   }
 
   async brokerNames(): Promise<readonly string[]> {
-    if (this.#directory.groups.size === 0 && !this.groups.some(({ isConnected }) => isConnected))
+    if (this.#directory.groups.size === 0 && !this.groups.some(({ isConnected }) => isConnected)) {
       await this.#directory.refreshGroups()
+    }
     const connected = this.groups.filter(({ isConnected }) => isConnected).map(({ brokerName }) => brokerName)
     const own = this.#deps.own?.brokerName ?? []
     return [...new Set([...this.#directory.groups.keys(), ...connected].concat(own))].sort()
@@ -185,8 +186,9 @@ export class ClusterClient implements ClusterApi {
     const key = `${protocolRequest?.code} ${credentials?.username} ${credentials?.signature}`
     const known = verifications.get(key)
     const nowMs = this.#deps.clock.monotonicMs()
-    if (known !== undefined && nowMs < known.expiresMs && isSameContent(known.credentials, credentials))
+    if (known !== undefined && nowMs < known.expiresMs && isSameContent(known.credentials, credentials)) {
       return known.principal
+    }
     const principal = this.#verify({ username: credentials?.username ?? '', credentials }, session, protocolRequest)
     verifications.delete(key)
     verifications.set(key, { credentials, principal, expiresMs: nowMs + VERIFICATION_MS })
@@ -225,8 +227,9 @@ export class ClusterClient implements ClusterApi {
       ({ brokerName, isForeign }) => !isForeign && (wanted === '' || clusterOf(brokerName) === wanted),
     )
     const clusters = [...new Set(groups.map(({ brokerName }) => clusterOf(brokerName)))].sort()
-    if (clusters.length > 1)
+    if (clusters.length > 1) {
       return notLeader(`the name servers list the clusters ${clusters.join(', ')}; select one with rocketMQClusterName`)
+    }
     this.#lastHome = groups.find(({ hasLeader }) => hasLeader)?.brokerName ?? last
     return this.#lastHome ?? notLeader(`no leader of ${wanted === '' ? 'any group' : `cluster ${wanted}`} is reachable`)
   }

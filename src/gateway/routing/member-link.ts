@@ -131,8 +131,9 @@ export class MemberLink {
         const { code, remark = '', fields } = await this.#prover.invoke(candidate, request, SILENCE_MS)
         const isTransient = code === ResponseCode.SYSTEM_BUSY || code === ResponseCode.SERVICE_NOT_AVAILABLE
         if (code === ResponseCode.SUCCESS || isTransient) verdict = { refusal: undefined, isForeign: false }
-        else if (candidate === address)
+        else if (candidate === address) {
           verdict = { refusal: remark.trim(), isForeign: fields.get(REFUSED_BY_NODE) === undefined }
+        }
         if (code === ResponseCode.SUCCESS) break
       } catch (error) {
         log.debug({ brokerName, address: candidate, reason: errorMessage(error) }, 'a broker node is unreachable')
@@ -141,8 +142,9 @@ export class MemberLink {
       if (this.status !== undefined) break
     }
     const { refusal, isForeign } = verdict ?? this
-    if (refusal !== undefined && refusal !== this.refusal)
+    if (refusal !== undefined && refusal !== this.refusal) {
       log[isForeign ? 'info' : 'error']({ brokerName, address, reason: refusal }, 'a broker node refuses this proxy')
+    }
     this.refusal = refusal
     this.isForeign = isForeign
     if (this.isForeign) return this.#helloAfter(FOREIGN_REDIAL_MS)

@@ -109,8 +109,9 @@ export class RelayServer {
     const { brokerName, address } = this.#deps
     const rejection = this.#checkIdentity(call)
     if (rejection !== undefined) return rejection
-    if (call.fields.get('brokerName') !== brokerName && call.fields.get('member') !== `${brokerName} ${address}`)
+    if (call.fields.get('brokerName') !== brokerName && call.fields.get('member') !== `${brokerName} ${address}`) {
       return { code: ResponseCode.SYSTEM_ERROR, remark: `this node belongs to ${brokerName}` }
+    }
     for (const [check, isEnforced] of Object.entries(this.#deps.enforces)) {
       if (isEnforced || call.fields.get(check) !== 'true') continue
       const remark = `the proxy has ${check}Enabled=true, but ${brokerName} does not: enable it on the brokers`
@@ -180,8 +181,9 @@ export class RelayServer {
     if (overdue !== undefined) throw overdue
     const forwarding = call.fields.get(MAY_FORWARD) === 'true' ? this.#deps.forwarding : undefined
     const { broker } = forwarding ?? this.#deps
-    if (disposition === 'forward' && forwarding === undefined)
+    if (disposition === 'forward' && forwarding === undefined) {
       throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
+    }
     const context = { principal, protocolRequest, session, deadlineMs: clock.monotonicMs() + timeoutMs }
     const isHeld = isPoll(request)
     if (isHeld) session.polls.add(call)
@@ -197,8 +199,9 @@ export class RelayServer {
   }
 
   #open(sessions: Map<number, RelayedSession>, connection: Origin, relayed: DecodedCall): RelayedSession {
-    if (this.#sessionCount >= SESSIONS_MAX)
+    if (this.#sessionCount >= SESSIONS_MAX) {
       throw busy(`too many clients are connected to proxies; a node serves ${SESSIONS_MAX}`, 'pendingRequests')
+    }
     const session = new RelayedSession(connection, relayed)
     sessions.set(relayed.sessionId, session)
     this.#sessionCount++

@@ -96,8 +96,9 @@ export class RemoteBroker implements BrokerApi {
       handle: (_, call) => {
         const { sessionId, query, timeoutMs } = messageOf(SessionQuery, call)
         const session = this.#open.get(sessionId)?.session
-        if (session === undefined)
+        if (session === undefined) {
           return relayReply(brokerError('BROKER_CLIENT_TIMEOUT', 'the client has disconnected'))
+        }
         return session.query(query, timeoutMs).then(
           (reply) => relayReply(undefined, reply),
           (error: unknown) => relayReply(toError(error)),
@@ -174,8 +175,9 @@ export class RemoteBroker implements BrokerApi {
         return done(brokerError(wasSent ? 'BROKER_OUTCOME_UNKNOWN' : 'BROKER_BUSY', toError(error).message))
       }
       const outcome = outcomeOf(result, response)
-      if (outcome[0] === undefined)
+      if (outcome[0] === undefined) {
         this.#deps.onConnectionLimit(principal.username, Number(response.fields.get('connectionLimit') ?? Infinity))
+      }
       if (runsOn === 'session' && outcome[0] === undefined && !session.closed) {
         const key = registrationKey(request)
         state.registrations.delete(key)
@@ -221,8 +223,9 @@ export class RemoteBroker implements BrokerApi {
     const send = (): void => {
       if (connection === undefined || connection.closed) return
       // Retry if an overloaded connection rejects the CLOSE. Otherwise the node would keep the session forever.
-      if (!connection.invokeOneway(relayRequest(RelayCode.CLOSE, { sessionId })))
+      if (!connection.invokeOneway(relayRequest(RelayCode.CLOSE, { sessionId }))) {
         this.#deps.clock.after(TIMEOUT_MS, send)
+      }
     }
     send()
   }

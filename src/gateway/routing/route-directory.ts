@@ -86,8 +86,9 @@ export class RouteDirectory {
     let query = this.#queries.get(topic)
     if (query !== undefined) return query
     if (topic.length > TOPIC_LENGTH_MAX) return Promise.resolve(undefined)
-    if (this.#queries.size >= QUERIES_MAX)
+    if (this.#queries.size >= QUERIES_MAX) {
       return Promise.reject(busy('too many route queries are in flight', 'pendingRequests'))
+    }
     this.#queries.set(topic, (query = this.#query(topic).finally(() => this.#queries.delete(topic))))
     return query
   }
@@ -133,8 +134,9 @@ export class RouteDirectory {
     const route = this.#entries.get(topic)?.route
     if (route === undefined) return undefined
     await this.refreshGroups()
-    if (!route.brokerDatas.some(({ brokerName }) => this.#groups.get(brokerName)?.brokerAddrs.has(0) === true))
+    if (!route.brokerDatas.some(({ brokerName }) => this.#groups.get(brokerName)?.brokerAddrs.has(0) === true)) {
       return route
+    }
     this.#entries.delete(topic)
     for (const listener of this.#listeners) listener(topic)
     return undefined

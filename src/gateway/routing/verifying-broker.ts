@@ -18,8 +18,9 @@ const RECHECK_DELAY_MS = 300
 export function verifyingBroker({ broker, verify, leadership, clock }: VerifyingBrokerDeps): BrokerApi {
   return {
     call(operation, context, request, done) {
-      if (operation.isInternal === true || context.principal.isVouched === true)
+      if (operation.isInternal === true || context.principal.isVouched === true) {
         return broker.call(operation, context, request, done)
+      }
       const attempt = (isFinal: boolean): void => {
         let principal: Principal
         try {

@@ -72,8 +72,9 @@ class Poll<T> {
     }
     // Do not wait for a target that failed last time. Wait longer for the first response, because that request also has
     // to connect.
-    if (this.error === undefined && this.silentMs === undefined)
+    if (this.error === undefined && this.silentMs === undefined) {
       await within(clock, this.value === undefined ? SLOW_AFTER_MS : WAIT_MS, this.#pending)
+    }
     // Timers fire before sockets are read, so a stall of this process must not count against the target.
     await nextTurn(clock)
     const waitedMs = this.#askedAtMs === undefined ? 0 : Math.round(clock.monotonicMs() - this.#askedAtMs)
@@ -133,8 +134,9 @@ export class ClusterMonitor {
 
   /** Whether the brokers have rejected the console's own client. */
   async isRejected(): Promise<boolean> {
-    if (!this.#isRejected && !this.#cluster?.brokers.some(({ nodes }) => nodes.some(({ up }) => up)))
+    if (!this.#isRejected && !this.#cluster?.brokers.some(({ nodes }) => nodes.some(({ up }) => up))) {
       await this.#freshen()
+    }
     return this.#isRejected
   }
 
@@ -259,17 +261,20 @@ export class ClusterMonitor {
         timeline: new GroupTimeline(),
       }
       this.#groups.set(registered.brokerName, Object.assign(group, { registered, registeredAtMs: nowMs }))
-      for (const address of registered.addresses.values())
+      for (const address of registered.addresses.values()) {
         if (!group.nodes.has(address)) group.nodes.set(address, { poll: new Poll<Runtime>(), id: undefined })
+      }
     }
     for (const { name, state, members } of expected) {
       if (state === 'removed') this.#groups.delete(name)
       const nodes = this.#groups.get(name)?.nodes
-      for (const { id, address } of members)
+      for (const { id, address } of members) {
         if (address !== '' && nodes?.has(address) === false) nodes.set(address, { poll: new Poll<Runtime>(), id })
+      }
     }
-    for (const [name, group] of this.#groups)
+    for (const [name, group] of this.#groups) {
       if (nowMs - group.registeredAtMs > FORGET_AFTER_MS) this.#groups.delete(name)
+    }
   }
 
   #update(group: WatchedGroup, atMs: number, isContinuous: boolean): BrokerView {
@@ -289,8 +294,9 @@ export class ClusterMonitor {
         !all.some((other) => other.id === node.id && isResponding(other)),
     )
     const view = brokerView({ broker, cluster }, readings)
-    for (const address of group.nodes.keys())
+    for (const address of group.nodes.keys()) {
       if (!brokerIds.has(address) && !view.nodes.some((node) => node.address === address)) group.nodes.delete(address)
+    }
     const leader = leaderIn(readings)
     const before = group.readings.find(({ address }) => address === leader?.address)
     // A busy leader can miss a round. A point without a new reading would look like an outage.
@@ -306,15 +312,17 @@ export class ClusterMonitor {
     const hasNamesrv = this.#registry.error === undefined && this.#registry.silentMs === undefined
     const isKnown = isContinuous && group.view !== undefined
     const observation = { view, readings, nowMs: this.#readAtMs, hasNamesrv, isContinuous: isKnown }
-    for (const { ageMs = 0, ...change } of group.timeline.changes(observation))
+    for (const { ageMs = 0, ...change } of group.timeline.changes(observation)) {
       add({ ...change, atMs: Math.round(atMs - ageMs) })
+    }
     for (const loss of isKnown ? view.losses : []) {
       const declared = this.events.find((event) => event.broker === broker && event.loss?.term === loss.term)
       // The former leader reports the number of lost messages later, so update the existing event rather than add a
       // second one.
       if (declared !== undefined) declared.loss = loss
-      else if (group.view?.losses.some(({ term }) => term === loss.term) !== true)
+      else if (group.view?.losses.some(({ term }) => term === loss.term) !== true) {
         add({ type: 'lossDeclared', term: loss.term, loss })
+      }
     }
     this.events.sort((a, b) => b.atMs - a.atMs)
     this.events.splice(EVENTS_MAX)

@@ -78,8 +78,9 @@ export class Logins {
   async authenticate(username: string, password: string, remoteHost: string): Promise<ConsoleClient> {
     const attempt = { request: 'login', connection: { remoteHost } }
     // Checked first, or the cache would answer guesses without a limit.
-    if (this.#throttle.isThrottled(attempt, username))
+    if (this.#throttle.isThrottled(attempt, username)) {
       throw consoleError('CONSOLE_THROTTLED', 'too many failed logins from this address; retry later')
+    }
     const key = createHmac('sha256', this.#salt)
       .update(JSON.stringify([username, password]))
       .digest('hex')
@@ -110,8 +111,9 @@ export class Logins {
 
   session(token: string): ConsoleClient | undefined {
     const session = this.#sessions.get(token)
-    if (session === undefined || session.client.isClosed || session.endsAtMs < this.#deps.clock.monotonicMs())
+    if (session === undefined || session.client.isClosed || session.endsAtMs < this.#deps.clock.monotonicMs()) {
       return undefined
+    }
     return this.#use(this.#keys.get(session.client) ?? '')
   }
 

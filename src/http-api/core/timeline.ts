@@ -50,8 +50,9 @@ export class GroupTimeline {
   /** What has happened since the last call, in causal order. */
   changes(observation: Observation): Change[] {
     const { view, isContinuous } = observation
-    for (const name of this.#nodes.keys())
+    for (const name of this.#nodes.keys()) {
       if (!view.nodes.some((node) => nameOf(node) === name)) this.#nodes.delete(name)
+    }
     const changes = [
       ...view.nodes.flatMap((node) => this.#nodeChanges(node, observation)),
       ...this.#leaderChanges(observation),
@@ -73,8 +74,9 @@ export class GroupTimeline {
       const readAtMs = readings.find(({ address }) => address === node.address)?.readAtMs ?? nowMs
       this.#nodes.set(name, { state: 'up', startedAtMs, readAtMs })
       if (known === undefined) return []
-      if (known.state === 'unseen')
+      if (known.state === 'unseen') {
         return nowMs - known.readAtMs < FIRST_RESPONSE_MS ? [] : [{ type: 'nodeUp', node: name }]
+      }
       const isRestarted = known.startedAtMs !== startedAtMs
       if (known.state === 'down') return [{ type: 'nodeUp', node: name }]
       if (isRestarted) return [down(known), { type: 'nodeUp', node: name }]

@@ -93,8 +93,9 @@ export class TrafficMonitor {
   }
 
   #sampleIfDue(watch: Watch): void {
-    if (this.#clock.monotonicMs() >= watch.dueAtMs)
+    if (this.#clock.monotonicMs() >= watch.dueAtMs) {
       watch.pending ??= this.#sample(watch).finally(() => (watch.pending = undefined))
+    }
   }
 
   async #sample(watch: Watch): Promise<void> {

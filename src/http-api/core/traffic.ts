@@ -71,8 +71,9 @@ async function lagsIn(
     const lags = reports[at] ?? []
     const reported = new Set(lags.map(({ topic }) => topic))
     const omitted = topics.filter((topic) => !reported.has(topic))
-    while (omitted.length > 0)
+    while (omitted.length > 0) {
       lags.push(...(await ask(connection, broker, group, omitted.splice(0, LISTED_TOPICS_MAX))))
+    }
     return lags
   })
   return (await Promise.all(completed)).flat()
@@ -93,8 +94,9 @@ export async function liteLagOf(connection: AdminConnection, group: string, topi
 /** A sum without the queues of a group that is down would look as if their messages had been consumed. */
 async function requireAllGroups(connection: AdminConnection, topic?: string): Promise<void> {
   const missing = await missingGroups(connection, { topic })
-  if (missing.length > 0)
+  if (missing.length > 0) {
     throw clientErrors.create('CLIENT_NO_LEADER', `missing from the name server: ${missing.join(', ')}`)
+  }
 }
 
 export async function readGroup({ connection }: ConsoleClient, group: string): Promise<Reading> {

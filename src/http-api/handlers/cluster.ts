@@ -129,8 +129,9 @@ export const clusterHandlers = {
   },
 
   async updateConfig({ broker, settings, confirm }, { client }) {
-    if (Object.hasOwn(settings, 'brokerPermission'))
+    if (Object.hasOwn(settings, 'brokerPermission')) {
       requireConfirmation([keyMappingWarning(`this changes which queues of ${broker} are writable`)], confirm)
+    }
     await client.admin.updateConfig(broker, settings)
     return {}
   },

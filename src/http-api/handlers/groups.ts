@@ -117,8 +117,9 @@ export const groupHandlers = {
 
   async createGroup({ lite, ...input }, context) {
     const settings = new GroupSettings(context.client.connection)
-    if ((await settings.exists(input.group)) || (lite === undefined && !(await settings.create(input.group))))
+    if ((await settings.exists(input.group)) || (lite === undefined && !(await settings.create(input.group)))) {
       throw consoleError('CONSOLE_EXISTS', `consumer group ${input.group} already exists; update it instead`)
+    }
     if (lite !== undefined) await settings.bind(input.group, lite)
     return updateGroup(input, context)
   },
@@ -218,8 +219,9 @@ export const groupHandlers = {
  * `parent` is the topic of a lite group, whose offsets in the parent's queues say little about what it has consumed.
  */
 async function progressOf(group: string, parent: string | undefined, { client }: Context) {
-  if (parent !== undefined)
+  if (parent !== undefined) {
     return { rows: [], topics: [parent], ...(await liteLagOf(client.connection, group, parent)) }
+  }
   const rows = await client.admin.groupStats(group)
   const topics = [...new Set(rows.map(({ queue }) => queue.topic))].filter((topic) => !isRetryTopic(topic))
   return { rows, topics, lag: sum(rows.map(({ lag }) => lag)) }
@@ -258,8 +260,9 @@ async function planReset(input: ParsedInput<'previewReset'>, { client }: Context
   const { group, topic, to, timeMs, queueOffset, broker, queueId } = input
   if ((broker === undefined) !== (queueId === undefined)) throw invalid('broker and queueId must be given together')
   if (to === 'time' && timeMs === undefined) throw invalid('resetting to a time requires timeMs')
-  if (to === 'offset' && (queueOffset === undefined || broker === undefined))
+  if (to === 'offset' && (queueOffset === undefined || broker === undefined)) {
     throw invalid('resetting to an offset requires queueOffset, broker and queueId')
+  }
   const { admin, connection } = client
   await new GroupSettings(connection).get(group)
   const [route, all, progress] = await Promise.all([
@@ -278,8 +281,9 @@ async function planReset(input: ParsedInput<'previewReset'>, { client }: Context
       to === 'time'
         ? await searchOffset(connection.invoke, leaderAddress(brokerGroup), { queue, timestampMs: timeMs ?? 0 })
         : { first: minOffset, last: maxOffset, offset: queueOffset ?? 0 }[to]
-    if (to === 'offset' && (target < minOffset || target > maxOffset))
+    if (to === 'offset' && (target < minOffset || target > maxOffset)) {
       throw invalid(`queueOffset must be from ${minOffset} to ${maxOffset}, got ${target}`)
+    }
     const from = committed.get(queueKey(queue)) ?? null
     return { broker: queue.brokerName, queueId: queue.queueId, from, to: target, minOffset, maxOffset }
   })

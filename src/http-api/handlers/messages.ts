@@ -34,13 +34,16 @@ const RESERVED_PROPERTIES: ReadonlySet<string> = new Set(
 
 export const messageHandlers = {
   async sendMessage({ body, bodyEncoding, deliverAtMs, ...message }, { client }) {
-    if (bodyEncoding === 'base64' && Buffer.from(body, 'base64').toString('base64') !== body)
+    if (bodyEncoding === 'base64' && Buffer.from(body, 'base64').toString('base64') !== body) {
       throw consoleError('CONSOLE_BAD_REQUEST', 'body is not padded base64')
+    }
     const reserved = Object.keys(message.properties ?? {}).find((name) => RESERVED_PROPERTIES.has(name))
-    if (reserved !== undefined)
+    if (reserved !== undefined) {
       throw consoleError('CONSOLE_BAD_REQUEST', `${reserved} is a system property; choose another name`)
-    if (message.keys?.some((key) => key.includes(KEY_SEPARATOR)) === true)
+    }
+    if (message.keys?.some((key) => key.includes(KEY_SEPARATOR)) === true) {
       throw consoleError('CONSOLE_BAD_REQUEST', 'a key must not contain a space, which separates keys')
+    }
     const result = await (await client.producer()).send({
       ...message,
       body: Buffer.from(body, bodyEncoding),

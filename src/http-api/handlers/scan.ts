@@ -162,19 +162,21 @@ class ScanSlice {
 
   async #awaitMessages({ queue }: QueueRange): Promise<void> {
     // A quota or a replica that is behind must not make the rest of the queue look as if nothing in it matched.
-    if (!this.#hasAdvanced && this.#isOver())
+    if (!this.#hasAdvanced && this.#isOver()) {
       throw consoleError(
         'CONSOLE_BUSY',
         `queue ${queue.queueId} on ${queue.brokerName} returns no messages now; retry later`,
       )
+    }
     await sleep(this.#context.clock, STALL_MS)
   }
 
   async #examine(message: ReceivedMessage): Promise<void> {
     const verdict = await this.#matcher.examine(message, this.#converter)
     if (verdict === undefined) this.unreadable++
-    else if (verdict !== false)
+    else if (verdict !== false) {
       this.items.push({ ...this.#view(message), ...(verdict !== true && { excerpt: verdict }) })
+    }
   }
 }
 
@@ -193,8 +195,9 @@ function matcherOf(text: string | undefined, source: string | undefined): Matche
       examine: (message, converter) => findText(searches, message, converter),
     }
   }
-  if (source === undefined || text !== undefined)
+  if (source === undefined || text !== undefined) {
     throw consoleError('CONSOLE_BAD_REQUEST', 'give either text or filter, but not both')
+  }
   const filter = parseFilter(source, true)
   checkCost(source)
   return {
@@ -217,8 +220,9 @@ function searchFor(text: string): Search {
   }
   for (let at = 1; at < text.length; at++) borders[at] = extend(borders[at - 1] ?? 0, text.charCodeAt(at))
   return (within) => {
-    for (let at = 0, matched = 0; at < within.length; at++)
+    for (let at = 0, matched = 0; at < within.length; at++) {
       if ((matched = extend(matched, within.charCodeAt(at))) === text.length) return at + 1 - matched
+    }
     return -1
   }
 }
@@ -242,8 +246,9 @@ async function findText(
     if (at >= 0) return excerptOf(body ?? '', at)
   }
   const positionIn = (value: string): number => Math.max(...searches.map((search) => search(fold(value))))
-  if ([message.tag ?? '', message.keys.join(' '), message.messageId].some((value) => positionIn(value) >= 0))
+  if ([message.tag ?? '', message.keys.join(' '), message.messageId].some((value) => positionIn(value) >= 0)) {
     return true
+  }
   for (const [name, value] of Object.entries(message.userProperties)) {
     const property = `${name}=${value}`
     const at = positionIn(property)

@@ -161,8 +161,9 @@ async function merge(
   const sources = nonEmpty.map((range) => ({ rest: read(range), head: undefined as Message | undefined }))
   type Source = (typeof sources)[number]
   const advance = async (source: Source): Promise<unknown> => (source.head = (await source.rest.next()).value)
-  for (let at = 0; at < sources.length; at += READ_CONCURRENCY)
+  for (let at = 0; at < sources.length; at += READ_CONCURRENCY) {
     await Promise.all(sources.slice(at, at + READ_CONCURRENCY).map(advance))
+  }
   const rank = ({ head }: Source): number => (head === undefined ? Infinity : head.storedAtMs * (isBackward ? -1 : 1))
   const items: Message[] = []
   while (items.length < limit && sources.length > 0) {

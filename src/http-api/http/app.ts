@@ -115,8 +115,9 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
     if (authorization === undefined) return logins.session(getCookie(c, cookieOf(c)) ?? '')
     const pair = Buffer.from(/^Basic +(\S+)$/i.exec(authorization)?.[1] ?? '', 'base64').toString()
     const [, username, password] = /^([^:]{1,255}):(.+)$/s.exec(pair) ?? []
-    if (username === undefined || password === undefined)
+    if (username === undefined || password === undefined) {
       throw consoleError('CONSOLE_UNAUTHENTICATED', 'the Authorization header must hold Basic credentials')
+    }
     return logins.authenticate(username, password, addressOf(c))
   }
 
@@ -138,8 +139,9 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
       const input = parseInput(route, { path: c.req.param(), query: c.req.query(), body })
       const address = addressOf(c)
       const record = (error: string | null): void => {
-        if (route.kind === 'audited' || route.kind === 'destructive')
+        if (route.kind === 'audited' || route.kind === 'destructive') {
           logChange(log, { user: client.user ?? null, address, action, input, error })
+        }
       }
       try {
         const pending = new Set<string>()
@@ -211,8 +213,9 @@ function serveFrontEnd(app: Hono<Env>, root: string): void {
 function concurrencyLimit(max: number): <T>(owner: string, work: () => Promise<T>) => Promise<T> {
   const running = new FairShares()
   return async (owner, work) => {
-    if (!running.fits(owner, 1, max))
+    if (!running.fits(owner, 1, max)) {
       throw consoleError('CONSOLE_BUSY', `${running.total} requests are in flight; retry later`)
+    }
     running.add(owner, 1)
     try {
       return await work()

@@ -25,8 +25,9 @@ export const browserHeaders = secureHeaders({
  */
 export const workerHeaders: MiddlewareHandler = async (c, next) => {
   await next()
-  if (/^\/assets\/protobuf-worker-[\w-]+\.js$/.test(c.req.path))
+  if (/^\/assets\/protobuf-worker-[\w-]+\.js$/.test(c.req.path)) {
     c.header('content-security-policy', "default-src 'none'; script-src 'unsafe-eval'")
+  }
 }
 
 /** DNS rebinding needs a name that the attacker controls, so IP addresses and `localhost` are always allowed. */
@@ -34,8 +35,9 @@ export function hostGuard(allowedHosts: readonly string[]): MiddlewareHandler {
   const allowed = new Set(['localhost', ...allowedHosts.map((host) => host.toLowerCase())])
   return (c, next) => {
     const host = (c.req.header('host') ?? '').replace(/:\d*$/, '').toLowerCase()
-    if (allowed.has('*') || allowed.has(host) || canonicalIp(host.replace(/^\[(.*)\]$/, '$1')) !== undefined)
+    if (allowed.has('*') || allowed.has(host) || canonicalIp(host.replace(/^\[(.*)\]$/, '$1')) !== undefined) {
       return next()
+    }
     throw consoleError('CONSOLE_FORBIDDEN', `host ${JSON.stringify(host)} is not allowed; add it to --allowed-hosts`)
   }
 }

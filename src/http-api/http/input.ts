@@ -18,8 +18,9 @@ const types = new WeakMap<Route, ReadonlyMap<string, unknown>>()
 
 export async function readBody(incoming: IncomingMessage, maxBytes: number): Promise<object> {
   // A form cannot send this type, and a script of another origin needs a preflight, which is never granted.
-  if (!/^application\/json\s*(;|$)/i.test(incoming.headers['content-type'] ?? ''))
+  if (!/^application\/json\s*(;|$)/i.test(incoming.headers['content-type'] ?? '')) {
     throw consoleError('CONSOLE_NOT_JSON', 'send a JSON body with the header "Content-Type: application/json"')
+  }
   const tooLarge = (): Error => consoleError('CONSOLE_TOO_LARGE', `the request body exceeds ${maxBytes} bytes`)
   if (Number(incoming.headers['content-length']) > maxBytes) throw tooLarge()
   const chunks: Buffer[] = []
@@ -48,8 +49,9 @@ type Texts = Readonly<Record<string, string>>
 
 export function parseInput(route: Route, parts: { path: Texts; query: Texts; body: object }): Record<string, unknown> {
   const [misplaced] = hasBody(route) ? Object.keys(parts.query) : []
-  if (misplaced !== undefined)
+  if (misplaced !== undefined) {
     throw consoleError('CONSOLE_BAD_REQUEST', `${misplaced}: ${route.method} takes its fields in the JSON body`)
+  }
   const texts = Object.entries({ ...parts.query, ...parts.path })
   const fields = Object.fromEntries(texts.map(([name, text]) => [name, fromText(typesOf(route).get(name), text)]))
   const { data, error } = route.input.safeParse({ ...parts.body, ...fields })

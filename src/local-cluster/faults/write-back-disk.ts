@@ -162,7 +162,8 @@ function applyOverlay(all: readonly Change[], target: Uint8Array, position: numb
 
 function sizeWith(all: readonly Change[], size: number): number {
   let end = size
-  for (const held of all)
+  for (const held of all) {
     end = held.kind === 'truncate' ? held.length : Math.max(end, held.position + held.bytes.length)
+  }
   return end
 }

@@ -132,8 +132,9 @@ export function mergeExpositions(texts: readonly string[]): string {
   const families = new Map<string, string[]>()
   for (const family of texts.flatMap((text) => text.split(/^(?=# HELP )/m))) {
     const [help, type, ...samples] = family.split('\n').filter((line) => line !== '')
-    if (help !== undefined && type !== undefined)
+    if (help !== undefined && type !== undefined) {
       families.set(type, (families.get(type) ?? [help, type]).concat(samples))
+    }
   }
   return Array.from(families.values(), (lines) => `${lines.join('\n')}\n`).join('')
 }

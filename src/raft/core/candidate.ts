@@ -33,8 +33,9 @@ export class Candidate {
   constructor(node: NodeState, role: 'preCandidate' | 'candidate', previous?: Candidate) {
     this.role = role
     this.#node = node
-    if (role === 'preCandidate' && previous !== undefined)
+    if (role === 'preCandidate' && previous !== undefined) {
       this.#earlierCandidacy = previous.role === 'candidate' ? previous : previous.#earlierCandidacy
+    }
     const hadQuorum = previous !== undefined && previous.#trustedResult === 'won'
     this.#deferredRounds = hadQuorum ? previous.#deferredRounds + 1 : 0
     this.#deadlineMs = randomElectionDeadline(node)

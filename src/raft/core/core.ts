@@ -322,8 +322,9 @@ export class RaftCore {
       ...node.untrustedFields,
       ...more,
     })
-    if (!isUpToDate && this.#role instanceof Follower && this.#role.shouldCampaignInsteadOf(message.from))
+    if (!isUpToDate && this.#role instanceof Follower && this.#role.shouldCampaignInsteadOf(message.from)) {
       this.#campaign('preCandidate')
+    }
   }
 
   /** Grants at most one vote per term, and only to a log that is at least as up to date (Raft §5.2, §5.4.1). */

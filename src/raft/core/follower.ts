@@ -214,8 +214,9 @@ export class Follower {
     const { start } = message.meta
     const isCovered = start.index <= node.commit || node.log.has(start)
     // Finish a snapshot that is in progress even if the gap was repaired meanwhile: appends are blocked until it ends.
-    if (!isCovered || node.installingSnapshot || node.isRepairedBySnapshot(start))
+    if (!isCovered || node.installingSnapshot || node.isRepairedBySnapshot(start)) {
       return node.sink.snapshotChunk(message)
+    }
     // The log already covers the snapshot: an earlier reply was lost, or appends overtook it.
     node.verified = Math.max(node.verified, start.index)
     node.commitTo(start.index)

@@ -263,8 +263,9 @@ export class Leader {
     if (
       message.syncIncarnation !== progress.syncIncarnation &&
       !this.#updateSyncState(progress, message.syncIncarnation)
-    )
+    ) {
       return
+    }
     progress.lastContactMs = this.#node.nowMs
     if (progress.id !== this.#node.id) this.#node.slowPeers.contact(this.#node.nowMs)
     progress.isDisconnected = false
@@ -320,8 +321,9 @@ export class Leader {
       syncIncarnation === 0 ||
       match < syncBarrierIndex ||
       this.#node.commit < syncBarrierIndex
-    )
+    ) {
       return
+    }
     this.#node.send({ ...headerFor(this.#node, progress), type: 'syncComplete', syncIncarnation })
   }
 

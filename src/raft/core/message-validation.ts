@@ -83,8 +83,9 @@ function validateAppend(node: Readonly<NodeState>, message: Append): string | un
   const matchesLog = node.log.termAt(prevIndex) === prevTerm
   let previous = node.memberships.at(prevIndex)
   for (const entry of memberships) {
-    if (entry.index <= Math.max(prevIndex, previous.index) || entry.index > index)
+    if (entry.index <= Math.max(prevIndex, previous.index) || entry.index > index) {
       return 'membership index is out of range'
+    }
     const reason =
       validateMembership(node, entry.membership) ??
       (matchesLog && previous.index > 0
@@ -98,8 +99,9 @@ function validateAppend(node: Readonly<NodeState>, message: Append): string | un
 
 function validateSnapshotChunk(node: Readonly<NodeState>, { term, meta, position }: SnapshotChunk): string | undefined {
   const { start, membership, byteLength } = meta
-  if (start.term > term || membership.index > start.index || position > byteLength)
+  if (start.term > term || membership.index > start.index || position > byteLength) {
     return 'the snapshot is inconsistent'
+  }
   const reason = validateMembership(node, membership.membership)
   return reason === undefined ? undefined : `snapshot membership ${reason}`
 }

@@ -98,8 +98,9 @@ export class EntrySender {
     // Without fsync, durability depends on replicating to every follower quickly.
     if (config.spareDelayMs === 0 || !leader.requiresFsync) return false
     if (progress.id === id || progress.id === leader.transferTarget) return false
-    if (progress.state !== 'replicate' || progress.next <= this.#delayStartIndex || progress.next > log.lastIndex)
+    if (progress.state !== 'replicate' || progress.next <= this.#delayStartIndex || progress.next > log.lastIndex) {
       return false
+    }
     const isSmall = store.byteLength(progress.next, log.lastIndex) < config.maxSpareBytes
     return isSmall && isSpare(progress, leader.progress, membership)
   }

@@ -87,8 +87,9 @@ export class EventDispatcher {
     if (
       matches.length === this.#learnerMatches.length &&
       matches.every((match, position) => match === this.#learnerMatches[position])
-    )
+    ) {
       return
+    }
     this.#learnerMatches = matches
     this.#events.learnerProgress?.()
   }

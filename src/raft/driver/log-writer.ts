@@ -68,11 +68,12 @@ export class LogWriter<Draft> implements LogSink {
       const code = errorCode(error)
       if (code !== 'RAFT_BAD_ENTRIES' && code !== 'RAFT_LOG_FULL') throw error
       // The store already logs a full disk.
-      if (code === 'RAFT_BAD_ENTRIES')
+      if (code === 'RAFT_BAD_ENTRIES') {
         this.#deps.log.warn(
           { from: message.from, reason: errorMessage(error) },
           'rejected invalid entries from the leader',
         )
+      }
       return false
     }
     this.#hasChanged = true

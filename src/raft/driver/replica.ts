@@ -119,8 +119,9 @@ export class Replica<Draft> {
       done: (state, last) => this.#restored(state, last),
       failed: (error, isNewError) => {
         this.#core.setInstallingSnapshot(false)
-        if (isNewError)
+        if (isNewError) {
           deps.log.warn({ reason: errorMessage(error) }, 'snapshot installation failed; the leader will retry')
+        }
       },
       fatal: (error) => this.#fatal(error),
     })
@@ -149,8 +150,9 @@ export class Replica<Draft> {
     const reason = validateMessage(this.#core, message, this.#wallMs)
     if (reason !== undefined) return this.#drop(message, reason)
     // Appends are dropped while a snapshot is replacing the log.
-    if (message.type === 'append' && this.#snapshotReceiver.isActive)
+    if (message.type === 'append' && this.#snapshotReceiver.isActive) {
       return this.#snapshotReceiver.abortIfSuperseded(message)
+    }
     this.#guard(() => {
       if (!this.#mayAssumeMatch(message)) return
       if (message.type === 'append' && !this.#mayOverwrite(message, envelope.payload)) return
@@ -236,8 +238,9 @@ export class Replica<Draft> {
     if (this.#state !== 'running') return Promise.reject(stoppedError())
     if (leader === undefined) return Promise.reject(raftErrors.create('RAFT_NOT_LEADER', 'this node is not the leader'))
     return new Promise((resolve, reject) => {
-      if (!leader.reads.add({ resolve, reject }))
+      if (!leader.reads.add({ resolve, reject })) {
         reject(raftErrors.create('RAFT_BUSY', 'too many pending reads; retry later'))
+      }
       this.#schedule()
     })
   }
@@ -337,10 +340,12 @@ export class Replica<Draft> {
     const { log, commit, term } = this.#core.node
     let id: EntryId | undefined
     if (message.type === 'snapshotChunk') id = message.meta.start
-    else if (message.type === 'append' && message.prevIndex <= log.start.index)
+    else if (message.type === 'append' && message.prevIndex <= log.start.index) {
       id = lastEntryUpTo(message, log.start.index)
-    if (id === undefined || id.index === 0 || id.index > commit || message.term < term || !log.conflictsWith(id))
+    }
+    if (id === undefined || id.index === 0 || id.index > commit || message.term < term || !log.conflictsWith(id)) {
       return true
+    }
     if (this.#core.node.isRemoved(message.from)) return false
     this.#deps.store.conflictsWithCommitted?.(id.index - 1)
     this.#drop(message, `conflicts with committed entry ${id.index}`)

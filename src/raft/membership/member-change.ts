@@ -34,8 +34,9 @@ export function targetMembership(membership: Membership, change: MemberChange): 
   if (isLeaving && replaced === undefined) return undefined
   requireMember(membership, current, id)
   // Proceeding would silently shrink the group by one voter.
-  if (replaced === undefined)
+  if (replaced === undefined) {
     throw raftErrors.create('RAFT_ID_USED', `${change.by} is already a voter and cannot replace ${id}`)
+  }
   return without(replaced, id)
 }
 
@@ -45,8 +46,9 @@ function withLearner(
   { id, peerAddress }: { readonly id: NodeId; readonly peerAddress: string },
 ): MembershipTarget | undefined {
   if (isRemovedOrLeaving(membership, current, id)) requireMember(membership, current, id)
-  if (!isMember(current, id))
+  if (!isMember(current, id)) {
     return { voters: current.voters, learners: [...current.learners, id], addresses: { [id]: peerAddress } }
+  }
   if (addresses?.[id] === peerAddress) return undefined
   throw raftErrors.create('RAFT_ID_USED', `${id} is already a member, at ${addresses?.[id] ?? '?'}`)
 }
@@ -70,8 +72,9 @@ function without({ voters, learners }: MembershipTarget, id: NodeId): Membership
 }
 
 function requireMember(membership: Membership, current: MembershipTarget, id: NodeId): void {
-  if (isRemovedOrLeaving(membership, current, id))
+  if (isRemovedOrLeaving(membership, current, id)) {
     throw raftErrors.create('RAFT_ID_USED', `${id} was removed from the group`)
+  }
   if (!isMember(current, id)) throw raftErrors.create('RAFT_UNKNOWN_MEMBER', `the group has no member ${id}`)
 }
 

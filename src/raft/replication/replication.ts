@@ -148,8 +148,9 @@ export class Replication {
     if (progress.state === 'probe' && match >= progress.next - 1) progress.becomeReplicate()
     const reachesLogStart = match >= this.#node.log.start.index
     // A repair snapshot must complete, because the follower drops appends while it is receiving one.
-    if (progress.state === 'snapshot' && reachesLogStart && !progress.needsRepairSnapshot)
+    if (progress.state === 'snapshot' && reachesLogStart && !progress.needsRepairSnapshot) {
       progress.becomeProbe(match + 1)
+    }
   }
 
   #handleAppendReject(progress: Progress, message: AppendReject): void {

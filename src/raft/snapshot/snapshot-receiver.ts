@@ -141,8 +141,9 @@ class IncomingSnapshot implements AsyncIterable<Uint8Array> {
 
   async *[Symbol.asyncIterator](): AsyncIterator<Uint8Array> {
     for (;;) {
-      if (this.#aborted)
+      if (this.#aborted) {
         throw raftErrors.create('RAFT_SNAPSHOT_ABORTED', 'the snapshot transfer was aborted or superseded')
+      }
       const chunk = this.#chunks[0]
       if (chunk !== undefined) {
         yield chunk

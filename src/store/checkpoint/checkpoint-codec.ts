@@ -221,8 +221,9 @@ export class CheckpointReader {
     const count = reader.u32()
     // Updated in place: a copy for each delta would take quadratic time for a long queue.
     const kept = row.pages
-    if (firstPageIndex > row.firstPageIndex)
+    if (firstPageIndex > row.firstPageIndex) {
       for (const list of [kept, row.pageStarts]) list.splice(0, firstPageIndex - row.firstPageIndex)
+    }
     if (count > 0 && firstPageIndex + kept.length !== listedFrom) {
       if (kept.length > 0) return false
       if (listedFrom !== firstPageIndex) return false

@@ -189,8 +189,9 @@ export class CheckpointWriter {
     }
     queues.reserveNumbers(image?.nextQueueNumber ?? 1)
     pages.restore(used)
-    for (const [topic, queueId, queueOffset] of starts?.queues ?? [])
+    for (const [topic, queueId, queueOffset] of starts?.queues ?? []) {
       if (!isLmq(topic)) queues.create(topic, queueId, queueOffset)
+    }
     const logical =
       savedLogical ?? LogicalIndex.empty(logicalDeps, starts?.queues.filter(([name]) => isLmq(name)) ?? [])
     const position =
@@ -298,8 +299,9 @@ export class CheckpointWriter {
    * start is omitted: a replay meets its earlier records first, and then the restart.
    */
   *starts(): Generator<QueueStart> {
-    for (const { topic, queueId, min, restartedBefore } of this.queues.all())
+    for (const { topic, queueId, min, restartedBefore } of this.queues.all()) {
       if (min > 0 && restartedBefore <= this.#position.logStart) yield [topic, queueId, min]
+    }
     yield* this.logical.starts()
   }
 

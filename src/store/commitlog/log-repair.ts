@@ -168,8 +168,9 @@ export class LogRepair {
     }
     if (end.offset !== range.end) throw invalidRepair(`the frames end at ${end.offset}, expected ${range.end}`)
     const after = await this.#after(range)
-    if (after !== undefined && after.crc !== end.crc)
+    if (after !== undefined && after.crc !== end.crc) {
       throw invalidRepair('the next frame does not chain to the last frame')
+    }
   }
 
   /** The checksum of the frame before the range; undefined if that frame is corrupt. */

@@ -146,8 +146,9 @@ export class SyncMark {
 
   async #write(): Promise<void> {
     const content = this.#deps.content()
-    if (this.#closed || content === undefined || this.#writing !== undefined || content.position.offset < this.offset)
+    if (this.#closed || content === undefined || this.#writing !== undefined || content.position.offset < this.offset) {
       return
+    }
     if (content.position.offset === this.offset && this.#file.isInBothCopies) return
     await this.#exclusively(async () => {
       try {

@@ -196,8 +196,9 @@ export class ConsumeQueueReader implements UnitReader {
     await scanFramesFrom(this.#log, from, (frame) => {
       if (frameOffset(frame, 0) >= until) return false
       for (const lost of lostMessages(frame)) {
-        if (lost.queueId === queue.queueId && lost.topic === queue.topic)
+        if (lost.queueId === queue.queueId && lost.topic === queue.topic) {
           restore(lost.queueOffset, lost, frameTimestampMs(frame, 0))
+        }
       }
       if (isLost(frame)) return true
       const frameEnd = frameLength(frame, 0)
@@ -247,8 +248,9 @@ export class ConsumeQueueReader implements UnitReader {
 function* unitsOfRecord(frame: Buffer, at: number): Generator<QueueUnit> {
   if (isBatchRecord(frame, at)) {
     const batch = new BatchRecord(frame, at)
-    for (let n = 0; n < batch.messages; n++)
+    for (let n = 0; n < batch.messages; n++) {
       yield { offset: batch.offsetOf(n), size: batch.sizeOf(n) | IN_BATCH, tagsCode: batch.tagsCodeOf(n) }
+    }
   } else {
     const size = recordSize(frame, at)
     yield {

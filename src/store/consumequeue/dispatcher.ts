@@ -154,8 +154,9 @@ export class Dispatcher {
     const queue = this.#findQueue(bytes, topicStart, topicLength, queueId, queueOffset)
     if (queueOffset !== queue.next) this.#fillLostGap(queue, { queueOffset, offset, timestampMs })
     this.#deps.onUnitAppended(queue, queue.append(offset, size, tags, timestampMs))
-    if ((sysFlag & SysFlag.listed) !== 0)
+    if ((sysFlag & SysFlag.listed) !== 0) {
       this.#list(bytes, topicStart + topicLength + 2, at + size, offset, timestampMs)
+    }
     if (this.#isMqttTopic) this.#listMqtt(queue, bytes.subarray(at, at + size), offset)
     touch(queue, touched, round)
   }
@@ -179,8 +180,9 @@ export class Dispatcher {
     for (let n = 0; n < batch.messages; n++) {
       const own = batch.offsetOf(n)
       onUnitAppended(queue, queue.append(own, batch.sizeOf(n), batch.tagsCodeOf(n), timestampMs, IN_BATCH))
-      for (let left = batch.hashCountOf(n); left > 0 && hashAt <= lastHashAt; left--, hashAt += INDEX_HASH_BYTES)
+      for (let left = batch.hashCountOf(n); left > 0 && hashAt <= lastHashAt; left--, hashAt += INDEX_HASH_BYTES) {
         keys.add(readInt32(bytes, hashAt), own, timestampMs)
+      }
     }
     touch(queue, touched, round)
   }
@@ -262,8 +264,9 @@ export class Dispatcher {
   #list(bytes: Buffer, start: number, end: number, offset: number, timestampMs: number): void {
     const { topic } = this.#topic
     if (!isListable(topic)) return
-    for (const listing of listingsIn(topic, bytes, start, end))
+    for (const listing of listingsIn(topic, bytes, start, end)) {
       this.#deps.logical.list(topic, listing, offset, timestampMs)
+    }
   }
 
   /** Lists the last message of `queue`. */

@@ -92,9 +92,9 @@ function addWrites(writes: PageWrite[], queue: ConsumeQueue, allocate: Allocator
     if (from >= end) continue
     const pageIndex = pageIndexOf(from)
     const pageNumber = present(queue.pageNumber(pageIndex), 'page allocated at capture')
-    if (pageIndex < queue.headersWrittenTo)
+    if (pageIndex < queue.headersWrittenTo) {
       writes.push({ pageNumber, at: unitAt(from), bytes: unitsOf(chunk, from, end) })
-    else writes.push({ pageNumber, at: 0, bytes: pageOf(queue.number, chunk, { from, end }, allocate) })
+    } else writes.push({ pageNumber, at: 0, bytes: pageOf(queue.number, chunk, { from, end }, allocate) })
   }
 }
 

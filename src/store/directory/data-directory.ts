@@ -339,8 +339,9 @@ async function rejectOwnerlessData(deps: DataDirectoryDeps, hasTerm: boolean): P
 async function hasLogData(fileSystem: FileSystem, directory: string): Promise<boolean> {
   if ((await fileSystem.stat(directory))?.isDirectory !== true) return false
   for (const name of await fileSystem.readdir(directory)) {
-    if (segmentOffset(name) !== undefined && ((await fileSystem.stat(`${directory}/${name}`))?.size ?? 0) > 0)
+    if (segmentOffset(name) !== undefined && ((await fileSystem.stat(`${directory}/${name}`))?.size ?? 0) > 0) {
       return true
+    }
   }
   return false
 }

@@ -30,13 +30,15 @@ export class HardStateFile {
     const path = `${directory.path}/hard-state`
     const slots = await SlotFile.open(directory.fileSystem, path)
     try {
-      if (slots.value !== undefined && !directory.isNew)
+      if (slots.value !== undefined && !directory.isNew) {
         return new HardStateFile(slots, decode(slots.value, path), retry)
-      if (!directory.isNew)
+      }
+      if (!directory.isNew) {
         throw storeErrors.create(
           'STORE_FILE_MISSING',
           `${path} is missing or empty, so the node's term and vote are unknown`,
         )
+      }
       const file = new HardStateFile(slots, initial, retry)
       await file.save(initial)
       return file

@@ -94,8 +94,9 @@ export class TrustFile {
 
 function decode(value: Buffer): Trust | undefined {
   const fields: unknown = JSON.parse(value.toString())
-  if (typeof fields !== 'object' || fields === null || !('bootId' in fields) || !('unsynced' in fields))
+  if (typeof fields !== 'object' || fields === null || !('bootId' in fields) || !('unsynced' in fields)) {
     return undefined
+  }
   const { bootId, unsynced } = fields
   if ((typeof bootId !== 'string' && bootId !== null) || typeof unsynced !== 'boolean') return undefined
   return { bootId, unsynced }

@@ -75,10 +75,11 @@ class NodeFile implements OpenFile {
     let length = 0
     for (const buffer of buffers) length += buffer.length
     const inlineWrites = this.#inlineWrites
-    if (buffers.length > BUFFERS_PER_CALL || inlineWrites?.shouldWriteInline(length) !== true)
+    if (buffers.length > BUFFERS_PER_CALL || inlineWrites?.shouldWriteInline(length) !== true) {
       return this.#isIndex
         ? this.#inBackground(() => this.#writeAll(buffers, position))
         : this.#writeAll(buffers, position)
+    }
     try {
       const written = inlineWrites.measured(() => writeSync(this.#fd, buffers, position))
       return written === length ? undefined : this.#finish(buffers, written, position + written)

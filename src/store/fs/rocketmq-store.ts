@@ -56,11 +56,13 @@ async function rocketMqFileIn(fileSystem: FileSystem, directory: string): Promis
     if (FILES.test(name) && (await fileSystem.stat(path))?.isDirectory === false) return path
     if (DLEDGER_DIRECTORY.test(name) && (await fileSystem.stat(`${path}/data`)) !== undefined) return path
   }
-  if (names.includes('config') && (await fileSystem.stat(`${directory}/config/delayOffset.json`)) !== undefined)
+  if (names.includes('config') && (await fileSystem.stat(`${directory}/config/delayOffset.json`)) !== undefined) {
     return `${directory}/config/delayOffset.json`
+  }
   const segment = names.find((name) => SEGMENT.test(name))
-  if (segment !== undefined && (await isRocketMqSegment(fileSystem, directory, segment)))
+  if (segment !== undefined && (await isRocketMqSegment(fileSystem, directory, segment))) {
     return `${directory}/${segment}`
+  }
   return names.includes('commitlog') ? rocketMqFileIn(fileSystem, `${directory}/commitlog`) : undefined
 }
 

@@ -66,8 +66,9 @@ export class SpaceReserve {
     const found = await fileSystem.stat(`${directory}/${NAME}`)
     if (found === undefined) return
     if (found.size === 0) this.#isReleased = true
-    else if ((await fileSystem.space(directory)).freeBytes < Math.min(found.size, bytes * START_SHARE))
+    else if ((await fileSystem.space(directory)).freeBytes < Math.min(found.size, bytes * START_SHARE)) {
       await this.release()
+    }
   }
 
   /** Grows the reserve unless it is complete or space is short. `isSmall`: the log has a single segment. */

@@ -173,8 +173,9 @@ export async function withOlderRecords(
     found.isCutShort === true ||
     fromOffset >= logStart ||
     (query.isUnique === true && found.records.length > 0)
-  )
+  ) {
     return found
+  }
   // The log start may have moved since a record was found.
   const end = Math.min(logStart, ...found.records.map((record) => recordOffset(record, 0)))
   const accept = (record: Buffer): boolean =>

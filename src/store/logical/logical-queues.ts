@@ -185,8 +185,9 @@ export class LogicalQueues {
     let row = this.count(topic) === 0 ? names.end : cursor
     for (; row < names.end && row < cursor + LISTED_ROWS_MAX && queues.length < limit; row++) {
       const parent = names.parentOf(row)
-      if (parent !== undefined && (topic === undefined || parent.topic === topic))
+      if (parent !== undefined && (topic === undefined || parent.topic === topic)) {
         queues.push(this.#stateOf(row, names.nameOf(row)))
+      }
     }
     if (row < names.end) return { queues, cursor: row }
     return { queues, cursor: this.carried.size > 0 ? CARRIED_CURSOR : undefined }
@@ -268,9 +269,9 @@ export class LogicalQueues {
     const limit = Math.min(entriesFor(request), next - from)
     let entries: Entries
     if (from === next - 1) entries = [from, maxOffset]
-    else if (from > names.get(row, Field.min))
+    else if (from > names.get(row, Field.min)) {
       entries = await runs.fromQueueOffset(id, from, limit, { minOffset, maxOffset })
-    else entries = limit === 1 ? [from, minOffset] : await runs.fromOffset(id, minOffset, maxOffset + 1, limit)
+    } else entries = limit === 1 ? [from, minOffset] : await runs.fromOffset(id, minOffset, maxOffset + 1, limit)
     const read = await this.#records(entries, request, entries.length < 2 * limit ? next : undefined)
     this.#current(index)
     // The topic may have been deleted meanwhile, and the offsets then belong to another queue.
@@ -341,8 +342,9 @@ export class LogicalQueues {
     const state = this.state(name)
     // The queue was forgotten, but its consumer still has an offset in it. The offset stays valid, because the next
     // message under this name gets a queueOffset at least as high.
-    if (queueOffset > (state?.max ?? 0) && queueOffset <= this.nextQueueOffset(name))
+    if (queueOffset > (state?.max ?? 0) && queueOffset <= this.nextQueueOffset(name)) {
       return emptyResult('overflowOne', queueOffset, queueOffset, queueOffset)
+    }
     if (state === undefined) return emptyResult('noSuchQueue', 0, 0, 0)
     const { min, max } = state
     if (queueOffset < 0) return emptyResult('tooSmall', min, min, max)
@@ -387,9 +389,11 @@ export class LogicalQueues {
       const sum = queues.reduce((total, { min = 0 }) => total + min, 0)
       sums.set(topic, sum)
       if (sum === 0 || sum === before?.get(topic)) continue
-      for (const { queueId, min = 0, max = 0 } of queues)
-        if (min < max)
+      for (const { queueId, min = 0, max = 0 } of queues) {
+        if (min < max) {
           cutoff = Math.min(cutoff, (await store.units(topic, queueId, { from: min, count: 1 }))[0]?.offset ?? 0)
+        }
+      }
       if (cutoff > 0) cutoffs.set(topic, cutoff)
       else sums.delete(topic)
     }

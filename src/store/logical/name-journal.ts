@@ -74,8 +74,9 @@ export class NameJournal {
     }
     if (first !== undefined && this.#journal.length > 1) {
       const end = rows.length + Math.max(COPIED_ROWS_MIN, Math.min(rows.length, 4 * COPIED_ROWS_MIN))
-      for (; this.#copied < table.end && rows.length < end; this.#copied++)
+      for (; this.#copied < table.end && rows.length < end; this.#copied++) {
         if (table.parentOf(this.#copied) !== undefined) rows.push(this.#copied)
+      }
       if (this.#copied === table.end) {
         this.#journal = this.#journal.slice(1)
         this.#files.retire('names', first.number)

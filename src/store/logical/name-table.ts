@@ -155,8 +155,9 @@ export class NameTable {
   encode(row: number, writer: ByteWriter): void {
     const parent = this.#parentOf[row]
     writer.u32(row)
-    for (let field = 0; field < (parent === undefined ? 1 : FIELDS); field++)
+    for (let field = 0; field < (parent === undefined ? 1 : FIELDS); field++) {
       writer.i64(this.#fields[row * FIELDS + field] ?? 0)
+    }
     if (parent === undefined) return
     const at = this.#textAt[row] ?? 0
     writer.u8((this.#flags[row] ?? 0) & ~Flag.changed)
@@ -191,8 +192,9 @@ export class NameTable {
 
   #parent(topic: string): Parent {
     let parent = this.parents.get(topic)
-    if (parent === undefined)
+    if (parent === undefined) {
       this.parents.set(topic, (parent = { topic, litePrefix: liteQueueName(topic, ''), count: 0, bytes: 0 }))
+    }
     return parent
   }
 
@@ -277,8 +279,9 @@ export class NameTable {
     const prefix = this.#prefixOf(row)
     const at = this.#textAt[row] ?? 0
     if (name.length !== prefix.length + (this.#text[at] ?? 0) || !name.startsWith(prefix)) return false
-    for (let i = prefix.length; i < name.length; i++)
+    for (let i = prefix.length; i < name.length; i++) {
       if (name.charCodeAt(i) !== this.#text[at + 1 + i - prefix.length]) return false
+    }
     return true
   }
 

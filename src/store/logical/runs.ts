@@ -227,8 +227,9 @@ export class Runs {
     }
     const writer = new RunWriter(await this.#deps.files.of('run'), number)
     for (const { high, low, entries } of sorted.sort(compareKeys)) {
-      for (let at = 0; at < entries.length; at += 2)
+      for (let at = 0; at < entries.length; at += 2) {
         if (!writer.add(high, low, entries[at] ?? 0, entries[at + 1] ?? 0)) await writer.drain()
+      }
     }
     await writer.finish()
   }
@@ -262,8 +263,9 @@ export class Runs {
       // Among equal keys the oldest run wins, which keeps the log order.
       for (const source of sources) if (compareKeys(source.cursor, first.cursor) < 0) first = source
       const { run, cursor } = first
-      if (cursor.offset >= this.#logStart && !writer.add(cursor.high, cursor.low, cursor.queueOffset, cursor.offset))
+      if (cursor.offset >= this.#logStart && !writer.add(cursor.high, cursor.low, cursor.queueOffset, cursor.offset)) {
         await writer.drain()
+      }
       if (!cursor.next() && !(await cursor.fill())) throw await this.#unreadable(run)
       if (cursor.isDone) sources.splice(sources.indexOf(first), 1)
       if (this.#isClosed) return

@@ -30,8 +30,9 @@ export function recoverableDatabase({ open, repair, fileSystem, log }: Recoverab
     try {
       const database = await open(directory).catch((error: unknown) => openRepaired(directory, error))
       const reason = await droppedRecords(fileSystem, directory)
-      if (reason !== undefined)
+      if (reason !== undefined) {
         log.warn({ directory, reason }, 'LevelDB dropped corrupt changes; some rows may be stale')
+      }
       return database
     } catch (error) {
       if (!isCorruptionError(error)) throw error

@@ -115,8 +115,9 @@ export class LostMessages {
         continue
       }
       const rest = name.slice(OFFSET_DIGITS).replace(/pending$/, 'frames')
-      if (first !== undefined)
+      if (first !== undefined) {
         await this.#write(`${this.#directory}/${offsetText(frameOffset(first, 0))}${rest}`, truncated)
+      }
       await this.#fileSystem.unlink(path)
     }
     const old = (await this.#names()).filter((name) => NAME.test(name)).slice(0, -LOST_FILES_MAX)

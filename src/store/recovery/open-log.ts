@@ -141,8 +141,9 @@ async function recover(deps: OpenLogDeps, opened: LogDirectory): Promise<Recover
   const { startFile, markFile, cleanEnd } = opened
   const start = startFile.value
   const mark = markFile.content
-  if (start === undefined || mark === undefined)
+  if (start === undefined || mark === undefined) {
     throw storeErrors.create('STORE_FILE_MISSING', `${deps.directory.path} is incomplete`)
+  }
   const { position } = mark
   const isClean = cleanEnd !== undefined && cleanEnd.offset === position.offset && cleanEnd.crc === position.crc
   const recovered = await recoverLog(
@@ -187,8 +188,9 @@ function assemble(deps: OpenLogDeps, opened: LogDirectory, recovered: RecoveredL
       padding: new Padding(clock, options.segmentBytes),
       async beforeTruncate(to, affected) {
         await repair.idle()
-        if (hooks.beforeTruncate !== undefined)
+        if (hooks.beforeTruncate !== undefined) {
           await hooks.beforeTruncate(to, await readFramesAfter(descriptors, to, affected))
+        }
         await mark.lower(markContent(outline, to))
         await maintenance.truncating(to, affected)
       },
@@ -324,8 +326,9 @@ async function prepare({ directory, hooks }: OpenLogDeps, setup: LogDirectory): 
  */
 async function missingSegment({ fileSystem, directory }: LogDirectory, offset: number): Promise<Error> {
   const problem = `${directory}/${segmentName(offset)} is missing`
-  if ((await fileSystem.readdir(directory)).some((name) => /^(?:\d{20}|reserve$)/.test(name)))
+  if ((await fileSystem.readdir(directory)).some((name) => /^(?:\d{20}|reserve$)/.test(name))) {
     return storeErrors.create('STORE_SEGMENT_MISSING', problem)
+  }
   return storeErrors.create(
     'STORE_LOG_MISSING',
     `${problem}, like every other file of the log. Check storePathCommitLog and that its disk is mounted. If the log is ` +

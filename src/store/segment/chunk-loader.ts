@@ -144,8 +144,9 @@ export class ChunkLoader {
     const { corrupt, tail } = this.#deps
     const offset = this.diskEnd(segment)
     const nextCorrupt = corrupt.all.find((range) => range.offset > from.offset)
-    if (nextCorrupt !== undefined && nextCorrupt.offset <= offset)
+    if (nextCorrupt !== undefined && nextCorrupt.offset <= offset) {
       return { offset: nextCorrupt.offset, index: nextCorrupt.first }
+    }
     return { offset, index: offset === segment.end.offset ? segment.end.index + 1 : tail.firstIndex }
   }
 }

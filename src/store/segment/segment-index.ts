@@ -61,8 +61,9 @@ export function encodeSegmentIndex(index: SegmentIndex): Buffer {
 
 /** Returns undefined if the index is incomplete or corrupt. */
 export function decodeSegmentIndex(bytes: Buffer): SegmentIndex | undefined {
-  if (bytes.length < FIXED_BYTES || bytes.readUInt32BE(0) !== MAGIC || bytes.readUInt32BE(8) !== VERSION)
+  if (bytes.length < FIXED_BYTES || bytes.readUInt32BE(0) !== MAGIC || bytes.readUInt32BE(8) !== VERSION) {
     return undefined
+  }
   if (crc32(bytes.subarray(8)) !== bytes.readUInt32BE(4)) return undefined
   const headLength = bytes.readUInt32BE(12)
   const count = bytes.readUInt32BE(16)

@@ -197,8 +197,9 @@ async function readPart(file: ReadableFile, position: number): Promise<Buffer> {
   const head = await readExactly(file, position, PART_HEADER_BYTES)
   if (head === undefined) throw corruptSnapshot('unexpected end of file')
   const length = head.readUInt32BE(0)
-  if (length > PART_BYTES_MAX)
+  if (length > PART_BYTES_MAX) {
     throw corruptSnapshot(`a part length exceeds the limit: ${length} bytes, at most ${PART_BYTES_MAX}`)
+  }
   const payload = await readExactly(file, position + PART_HEADER_BYTES, length)
   if (payload === undefined) throw corruptSnapshot('unexpected end of file')
   if (crc32(payload) !== head.readUInt32BE(4)) throw corruptSnapshot('checksum mismatch')

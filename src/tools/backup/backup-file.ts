@@ -172,10 +172,12 @@ export class BackupReader {
   async #header(): Promise<BackupHeader> {
     const prefix = await this.#take(PREFIX_BYTES)
     const length = prefix.readUInt32BE(MAGIC.length)
-    if (prefix.toString('latin1', 0, MAGIC.length) === 'RMQBACK1')
+    if (prefix.toString('latin1', 0, MAGIC.length) === 'RMQBACK1') {
       throw this.#damaged('a development build wrote it; restore it with that build, and consume its messages there')
-    if (!prefix.subarray(0, MAGIC.length).equals(MAGIC) || length > HEADER_BYTES_MAX)
+    }
+    if (!prefix.subarray(0, MAGIC.length).equals(MAGIC) || length > HEADER_BYTES_MAX) {
       throw this.#damaged('it does not begin like a backup of this version')
+    }
     const header = parsed((await this.#take(length)).toString())
     if (!BackupHeader(header)) throw this.#damaged('its header is invalid')
     const size = this.#position + header.snapshotBytes + header.logBytes + CHECKSUM_BYTES
@@ -244,8 +246,9 @@ export function readBackupFile({ path, passphrase: text }: BackupFile): ReadBack
     try {
       const { size } = await file.stat()
       const [reader, header] = await BackupReader.open({ name: path, size, passphrase, readAt }, onProgress)
-      if (header.chain !== undefined || header.snapshotBytes === 0 || header.index !== header.commitIndex)
+      if (header.chain !== undefined || header.snapshotBytes === 0 || header.index !== header.commitIndex) {
         throw damaged(path, 'it is only a part of a chain; name the store that contains it')
+      }
       await sink.snapshot(header, reader.snapshot(header))
       for await (const frames of reader.frames(header)) await sink.frames(frames)
       return { ...header, checksum: reader.checksum }

@@ -110,8 +110,9 @@ export async function listChains(store: ObjectStore, filter: ChainFilter = {}): 
       index,
     })
   }
-  for (const { objects } of chains.values())
+  for (const { objects } of chains.values()) {
     objects.sort((a, b) => a.startIndex - b.startIndex || a.index - b.index || (a.key < b.key ? -1 : 1))
+  }
   return [...chains].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, chain]) => chain)
 }
 
@@ -157,8 +158,9 @@ function periodsOf(chain: Chain): Period[] {
       if (last !== undefined && last.untilMs <= createdMs) {
         last.moments.push(moment)
         last.untilMs = createdMs
-      } else if (last !== undefined || isSnapshot(moment))
+      } else if (last !== undefined || isSnapshot(moment)) {
         periods.push({ span, moments: [moment], fromMs: createdMs, untilMs: createdMs })
+      }
     }
     return periods
   })
@@ -371,8 +373,9 @@ export function prunable(chains: readonly Chain[], expiry: Expiry): ChainObject[
   return chains.flatMap((chain) => {
     const logs = chain.objects.filter((object) => !isSnapshot(object))
     const snapshots = chain.objects.filter(isSnapshot)
-    if (chain.name !== latest.chain && chain.objects.every(isOld))
+    if (chain.name !== latest.chain && chain.objects.every(isOld)) {
       return [...snapshots.slice(1), ...logs.toReversed(), ...snapshots.slice(0, 1)]
+    }
     const moments = spansOf(chain).flatMap(momentsOf)
     const base = moments.findLast((object) => isSnapshot(object) && isOld(object))
     if (base === undefined) return []

@@ -103,8 +103,9 @@ export async function* encrypted(plain: AsyncIterable<Buffer>, passphrase: Passp
   }
   let rest: Buffer = Buffer.alloc(0)
   for await (const bytes of plain) {
-    for (rest = Buffer.concat([rest, bytes]); rest.length > CHUNK_BYTES; rest = rest.subarray(CHUNK_BYTES))
+    for (rest = Buffer.concat([rest, bytes]); rest.length > CHUNK_BYTES; rest = rest.subarray(CHUNK_BYTES)) {
       yield seal(rest.subarray(0, CHUNK_BYTES), false)
+    }
   }
   yield seal(rest, true)
 }
@@ -117,11 +118,12 @@ export async function decrypted(path: string, file: ByteSource, passphrase: Pass
   const master = await passphrase.masterKey(await file.take(SALT_BYTES))
   const check = await file.take(CHECK_BYTES)
   const key = fileKey(master, await file.take(SEED_BYTES))
-  if (!timingSafeEqual(master.check, check))
+  if (!timingSafeEqual(master.check, check)) {
     throw backupErrors.create(
       'BACKUP_PASSPHRASE',
       `the passphrase is wrong for ${path}, or its first bytes are damaged`,
     )
+  }
   let left = file.size - HEAD_BYTES
   let number = 0
   const openNext = async (): Promise<Buffer> => {

@@ -64,11 +64,12 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
   const broker = deps.group.brokerName
   const tag = await tagOfGroup(deps, deps.group)
   const chains = await listChains(deps.store, { broker, signal: deps.signal })
-  if (deps.requiresExisting === true && chains.length === 0)
+  if (deps.requiresExisting === true && chains.length === 0) {
     throw backupErrors.create(
       'BACKUP_NOT_FOUND',
       `${deps.store.url} has no backup of ${broker}; check that it is mounted, and is the right store`,
     )
+  }
   let cursor = deps.isIncremental ? await resume(deps, chains, tag) : undefined
   const written: ChainObject[] = []
   let isNewChain = false
@@ -81,8 +82,9 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
   const store = async ({ header, external, logStartOffset, encode }: Download): Promise<ChainObject> => {
     const isSnapshotNow = header.snapshotBytes > 0
     const reason = cursor && isSnapshotNow ? breakOf(cursor, header, needsSnapshot) : undefined
-    if (reason !== undefined && isNewChain)
+    if (reason !== undefined && isNewChain) {
       throw backupErrors.create('BACKUP_REFUSED', `${reason}, which this backup had only just started; run it again`)
+    }
     if (reason !== undefined) onNewChain?.(reason)
     if (cursor === undefined || reason !== undefined) {
       cursor = { chain: chainName(header.createdMs, tag), end: header, snapshot: header }

@@ -42,8 +42,9 @@ export async function openObject(
     return bytes
   }
   const [reader, header] = await BackupReader.open({ name, size: object.bytes, passphrase, readAt })
-  if (KEY_FIELDS.some((field) => header[field] !== object[field]) || header.snapshotBytes > 0 !== isSnapshot(object))
+  if (KEY_FIELDS.some((field) => header[field] !== object[field]) || header.snapshotBytes > 0 !== isSnapshot(object)) {
     throw damaged(name, 'it was renamed, or copied from another chain')
+  }
   return [reader, header]
 }
 
@@ -81,8 +82,9 @@ export class ChainReader {
 
   #compare({ key }: ChainObject, index: number, crc: number): void {
     if (!this.#crcs.has(index)) return
-    if ((this.#crcs.get(index) ?? crc) !== crc)
+    if ((this.#crcs.get(index) ?? crc) !== crc) {
       throw damaged(`${this.#access.store.url}/${key}`, `its entry ${index} differs from that of the objects before it`)
+    }
     this.#crcs.set(index, crc)
   }
 }
@@ -127,8 +129,9 @@ export async function verifySuccessors(
     const objects = chain.objects.filter(({ key }) => !keys.has(key))
     const isSuccessor = objects.length < chain.objects.length || chain.name === latest
     if (objects.length === 0 || !isSuccessor) continue
-    for (const problem of await verifyChain(access, { ...chain, objects }, progress?.()))
+    for (const problem of await verifyChain(access, { ...chain, objects }, progress?.())) {
       problems.push(`${chain.broker}, chain ${chain.name}: ${problem}`)
+    }
   }
   return problems
 }

@@ -73,10 +73,12 @@ export async function restoreFrom(read: ReadBackup, deps: RestoreDeps): Promise<
       report?.(...bytes)
     }
   }
-  if (options.role === 'slave')
+  if (options.role === 'slave') {
     throw refused('a slave copies its master: restore the master, and start the slave empty')
-  for (const directory of [options.storePathRootDir, options.storePathCommitLog])
+  }
+  for (const directory of [options.storePathRootDir, options.storePathCommitLog]) {
     await rejectRocketMqStore(fileSystem, directory)
+  }
   await checkEmpty(options, fileSystem)
   const [backup, logged] = await verifyWithMembership(read, path, progress('verifying'))
   checkSupported(path, backup, parts)
@@ -124,8 +126,9 @@ async function remove(fileSystem: FileSystem, path: string): Promise<void> {
 
 async function checkEmpty(options: BrokerOptions, fileSystem: FileSystem): Promise<void> {
   const [entry] = await entriesOf(options, fileSystem)
-  if (entry !== undefined)
+  if (entry !== undefined) {
     throw refused(`the data directory is not empty: it contains ${entry}; move its contents away`)
+  }
 }
 
 /** The contents of the node's directories, other than the directories themselves, which may be mount points. */

@@ -92,10 +92,11 @@ export function chooseMembers(
   const ids = membersOf(logged)
   const described = formatMembers(listMembers(logged))
   const choice = 'restore every node with --members file to use dLegerPeers instead'
-  if (!ids.includes(nodeId))
+  if (!ids.includes(nodeId)) {
     throw refused(
       `${nodeId} is not among the members in the backup, which are ${described}; restore those, or ${choice}`,
     )
+  }
   const isKnown = (id: string): boolean => ids.includes(id) || isRemoved(logged, id)
   if (requested === undefined && !(isInPlace(nodeId) && configured.voters.every(isKnown))) {
     throw refused(

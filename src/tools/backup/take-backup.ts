@@ -65,8 +65,9 @@ export async function takeBackup(deps: DownloadDeps & BackupFile): Promise<Verif
 }
 
 function checkAbsent(path: string): void {
-  if (existsSync(path))
+  if (existsSync(path)) {
     throw backupErrors.create('BACKUP_REFUSED', `${path} already exists; choose another name or delete it`)
+  }
 }
 
 export interface Download {

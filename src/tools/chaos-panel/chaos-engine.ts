@@ -180,8 +180,9 @@ export class ChaosEngine implements ChaosController {
     const ids = this.#deps.cluster.nodes.flatMap(({ plan }) => (plan.broker === broker ? plan.id : []))
     if (ids.length === 0) throw conflict(`this cluster has no broker group ${broker}`)
     if (node !== undefined && !ids.includes(node)) throw conflict(`${broker} has no node ${node}`)
-    if ((fault === 'isolate' || fault === 'lag-kill') && ids.length === 1)
+    if ((fault === 'isolate' || fault === 'lag-kill') && ids.length === 1) {
       throw conflict(`${broker} has a single node, so it has no peers`)
+    }
     return ids.length
   }
 }

@@ -81,8 +81,9 @@ async function measure(
     do await sleep(clock, lengthMs, group.signal)
     while (load.report().acknowledged === 0 && load.report().seconds < STALL_SECONDS)
     const { seconds, acknowledged, failed, indeterminate, latencyMs, errors } = load.report()
-    if (acknowledged === 0)
+    if (acknowledged === 0) {
       throw new Error(`no send was acknowledged for ${STALL_SECONDS} s; errors: ${JSON.stringify(errors)}`)
+    }
     const { p50: p50Ms, p99: p99Ms, p999: p999Ms, max: maxMs } = latencyMs
     const bytesWritten = (await group.bytesWritten()).bytes - before.bytes
     return { seconds, acknowledged, failed: failed + indeterminate, p50Ms, p99Ms, p999Ms, maxMs, bytesWritten }

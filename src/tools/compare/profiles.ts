@@ -35,7 +35,8 @@ export function conditionsText({
     ...(rttMs > 0 && nodes > 1 ? [`${rttMs} ms per round trip between nodes`] : []),
     ...(fsyncMs > 0 ? [`${fsyncMs} ms per fsync`] : []),
   ]
-  if (injected.length > 0)
+  if (injected.length > 0) {
     return `Profile ${profile}: one machine, with an injected delay of ${injected.join(' and ')}.`
+  }
   return `Profile ${profile}: one machine with no injected delay${nodes > 1 ? ', so replication is faster than on a real network' : ''}.`
 }

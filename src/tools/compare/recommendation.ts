@@ -103,17 +103,22 @@ function speedOf(summary: SetupSummary, safest: SetupSummary, rounds: number): S
   const latency = speedRatio(summary, safest, 'p50Ms')
   const throughput = speedRatio(summary, safest, 'acksPerSecond')
   const gains: string[] = []
-  if (rounds >= MIN_ROUNDS && safest.unsustainedRounds === rounds && summary.unsustainedRounds === 0)
+  if (rounds >= MIN_ROUNDS && safest.unsustainedRounds === rounds && summary.unsustainedRounds === 0) {
     gains.push('sustained the rate in every round')
-  if (latency !== undefined && isLower(latency))
+  }
+  if (latency !== undefined && isLower(latency)) {
     gains.push(`cut the median latency by ${percent(1 - latency.estimate)} (at least ${percent(1 - latency.high)})`)
-  if (throughput !== undefined && isHigher(throughput))
+  }
+  if (throughput !== undefined && isHigher(throughput)) {
     gains.push(`raised the throughput by ${percent(throughput.estimate - 1)} (at least ${percent(throughput.low - 1)})`)
+  }
   if (gains.length > 0) return { verdict: 'faster', text: gains.join(' and ') }
-  if (latency === undefined || throughput === undefined)
+  if (latency === undefined || throughput === undefined) {
     return { verdict: 'unclear', text: 'has too few measurements to tell whether it is faster' }
-  if (latency.low > 1 - MIN_DIFFERENCE && throughput.high < 1 + MIN_DIFFERENCE)
+  }
+  if (latency.low > 1 - MIN_DIFFERENCE && throughput.high < 1 + MIN_DIFFERENCE) {
     return { verdict: 'not faster', text: 'was not measurably faster' }
+  }
   return {
     verdict: 'unclear',
     text: `may or may not be faster: the rounds allow ${times(latency)} the default's latency, and ${times(throughput)} its throughput`,

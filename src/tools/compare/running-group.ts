@@ -290,8 +290,9 @@ class RunningGroup implements Group {
       work().catch((error: unknown) => this.#deps.warn(`failed to ${what}: ${errorMessage(error)}`))
     const hold = this.#hold
     hold?.renewals?.cancel()
-    if (hold !== undefined)
+    if (hold !== undefined) {
       await attempt('end the temporary mode, which now ends by itself', () => this.#call('endTemporaryMode', hold))
+    }
     await attempt(`delete the topic and the consumer group ${topic}`, () => this.#delete(topic))
     admin.close()
   }
@@ -300,8 +301,9 @@ class RunningGroup implements Group {
   #delete(topic: string): Promise<void> {
     const admin = this.#admin
     return retryUntilSuccess(this.#deps.clock, async () => {
-      for (const name of [topic, retryTopic(topic)])
+      for (const name of [topic, retryTopic(topic)]) {
         if ((await admin.route(name)) !== undefined) await admin.deleteTopic(name)
+      }
       await admin.deleteGroup(topic)
     })
   }

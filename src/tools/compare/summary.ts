@@ -158,8 +158,9 @@ function unsustainedRate(intervals: readonly LoadStats[], ratePerSecond: number)
   const reached = acknowledged / total(intervals, 'seconds')
   // Check the failed sends first. A load that catches up after a stall can reach more than its rate although part of it
   // failed.
-  if (failed > FAILED_FRACTION * acknowledged)
+  if (failed > FAILED_FRACTION * acknowledged) {
     return Math.min(reached, (ratePerSecond * acknowledged) / (acknowledged + failed))
+  }
   return reached < SUSTAINED_FRACTION * ratePerSecond ? reached : undefined
 }
 

@@ -56,8 +56,9 @@ export function speedRows(all: readonly SetupSummary[], parameters: Parameters, 
       setupName(summary.setup),
       ...metrics.map(([metric, unit]) => {
         const { unsustainedRate, wasCold } = summary
-        if (metric === 'p50Ms' && unsustainedRate !== undefined)
+        if (metric === 'p50Ms' && unsustainedRate !== undefined) {
           return `not sustained: ${formatNumber(unsustainedRate)}/s`
+        }
         if (metric === 'p99Ms' && unsustainedRate !== undefined) return '–'
         if (summary[metric].length === 0) return wasCold && metric !== 'gapsMs' ? 'not warm' : '–'
         const isNoise = baseline !== undefined && summary !== baseline && !differs(summary, baseline, metric)

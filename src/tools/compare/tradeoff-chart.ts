@@ -63,8 +63,9 @@ export function tradeoffChart(all: readonly SetupSummary[], { nodes, ratePerSeco
     const side = x.fraction(median) < 0.5 ? { 'text-anchor': 'start', dx: 14 } : { 'text-anchor': 'end', dx: -14 }
     // The label of the lossless mode goes below the zero line, where it cannot cover another mode's point.
     const top = bound === 0 ? 16 : -22
-    for (const [row, text] of label.entries())
+    for (const [row, text] of label.entries()) {
       plot.text([median, bound], text, { ...side, ...HALO, dy: top + 16 * row })
+    }
   }
   return plot.render()
 }

@@ -31,8 +31,9 @@ export function certificates({ namesrvs, nodes, nowMs }: Observation): Certifica
       })
     }
     // A server whose certificate has expired cannot report it, because the handshake fails.
-    if (error?.includes('certificate has expired') === true)
+    if (error?.includes('certificate has expired') === true) {
       add('error', 'the certificate or its CA has expired', RENEW)
+    }
     if (status === undefined) continue
     const checkExpiry = (what: string, { subject, expiresAtMs }: CertificateSummary, fix: string): void => {
       if (expiresAtMs - nowMs > EXPIRY_WARNING_MS) return

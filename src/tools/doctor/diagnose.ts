@@ -109,8 +109,9 @@ function needsNodes(check: Check): Check {
 }
 
 function* nameServers({ namesrvs, nodes, problems }: Observation): Iterable<Finding> {
-  for (const { kind, subject, problem, fix } of problems)
+  for (const { kind, subject, problem, fix } of problems) {
     if (kind === 'nameServerMissing' && !namesrvs.some(({ address }) => address === subject)) yield error(problem, fix)
+  }
   const expected = groupBy(nodes, ({ brokerName }) => brokerName)
   for (const { address, error: reason, groups, rejected } of namesrvs) {
     if (reason !== undefined) {
@@ -156,19 +157,21 @@ const usersOf = (node: ObservedNode): string =>
   row(node, 'nodeId') === '' ? `RocketMQ ${node.brokerName}` : node.cluster
 
 function* brokerGroups(observation: Observation): Iterable<Finding> {
-  for (const { kind, severity, problem, fix } of observation.problems)
+  for (const { kind, severity, problem, fix } of observation.problems) {
     if (kind !== 'nameServerMissing') yield { severity, problem, fix }
+  }
   if (observation.nodes.length === 0) yield skipped('no broker node is registered', 'Fix the findings above.')
   const leaders = responding(observation).filter(({ brokerId, config }) => brokerId === 0 && config !== undefined)
   for (const members of groupBy(leaders, ({ cluster }) => cluster).values()) {
     for (const key of ACCESS_KEYS) {
       const knowing = members.filter(({ config }) => config?.has(key))
       const values = describeValues(knowing, (node) => setting(node, key), groupOf)
-      if (values !== undefined)
+      if (values !== undefined) {
         yield warning(
           `${key} differs between broker groups, so some of them can reject a client: ${values}`,
           'Set the same value in all groups.',
         )
+      }
     }
   }
   const realms = describeValues(leaders, usersOf, groupOf)
@@ -194,8 +197,9 @@ function* mirrors(observation: Observation): Iterable<Finding> {
   for (const { name, broker, phase, progress } of observation.mirrors ?? []) {
     if (phase === 'promoted') continue
     for (const { message } of progress.problems) yield error(`mirror ${name} in ${broker}: ${message}`, fix)
-    if (progress.problemCount === 0 && progress.lagMs > MIRROR_LAG_WARNING_MS)
+    if (progress.problemCount === 0 && progress.lagMs > MIRROR_LAG_WARNING_MS) {
       yield warning(`mirror ${name} in ${broker} is ${seconds(progress.lagMs)} behind its source`, fix)
+    }
   }
 }
 
@@ -359,8 +363,9 @@ function* clockSkew(observation: Observation): Iterable<Finding> {
     return
   }
   const localMs = Math.max(ahead.minMs, -behind.maxMs)
-  if (localMs >= SKEW_ERROR_MS)
+  if (localMs >= SKEW_ERROR_MS) {
     yield warning(`the clock of this host differs from the cluster by ${seconds(localMs)}`, fix)
+  }
 }
 
 const isUnresponsive = ({ errorCode, responseCode }: ObservedNode): boolean =>
@@ -609,7 +614,8 @@ function* unauthenticatedPorts(observation: Observation): Iterable<Finding> {
     ],
   ]
   for (const [servers, { problem, ...rest }] of cases) {
-    if (servers.length > 0)
+    if (servers.length > 0) {
       yield { ...rest, problem: `${problem}: ${servers.map(({ address }) => address).join(', ')}` }
+    }
   }
 }

@@ -84,11 +84,12 @@ export function* retention({
         `Run "raftmq config set fileReservedTime=${Math.ceil(maxAgeMs / 3_600_000)} --broker ${broker}", or lower the topic's --max-age ${GUIDE}.`,
       ),
     )
-    if (report.pinnedBy !== undefined)
+    if (report.pinnedBy !== undefined) {
       yield warning(
         `${broker} cannot delete its oldest segments, because they have protected messages of ${report.pinnedBy}; if its disks fill up, it rejects all sends`,
         `Consume or purge those messages: "raftmq topic show ${commandWord(report.pinnedBy)}" names the consumer group ${GUIDE}.`,
       )
+    }
   }
 }
 
@@ -109,13 +110,14 @@ function* fillingDisk(broker: string, disk: NonNullable<RetentionReport['disk']>
     if (bytes < keptBytes / 20) break
     const size = `${formatBytes(bytes)} in ${broker}`
     if (reason === 'outbox') yield warning(`messages for broker group ${group} hold ${size}`, `Start ${group}.`)
-    else if (reason === 'scheduled' || reason === 'compacted')
+    else if (reason === 'scheduled' || reason === 'compacted') {
       yield warning(`the ${reason} messages of ${topic} hold ${size}`, `To give up the whole topic: ${release}`)
-    else
+    } else {
       yield warning(
         `${group === '' ? `${topic}, which has no consumers,` : `${group}, with ${reason} messages of ${topic},`} holds ${size}`,
         `Consume them, or give them up: ${release}`,
       )
+    }
   }
 }
 
@@ -126,9 +128,10 @@ function roughly(ms: number): string {
 
 function* listed<Item>(items: readonly Item[], describe: (item: Item) => RetentionFinding): Iterable<RetentionFinding> {
   yield* items.slice(0, LISTED_MAX).map(describe)
-  if (items.length > LISTED_MAX)
+  if (items.length > LISTED_MAX) {
     yield warning(
       `at least ${items.length - LISTED_MAX} more findings are like the last one`,
       'List them: raftmq call getRetentionReport --broker GROUP.',
     )
+  }
 }

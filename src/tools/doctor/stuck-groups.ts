@@ -40,10 +40,11 @@ export function* stuckGroups({
       others.length === 0 ? '' : `; "raftmq group show ${commandWord(first.group)}" lists its other stuck queues`
     yield { severity: 'warning', problem: problem + more, fix }
   }
-  if (groups.length > GROUPS_MAX || isPartial)
+  if (groups.length > GROUPS_MAX || isPartial) {
     yield {
       severity: 'warning',
       problem: 'more queues are stuck',
       fix: 'List the groups with a lag: raftmq group lag --min-lag 1',
     }
+  }
 }

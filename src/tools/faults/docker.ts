@@ -60,8 +60,9 @@ export function dockerCommands(clock: Clock, project: string | undefined): Comma
     const name = nameOf(container)
     const subject = `container ${name}`
     if (action === 'pause') return { subject, inject: [['docker', 'pause', name]], heal: [['docker', 'unpause', name]] }
-    if (endsProcess(action) && container.HostConfig.AutoRemove === true)
+    if (endsProcess(action) && container.HostConfig.AutoRemove === true) {
       throw new Error(`cannot kill ${subject}: it was started with --rm, so Docker would delete it`)
+    }
     const kill: Argv = ['docker', 'kill', name]
     const start: Argv = ['docker', 'start', name]
     if (action === 'kill') return { subject, inject: [kill], heal: [start] }

@@ -85,8 +85,9 @@ export class GroupWatcher {
     const addresses = groups.find(({ brokerName }) => brokerName === this.#broker)?.addresses ?? []
     this.#brokerIds = new Map(Array.from(addresses, ([brokerId, address]) => [address, brokerId]))
     const added = [...this.#brokerIds.keys()].filter((address) => !this.#nodes.has(address))
-    for (const address of added)
+    for (const address of added) {
       this.#nodes.set(address, { runtime: undefined, askedMs: -Infinity, error: undefined, pending: undefined })
+    }
   }
 
   #ask(address: string, node: Watched): Promise<void> {

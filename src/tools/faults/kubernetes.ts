@@ -78,15 +78,17 @@ export class HelmRelease {
 
   /** Deleting a pod, even by force, sends SIGTERM first, on which a leader hands over. So the process is signalled. */
   readonly commands: CommandSource = async (action, node) => {
-    if (action !== 'kill' && action !== 'pause')
+    if (action !== 'kill' && action !== 'pause') {
       throw new Error(`kubectl cannot ${action} a pod; write your own commands for --target commands:FILE`)
+    }
     const { host } = endpointOf(node)
     const pod = (await this.#pods()).find(({ metadata, status }) => {
       const [name, , namespace] = host.split('.')
       return status.podIP === host || (name === metadata.name && namespace === metadata.namespace)
     })?.metadata.name
-    if (pod === undefined)
+    if (pod === undefined) {
       throw new Error(`no pod of the Helm release ${this.#name} serves ${nodeName(node)} at ${node.address}`)
+    }
     if (node.pid === null || node.pid === 1) {
       throw new Error(
         `cannot ${action} the broker in pod ${pod}: it is process 1, which ignores signals from its own container; ` +

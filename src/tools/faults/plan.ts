@@ -82,8 +82,9 @@ export async function planFaults({ clock, access, target, faults, ...deps }: Pla
       view = watcher.view(-Infinity)
     }
     const refuseIf = (problems: readonly string[]): void => {
-      if (problems.length > 0)
+      if (problems.length > 0) {
         throw new Error(`${broker} is degraded, so a fault could stop it: ${problems.join('; ')}. See raftmq status.`)
+      }
     }
     refuseIf(degradation(view, 0))
     const config = await new BrokerStats(connection).config(broker)
@@ -93,8 +94,9 @@ export async function planFaults({ clock, access, target, faults, ...deps }: Pla
     refuseIf(degradation(view, isDledger ? (config.get('dLegerPeers')?.match(/[^;\s]+/g)?.length ?? 0) : 0))
     const voters = view.nodes.filter(({ role }) => mode === null || role === 'leader' || role === 'follower').length
     const needsFailover = faults.find((fault) => EFFECTS[fault].on !== 'all')
-    if (needsFailover !== undefined && voters < (mode === null && !isDledger ? 2 : 3))
+    if (needsFailover !== undefined && voters < (mode === null && !isDledger ? 2 : 3)) {
       throw new Error(`${broker} has too few voters (${voters}) to survive ${needsFailover}; use --fault restart-all`)
+    }
     const nodes = targetNodes(view)
     const modeText = mode === null ? 'stock RocketMQ' : `flush ${mode.flush}, replication ${mode.replication}`
     const lines = [`${broker} (${modeText}) is led by ${view.leader}. Its other clients will notice the faults.`]
@@ -109,8 +111,9 @@ export async function planFaults({ clock, access, target, faults, ...deps }: Pla
       for (const [text, subjects] of namesByText) lines.push(`  ${action} ${subjects.join(', ')}: ${text}`)
     }
     const simulated = faults.filter((fault) => simulatedActions.has(EFFECTS[fault].action))
-    if (mode?.replication === 'async' || (mode?.flush === 'async' && faults.includes('power-loss')))
+    if (mode?.replication === 'async' || (mode?.flush === 'async' && faults.includes('power-loss'))) {
       lines.push('In this mode, the faults can also lose acknowledged messages of other clients.')
+    }
     const limit = (key: keyof LossLimits): number => Number(config.get(key)) || durability[key].default
     const limits = {
       maxUnflushedMs: limit('maxUnflushedMs'),

@@ -282,8 +282,9 @@ export class FaultedGroup {
       if ('error' in outcome) throw outcome.error
       const { view, problem: unrecovered } = await this.steady(strike)
       const survivor = victims.find((node) => this.#isVictim(strike, node))
-      if (unrecovered === null && endsProcess(action) && survivor !== undefined)
+      if (unrecovered === null && endsProcess(action) && survivor !== undefined) {
         throw new Error(`${name} did not happen: the process of ${nodeName(survivor)} is still the same`)
+      }
       const endMs = clock.monotonicMs()
       const { acknowledged, unacknowledged } = totals()
       return {
@@ -351,8 +352,9 @@ export class FaultedGroup {
     if (nowMs - strike.aliveMs >= STABLE_MS) return true
     // A failed request is evidence enough here, because waiting for a long silence would count as downtime. That the
     // processes have really ended is checked after the recovery.
-    if (!expectsService && endsProcess(strike.action))
+    if (!expectsService && endsProcess(strike.action)) {
       return strike.victims.every(({ address }) => this.#watcher.lastOf(address)?.error !== undefined)
+    }
     if (strike.action !== 'isolate') return false
     // An isolated node may still respond to clients, so the evidence is that the others do not hear from it.
     const { leader, nodes } = this.#watcher.view(strike.startMs)
@@ -393,8 +395,9 @@ export class FaultedGroup {
     void this.#watcher.poll()
     await sleep(clock, isElecting ? FAST_POLL_MS : POLL_MS, signal)
     if (strike === undefined) return
-    for (const node of strike.victims.filter((victim) => this.#isVictim(strike, victim)))
+    for (const node of strike.victims.filter((victim) => this.#isVictim(strike, victim))) {
       strike.aliveMs = Math.max(strike.aliveMs, this.#watcher.lastOf(node.address)?.askedMs ?? 0)
+    }
     const leader = isElecting ? this.#watcher.view(strike.startMs, strike.processes).leader : null
     // Measure from the victim's last response, because a command can take longer to reach the node than the election
     // does. An isolated or stalled node goes on responding, so for those measure from the start of the command.

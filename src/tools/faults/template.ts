@@ -43,11 +43,13 @@ function wordsOf(entry: PropertyEntry): readonly string[] {
   const invalid = (problem: string): Error => new Error(`${locationOf(entry)}: ${problem}`)
   if (!KEYS.includes(key)) throw invalid(`unknown command ${key}; use ${KEYS.join(', ')}`)
   if (value.replace(WORD, '').trim() !== '') throw invalid('a quote is not closed')
-  for (const [, name = ''] of value.matchAll(PLACEHOLDER))
+  for (const [, name = ''] of value.matchAll(PLACEHOLDER)) {
     if (!PLACEHOLDERS.includes(name)) throw invalid(`unknown placeholder {${name}}; use {${PLACEHOLDERS.join('}, {')}}`)
+  }
   const words = value.match(WORD) ?? []
-  if (words.some((word) => /[;&|<>]/.test(word.replace(/'[^']*'|"[^"]*"/g, ''))))
+  if (words.some((word) => /[;&|<>]/.test(word.replace(/'[^']*'|"[^"]*"/g, '')))) {
     throw invalid("the command is not run by a shell; quote its operators, or use sh -c '...'")
+  }
   return words.map((word) => word.replace(/'([^']*)'|"([^"]*)"/g, '$1$2'))
 }
 

@@ -370,8 +370,9 @@ export class HistoryChecker {
           const first = entryOf(firstCopies, message, at)
           const isAllowed = (flags & MessageFlag.mayBeDuplicate) !== 0 && isIdempotent !== true
           if (first !== at() && isAllowed) allowed.add(message)
-          else if (first !== at())
+          else if (first !== at()) {
             findings.add('duplicated', `${messages.nameOf(message)} is at ${first} and at ${at()}`)
+          }
         }
         // Lost messages are exempt from the order check: their positions are reused, and a copy from another attempt
         // may be stored at any time.

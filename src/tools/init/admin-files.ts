@@ -13,8 +13,9 @@ export const FAULTS_FILE = 'faults.properties'
 export function adminEnvironment(root: string): Readonly<Record<string, string>> & { readonly NAMESRV_ADDR: string } {
   const paths = ['admin/env.sh', 'admin/password', FAULTS_FILE].map((name) => join(root, name))
   const missing = paths.find((path) => !existsSync(path))
-  if (missing !== undefined)
+  if (missing !== undefined) {
     throw new Error(`${missing} does not exist: name the directory of "raftmq init", or run "raftmq init --update"`)
+  }
   const read = (name: string): string => readFileSync(join(root, 'admin', name), 'utf8')
   const caPath = join(root, 'admin/ca.pem')
   return {

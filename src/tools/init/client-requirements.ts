@@ -23,8 +23,9 @@ export function requireOfClients(root: string, requirements: ClientRequirements)
     .filter((host) => statSync(join(parent, host)).isDirectory())
     .flatMap((host) => namesIn(join(parent, host)).map((name) => join('hosts', host, name)))
     .filter((path) => /(?:\.properties|[\\/]proxy\.env)$/.test(path))
-  if (paths.length === 0)
+  if (paths.length === 0) {
     throw initErrors.create('INIT_REFUSED', `${root} is not an output directory of "raftmq init": name one with --out`)
+  }
   const changes = paths.flatMap((path) => {
     const text = readFileSync(join(root, path), 'utf8')
     const changed = withRequirements(text, path, requirements)
@@ -43,8 +44,9 @@ function withRequirements(text: string, path: string, requirements: ClientRequir
   const settings = new Map<string, string>()
   // Only brokers get these settings. A name server requires credentials as soon as a broker does.
   if (!isNamesrv) {
-    for (const key of ['authenticationEnabled', 'authorizationEnabled'])
+    for (const key of ['authenticationEnabled', 'authorizationEnabled']) {
       settings.set(key, String(requirements.includes('credentials')))
+    }
   }
   if (current.has(keyOf('tls.server.certPath'))) {
     settings.set('tls.server.mode', requirements.includes('tls') ? 'enforcing' : 'permissive')

@@ -243,24 +243,28 @@ export class ConfigDirectory {
     const newHost = this.#spelling(requested)
     const directoryOf = (host: string): string => join(this.#root, 'hosts', host)
     const layout = this.#layout()
-    if (oldHost === newHost)
+    if (oldHost === newHost) {
       throw refused(`${newHost} keeps its address, so its files stay the same: run the playbook deploy.yml`)
+    }
     const retired = namesIn(join(this.#root, 'admin/retired')).map((name) => name.replace(/^\d+-/, ''))
     const isDone = !existsSync(directoryOf(oldHost))
-    if (isDone && !(retired.includes(oldHost) && layout.hosts.includes(newHost)))
+    if (isDone && !(retired.includes(oldHost) && layout.hosts.includes(newHost))) {
       throw refused(`${replaced} is not a host of this cluster, which has ${layout.hosts.join(', ')}`)
+    }
     const moves = layout.groups.flatMap(({ name, members }) =>
       members.filter(({ host }) => host === oldHost).map(({ id }) => ({ brokerName: name, replace: id })),
     )
     for (const { brokerName } of moves) this.#checkAbsent(newHost, brokerName)
-    if (layout.nameServers.includes(oldHost) && layout.nameServers.includes(newHost))
+    if (layout.nameServers.includes(oldHost) && layout.nameServers.includes(newHost)) {
       throw refused(`${newHost} already runs a name server, so it cannot take over that of ${oldHost}: use a new host`)
+    }
     this.#checkDistinct([newHost])
     // The operator's own settings move along. The console's file names its host, so the new host gets its own.
     for (const name of namesIn(directoryOf(oldHost))) {
       const isCopied = name === 'namesrv.properties' || (name.endsWith('.env') && name !== 'console.env')
-      if (isCopied && !existsSync(join(directoryOf(newHost), name)))
+      if (isCopied && !existsSync(join(directoryOf(newHost), name))) {
         this.write(`hosts/${newHost}/${name}`, readFileSync(join(directoryOf(oldHost), name), 'utf8'))
+      }
     }
     for (const move of moves) await this.addNode({ host: newHost, ...move })
     const namesrvAddr = this.#rewriteAddresses(oldHost, newHost)
@@ -283,8 +287,9 @@ export class ConfigDirectory {
       const renewal = { nowMs: this.#nowMs, days: CERTIFICATE_DAYS, addNames: [stableAddress.host] }
       for (const path of await this.#certificates.renew(holders, renewal)) this.#record(path)
     }
-    for (const node of nodes)
+    for (const node of nodes) {
       this.#edit(node.path, (text) => withSettings(text, stableSettings(stableAddress, portOf(node))))
+    }
   }
 
   /** Writes the inventory from the files of the hosts, and the fault commands unless they exist. */
@@ -339,8 +344,9 @@ export class ConfigDirectory {
       }
     }
     for (const directory of ['admin', ...new Set(nodes.map(({ host }) => `hosts/${host}`))]) {
-      for (const name of namesIn(join(this.#root, directory)).filter((each) => /^env\.|\.env$/.test(each)))
+      for (const name of namesIn(join(this.#root, directory)).filter((each) => /^env\.|\.env$/.test(each))) {
         this.#edit(join(this.#root, directory, name), (text) => text.replace(/NAMESRV_ADDR.*/, moved))
+      }
     }
     return moved(nodes[0].settings['namesrvAddr'] ?? '')
   }
@@ -360,8 +366,9 @@ export class ConfigDirectory {
 
   #checkDistinct(hosts: readonly string[]): void {
     const stableHost = this.#stableAddress?.host
-    if (stableHost !== undefined && hosts.some((host) => isSameHost(host, stableHost)))
+    if (stableHost !== undefined && hosts.some((host) => isSameHost(host, stableHost))) {
       throw refused(`${stableHost} is both a host and the stable address, which must outlive any host: choose another`)
+    }
   }
 
   /** The newest nodes come first, because their files list the current members. @throws if there is none. */
@@ -380,8 +387,9 @@ export class ConfigDirectory {
     )
     const newestId = ({ members }: NodeFile): number => Math.max(...members.map(({ id }) => idNumber(id)))
     const [newest, ...others] = nodes.toSorted((a, b) => newestId(b) - newestId(a))
-    if (newest === undefined)
+    if (newest === undefined) {
       throw refused(`${this.#root} is not an output directory of "raftmq init": name one with --out`)
+    }
     return [newest, ...others]
   }
 

@@ -85,8 +85,9 @@ export function inventoryText(layout: Layout, previous: string | undefined): str
       members: members.map(({ id, host, peerAddress }) => ({ id, host, peer_address: peerAddress })),
     })),
   }
-  for (const [name, value] of Object.entries(variables))
+  for (const [name, value] of Object.entries(variables)) {
     document.setIn([GROUP, 'vars', name], document.createNode(value))
+  }
   return document.toString({ directives: false })
 }
 

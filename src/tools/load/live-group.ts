@@ -139,8 +139,9 @@ export class LiveGroup {
     for (const queue of consumer.assigned.map(queueKey)) {
       const queueOffset = before.get(queue)
       // A queue that was lost and assigned again in the meantime restarts at its stored offset.
-      if (queueOffset !== undefined && (handled.get(queue) ?? Infinity) >= queueOffset)
+      if (queueOffset !== undefined && (handled.get(queue) ?? Infinity) >= queueOffset) {
         record(queue, queueOffset, false)
+      }
     }
   }
 }

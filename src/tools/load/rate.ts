@@ -29,8 +29,9 @@ export function closedLoop(options: {
   const fill = (): void => {
     if (isRunning) return
     isRunning = true
-    while (!state.isStopped && state.inFlight < options.inFlight && state.started < total)
+    while (!state.isStopped && state.inFlight < options.inFlight && state.started < total) {
       state.begin(start, clock, done)
+    }
     isRunning = false
     if (state.started >= total) state.isStopped = true
     state.settle()

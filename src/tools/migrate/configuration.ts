@@ -32,12 +32,14 @@ export function equivalentSettings(store: StockStore): Map<string, string> {
   const settings = new Map<string, string>()
   const clusters = templates.filter(({ topicName }) => store.topics.has(replyTopic(topicName)))
   const brokers = templates.filter((topic) => topic.readQueueNums === 1 && !clusters.includes(topic))
-  for (const [key, [only, other]] of Object.entries({ brokerClusterName: clusters, brokerName: brokers }))
+  for (const [key, [only, other]] of Object.entries({ brokerClusterName: clusters, brokerName: brokers })) {
     if (only !== undefined && other === undefined) settings.set(key, only.topicName)
+  }
   // A slave's store becomes the master's.
   const omitted = [...STORE_KEYS, ...(store.setting('brokerRole') === 'SLAVE' ? ['brokerRole', 'brokerId'] : [])]
-  for (const { key, value } of store.properties?.entries ?? [])
+  for (const { key, value } of store.properties?.entries ?? []) {
     if (isAllowed(key, value) === true && !omitted.includes(key)) settings.set(key, value)
+  }
   if (store.isEnabled('aclEnable') && store.properties !== undefined) {
     const directory = dirname(resolve(store.properties.source))
     const beside = ['plain_acl.yml', 'acl', '../plain_acl.yml', '../acl'].map((name) => join(directory, name))
@@ -55,8 +57,9 @@ export function compareSettings(
   const source = equivalentSettings(store)
   const own = new Map(effective)
   const name = source.get('brokerName')
-  if (name !== undefined && name !== options.brokerName)
+  if (name !== undefined && name !== options.brokerName) {
     findings.add('broker-name', `the source is ${name}, but the brokerName of the destination is ${options.brokerName}`)
+  }
   preflight({ isStock: true, setting: (key) => store.setting(key), topics: [...topics.values()] }, options, findings)
   const unset = [...source].filter(
     ([key, value]) => !explicit.has(key) && !HOST_KEYS.test(key) && own.get(key) !== value,
@@ -70,9 +73,10 @@ export function compareSettings(
     ({ key, value }) => !STORE_KEYS.includes(key) && isAllowed(key, value) === false,
   )
   findings.list('note', 'RaftMQ does not allow the values of', invalid?.map(({ key }) => key) ?? [])
-  if (store.properties === undefined)
+  if (store.properties === undefined) {
     findings.notes.push("without --from-config, the source's settings and ACL files are not checked")
-  else findings.notes.push(...brokerKeys.warnings(store.properties))
-  if (store.setting('brokerRole') === 'SLAVE')
+  } else findings.notes.push(...brokerKeys.warnings(store.properties))
+  if (store.setting('brokerRole') === 'SLAVE') {
     findings.notes.push("the source is a slave, which may lack the master's last messages and offsets")
+  }
 }

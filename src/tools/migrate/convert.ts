@@ -88,8 +88,9 @@ export class Tally {
       bornTimestampMs,
       storeTimestampMs,
       reconsumeTimes,
-    ])
+    ]) {
       checksum = mixed(mixed(checksum, field), field / 2 ** 32)
+    }
     for (const byte of bornHost.ip) checksum = mixed(checksum, byte)
     queue.messages++
     queue.checksum = crc32(properties, mixed(checksum, bornHost.port))
@@ -163,8 +164,9 @@ export class Converter {
       if (survivors !== undefined) yield* this.#survivors({ topic, queueId }, survivors)
       // A queue that has records starts at the first one.
       if (firstOffset < Infinity) this.#queues.set(key, new SourceQueue(topic, queueId, store.queueEnds.get(key)))
-      else if (survivors === undefined)
+      else if (survivors === undefined) {
         yield { timestampMs, command: offsetCommands.restartQueue({ topic, queueId, queueOffset: max }) }
+      }
     }
     for (const command of groupCommands(plan.definitions, plan.pops, tables)) yield { timestampMs, command }
   }
@@ -210,8 +212,9 @@ export class Converter {
       }
       this.#add(message, queueOffset)
     }
-    if (checksum !== planned.checksum)
+    if (checksum !== planned.checksum) {
       throw badSource(`the compaction log of ${queue.topic} changed during the migration`)
+    }
     yield page(planned.end)
   }
 

@@ -100,8 +100,9 @@ export function* groupCommands(
   // groups again.
   const deleted = new Set([...offsets, ...pops].map(({ group }) => group))
   for (const { groupName } of groups) deleted.delete(groupName)
-  for (const rows of pages([...groups, ...[...deleted].map((name) => subscriptionGroup(name))]))
+  for (const rows of pages([...groups, ...[...deleted].map((name) => subscriptionGroup(name))])) {
     yield tables.groups.commands.initialize(rows)
+  }
   for (const rows of pages(offsets)) yield offsetCommands.commit(rows)
   const committed = new Map(offsets.map(({ topic, group, offsets: queues }) => [`${topic}@${group}`, queues]))
   for (const rows of pages(pops)) yield popCommands.apply(rows.flatMap((row) => popChangesOf(row, committed)))

@@ -43,17 +43,20 @@ const markerOf = ({ storePathRootDir }: BrokerOptions): string => join(storePath
  * reads.
  */
 export async function checkDestination(options: BrokerOptions, source: string): Promise<void> {
-  if (options.role === 'slave')
+  if (options.role === 'slave') {
     throw refused('a slave copies its master: migrate to the master, and start the slave empty')
+  }
   for (const directory of [options.storePathRootDir, options.storePathCommitLog]) {
     await rejectRocketMqStore(nodeFileSystem, directory)
     const within = relative(source, directory)
-    if (!within.startsWith('..') && !isAbsolute(within))
+    if (!within.startsWith('..') && !isAbsolute(within)) {
       throw refused(`${directory} is inside the source: choose another storePathRootDir and storePathCommitLog`)
+    }
   }
   const [entry] = await entriesOf(options, nodeFileSystem)
-  if (entry !== undefined && !existsSync(markerOf(options)))
+  if (entry !== undefined && !existsSync(markerOf(options))) {
     throw refused(`the data directory is not empty: it contains ${entry}; move its contents away`)
+  }
 }
 
 /** Reports a disk that `bytes` of messages would fill so far that the node deletes some of them when it starts. */
@@ -200,9 +203,9 @@ export class Destination {
     if (id.index <= log.end.index) return
     if (command !== undefined) this.replicated.owners.checkRoom([command])
     this.#timestampMs = timestampMs
-    if (lost === undefined)
+    if (lost === undefined) {
       log.append(id, { records: drafts, queueOffsets, command: command && encodeCommand(command) })
-    else this.#appendLost(id.index, lost)
+    } else this.#appendLost(id.index, lost)
     await this.#apply()
     if (log.end.offset - this.#flushedOffset < FLUSH_BYTES) return
     this.#flushedOffset = log.end.offset

@@ -195,8 +195,9 @@ function logIdOf(store: StockStore, plan: Plan, options: BrokerOptions, more: ob
   const progress = [store.offsets, store.delayOffsets, store.timerProgress]
   const settings = [configuredMembership(options), mappedFileSizeCommitLog, messageDelayLevel, more]
   const hash = createHash('sha256')
-  for (const part of [queues, definitions, pops, checksum, endOffset, progress, settings])
+  for (const part of [queues, definitions, pops, checksum, endOffset, progress, settings]) {
     hash.update(JSON.stringify(part, (_key, value: unknown) => (value instanceof Map ? [...value] : value)))
+  }
   return hash.digest().toString('hex', 0, 16)
 }
 

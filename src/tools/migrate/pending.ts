@@ -117,8 +117,9 @@ export class PendingState {
     if (this.#open.size > 0) {
       const isCommit = transactionType(recordSysFlag(record, 0)) === SysFlag.transactionCommit
       if (isCommit || topic === SystemTopic.transactionCheckMax) this.#end(sendIdentity(decodeRecord(record, 0)))
-      if (topic === SystemTopic.transactionOp)
+      if (topic === SystemTopic.transactionOp) {
         for (const ended of endedHalves(decodeRecord(record, 0))) this.#end(this.#openByQueueOffset.get(ended))
+      }
     }
     if (topic === SystemTopic.timer) return this.#observeTimer(decodeRecord(record, 0))
     const queueId = recordQueueId(record, 0)
@@ -131,8 +132,9 @@ export class PendingState {
       if (recordQueueOffset(record, 0) > revived) this.pops.add(decodeRecord(record, 0))
     } else {
       if (storeMs >= this.#firstDelayedMs) this.#observeDelivery(record, PropertyName.DELAY)
-      if (this.#hasTimers && storeMs >= this.#store.timerProgress.readMs - PROGRESS_LAG_MS)
+      if (this.#hasTimers && storeMs >= this.#store.timerProgress.readMs - PROGRESS_LAG_MS) {
         this.#observeDelivery(record, PropertyName.TIMER_DEQUEUE_MS)
+      }
     }
   }
 
@@ -144,8 +146,9 @@ export class PendingState {
     if (topic === SystemTopic.transactionHalf) {
       const key = transactionKey(message)
       const checked = this.#store.offsets.get(`${topic}@${TRANSACTION_GROUP}`)?.get(0) ?? 0
-      if (queueOffset < checked || this.#open.get(key)?.offset !== message.offset || this.#isFinished(`ended ${key}`))
+      if (queueOffset < checked || this.#open.get(key)?.offset !== message.offset || this.#isFinished(`ended ${key}`)) {
         return undefined
+      }
       // The half queue is renumbered.
       return removeProperty(properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET)
     }
@@ -156,8 +159,9 @@ export class PendingState {
       return this.#isFinished(deliveryKey(PropertyName.DELAY, message, destination)) ? undefined : properties
     }
     const timer = topic === SystemTopic.timer ? stockTimerOf(properties) : undefined
-    if (timer === undefined || timer.recalls !== undefined || !this.#mayBeTimed(timer.dueMs, queueOffset))
+    if (timer === undefined || timer.recalls !== undefined || !this.#mayBeTimed(timer.dueMs, queueOffset)) {
       return undefined
+    }
     const isFinished =
       destination.topic.startsWith(REVIVE_TOPIC_PREFIX) ||
       this.#isFinished(deliveryKey(PropertyName.TIMER_DEQUEUE_MS, message, destination)) ||

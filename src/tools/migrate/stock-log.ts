@@ -157,10 +157,12 @@ export class StockLog {
     if (head.length < BLANK_BYTES) return 'the file has shrunk'
     const size = head.readInt32BE(isDledger === true ? 4 : 0)
     if (size < BLANK_BYTES || at + size > bytes) return `invalid size ${size}`
-    if (isDledger === true ? head.readInt32BE(0) === DLEDGER_BLANK_MAGIC : head.readUInt32BE(4) === BLANK_MAGIC)
+    if (isDledger === true ? head.readInt32BE(0) === DLEDGER_BLANK_MAGIC : head.readUInt32BE(4) === BLANK_MAGIC) {
       return size
-    if (isDledger === true && (size < headerBytes || head.readInt32BE(0) !== DLEDGER_MAGIC))
+    }
+    if (isDledger === true && (size < headerBytes || head.readInt32BE(0) !== DLEDGER_MAGIC)) {
       return 'invalid DLedger header'
+    }
     // A new leader may append an empty entry.
     if (size === headerBytes) return size
     if (size > RECORD_BYTES_MAX) return `invalid size ${size}`

@@ -121,16 +121,18 @@ export class StockStore {
   /** Throws `MIGRATION_SOURCE` if a broker has used the store since it was opened. */
   checkUnchanged(): void {
     this.#checkStopped()
-    if (this.#currentSignature() !== this.#signature)
+    if (this.#currentSignature() !== this.#signature) {
       throw badSource(`${this.root} changed during the migration: stop its broker, empty the destination and retry`)
+    }
   }
 
   /** A running broker rewrites these files every few seconds. */
   #currentSignature(): string {
     const hash = createHash('sha256')
     const config = namesIn(join(this.root, 'config')).map((name) => join('config', name))
-    for (const name of ['abort', 'lock', 'checkpoint', ...config])
+    for (const name of ['abort', 'lock', 'checkpoint', ...config]) {
       hash.update(`${name} ${statSync(join(this.root, name), { throwIfNoEntry: false })?.mtimeMs}\n`)
+    }
     return hash.digest('hex')
   }
 
@@ -153,10 +155,11 @@ export class StockStore {
     const names = namesIn(this.root).filter((name) =>
       selfId === undefined ? name.startsWith('dledger-') : name === `dledger-${selfId}`,
     )
-    if (names.length > 1)
+    if (names.length > 1) {
       throw badSource(
         `${this.root} has several DLedger logs (${names.join(', ')}): name the broker's file with --from-config`,
       )
+    }
     return names.map((name) => join(this.root, name))
   }
 
@@ -173,8 +176,9 @@ export class StockStore {
       ...[...plain, ...(ledger === undefined ? readOnly : [])].flatMap((directory) => mappedFiles(directory)),
       ...[...data, ...(ledger === undefined ? [] : readOnly)].flatMap((directory) => mappedFiles(directory, true)),
     ].sort((a, b) => a.start - b.start)
-    if (existsSync(join(this.root, 'identity')) || !existsSync(join(this.root, 'config')))
+    if (existsSync(join(this.root, 'identity')) || !existsSync(join(this.root, 'config'))) {
       throw badSource(`${this.root} is not a RocketMQ store: --from must be the broker's storePathRootDir`)
+    }
     if (files.length === 0 && namesIn(join(this.root, 'consumequeue')).length > 0) {
       throw badSource(
         `${this.root} has queues, but there is no CommitLog in ${[...plain, ...data].join(' or ')}: name the broker's ` +
@@ -241,8 +245,9 @@ export class StockStore {
     const findings = this.#findings
     const databases = (...directories: string[]): string[] =>
       directories.filter((directory) => this.hasRocksDb(directory)).map((directory) => join(this.root, directory))
-    if (existsSync(join(this.root, 'abort')))
+    if (existsSync(join(this.root, 'abort'))) {
       findings.add('unclean-shutdown', `${this.root}/abort exists: the broker is running, or was not shut down cleanly`)
+    }
     const metadata = ['topics', 'subscriptionGroups', 'consumerOffsets', 'metadata', 'rdb'].map(
       (name) => `config/${name}`,
     )
@@ -264,8 +269,9 @@ export class StockStore {
       [...this.offsets.keys()].filter(isLiteQueue).map((key) => key.slice(key.indexOf('@') + 1)),
     )
     findings.list('lite-offsets', 'these groups have offsets in lite topics', [...liteGroups])
-    if (existsSync(join(this.root, 'config/tieredStoreMetadata.json')))
+    if (existsSync(join(this.root, 'config/tieredStoreMetadata.json'))) {
       findings.add('tiered-store', 'the broker has a tiered store (config/tieredStoreMetadata.json)')
+    }
   }
 }
 

@@ -103,8 +103,9 @@ export class Survey {
     this.#log = new StockLog(store.files, (damage) => this.#damage.push(describeDamage(damage)))
     this.#pending = new PendingState(store, delayLevels(options))
     this.#dispatchedOffset = [...store.queueEnds.values()].reduce((last, end) => Math.max(last, end.lastOffset), -1)
-    for (const [key, end] of store.queueEnds)
+    for (const [key, end] of store.queueEnds) {
       if (!end.topic.startsWith(LMQ_PREFIX)) this.#queues.set(key, new SourceQueue(end.topic, end.queueId, end))
+    }
     this.#hasListedOffsets = definitions.offsets.some(({ topic }) => isLightQueue(topic))
     for (const { topic, offsets } of definitions.offsets) {
       for (const [queueId, queueOffset] of offsets) {
@@ -187,8 +188,9 @@ export class Survey {
   #observeListings(record: Buffer, topic: string, key: string): void {
     const properties = recordProperties(record, 0)
     for (const { name, queueOffset } of isListable(topic) ? listingsIn(topic, properties, 0, properties.length) : []) {
-      if (this.#slowest.has(queueKey(name, 0)))
+      if (this.#slowest.has(queueKey(name, 0))) {
         this.#listed.set(name, { key, offset: recordOffset(record, 0), max: queueOffset + 1 })
+      }
     }
   }
 
@@ -206,11 +208,13 @@ export class Survey {
     const deleted: string[] = []
     const all = [...this.#queues].sort(([a], [b]) => (a < b ? -1 : 1))
     const hasListing = store.queueEnds.size > 0
-    if (!hasListing && all.length > 0)
+    if (!hasListing && all.length > 0) {
       findings.add('consume-queues', `${store.root}/consumequeue is missing, empty or a RocksDB database`)
+    }
     const recreatedAt = new Map<string, number>()
-    for (const [, { topic, deleted: count, firstOffset }] of all)
+    for (const [, { topic, deleted: count, firstOffset }] of all) {
       if (count > 0) recreatedAt.set(topic, Math.max(firstOffset, recreatedAt.get(topic) ?? 0))
+    }
     for (const [key, queue] of all) {
       const { topic, queueId, listed, messages, bytes, firstOffset } = queue
       const isCopied = !isInternalTopic(topic)
@@ -243,10 +247,11 @@ export class Survey {
     findings.list('unlisted-messages', 'messages have no topic in topics.json, or no consume queue', unlisted)
     findings.list('note', 'messages of deleted topics are left out', deleted)
     const { tail } = this.#log
-    if (tail !== undefined)
+    if (tail !== undefined) {
       findings.notes.push(
         `the CommitLog ends with an incomplete record at offset ${tail.offset}, as after a crash (${tail.reason})`,
       )
+    }
     return plans
   }
 
@@ -281,16 +286,18 @@ export class Survey {
   #findLostState(): void {
     const { store, options, findings } = this.#deps
     const count = (topic: string): number => this.#queues.get(queueKey(topic, 0))?.messages ?? 0
-    if (count(RocksDbTopic.transactionHalf) > 0)
+    if (count(RocksDbTopic.transactionHalf) > 0) {
       findings.add(
         'rocksdb-transactions',
         `the outcomes of ${count(RocksDbTopic.transactionHalf)} transactions are in RocksDB`,
       )
+    }
     // Consider the configuration too, because the same database may hold only the key index, which the destination
     // rebuilds.
     const mayHaveTimers = store.properties === undefined || store.isEnabled('timerRocksDBEnable')
-    if (mayHaveTimers && count(SystemTopic.timer) > 0 && store.hasRocksDb('rocksdbstore'))
+    if (mayHaveTimers && count(SystemTopic.timer) > 0 && store.hasRocksDb('rocksdbstore')) {
       findings.add('rocksdb-timers', `timers may be in ${store.root}/rocksdbstore (timerRocksDBEnable)`)
+    }
     const levels = delayLevels(options)
     const differing = [...this.#queues.values()].flatMap(({ topic, queueId, listed, lastOffset, lastStoreMs }) => {
       if (topic !== SystemTopic.schedule || listed?.lastOffset !== lastOffset || !(listed.lastTagsCode > 0)) return []

@@ -26,8 +26,9 @@ export function accessOf(
     )
     findings.list('rocksdb-users', 'users or ACLs are in RocksDB', databases)
     // The store may have no database although the source has users, because `authConfigPath` may lead out of the store.
-    if (databases.length === 0 && store.isEnabled('authenticationEnabled'))
+    if (databases.length === 0 && store.isEnabled('authenticationEnabled')) {
       findings.add('rocksdb-users', 'the source has authenticationEnabled=true, so it has users in RocksDB')
+    }
     return { users: [], acls: [] }
   }
   let item = 'its contents'

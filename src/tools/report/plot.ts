@@ -96,8 +96,9 @@ export class Plot {
     this.#add('rect', { ...frame, width: this.#x(to) - x, 'fill-opacity': 0.1 })
     this.#add('rect', { ...frame, width: 1 })
     const room = (next === undefined ? width : this.#x(next)) - x
-    if (text.length * fontSize * CHARACTER_WIDTH <= room)
+    if (text.length * fontSize * CHARACTER_WIDTH <= room) {
       this.#text(text, { x, y: margins[0] - fontSize, 'text-anchor': 'start', fill: color })
+    }
   }
 
   /** Returns the `<svg>` element. */

@@ -112,8 +112,9 @@ export class StockProbe {
   /** Resolves when the clients work, or have had enough time to start. */
   async started(signal: AbortSignal): Promise<void> {
     const { clock } = this.#deps
-    while (!this.hasWorked && !signal.aborted && clock.monotonicMs() - this.#startedMs < START_MS)
+    while (!this.hasWorked && !signal.aborted && clock.monotonicMs() - this.#startedMs < START_MS) {
       await sleep(clock, SEND_PAUSE_MS)
+    }
   }
 
   /**

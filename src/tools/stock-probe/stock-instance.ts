@@ -87,8 +87,9 @@ export class StockInstance {
     try {
       return await this.invokeAsync(address, request, timeoutMs)
     } catch (error) {
-      if (errorCode(error) === 'REMOTING_TIMEOUT')
+      if (errorCode(error) === 'REMOTING_TIMEOUT') {
         this.#channels.get(address)?.disconnect(address, 'a request timed out')
+      }
       throw error
     }
   }
@@ -137,8 +138,9 @@ export class StockInstance {
           // The Java client looks for the peer's IP address in the route, so it never finds a broker that has a host
           // name.
           const peer = `${remoteHost}:${remotePort}`
-          if (this.#heartbeatAddresses().includes(peer))
+          if (this.#heartbeatAddresses().includes(peer)) {
             options.clock.endOfTurn(() => void this.#sendHeartbeats([peer]))
+          }
         },
       })
     this.#channels.set(address, channel)

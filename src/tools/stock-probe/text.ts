@@ -18,17 +18,19 @@ export function stockCell(gaps: StockGaps | null | undefined): string {
 export function stockText({ periods, error }: StockReport): string {
   const measured = periods.filter((gaps) => gaps !== null)
   const name = 'Stock Java client (emulated)'
-  if (measured.length === 0)
+  if (measured.length === 0) {
     return `${name}: not measured${error === null ? '' : `, because it did not send and receive: ${error}`}.`
+  }
   const longest = (key: 'sendGapMs' | 'deliveryGapMs'): string =>
     seconds(Math.max(...measured.map((gaps) => gaps[key])))
   const failed = formatNumber(measured.reduce((sum, { failedSends }) => sum + failedSends, 0))
   const found = `longest gap ${longest('sendGapMs')} in sends and ${longest('deliveryGapMs')} in deliveries; failed sends: ${failed}.`
-  if (measured.some(({ needsRouteRefresh }) => needsRouteRefresh))
+  if (measured.some(({ needsRouteRefresh }) => needsRouteRefresh)) {
     return (
       `${name}: out for up to ${REFRESH} after an election, until its next route refresh or the old leader's return. ` +
       `Give the group a stableAddress to avoid that. In this run: ${found}`
     )
+  }
   const isCutShort = measured.some(({ isLowerBound }) => isLowerBound)
   return `${name}: ${found}${isCutShort ? ' It was still out when a fault or the load ended, so its gaps can be longer.' : ''}`
 }

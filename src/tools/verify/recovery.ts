@@ -48,8 +48,9 @@ export async function watchRecovery(deps: RecoveryDeps): Promise<AwaitRecovery> 
     for (;;) {
       const after = await respondingNodes(deps, brokers).catch(() => [])
       const missingNodes = sum(before.map((count, at) => Math.max(0, count - (after[at] ?? 0))))
-      if (missingNodes === 0 || clock.monotonicMs() >= deadlineMs || signal?.aborted === true)
+      if (missingNodes === 0 || clock.monotonicMs() >= deadlineMs || signal?.aborted === true) {
         return { silentBrokers, nodes: sum(before), missingNodes }
+      }
       await sleep(clock, POLL_INTERVAL_MS)
     }
   }

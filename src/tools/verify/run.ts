@@ -122,8 +122,9 @@ async function prepareTarget(deps: VerifyDeps, admin: Admin): Promise<Target> {
   if (queues === undefined || queues.length === 0) {
     throw new Error(`topic ${topic} does not exist or is not writable; create it, or omit --topic`)
   }
-  if (faults !== undefined && !queues.some(({ brokerName }) => brokerName === faults.plan.broker))
+  if (faults !== undefined && !queues.some(({ brokerName }) => brokerName === faults.plan.broker)) {
     throw new Error(`topic ${topic} has no writable queue on ${faults.plan.broker}, so it would not see the faults`)
+  }
   // A run with its own topic gets its own group, so that concurrent runs do not share one. With an existing topic the
   // name is fixed, because the group may have to be granted access.
   const liveGroup = `${deps.group}-${deps.topic === undefined ? run : 'live'}`
@@ -178,12 +179,13 @@ async function gatherEvidence(deps: VerifyDeps, admin: Admin, { topic, queues, l
     await audit.close()
     history.close()
     // Delete the live group. Its offsets would hold every later message of the user's topic.
-    if (deps.topic !== undefined)
+    if (deps.topic !== undefined) {
       await admin.deleteGroup(liveGroup).catch((error: unknown) => {
         print(
           `failed to delete the consumer group: ${errorMessage(error)}; run: raftmq group delete ${commandWord(liveGroup)}`,
         )
       })
+    }
   }
   return { window, recovery, replicas, readError, modes, checker, monitor, probe, consumerError: audit.consumerError }
 }

@@ -109,8 +109,9 @@ export function judge(evidence: Evidence): Verdict {
       const isUnchecked = report.acknowledged === 0 || (readError !== null && NEEDS_END.has(kind))
       if (count === 0 && isUnchecked) return { name, found: '–', result: 'not checked', meaning }
       const allowedCount = allowed[kind] ?? 0
-      if (count === 0 && allowedCount > 0)
+      if (count === 0 && allowedCount > 0) {
         return { name, found: formatNumber(allowedCount), result: 'reported', meaning }
+      }
       return { name, found: formatNumber(count), result: resultOf(count === 0), meaning }
     })
   const total = sends.acknowledged + sends.unacknowledged

@@ -87,6 +87,7 @@ test('a command that replicas could not apply is refused before it enters the lo
     { table: 'consumerOffsets', op: 'remove', args: ['orders', 7] },
     { table: 'consumerOffsets', op: 'unknown', args: [] },
     { table: 'unknown', op: 'remove', args: [] },
-  ])
+  ]) {
     expect(state.formatError(malformed)).toMatchObject({ code: 'BROKER_INVALID_PARAMETER' })
+  }
 })

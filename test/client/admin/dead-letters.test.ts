@@ -71,8 +71,9 @@ test('resend continues after a letter that cannot be sent, and stops at a failur
     await Promise.resolve()
     if (isRefusing) throw clientErrors.create('CLIENT_REJECTED', 'disk full')
     if (topic !== 'T') throw clientErrors.create('CLIENT_NO_ROUTE', 'no route')
-    if (body.toString() === 'illegal' || liteTopic !== undefined)
+    if (body.toString() === 'illegal' || liteTopic !== undefined) {
       throw clientErrors.create('CLIENT_MESSAGE_ILLEGAL', 'too large')
+    }
     sent.push(body.toString())
   }
   const resend = () => letters.resend(send, { toTopic: true })

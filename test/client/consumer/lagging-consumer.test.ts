@@ -35,8 +35,9 @@ test('sends the next pull before dispatching only if the consumer is lagging', a
   const consumer = await laggingBy(3 * PULL_BATCH, { sockets })
   const hadPulled: boolean[] = []
   await consumer.run(({ queueOffset }) => {
-    if (queueOffset % PULL_BATCH === 0)
+    if (queueOffset % PULL_BATCH === 0) {
       hadPulled.push(written().includes(`"queueOffset":"${queueOffset + PULL_BATCH}"`))
+    }
   })
   await until('the third pull', () => hadPulled.length === 3)
   expect(hadPulled).toEqual([true, true, false])

@@ -33,8 +33,9 @@ test('backs off for a second when a stock slave does not long-poll', async () =>
   const fake = await clusterWithTopic()
   const requestedAtMs: number[] = []
   fake.fault = ({ code, fields }) => {
-    if (code !== RequestCode.PULL_MESSAGE || fields.get('topic') !== 'T' || fields.get('queueId') !== '0')
+    if (code !== RequestCode.PULL_MESSAGE || fields.get('topic') !== 'T' || fields.get('queueId') !== '0') {
       return undefined
+    }
     requestedAtMs.push(systemClock.monotonicMs())
     const header = { nextBeginOffset: fields.get('queueOffset'), minOffset: 0, maxOffset: 0, suggestWhichBrokerId: 0 }
     return { code: 20, remark: 'OFFSET_OVERFLOW_ONE', header }

@@ -160,8 +160,9 @@ test('sends that waited for a congested broker are not written just before their
   fake.fault = undefined
   clock.skewMs = 500_000
   // Like a timeout, the first response makes the producer avoid the broker for a moment. The others empty the window.
-  for (const [at, call] of calls.slice(1).entries())
+  for (const [at, call] of calls.slice(1).entries()) {
     call.respond({ code: at === 0 ? ResponseCode.SERVICE_NOT_AVAILABLE : ResponseCode.MESSAGE_ILLEGAL })
+  }
   expect(new Set(await Promise.all(waiting))).toEqual(new Set(['CLIENT_OVERLOADED']))
   await Promise.all(written)
 })

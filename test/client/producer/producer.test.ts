@@ -69,8 +69,9 @@ describe('send', () => {
     if (queue === undefined) throw new Error('no queue')
     expect((await producer.send({ topic: 'T', body: 'x', queue })).queue).toEqual(queue)
     const sharded = []
-    for (let n = 0; n < 4; n++)
+    for (let n = 0; n < 4; n++) {
       sharded.push((await producer.send({ topic: 'T', body: 'x', shardingKey: 'order 7' })).queue.queueId)
+    }
     expect(new Set(sharded).size).toBe(1)
   })
 

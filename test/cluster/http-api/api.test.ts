@@ -60,8 +60,9 @@ const applied = (topic: string, count: number): Promise<unknown> =>
 const bodies = ({ items }: { items: readonly { body: string }[] }): string => items.map(({ body }) => body).join('')
 
 test('creates, pages, changes and deletes topics', async () => {
-  for (const topic of ['page-a', 'page-b', 'page-c'])
+  for (const topic of ['page-a', 'page-b', 'page-c']) {
     await api.call('createTopic', { topic, queues: 2, permission: 'r' })
+  }
   expect(await api.status('createTopic', { topic: 'page-a' })).toBe(409)
   expect(await api.status('createTopic', { topic: 'bad name' })).toBe(400)
   expect(await api.call('listTopics', { search: 'PAGE-', offset: 1, limit: 1 })).toMatchObject({
@@ -160,8 +161,9 @@ test('scans bodies and properties with a filter, in steps', async () => {
   const times = { fromMs: items[2]?.storedAtMs, toMs: items[5]?.storedAtMs }
   expect(await scan({ topic, filter, ...times })).toMatchObject({ found: '35', scanned: 4 })
   const costly = [`$body CONTAINS '${'a'.repeat(251)}'`, `${"$body CONTAINS 'a' OR ".repeat(9)}FALSE`]
-  for (const invalid of ["$body LIKE '%6%'", 'TAGS =', ...costly])
+  for (const invalid of ["$body LIKE '%6%'", 'TAGS =', ...costly]) {
     expect(await api.status('scanMessages', { topic, filter: invalid })).toBe(400)
+  }
   // Read as a number with quadratic backtracking, this body would block the console for many minutes.
   await api.call('sendMessage', { topic, body: `${'1'.repeat(1_000_000)}x` })
   await applied(topic, 8)
@@ -193,11 +195,13 @@ test('scans for plain text in bodies, keys, tags and properties', async () => {
     [long]: '5',
     [`a${long}`]: '',
   }
-  for (const [text, found] of Object.entries(expected))
+  for (const [text, found] of Object.entries(expected)) {
     expect((await find(text)).map(({ body }) => body[0]).join(''), text).toBe(found)
+  }
   expect((await find('c-102')).map(({ excerpt }) => excerpt)).toEqual([messages[0]?.body, undefined, 'customer=c-102'])
-  for (const input of [{}, { text: 'a', filter: 'TRUE' }])
+  for (const input of [{}, { text: 'a', filter: 'TRUE' }]) {
     expect(await api.status('scanMessages', { topic, ...input })).toBe(400)
+  }
 })
 
 test('describes every setting', async () => {
@@ -272,9 +276,14 @@ test('charts, scans and drains a topic in two broker groups', async () => {
   ])
   await both.call('resetOffsets', { group, topic, to: 'last' })
   await expect.poll(latest, { timeout: 60_000 }).toMatchObject([{ lag: 0 }, { lag: 0, lagAgeMs: 0 }])
-  for (const { points } of [await both.call('getTopicSeries', { topic }), await both.call('getGroupSeries', { group })])
-    for (const rate of ['messagesInPerSecond', 'messagesOutPerSecond'])
+  for (const { points } of [
+    await both.call('getTopicSeries', { topic }),
+    await both.call('getGroupSeries', { group }),
+  ]) {
+    for (const rate of ['messagesInPerSecond', 'messagesOutPerSecond']) {
       expect(points).toContainEqual(expect.objectContaining({ [rate]: positive }))
+    }
+  }
   expect(await both.status('getGroupSeries', { group: 'missing' })).toBe(404)
   expect(await scan({ topic, filter: "$body <> 'c'", limit: 1 }, both)).toMatchObject({ found: 'abd', unavailable: [] })
   expect((await both.call('listMqttSessions', {})).total).toBe(0)
@@ -356,8 +365,9 @@ test('delivers a received message again unless it is acknowledged', async () => 
   const again = await receive(600_000)
   expect(again).toMatchObject({ topic, body: '0', deliveries: 1 })
   expect(await api.status('ackMessage', { topic, group, receipt: 'forged' })).toBe(400)
-  for (const wrong of [{ group: 'others' }, { topic: 'other' }])
+  for (const wrong of [{ group: 'others' }, { topic: 'other' }]) {
     expect(await api.status('ackMessage', { topic, group, receipt: again.receipt, ...wrong })).toBe(400)
+  }
   await api.call('ackMessage', { topic, group, receipt: again.receipt })
   expect((await api.call('receiveMessages', { topic, group })).items).toEqual([])
 })
@@ -394,8 +404,9 @@ test('moves a received message to the dead letters after retryMaxTimes redeliver
 test('rejects system properties and keys that would be split', async () => {
   const message = { topic: 'reserved', body: 'x' }
   await api.call('createTopic', { topic: message.topic })
-  for (const name of ['TRAN_MSG', 'UNIQ_KEY', 'DELAY'])
+  for (const name of ['TRAN_MSG', 'UNIQ_KEY', 'DELAY']) {
     expect(await api.status('sendMessage', { ...message, properties: { [name]: 'true' } })).toBe(400)
+  }
   expect(await api.status('sendMessage', { ...message, keys: ['a b'] })).toBe(400)
   await api.call('sendMessage', { ...message, properties: { IDEMPOTENCY_KEY: 'a', TRACE_CONTEXT: 'b', color: 'c' } })
 })

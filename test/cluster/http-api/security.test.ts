@@ -75,8 +75,9 @@ describe('with a cluster that has no authentication', () => {
 
   test('limits bodies, with and without a declared length', async () => {
     const request = { method: 'POST', path: `${API_BASE}/topics`, body: ' '.repeat(70_000) }
-    for (const headers of [json, { ...json, 'transfer-encoding': 'chunked' }])
+    for (const headers of [json, { ...json, 'transfer-encoding': 'chunked' }]) {
       expect((await raw(web.url, { ...request, headers })).status).toBe(413)
+    }
   })
 
   test('stops decompressing in a list of bodies that expand enormously', async () => {
@@ -102,8 +103,9 @@ describe('with a cluster that has no authentication', () => {
     expect(page.headers['content-security-policy']).toMatch(/default-src 'self'.*frame-ancestors 'none'/)
     expect((await raw(web.url, { path: '/assets/a.js' })).headers['cache-control']).toContain('immutable')
     expect((await raw(web.url, { path: '/assets/b.js' })).status).toBe(404)
-    for (const path of ['/../secret', '/%2e%2e/secret', '/assets/..%2f..%2fsecret', '/..%5csecret', '/%00'])
+    for (const path of ['/../secret', '/%2e%2e/secret', '/assets/..%2f..%2fsecret', '/..%5csecret', '/%00']) {
       expect((await raw(web.url, { path })).text).not.toBe('secret')
+    }
     expect((await raw(web.url, { path: `${API_BASE}/missing` })).headers['x-content-type-options']).toBe('nosniff')
   })
 
@@ -221,8 +223,9 @@ describe('with a secured cluster', () => {
 
   async function user(username: string, rules: Readonly<Record<string, string[]>>): Promise<Api> {
     await root.call('createUser', { username, password: 'user:secret' })
-    for (const [resource, actions] of Object.entries(rules))
+    for (const [resource, actions] of Object.entries(rules)) {
       await root.call('setAclRule', { username, resource, actions, decision: 'Allow' })
+    }
     return new Api(web, basic(username, 'user:secret'))
   }
 

@@ -54,8 +54,9 @@ test('lag counts the queues of a broker group in which the consumer group has no
   await until('the topic is routed', async () => (await admin.route('orders'))?.writeQueues.length === 4)
   const producer = opened(new Producer({ namesrv, group: 'shop' }))
   await producer.start()
-  for (const target of [queue('broker-a', 1), queue('broker-b', 0), queue('broker-b', 0), queue('broker-b', 1)])
+  for (const target of [queue('broker-a', 1), queue('broker-b', 0), queue('broker-b', 0), queue('broker-b', 1)]) {
     await producer.send({ topic: 'orders', body: 'x', queue: target })
+  }
   await new GroupOffsets(connection).commit('billing', { queue: queue('broker-a', 0), queueOffset: 0 })
 
   expect((await admin.groupStats('billing')).map(({ lag }) => lag)).toEqual([0, 1, 2, 1])

@@ -53,8 +53,9 @@ test('a node reports latencies, elections and rejections', async () => {
   )
 
   const runtime = await runtimeInfo(leaderOf(cluster))
-  for (const key of ['putLatency99', 'putLatency999', 'putMessageEntireTimeMax', 'getMessageEntireTimeMax'])
+  for (const key of ['putLatency99', 'putLatency999', 'putMessageEntireTimeMax', 'getMessageEntireTimeMax']) {
     expect(Number(runtime.get(key)), key).toBeGreaterThan(0)
+  }
   const distribution = runtime.get('putMessageDistributeTime')?.trim().split(' ') ?? []
   expect(distribution).toHaveLength(13)
   expect(distribution.reduce((sum, part) => sum + Number(part.split(':')[1]), 0)).toBe(5)

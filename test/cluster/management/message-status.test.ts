@@ -416,10 +416,12 @@ test('finds a dead letter in another broker group, and shows a tenant only its o
   const { messages } = await messageStatus(tenant, { key: 'k', maxCount: 5 })
   expect(messages).toMatchObject([{ topic: 'own', omittedGroups: 0, groups: [{ group: 'mine', state: 'consumed' }] }])
   expect((await messageStatus(tenant, { key: hidden.offsetMessageId, maxCount: 5 })).messages).toEqual([])
-  for (const query of [{ topic: 'secret' }, { group: 'theirs' }])
+  for (const query of [{ topic: 'secret' }, { group: 'theirs' }]) {
     await expect(messageStatus(tenant, { key: 'k', maxCount: 5, ...query })).rejects.toThrow(/no permission/)
-  for (const request of [{}, { group: 'theirs' }])
+  }
+  for (const request of [{}, { group: 'theirs' }]) {
     await expect(groups.call(A, 'getStuckQueues', { minMs: 0, ...request }, 'tenant')).rejects.toThrow(/no permission/)
+  }
   await groups.call(A, 'commitOffset', {
     topic: 'secret',
     group: 'mine',

@@ -187,8 +187,9 @@ describe.each([
     const attached = await new Client(cluster).receiver(source)
     await resize(broker, count)
     const sent = await send('new')
-    for (const inbox of [attached, await durable(connect())])
+    for (const inbox of [attached, await durable(connect())]) {
       expect(await inbox.take(sent.length)).toHaveLength(sent.length)
+    }
   })
 })
 

@@ -183,8 +183,9 @@ test('a compressed batch is subject to the rules of an uncompressed one', async 
     ),
   })
   const received: string[] = []
-  for await (const message of messages.range({ topic }))
+  for await (const message of messages.range({ topic })) {
     received.push(message.property('POP_CK') ?? message.body.toString())
+  }
   expect(received).toEqual(Array.from('abcdefgh', (id) => id.repeat(1_000)))
 })
 

@@ -53,8 +53,9 @@ async function fill(topic: string, ...bodies: string[]): Promise<void> {
 async function deadLetters(group: string): Promise<string[]> {
   using connection = new AdminConnection(access())
   const letters: string[] = []
-  for await (const { message } of new DeadLetters(connection, group).list())
+  for await (const { message } of new DeadLetters(connection, group).list()) {
     letters.push(`${message.body.toString()}/${message.reconsumeTimes}`)
+  }
   return letters
 }
 

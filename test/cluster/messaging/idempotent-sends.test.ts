@@ -113,8 +113,9 @@ describe('send ids', () => {
     const withId = (sendId: string) => send(leaderOf(cluster), { topic: 'plain', body: 'x', fields: { sendId } })
     await withId('p:1:1')
     expect(await withId('p:0:0')).toMatchObject({ code: ResponseCode.SYSTEM_ERROR, remark: /^UNKNOWN/ })
-    for (const sendId of ['p', 'p:1:2', 'p:-1:0', `${'p'.repeat(65)}:0:0`, `p:${'9'.repeat(16)}:0`])
+    for (const sendId of ['p', 'p:1:2', 'p:-1:0', `${'p'.repeat(65)}:0:0`, `p:${'9'.repeat(16)}:0`]) {
       expect(await withId(sendId)).toMatchObject({ code: ResponseCode.MESSAGE_ILLEGAL })
+    }
     expect(await count('plain')).toBe(1)
   })
 
@@ -185,8 +186,9 @@ describe('a deduplication window', () => {
       { ...message, properties: {} },
       { ...message, properties: {} },
     ]
-    for (const one of [...different, { ...message, topic: 'plain' }, { ...message, topic: 'plain' }])
+    for (const one of [...different, { ...message, topic: 'plain' }, { ...message, topic: 'plain' }]) {
       await send(leader, one)
+    }
     await vi.waitFor(
       async () => expect([await count('windowed'), await count('plain')]).toEqual([1 + different.length, 2]),
       PATIENT,

@@ -72,12 +72,13 @@ describe('with three nodes', () => {
       await using producer = new Producer({ ...options(), compression, ...PATIENT_SENDS })
       await producer.start()
       const padding = 'x'.repeat(compression === undefined ? 0 : 10_000)
-      for (const amount of [at, 100 + at, 10 + at])
+      for (const amount of [at, 100 + at, 10 + at]) {
         await producer.send({
           topic: 'orders',
           body: JSON.stringify({ amount, padding }),
           properties: { amount: `${amount}` },
         })
+      }
     }
   })
   afterAll(async () => {
@@ -88,8 +89,9 @@ describe('with three nodes', () => {
   test('filters pulls on every node, including compressed bodies, and only for its group', async () => {
     expect(await filters.set('pullers', LARGE)).toEqual(['broker-a'])
     await until('the filter is replicated', () => converged(cluster))
-    for (const [at, { address }] of cluster.nodes.entries())
+    for (const [at, { address }] of cluster.nodes.entries()) {
       expect(await pulled(address, 'pullers', at + 1)).toEqual(large)
+    }
     expect(await pulled(leaderOf(cluster).address, 'others')).toHaveLength(12)
   })
 
@@ -155,8 +157,9 @@ describe('with three nodes', () => {
       recursion: '(function f() { f() })()',
       exception: 'throw new Error("no")',
     }
-    for (const [group, code] of Object.entries(faults))
+    for (const [group, code] of Object.entries(faults)) {
       await filters.set(group, `(m) => { if (m.properties.amount === '11') { ${code} } return false }`)
+    }
     await filters.set('healthy', LARGE)
     const groups = [...Object.keys(faults), 'healthy']
     const results = await Promise.all(groups.map((group) => pulled(address, group)))

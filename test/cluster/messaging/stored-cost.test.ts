@@ -73,8 +73,9 @@ test('large zlib bodies reach a gRPC consumer intact', async () => {
   const topic = await servers.topic()
   const plain = Buffer.alloc(800_000, 'text')
   await store(topic, 6, compressBody(plain, 'zlib'), 'zlib')
-  for (const { body, systemProperties } of await receiveAll(servers.connect(), [topic, uniqueName('group')], 6))
+  for (const { body, systemProperties } of await receiveAll(servers.connect(), [topic, uniqueName('group')], 6)) {
     expect((systemProperties.bodyEncoding === 2 ? gunzipSync(body) : body).equals(plain)).toBe(true)
+  }
 })
 
 async function fill(topic: string, properties: string, bytes: number): Promise<{ stored: number; remark: string }> {

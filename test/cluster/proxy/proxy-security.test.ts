@@ -141,8 +141,9 @@ test("groups verify the client's own credentials and address", async () => {
   // Every call is verified, against the users of the cluster.
   const asRoot = { principal: await client.authenticate(signed(root), session), session }
   await callAsync(b, 'updateUser', asRoot, { username: 'app', password: 'another-secret' })
-  for (const group of [a, b])
+  for (const group of [a, b]) {
     await expect(callAsync(group, 'send', { principal, session }, message)).rejects.toMatchObject(unauthenticated)
+  }
   await callAsync(a, 'updateUser', asRoot, { username: 'app', password: app.secretKey })
 
   const { address } = await startProxy(namesrv, { authenticationEnabled: true, authorizationEnabled: true })
@@ -229,8 +230,9 @@ test("a node's own proxy port applies its users and ACLs", async () => {
     return (await client.invoke(`127.0.0.1:${port}`, request, PATIENT_MS)).code
   }
   expect(await send(root)).toBe(ResponseCode.SUCCESS)
-  for (const stranger of [undefined, app, { ...root, secretKey: 'wrong' }])
+  for (const stranger of [undefined, app, { ...root, secretKey: 'wrong' }]) {
     expect(await send(stranger)).toBe(ResponseCode.NO_PERMISSION)
+  }
 })
 
 test('a node and a proxy each enforce the connection quota of a user', async () => {

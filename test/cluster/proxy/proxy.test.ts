@@ -93,8 +93,9 @@ describe('remoting through a proxy', () => {
     const invoke = ({ address }: typeof first, code: number, header: object, body?: Buffer) =>
       client.invoke(address, { code, header: { ...queue, ...header }, body }, PATIENT_MS)
     const send = { producerGroup: 'p', defaultTopic: 'TBW102', defaultTopicQueueNums: 4, sysFlag: 0, flag: 0 }
-    for (const body of ['a', 'b'])
+    for (const body of ['a', 'b']) {
       await invoke(first, RequestCode.SEND_MESSAGE, { ...send, bornTimestamp: 0 }, Buffer.from(body))
+    }
     // An ordered queue delivers the next message only after the acknowledgement.
     const pop = { maxMsgNums: 1, invisibleTime: 600_000, pollTime: 0, bornTime: 0, initMode: 0, order: true }
     const popped = await invoke(first, RequestCode.POP_MESSAGE, pop)

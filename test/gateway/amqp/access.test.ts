@@ -47,8 +47,9 @@ test('Pub and Sub on the topic are enough, and required', async () => {
     () => reader.sender('open.orders'),
     () => reader.receiver('topic://closed'),
     () => reader.receiver({ address: '', dynamic: true }),
-  ])
+  ]) {
     await expect(refused()).rejects.toThrow('unauthorized-access')
+  }
   const relay = await writer.sender({})
   expect(await writer.transfer(relay, { to: 'closed', body: 1 })).toBe('amqp:unauthorized-access')
   expect(await writer.transfer(relay, { to: 'open', body: 1, user_id: 'root' })).toBe('amqp:unauthorized-access')

@@ -32,7 +32,8 @@ test('a leader kill keeps transactions whole, and frees the messages of its clie
   }
 
   const client = new Client(cluster, follower)
-  for (const queue of ['left', 'right'])
+  for (const queue of ['left', 'right']) {
     expect((await (await client.receiver(queue)).drain()).map(String).sort()).toEqual(all.toSorted())
+  }
   expect(await (await client.receiver('in')).drain()).toEqual([])
 })

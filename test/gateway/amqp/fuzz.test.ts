@@ -61,8 +61,9 @@ test('closes the connection that holds too much memory, and no other', async () 
   const hoarder = new RawClient(portOf(cluster))
   const inbox = await bystander.receiver(queue)
   const sender = await hoarder.attach(false, composite('target', queue))
-  for (let part = 0; part < 18; part++)
+  for (let part = 0; part < 18; part++) {
     hoarder.write(composite('transfer', sender, 0, Buffer.of(0), 0, false, true), Buffer.alloc(60_000))
+  }
   expect(await hoarder.closeCondition()).toBe('amqp:resource-limit-exceeded')
   await bystander.send(queue, 'alive')
   expect(bodies(await inbox.take(1))).toEqual(['alive'])
@@ -116,8 +117,9 @@ test('survives mutations of a valid conversation without an internal error', asy
     const frames = conversation.filter(() => random.integer(0, 30) > 0)
     frames.splice(random.integer(0, frames.length), 0, conversation[random.integer(0, 30)] ?? Buffer.alloc(0))
     const bytes = Buffer.concat([PREAMBLE, ...frames])
-    for (let count = random.integer(1, 3); count > 0; count--)
+    for (let count = random.integer(1, 3); count > 0; count--) {
       bytes[random.integer(0, bytes.length - 1)] = random.integer(0, 255)
+    }
     return bytes
   }
   for (let round = 0; round < ROUNDS; round += 20) {

@@ -133,8 +133,9 @@ export class RawClient {
       if (this.#input.length < size) return
       const bytes = this.#input.subarray(8, size)
       this.#input = this.#input.subarray(size)
-      for (const value of decode(bytes, 1))
+      for (const value of decode(bytes, 1)) {
         this.#frames.push({ fields: new Composite(value), payload: bytes.subarray(value.end) })
+      }
     }
   }
 }

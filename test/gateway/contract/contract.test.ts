@@ -183,8 +183,9 @@ describe.each([
       await pullAll(client, queue, 3)
       const popping = { ...queue, group: `${queue.group}-pop` }
       await client.createGroup(popping.group)
-      for (const { group: name } of [queue, popping])
+      for (const { group: name } of [queue, popping]) {
         await call('leader', 'setQuota', { type: 'group', name, bytesPerSecond: 1 })
+      }
       await replicated()
       expect(await client.pull(queue, 0)).toHaveLength(1)
       await expect(client.pull(queue, 1)).rejects.toMatchObject({ code: 'BROKER_BUSY' })

@@ -158,8 +158,9 @@ test.each(['queue', 'temporary queue'])(
       expect.soft(String(await read('shop', target)), name).not.toContain(SECRET)
     }
     await expect(amqp('shop').receiver(topic)).rejects.toThrow('unauthorized-access')
-    for (const name of Object.keys(routes).filter(isRouteName))
+    for (const name of Object.keys(routes).filter(isRouteName)) {
       expect.soft(await callRoute('shop', name, target, `JMS_Q_${topic}`), name).not.toContain(SECRET)
+    }
 
     const browser = await amqp('bank').receiver({ address: topic, distribution_mode: 'copy' })
     for (const own of [browser, inbox]) expect(String((await own.one()).message.body)).toContain(SECRET)
@@ -180,8 +181,9 @@ test("no filter, client id or protocol reaches another tenant's MQTT messages", 
   await bank.publish('bank/retained', SECRET, 1, { retain: true })
   await bank.subscribe('$share/same/bank/live')
   const shop = await connect('shop')
-  for (const filter of ['#', '+/+', 'bank/#', '$share/same/bank/live', '$share/shop/#', 'shop/../bank/#', 'shop/end'])
+  for (const filter of ['#', '+/+', 'bank/#', '$share/same/bank/live', '$share/shop/#', 'shop/../bank/#', 'shop/end']) {
     await shop.subscribe(filter)
+  }
   expect(await shop.publish('bank/live', 'forged')).toBe(0x87)
   await bank.publish('bank/live', SECRET)
   await shop.publish('shop/end', 'end')

@@ -59,8 +59,9 @@ async function startNode(brokerId: number, more: Readonly<Record<string, string 
 }
 
 async function configureTopics(messageType: 'NORMAL' | 'DELAY'): Promise<void> {
-  for (const topic of [TOPIC, MQTT_TOPIC])
+  for (const topic of [TOPIC, MQTT_TOPIC]) {
     await admin.createTopic({ topic, queues: 1, messageType, deduplicationWindowMs: 3_600_000 })
+  }
 }
 
 beforeAll(async () => {

@@ -37,8 +37,9 @@ function mutate(random: Random, value: unknown): unknown {
     const edited = value.replaceAll(/\d+/g, (digits) => (random.next() < 0.3 ? `${pick(random, NUMBERS)}` : digits))
     return random.next() < 0.5 ? edited : pick(random, TEXTS)
   }
-  if (Array.isArray(value))
+  if (Array.isArray(value)) {
     return (isChosen ? [...value, ...value] : value).flatMap((item) => mutate(random, item) ?? [])
+  }
   if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return value
   const fields = Object.entries(value).map(([name, field]) => [name, mutate(random, field)])
   return Object.fromEntries(fields.filter(([, field]) => field !== undefined))

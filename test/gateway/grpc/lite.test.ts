@@ -21,8 +21,9 @@ test('a simple consumer that names only the first queue is served by every group
   const client = servers.connect()
   const first = { messageQueue: { topic: { name: topic }, id: 0, broker: { name: 'broker-a' } }, batchSize: 2 }
   const keys = Array.from({ length: 12 }, (_, n) => `key-${n}`)
-  for (const key of keys)
+  for (const key of keys) {
     for (const body of [key, `next ${key}`]) await client.send(message(topic, body, { messageType: 5, liteTopic: key }))
+  }
 
   const received = []
   for (let poll = 0; poll < keys.length; poll++) {

@@ -33,8 +33,9 @@ async function remote(type?: string): Promise<readonly [topic: string, group: st
 }
 
 async function configure(groupName: string, settings: object): Promise<void> {
-  for (const { address } of servers.cluster.nodes)
+  for (const { address } of servers.cluster.nodes) {
     await sendRaw(address, 200, {}, JSON.stringify({ groupName, ...settings }))
+  }
 }
 
 describe('SendMessage', () => {

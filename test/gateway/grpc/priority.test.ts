@@ -75,8 +75,9 @@ describe('a send', () => {
     const valid = { topic, body: 'x', priority: 1 }
     const illegal = { code: 'CLIENT_MESSAGE_ILLEGAL' }
     const conflicts = [{ delayMs: 1 }, { shardingKey: 'k' }, { queue: { topic, brokerName, queueId: 0 } }]
-    for (const fields of [{ priority: -1 }, { priority: 0.5 }, { priority: 2 ** 31 }, ...conflicts])
+    for (const fields of [{ priority: -1 }, { priority: 0.5 }, { priority: 2 ** 31 }, ...conflicts]) {
       await expect(producer.send({ ...valid, ...fields })).rejects.toMatchObject(illegal)
+    }
     await expect(producer.sendBatch([valid, valid])).rejects.toMatchObject(illegal)
     const { namesrv } = servers.cluster
     const transactional = opened(new TransactionProducer({ namesrv, group: 't', check: () => 'commit' }))
@@ -176,7 +177,8 @@ describe('gRPC', () => {
     const normal = await servers.topic()
     const client = servers.connect()
     expect((await client.send(message(topic, 'x', { priority: -1 }))).code).toBe('BAD_REQUEST')
-    for (const one of [message(topic, 'x'), message(normal, 'x', { priority: 0 })])
+    for (const one of [message(topic, 'x'), message(normal, 'x', { priority: 0 })]) {
       expect((await client.send(one)).code).toBe('MESSAGE_PROPERTY_CONFLICT_WITH_TYPE')
+    }
   })
 })

@@ -139,8 +139,9 @@ test('reassembles messages wherever the frames divide them', async () => {
   const session = dial()
   for (const size of [1, 3, 6, bytes.length]) {
     const stream = open(session, 'Telemetry')
-    for (let at = 0; at < bytes.length; at += size)
+    for (let at = 0; at < bytes.length; at += size) {
       await new Promise((written) => stream.write(bytes.subarray(at, at + size), written))
+    }
     expect([await statusOf(stream.end()), received.splice(0)]).toEqual(['OK', messages])
   }
 })

@@ -194,8 +194,9 @@ test('survives mutated packets without affecting another client', async () => {
         Buffer.from(at === 0 ? upgrade : ''),
         ...packets.map((packet) => mqttPacket.generate(packet, { protocolVersion })),
       ])
-      for (let edits = random.integer(0, 3); edits > 0; edits--)
+      for (let edits = random.integer(0, 3); edits > 0; edits--) {
         bytes[random.integer(0, bytes.length - 1)] = random.integer(0, 255)
+      }
       const { socket, closed } = clients.open()
       socket.removeAllListeners('data').resume()
       const cut = random.integer(0, bytes.length)

@@ -198,9 +198,11 @@ test('delivers a message that it has no room to retain, and forgets the previous
   await old.publish('state', 'stale', 1, { retain: true })
   await watcher.subscribe('state', { rh: 2 })
   const codes = []
-  for (const client of [old, modern])
-    for (const qos of client === old ? ([0] as const) : ([0, 1, 2] as const))
+  for (const client of [old, modern]) {
+    for (const qos of client === old ? ([0] as const) : ([0, 1, 2] as const)) {
       codes.push(await client.publish('state', `${client.version}/${qos}`.padEnd(2_000), qos, { retain: true }))
+    }
+  }
   expect(codes).toEqual([0, 0, 0x97, 0x97])
   await old.publish('state', 'end')
   expect((await watcher.receiveUntil('end')).map((text) => text.trim())).toEqual(['4/0', '5/0', '5/1'])
@@ -237,8 +239,9 @@ test('abandoned sessions leave room for clean ones, and expire when the limit is
   let count = 0
   while (await abandon(`device-${count}`)) count++
   expect(count).toBeGreaterThan(20)
-  for (const client of [await clients.connect(), await clients.connect({}, 4)])
+  for (const client of [await clients.connect(), await clients.connect({}, 4)]) {
     expect(await client.subscribe('a/b')).toBe(2)
+  }
   expect(await abandon('device-0')).toBe(true)
 
   const admin = new Admin({ namesrv: cluster.namesrv })
@@ -266,8 +269,9 @@ test('authenticates users and applies their ACL', async () => {
   const ann = { username: 'ann', password: Buffer.from('ann-secret') }
   const superUser = { username: 'root', password: Buffer.from('root-secret') }
   // A follower learns of a new user a moment later.
-  for (const address of addressesOf(cluster))
+  for (const address of addressesOf(cluster)) {
     await expect.poll(async () => (await clients.open(5, address).connect(ann)).reasonCode, eventually).toBe(0)
+  }
 
   expect((await clients.open().connect()).reasonCode).toBe(0x86)
   expect((await clients.open(4).connect({ ...ann, clientId: 'x', password: Buffer.from('wrong') })).returnCode).toBe(4)
@@ -278,8 +282,9 @@ test('authenticates users and applies their ACL', async () => {
 
   const client = await clients.connect(ann)
   const granted = []
-  for (const filter of ['#', 'home/#', 'home/+/door', '$share/g/office', 'home/safe/door', 'home/hall/#'])
+  for (const filter of ['#', 'home/#', 'home/+/door', '$share/g/office', 'home/safe/door', 'home/hall/#']) {
     granted.push(await client.subscribe(filter))
+  }
   expect(granted).toEqual([0x87, 0x87, 0x87, 0x87, 0x87, 2])
   expect([await client.publish('home/safe/door', 'x', 2), await client.publish('home/hall/door', 'x')]).toEqual([
     0x87, 0,

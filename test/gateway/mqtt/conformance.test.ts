@@ -90,7 +90,7 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
       const client = await subscriber('order', { qos: 1 })
       const publisher = await clients.connect()
       const payloads = Array.from({ length: 900 }, (_, at) => String(at).padEnd(600))
-      for (const payload of [...payloads, 'end'])
+      for (const payload of [...payloads, 'end']) {
         publisher.send({
           cmd: 'publish',
           topic: 'order',
@@ -100,6 +100,7 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
           retain: false,
           dup: false,
         })
+      }
       for (let id = 1; id <= 901; id++) expect((await publisher.next('puback')).messageId).toBe(id)
       expect(await client.receiveUntil('end')).toEqual(payloads)
     })
@@ -111,8 +112,9 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
         ['r/a', '2'],
         ['r/b', '3'],
         ['r/b', ''],
-      ] as const)
+      ] as const) {
         await publisher.publish(topic, payload, 1, { retain: true })
+      }
       const client = await subscriber('r/#')
       await publisher.publish('r/c', '4', 1, { retain: true })
       expect([summary(await client.receive()), summary(await client.receive())]).toEqual([
@@ -187,8 +189,9 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
           ['done', 1],
           ['open', 1],
           ['received', 2],
-        ] as const)
+        ] as const) {
           await publisher.publish(topic, payload, qos)
+        }
         await first.receive()
         const open = await first.next('publish')
         const received = await first.next('publish')
@@ -232,8 +235,9 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
       // The will shows when the session has ended.
       const watcher = await subscriber('brief/will')
       const will = willOf('brief/will', { properties: { willDelayInterval: 600 } })
-      for (const messageExpiryInterval of [1, 600])
+      for (const messageExpiryInterval of [1, 600]) {
         await publisher.publish('expiry', `${messageExpiryInterval}`, 1, { properties: { messageExpiryInterval } })
+      }
       await publisher.publish('expiry/retained', 'x', 1, { retain: true, properties: { messageExpiryInterval: 1 } })
       ;(await clients.connect({ ...brief, will })).socket.destroy()
       await Promise.all([watcher.receive(), sleep(2_100)])

@@ -58,8 +58,9 @@ test('counts retained messages that wait for an acknowledgement against the buff
 
 test('counts topic aliases against the buffer limit', async () => {
   const client = await clients.connect()
-  for (let topicAlias = 1; topicAlias <= 20; topicAlias++)
+  for (let topicAlias = 1; topicAlias <= 20; topicAlias++) {
     client.send({ ...message, topic: 'a'.repeat(60_000), properties: { topicAlias } })
+  }
   expect((await client.next('disconnect')).reasonCode).toBe(0x97)
 })
 
@@ -95,8 +96,9 @@ test('counts unreleased QoS 2 packet ids against their owner’s budget', async 
   onTestFinished(() => small.close())
   const [address] = addressesOf(small)
   const client = await clients.connect({}, 5, address)
-  for (let count = 0; count < 1_024; count++)
+  for (let count = 0; count < 1_024; count++) {
     client.send({ ...message, topic: 't', qos: 2, messageId: client.packetId() })
+  }
   for (let count = 0; count < 1_024; count++) await client.next('pubrec')
   expect(await client.publish('t', 'x', 2)).toBe(0x97)
   await client.disconnect()

@@ -24,8 +24,9 @@ function watched(maxBytes: number): RawMqttClient {
   const client = clients.open()
   const reader = new FrameReader()
   client.socket.on('data', (chunk: Buffer) => {
-    for (const frame of reader.read(chunk, () => {}))
+    for (const frame of reader.read(chunk, () => {})) {
       if (frame.length > maxBytes) oversized.push(`${frame.toString('hex', 0, 16)} exceeds ${maxBytes}`)
+    }
   })
   return client
 }
@@ -37,8 +38,9 @@ async function limited(maximumPacketSize: number, { properties, ...options }: Co
 }
 
 test('CONNACK omits what is optional, and refuses a client that cannot receive the rest', async () => {
-  for (const limit of [5, 8, 10, 12, 13, 16])
+  for (const limit of [5, 8, 10, 12, 13, 16]) {
     expect((await limited(limit, { clientId: `c${limit}` })).connack.reasonCode).toBe(0)
+  }
   expect((await limited(13, { clientId: 'c' })).connack.properties).toMatchObject({ maximumPacketSize: 4_194_304 })
   expect((await limited(51)).connack.properties?.assignedClientIdentifier).toBeDefined()
   expect((await limited(50)).connack.reasonCode).toBe(0x95)
@@ -101,8 +103,9 @@ test('a shared message that is too large for one member goes to another', async 
   for (const member of [small, large]) await member.subscribe('$share/g/jobs', { qos: 1 })
   const payloads = Array.from({ length: 200 }, (_, at) => `${at} ${LARGE}`)
   const publisher = await clients.connect()
-  for (const payload of payloads)
+  for (const payload of payloads) {
     publisher.send({ cmd: 'publish', topic: 'jobs', payload, qos: 0, retain: false, dup: false })
+  }
   const received = new Set<string>()
   while (received.size < payloads.length) received.add(String((await large.receive()).payload))
   expect(received).toEqual(new Set(payloads))

@@ -29,8 +29,9 @@ async function leave(clientId: string, filters: readonly string[]): Promise<void
 }
 
 async function flood(client: RawMqttClient, count: number, topicOf: (at: number) => string): Promise<void> {
-  for (let at = 0; at < count; at++)
+  for (let at = 0; at < count; at++) {
     client.send({ cmd: 'publish', topic: topicOf(at), payload: 'noise', qos: 0, retain: false, dup: false })
+  }
   await client.publish('flushed', 'x')
 }
 

@@ -37,8 +37,9 @@ beforeAll(async () => {
   const access = new Access(connection)
   for (const [username, grants] of Object.entries(GRANTS)) {
     await access.createUser(username, { password })
-    for (const [resource, action, decision] of grants)
+    for (const [resource, action, decision] of grants) {
       await access.setAcl(username, [{ resource, actions: [action], sourceIps: [], decision }])
+    }
   }
   connection.close()
 })

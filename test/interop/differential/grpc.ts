@@ -130,8 +130,9 @@ class Script {
   /** Receives until `count` messages have arrived. */
   async received(name: string, count: number, receive: () => Promise<Outcome>): Promise<Delivered[]> {
     const messages: Delivered[] = []
-    for (let polls = 0; messages.length < count && polls < count + 4; polls++)
+    for (let polls = 0; messages.length < count && polls < count + 4; polls++) {
       messages.push(...(await receive()).messages)
+    }
     messages.sort((a, b) => a.body.compare(b.body))
     this.results.set(name, messages.map(messageText).join('\n'))
     return messages
@@ -347,8 +348,9 @@ async function consuming(script: Script, client: GrpcClient): Promise<void> {
 
 async function filters(script: Script, client: GrpcClient): Promise<void> {
   // "Aa" and "BB" have the same hash code.
-  for (const [at, tag] of ['Aa', 'BB', 'C', 'D'].entries())
+  for (const [at, tag] of ['Aa', 'BB', 'C', 'D'].entries()) {
     await client.send(fixed('filtered', tag, { tag }, { n: `${at}` }))
+  }
   for (const [group, filterExpression] of [
     ['tags', { type: 1, expression: 'Aa || C' }],
     ['sql', { type: 2, expression: 'n > 1' }],

@@ -30,8 +30,9 @@ await new Promise((resolve, reject) => {
         if (body === 'node-3' && message.deliveryAttempt === 1) return ConsumeResult.FAILURE
         if (message.deliveryAttempt > 1) redelivered++
         pushed.push({ body, tag: message.tag, key: message.keys[0] })
-        if (new Set(pushed.map((one) => one.body)).size === Number(count))
+        if (new Set(pushed.map((one) => one.body)).size === Number(count)) {
           setImmediate(() => consumer.shutdown().then(resolve, reject))
+        }
         return ConsumeResult.SUCCESS
       },
     },

@@ -40,9 +40,11 @@ await shared.subscribeLite('a')
 await shared.subscribeLite('b')
 await first.subscribeLite('x')
 await second.subscribeLite('x')
-for (let step = 0; step < Number(count); step++)
-  for (const liteTopic of ['a', 'b', 'c', 'x'])
+for (let step = 0; step < Number(count); step++) {
+  for (const liteTopic of ['a', 'b', 'c', 'x']) {
     await producer.send({ topic, liteTopic, body: Buffer.from(String(step)) })
+  }
+}
 for (let waitedMs = 0; lines.size < 7 * Number(count) && waitedMs < 100_000; waitedMs += 50) await sleep(50)
 // The acknowledgements follow the listener.
 await sleep(1_000)

@@ -71,8 +71,9 @@ async function runWithFault(
   const redelivered = received.length - new Set(received.map(({ body }) => body)).size
   context.note(`${acks.length} acknowledged, ${nacks.length} failed, ${redelivered} redelivered`)
   context.note(`longest gap ${sendGapMs} ms in sends, ${deliveryGapMs} ms in deliveries`)
-  for (const text of new Set(nacks.map(({ error }) => `${error?.class} ${error?.code}`)))
+  for (const text of new Set(nacks.map(({ error }) => `${error?.class} ${error?.code}`))) {
     context.note(`failed: ${text}`)
+  }
   const last = acks.at(-1)?.t ?? 0
   assert.ok(last > faultAtMs + (seconds - 1) * 1_000, 'sends succeed until the end of the run')
   return { acks, nacks, received, sendGapMs, deliveryGapMs }

@@ -157,8 +157,9 @@ async function throughStockProxy(context: Context, ...others: readonly (() => Pr
     const failures: string[] = []
     // One at a time: the Go SDK gives up on a route after 3 s, which a proxy that has just started can exceed on a busy
     // machine. The Java SDK is more patient, and warms the proxy up.
-    for (const [name, sdk] of available)
+    for (const [name, sdk] of available) {
       await checkSdk(context, sdk, proxy.endpoint).catch((error: unknown) => failures.push(`${name}: ${String(error)}`))
+    }
     for (const check of others) await check().catch((error: unknown) => failures.push(`mqadmin: ${String(error)}`))
     assert.equal(failures.length, 0, failures.join('\n'))
   } finally {

@@ -99,8 +99,9 @@ async function move(context: Context, { rocksDb, returns = false, ...options }: 
     assert.match(report, /^open transactions: 4$/m)
     context.note(report.match(/^pending .*/gm)?.join(', ') ?? '')
     for (const directory of directories) await migrate('Convert the store', directory)
-    for (const directory of directories)
+    for (const directory of directories) {
       nodes.push(spawnRaftmq(['broker', '-c', join(directory, 'broker-a.properties')]))
+    }
     const route = async (): Promise<string> =>
       (await sendRaw(namesrv, GET_ROUTEINFO_BY_TOPIC, { topic: topics.orders })).body.toString()
     const hasMaster = async (): Promise<boolean> => /[{,]"?0"?:"/.test(await route())

@@ -29,8 +29,9 @@ export const priority: readonly Scenario[] = [
       assert.deepEqual(queueIds, [1, 0, 3, 2, 3, 0, 2, 1])
       // Queues are built after the response to a send, in log order.
       const lastQueue = { topic, queueId: '1' }
-      while ((await sendRaw(leader, RequestCode.GET_MAX_OFFSET, lastQueue)).extFields?.['offset'] !== '2')
+      while ((await sendRaw(leader, RequestCode.GET_MAX_OFFSET, lastQueue)).extFields?.['offset'] !== '2') {
         await pause(100)
+      }
 
       const pop = async (): Promise<string> => {
         const selection = { consumerGroup: group, topic, queueId: '-1', maxMsgNums: '3', initMode: '0' }

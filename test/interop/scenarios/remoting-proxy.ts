@@ -79,7 +79,7 @@ async function exercise(context: Context, driver: Driver): Promise<void> {
   // The client alternates between queues, so some of each kind reach each group.
   const outcomes = { committed: ['COMMIT_MESSAGE', 'UNKNOW'], checked: ['UNKNOW', 'COMMIT_MESSAGE'] } as const
   for (const [body, [first, asked]] of Object.entries(outcomes)) {
-    for (let at = 0; at < shards; at++)
+    for (let at = 0; at < shards; at++) {
       await driver.call('transaction', {
         id: 'p',
         topic: halves,
@@ -87,6 +87,7 @@ async function exercise(context: Context, driver: Driver): Promise<void> {
         'prop.first': first,
         'prop.asked': asked,
       })
+    }
   }
 
   const distinct = (id: string): number =>
@@ -105,9 +106,10 @@ async function exercise(context: Context, driver: Driver): Promise<void> {
   context.note(`last delivery: ${expected.map(([id]) => `${id} ${lastMs(id)} ms`).join(', ')}`)
   assert.ok(driver.received('pop').every(({ properties }) => properties['POP_CK'] !== undefined))
   const steps = [...new Set(driver.received('ordered').map(({ body }) => Number(body?.split('-')[1])))]
-  for (let shard = 0; shard < shards; shard++)
+  for (let shard = 0; shard < shards; shard++) {
     assert.deepEqual(
       steps.filter((step) => step % shards === shard),
       [shard, shard + shards, shard + 2 * shards],
     )
+  }
 }

@@ -28,8 +28,9 @@ export const scriptFilters: readonly Scenario[] = [
         { body: `keep-compressed${padding}`, 'prop.amount': 500 },
         { body: 'endless', tags: 'loop' },
       ]
-      for (const message of messages)
+      for (const message of messages) {
         await driver.send('p', { topic, keys: message.body.replace(padding, ''), ...message })
+      }
       await driver.call('push', { id: 'c', group, topic })
       const keys = (): string[] => [...new Set(driver.received('c').map((message) => message.keys ?? ''))]
       await until('three messages', () => keys().length >= 3, keys)

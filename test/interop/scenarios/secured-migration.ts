@@ -28,8 +28,9 @@ async function send(namesrv: string, topic: string, count = 1, delayLevel?: numb
   try {
     await producer.start()
     let brokerName: string | undefined
-    for (let at = 0; at < count; at++)
-      ({ brokerName } = (await producer.send({ topic, body: `m${at}`, delayLevel })).queue)
+    for (let at = 0; at < count; at++) {
+      ;({ brokerName } = (await producer.send({ topic, body: `m${at}`, delayLevel })).queue)
+    }
     return brokerName
   } finally {
     await producer.close()

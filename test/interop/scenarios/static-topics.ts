@@ -58,8 +58,9 @@ async function exercise({ namesrv }: UpCluster, current: Driver, old: Driver): P
     const count = async (): Promise<boolean> => {
       const shown = await runRaftmq(['topic', 'show', topic, '--json', '-n', namesrv])
       found = {}
-      for (const { broker } of parseJson<{ queues: { broker: string }[] }>(shown).queues)
+      for (const { broker } of parseJson<{ queues: { broker: string }[] }>(shown).queues) {
         found[broker] = (found[broker] ?? 0) + 1
+      }
       return Object.entries(expected).every(([broker, queues]) => found[broker] === queues)
     }
     await until('the homes of the queues', count, () => found)
@@ -127,9 +128,11 @@ async function exercise({ namesrv }: UpCluster, current: Driver, old: Driver): P
     [...new Set(bodies)].filter(
       (body) => !body.startsWith('committed') && Number(body.split('-')[1]) % shards === shard,
     )
-  for (const driver of [current, old])
-    for (let shard = 0; shard < shards; shard++)
+  for (const driver of [current, old]) {
+    for (let shard = 0; shard < shards; shard++) {
       assert.deepEqual(ofShard(bodiesOf([driver, 'ordered']), shard), ofShard(sent, shard))
+    }
+  }
 
   const [status = '', progress = ''] = await mqadmin(`topicStatus -t ${topic}`, 'consumerProgress -g ordered')
   const ends = [...status.matchAll(/^__syslo__global__ +\d+ +0 +(\d+)/gm)].map(([, end]) => Number(end))

@@ -130,8 +130,9 @@ async function migrateThenSecure(context: Context): Promise<void> {
     await untilReceived(['in RocketMQ'])
 
     await hosts.run(create.replace('rocketmq-namesrv:9876', stock.namesrv))
-    for (const command of [rehearse, promote])
+    for (const command of [rehearse, promote]) {
       await assert.rejects(hosts.run(command), /--accept credentials[^]*--accept tls/)
+    }
     await stopApplication(before)
 
     await hosts.run(opening)

@@ -17,8 +17,8 @@ export async function untilCommitted(
     const query = { consumerGroup: group, topic, queueId: String(queueId), setZeroIfNotFound: 'false' }
     const { code, extFields } = await sendRaw(leader, 14, query)
     if (code === 0 && Number(extFields?.['offset']) >= least) queueId++
-    else if (performance.now() > deadline)
+    else if (performance.now() > deadline) {
       throw new Error(`queue ${queueId} has no committed offset of ${least} or more`)
-    else await pause(200)
+    } else await pause(200)
   }
 }

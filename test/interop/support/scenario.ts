@@ -38,8 +38,9 @@ export async function until(
 ): Promise<void> {
   const deadline = performance.now() + timeoutMs
   while (!(await condition())) {
-    if (performance.now() > deadline)
+    if (performance.now() > deadline) {
       throw new Error(`waited ${timeoutMs} ms for ${description}; found ${JSON.stringify(found())}`)
+    }
     await new Promise((resolve) => setTimeout(resolve, 100))
   }
 }

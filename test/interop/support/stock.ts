@@ -96,8 +96,9 @@ async function startServer(main: string, properties: readonly string[], options:
   const directory = temporaryDirectory('stock')
   mkdirSync(join(directory, 'conf'), { recursive: true })
   // 4.9 does not start without these files.
-  for (const name of ['broker', 'namesrv'])
+  for (const name of ['broker', 'namesrv']) {
     writeFileSync(join(directory, `conf/logback_${name}.xml`), '<configuration/>\n')
+  }
   const file = join(directory, 'server.properties')
   writeFileSync(file, `${properties.join('\n')}\n`)
   return launch(main, directory, options)
@@ -134,8 +135,9 @@ async function launch(main: string, directory: string, options: StockOptions): P
 /** Waits until the server is ready. The error includes its output. */
 async function started(server: Server, isReady: () => Promise<boolean>): Promise<void> {
   for (let i = 0; !(await isReady()); i++) {
-    if (i > 1_800 || server.child.exitCode !== null)
+    if (i > 1_800 || server.child.exitCode !== null) {
       throw new Error(`a stock server did not start:\n${server.output()}`)
+    }
     await new Promise((resolve) => setTimeout(resolve, 100))
   }
 }
@@ -219,8 +221,9 @@ async function startStockBroker(namesrv: string, options: StockOptions): Promise
     )
   }
   const allStarted = async (): Promise<void> => {
-    for (const { server, address } of brokers)
+    for (const { server, address } of brokers) {
       await started(server, async () => (await registered(namesrv, brokerName)).some((one) => one[1] === address))
+    }
     const { address } = await leader()
     if (topology !== 'sync-master-slave') return
     // A slave that registers before its master only finds it at its next registration. Until then, sends get

@@ -138,8 +138,9 @@ async function common(client: Client): Promise<void> {
     ['orders', 0, 15],
     ['orders', 1, 20],
     ['idle', 0, 3],
-  ] as const)
+  ] as const) {
     await client.call(RequestCode.UPDATE_CONSUMER_OFFSET, { consumerGroup: 'billing', topic, queueId, commitOffset })
+  }
 
   for (const topic of ['deleted', 'recreated']) {
     await client.topic(topic, 2)
@@ -208,8 +209,9 @@ async function release5(client: Client): Promise<void> {
 
 async function compacted(client: Client): Promise<void> {
   await client.topic('prices', 1, '+cleanup.policy=COMPACTION')
-  for (let at = 0; at < 60; at++)
+  for (let at = 0; at < 60; at++) {
     await client.send('prices', `price ${at}`.padEnd(300), { KEYS: at < 3 ? `rare-${at}` : `key-${at % 4}` })
+  }
 }
 
 /** What cannot be migrated, and a light message queue. */

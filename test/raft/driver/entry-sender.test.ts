@@ -12,8 +12,9 @@ test('warns once per follower when opening a snapshot keeps failing', async () =
   node.elect()
   node.core.logCompacted({ index: 3, term: 1 })
   const leader = present(node.core.leaderState, 'a leader')
-  for (const heartbeat of ofType(node.wait(100), 'heartbeat'))
+  for (const heartbeat of ofType(node.wait(100), 'heartbeat')) {
     node.replyToHeartbeat(heartbeat.to, heartbeat, { unrepairableIndex: 1 })
+  }
   const warnings: string[] = []
   let opened = 0
   const sender = new EntrySender({

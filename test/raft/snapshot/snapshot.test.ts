@@ -132,8 +132,9 @@ describe('SnapshotReceiver', () => {
     }
     subject.receive(chunk(0, { session: 2 }), [bytes(0, 4)])
     await settle()
-    for (const late of [append, { ...append, session: 1 }, { ...append, from: 'c', session: 3 }])
+    for (const late of [append, { ...append, session: 1 }, { ...append, from: 'c', session: 3 }]) {
       subject.abortIfSuperseded(late)
+    }
     await settle()
     expect(subject.isActive).toBe(true)
     subject.abortIfSuperseded({ ...append, session: 3 })

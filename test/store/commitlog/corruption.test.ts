@@ -44,9 +44,9 @@ async function checkReads(log: CommitLog, frames: readonly Buffer[]): Promise<nu
   for (const frame of frames) {
     const index = frameIndex(frame, 0)
     const read = await outcome(async () => log.read(index, index, 1))
-    if (read.code === undefined)
+    if (read.code === undefined) {
       expect(Buffer.concat(read.value?.bytes ?? []).equals(frame), `entry ${index}`).toBe(true)
-    else expect(read.code).toBe('STORE_CORRUPT')
+    } else expect(read.code).toBe('STORE_CORRUPT')
     const at = await outcome(async () => log.frameAt(frameOffset(frame, 0) + frame.length - 1))
     expect(at.code).toBe(read.code)
     if (at.code === undefined) expect(at.value?.equals(frame), `frame of entry ${index}`).toBe(true)

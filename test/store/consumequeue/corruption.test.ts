@@ -72,8 +72,9 @@ describe('a corrupt page', () => {
 
   test('header does not affect searches by time', async () => {
     const harness = await coldStore(1200)
-    for (let page = 0; page < 4; page++)
+    for (let page = 0; page < 4; page++) {
       harness.disk.inode('/derived/pages/00000000.pages').bytes.fill(0, page * 4096, page * 4096 + 32)
+    }
     await expectEqualToModel(harness)
   })
 })
@@ -357,8 +358,9 @@ describe('records by offset', () => {
     fill(harness, 10)
     const message = harness.modelQueue('a', 0).messages[2]
     expect(message === undefined ? undefined : await harness.store.recordAt(message.offset)).toEqual(message?.record)
-    for (const wrong of [1, 57, 58, -5, 1e12, harness.log.endOffset])
+    for (const wrong of [1, 57, 58, -5, 1e12, harness.log.endOffset]) {
       expect(await harness.store.recordAt(wrong)).toBeUndefined()
+    }
     const uncommitted = harness.log.endOffset + 56
     harness.log.append([], [])
     expect(await harness.store.recordAt(uncommitted)).toBeUndefined()
@@ -393,8 +395,9 @@ async function corruptStore(...indexes: readonly number[]): Promise<StoreHarness
   const read = log.frameAt.bind(log)
   log.frameAt = async (offset) => {
     const frame = await read(offset)
-    if (frame !== undefined && corruptFrames.includes(frame))
+    if (frame !== undefined && corruptFrames.includes(frame)) {
       throw storeErrors.create('STORE_CORRUPT', 'corrupt on disk')
+    }
     return frame
   }
   return harness

@@ -11,10 +11,12 @@ function directories(): readonly [own: string, log: string] {
   const root = temporaryDirectory()
   const dataDirectory = join(root, 'store')
   const log = join(root, 'log')
-  for (const directory of [dataDirectory, log, join(dataDirectory, 'tables'), join(dataDirectory, 'lost')])
+  for (const directory of [dataDirectory, log, join(dataDirectory, 'tables'), join(dataDirectory, 'lost')]) {
     mkdirSync(directory)
-  for (const file of ['lock', 'identity', 'early', 'tables/000005.ldb', 'lost/x.frames'])
+  }
+  for (const file of ['lock', 'identity', 'early', 'tables/000005.ldb', 'lost/x.frames']) {
     writeFileSync(join(dataDirectory, file), '')
+  }
   writeFileSync(join(log, '0'.repeat(20)), '')
   return [dataDirectory, log]
 }

@@ -35,8 +35,9 @@ async function save(index: KeyIndex, parts: Buffer[], isFullRecord: boolean): Pr
 
 async function offsets(index: KeyIndex, key: string, beginMs = 0): Promise<number[]> {
   const found: number[] = []
-  for await (const offset of index.find(javaHashCode(key), (block) => block.maxTimestampMs >= beginMs))
+  for await (const offset of index.find(javaHashCode(key), (block) => block.maxTimestampMs >= beginMs)) {
     found.push(offset)
+  }
   return found
 }
 
@@ -69,8 +70,9 @@ describe('the key index', () => {
     const index = await open(new FaultyFileSystem())
     let offset = 0
     const fill = (blocks: number, key: string): void => {
-      for (let i = 0; i < blocks * BLOCK_ENTRIES; i++)
+      for (let i = 0; i < blocks * BLOCK_ENTRIES; i++) {
         index.add(i % BLOCK_ENTRIES === 0 ? javaHashCode(key) : 1, ++offset, 0)
+      }
     }
     fill(4, 'wanted')
     const found: number[] = []

@@ -70,11 +70,13 @@ describe('logical queues', () => {
           random.integer(0, 2),
         )
       })
-      for (const name of specs.flatMap(({ names = [] }) => names))
+      for (const name of specs.flatMap(({ names = [] }) => names)) {
         expect(harness.store.nextQueueOffset(name, 0)).toBeGreaterThanOrEqual(ends.get(name) ?? 0)
+      }
       harness.send(...specs)
-      for (const name of specs.flatMap(({ names = [] }) => names))
+      for (const name of specs.flatMap(({ names = [] }) => names)) {
         ends.set(name, harness.store.nextQueueOffset(name, 0))
+      }
       const action = random.integer(0, 29)
       if (action < 14) await harness.store.checkpoint()
       else if (action < 18) {
@@ -108,8 +110,9 @@ describe('logical queues', () => {
     expect((await harness.disk.readdir('/derived/keys')).length).toBeLessThan(14)
     expect((await harness.store.stats()).keyIndexBytes).toBeLessThan(2_000_000)
     const model = modelOf(harness)
-    for (const name of [key('k0'), key('k500'), key('k999')])
+    for (const name of [key('k0'), key('k500'), key('k999')]) {
       expect(await readAll(harness, name)).toEqual(model.get(name))
+    }
   })
 
   test('forgets the keys whose messages a floor hides, and continues above their offsets', async () => {

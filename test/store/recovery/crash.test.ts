@@ -201,8 +201,9 @@ async function checkRecovered(node: OpenedNode, model: Model): Promise<Buffer[]>
       kept.every((frame, at) => state[start.index + at]?.equals(frame) === true),
   )
   const fullLog = [...(dropped ?? model.current).slice(0, start.index), ...kept]
-  if (!model.allows(fullLog))
+  if (!model.allows(fullLog)) {
     expect(describeFrames(fullLog)).toEqual(model.states.slice(model.stable).map(describeFrames))
+  }
   expect(start.term).toBe(start.index === 0 ? 0 : frameTerm(fullLog[start.index - 1] ?? Buffer.alloc(0), 0))
   const terms = runs.flatMap((termRun) => Array.from({ length: termRun.last - termRun.first + 1 }, () => termRun.term))
   expect(terms).toEqual(kept.map((frame) => frameTerm(frame, 0)))

@@ -27,8 +27,9 @@ afterEach(async () => {
 /** A leader whose log was compacted by retention. */
 async function leader(): Promise<{ harness: StoreHarness; topics: PlainTable }> {
   const harness = await StoreHarness.create()
-  for (let i = 0; i < 2000; i++)
+  for (let i = 0; i < 2000; i++) {
     harness.send({ topic: i % 10 === 0 ? 'b' : 'a', queueId: i % 3, tag: 'red', keys: [`k${i % 9}`] })
+  }
   for (let i = 0; i < 30; i++) harness.send({ topic: 'c', queueId: 0 })
   await harness.moveStart(0.99)
   const topics = new PlainTable('topics')
@@ -186,8 +187,9 @@ describe('a snapshot for a follower behind the log start', () => {
       const disk = new FaultyFileSystem()
       await disk.mkdir('/node')
       const bytes = Buffer.from(original)
-      if (i % 2 === 0)
+      if (i % 2 === 0) {
         bytes.writeUInt8((bytes[random.integer(0, bytes.length - 1)] ?? 0) ^ 1, random.integer(0, bytes.length - 1))
+      }
       const sent = i % 2 === 0 ? bytes : bytes.subarray(0, random.integer(0, bytes.length - 1))
       if (sent.equals(original)) continue
       const code = await stageSnapshot(disk, '/node/reset', [sent]).catch(errorCode)

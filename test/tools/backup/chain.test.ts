@@ -105,8 +105,9 @@ property.prop([runs, fc.nat(140)], { numRuns: 300 })(
       expect(chains.flatMap(gapsOf)).toEqual([])
     }
     expect(outcome(chains)).toEqual(outcome(before))
-    for (let timeMs = START_MS + cutoffMs; timeMs < START_MS + 130; timeMs++)
+    for (let timeMs = START_MS + cutoffMs; timeMs < START_MS + 130; timeMs++) {
       expect(outcome(chains, timeMs)).toEqual(outcome(before, timeMs))
+    }
   },
 )
 

@@ -54,8 +54,9 @@ test('a group at new addresses takes its members from the files', () => {
 })
 
 test('a removed member is refused, and a partly new file needs a choice', () => {
-  for (const requested of [undefined, 'log'] as const)
+  for (const requested of [undefined, 'log'] as const) {
     expect(() => choose('n1', ORIGINAL, requested)).toThrow('n1 is not among')
+  }
   expect(() => choose('n3', 'n0-a:1;n3-new:1')).toThrow('--members log')
   const peers = 'n0-a:1;n7-new:1'
   expect(() => choose('n0', peers)).toThrow('--members log')

@@ -87,8 +87,9 @@ test('the default mode survives every fault, and async replication loses message
   await succeed('PUT', '/brokers/broker-a/mode', { flush: 'sync', replication: 'sync' })
   await succeed('POST', '/chaos/load', { messagesPerSecond: 100 })
   await moreVerified()
-  for (const node of ['n0', 'n1'])
+  for (const node of ['n0', 'n1']) {
     await succeed('POST', '/chaos/faults', { fault: 'isolate', node, durationMs: 60_000 })
+  }
   await until(({ counts }) => counts.failed > counts.sent / 2)
   expect((await finish()).verdict).toMatchObject({ safety: { status: 'passed' }, recovery: { status: 'failed' } })
 

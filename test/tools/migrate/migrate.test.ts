@@ -75,8 +75,9 @@ function written(messages: Iterable<StockMessage>, recordedMs = Date.now()): Sou
 }
 
 function* load(count: number, storeTimestampMs = Date.now()): Generator<StockMessage> {
-  for (let at = 0; at < count; at++)
+  for (let at = 0; at < count; at++) {
     yield { topic: 'load', queueId: at % 3, storeTimestampMs, body: Buffer.from(String(at).padEnd(1_024)) }
+  }
 }
 
 describe('a real store', () => {
@@ -223,8 +224,9 @@ describe('a real store', () => {
   test('finds the same pending messages in the log alone, if the progress files are stale', async () => {
     const source = recorded('5.5-master')
     const node = await Node.master()
-    for (const name of readdirSync(join(source.store, 'config')))
+    for (const name of readdirSync(join(source.store, 'config'))) {
       if (/^(?:timercheck|delayOffset|consumerOffset)/.test(name)) rmSync(join(source.store, 'config', name))
+    }
     expect((await node.migrate(source)).counts).toMatchObject({ delayed: 2, timers: 1, transactions: 1 })
   })
 })
@@ -458,8 +460,9 @@ describe('the destination', () => {
     const { error } = await node.run(source, [], at).finally(() => spy.mockRestore())
     expect(error).toContain('repeat the command')
     await expect(node.start(source.recordedMs)).rejects.toMatchObject({ code: 'STORE_MIGRATION_INCOMPLETE' })
-    for (const args of [['--dry-run'], []])
+    for (const args of [['--dry-run'], []]) {
       expect((await node.run(written(load(5)), args)).error).toContain('interrupted migration with another source')
+    }
     const { resumedBytes, counts } = await node.migrate(source)
     expect([resumedBytes > 8e6, counts.messages]).toEqual([true, 12_000])
     await node.start(source.recordedMs)

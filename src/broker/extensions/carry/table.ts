@@ -127,9 +127,11 @@ export class CarriedTable extends PageTable<QueueRow, CarriedPage> implements Re
   logicalQueuesRemoved(queues: LogicalQueueEnds): void {
     const ends = new Map(queues)
     const pages = new Map<CarriedPage, Queue>()
-    for (const name of ends.keys())
-      for (const entry of this.listed.get(name) ?? [])
+    for (const name of ends.keys()) {
+      for (const entry of this.listed.get(name) ?? []) {
         pages.set(present(this.pageFrom(entry, entry.inParent), 'the page of a listing'), entry)
+      }
+    }
     for (const [page, queue] of pages) {
       const listings = page.listings.filter(([name, queueOffset]) => queueOffset >= (ends.get(name) ?? 0))
       this.#setPage(queue, { from: page.first, next: page.last + 1 }, { ...page, listings })

@@ -252,8 +252,9 @@ export class CarryWriter implements Carrier {
   }
 
   #isDue(page: CarriedPage, { held, plan, logFrom, logTo }: Job): boolean {
-    if (page.offset < plan.before || (page.last >= logFrom && logFrom < logTo) || this.#isPurged(held, page))
+    if (page.offset < plan.before || (page.last >= logFrom && logFrom < logTo) || this.#isPurged(held, page)) {
       return true
+    }
     return page.agesFromMs < plan.expiredMs && held.nextCandidate(page.first) > page.last
   }
 
@@ -326,8 +327,9 @@ export class CarryWriter implements Carrier {
   /** Resolves with the version of the queue's row, which is added if necessary. */
   async #open(queue: Queue): Promise<string | undefined> {
     const { carriedTable, uniqueId } = this.#deps
-    if (carriedTable.queue(queue) === undefined)
+    if (carriedTable.queue(queue) === undefined) {
       await this.#propose(carryCommands.open(queue.topic, queue.queueId, uniqueId()))
+    }
     return carriedTable.queue(queue)?.version
   }
 

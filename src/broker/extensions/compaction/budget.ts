@@ -141,8 +141,9 @@ export class CompactionBudget {
         account,
         sumOf([...queues.values(), ...pending.values(), account.admittedBytes], (bytes) => bytes),
       )
-      if (this.isNearlyFull(topic))
+      if (this.isNearlyFull(topic)) {
         for (const queueId of isFull ? queues.keys() : grown) urgent.push({ topic, queueId })
+      }
     }
     return urgent
   }

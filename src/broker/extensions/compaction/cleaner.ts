@@ -172,8 +172,9 @@ export class Cleaner {
     const { compactionTable, store, rewriter } = this.#deps
     const min = store.queueBounds(queue.topic, queue.queueId)?.min ?? 0
     const hidden = compactionTable.pages(queue).findLast(({ last }) => last < min)
-    if (hidden !== undefined)
+    if (hidden !== undefined) {
       await rewriter.rewrite(queue, rewriter.rowOf(queue).epoch, { from: 0, to: hidden.last + 1 })
+    }
   }
 
   /** Resolves with the queue offset up to which the queue is clean. */

@@ -73,13 +73,15 @@ export const compactionFeature = defineFeature({
       const { cleaner } = deps.compaction
       await leadership.readBarrier()
       if (!topics.has(topic)) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic ${topic} does not exist`)
-      if (!compactionTable.isCompacted(topic))
+      if (!compactionTable.isCompacted(topic)) {
         throw brokerError('BROKER_INVALID_PARAMETER', `topic ${topic} does not have ${CLEANUP_POLICY}=COMPACTION`)
-      if (deps.retention.rejectsSends)
+      }
+      if (deps.retention.rejectsSends) {
         throw brokerError(
           'BROKER_DISK_FULL',
           'compaction needs disk space before it frees any, and there is none; free disk space and try again',
         )
+      }
       const spend = workMeter(deps.clock)
       let pendingQueues = 0
       let messages = 0
@@ -101,9 +103,11 @@ export const compactionFeature = defineFeature({
   }),
   remains(deps) {
     const counts = new Map<string, number>()
-    for (const queue of deps.compaction.rewriter.queues())
-      if (!deps.queueLocations.isStatic(queue.topic))
+    for (const queue of deps.compaction.rewriter.queues()) {
+      if (!deps.queueLocations.isStatic(queue.topic)) {
         counts.set(queue.topic, (counts.get(queue.topic) ?? 0) + messagesOf(deps, queue))
+      }
+    }
     return Array.from(counts, ([name, count]) => {
       const remedy = `they never expire: make the topic static, so that its queues move (raftmq topic set ${commandWord(name)} --static), or delete it`
       return { kind: 'compacted messages', name, count, remedy }

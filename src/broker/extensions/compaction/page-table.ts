@@ -70,8 +70,9 @@ export abstract class PageTable<QueueRow extends object, PageRow extends Page> e
   override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     super.load(rows)
     this.#pages.clear()
-    for (const [key, row] of this.stored.entries())
+    for (const [key, row] of this.stored.entries()) {
       if (this.#isPage(row)) this.#pagesOf(key.slice(0, key.lastIndexOf('@'))).push(row)
+    }
     for (const pages of this.#pages.values()) pages.sort((a, b) => a.first - b.first)
   }
 

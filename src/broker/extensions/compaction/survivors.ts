@@ -88,8 +88,9 @@ export abstract class PageReader implements Omit<OlderMessages, 'keeps' | 'minQu
       const page = pages.find(({ last, latestMs }) => last >= from && latestMs >= timestampMs)
       if (page === undefined || page.first >= range.end) return void this.#requireComplete(range)
       const found = await this.#withPage({ ...range, from: Math.max(from, page.first) }, (frame, start) => {
-        for (let at = start; at < frame.length; at += recordSize(frame, at))
+        for (let at = start; at < frame.length; at += recordSize(frame, at)) {
           if (recordStoreTimestampMs(frame, at) >= timestampMs) return recordQueueOffset(frame, at)
+        }
         return undefined
       })
       if (found !== undefined) return found
@@ -110,8 +111,9 @@ export abstract class PageReader implements Omit<OlderMessages, 'keeps' | 'minQu
   /** A page that `range` covers in part may be counted in full. */
   count({ from, end, ...queue }: QueueRange): number {
     let total = 0
-    for (const { first, last, count } of this.#table.pages(queue))
+    for (const { first, last, count } of this.#table.pages(queue)) {
       total += Math.max(0, Math.min(count, Math.min(last + 1, end) - Math.max(first, from)))
+    }
     return total
   }
 
@@ -158,8 +160,9 @@ export abstract class PageReader implements Omit<OlderMessages, 'keeps' | 'minQu
     if (frame !== undefined && frame !== NO_FRAME) return this.restored(frame)
     if (this.#table.pageFrom(queue, page.first) !== page) return undefined
     if (frame === undefined && !leadership.isReady) throw catchingUp(queue)
-    if (!this.#reportedLost.has(page))
+    if (!this.#reportedLost.has(page)) {
       corruptMessages.recordSkipped(queue.topic, { queueId: queue.queueId, queueOffset: page.first }, page.count)
+    }
     this.#reportedLost.add(page)
     return NO_FRAME
   }

@@ -59,14 +59,16 @@ export function groupHandlers(deps: GroupHandlersDeps) {
       const before = await currentRemains()
       if (!close || before.length > 0) return before
       if (cluster.ownState !== 'draining') await cluster.sync()
-      if (cluster.ownState !== 'draining')
+      if (cluster.ownState !== 'draining') {
         throw brokerError('BROKER_ILLEGAL_OPERATION', `${identity.brokerName} is not draining`)
+      }
       await proposals.command(drainCommands.close())
       // A command can overtake sends that were admitted before it. Wait for those sends, and then propose the command
       // again: it now follows them in the log, so they are applied when it resolves.
       for (let polls = 0; deps.admission.count > 0; polls++) {
-        if (polls === IDLE_POLLS)
+        if (polls === IDLE_POLLS) {
           throw brokerError('BROKER_BUSY', `${deps.admission.count} sends are still in flight; try again`)
+        }
         await sleep(clock, IDLE_POLL_MS)
       }
       await proposals.command(drainCommands.close())

@@ -53,8 +53,9 @@ export class DrainGuard {
   refusal(topic: string | undefined): Error | undefined {
     const { cluster, drainTable, identity } = this.#deps
     if (!this.isActive) return undefined
-    if (!drainTable.isClosed && cluster.ownState !== 'removed' && (topic === undefined || !this.covers(topic)))
+    if (!drainTable.isClosed && cluster.ownState !== 'removed' && (topic === undefined || !this.covers(topic))) {
       return undefined
+    }
     const message = `broker group ${identity.brokerName} ${IS_DRAINING}; send to another group`
     return withoutStack(() => brokerError('BROKER_DRAINING', message))
   }

@@ -76,8 +76,9 @@ export class MovedTimers implements TimerLocator {
     if (isRecalled || target.dueMs > drainTable.movedUntilMs) return isRecalled
     const isShipped = outbox.watchShipping()
     for (let waitedMs = 0; !isShipped(); waitedMs += POLL_MS) {
-      if (waitedMs >= ASK_TIMEOUT_MS)
+      if (waitedMs >= ASK_TIMEOUT_MS) {
         throw brokerError('BROKER_BUSY', 'moved messages have not arrived yet; repeat the recall')
+      }
       await sleep(clock, POLL_MS)
     }
     return false

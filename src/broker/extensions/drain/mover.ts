@@ -136,8 +136,9 @@ export class Mover {
         // A message whose topic has been deleted is dropped, as it would be when it is due. A topic that has moved to
         // another group is not deleted.
         if (destination === undefined) return undefined
-        if (!topics.has(destination.topic) && messageHomes.homeOf({ ...message, ...destination }) === undefined)
+        if (!topics.has(destination.topic) && messageHomes.homeOf({ ...message, ...destination }) === undefined) {
           return undefined
+        }
         const target = dueMsOf(message) < clock.nowMs() + SOON_MS ? undefined : this.#targetOf(message, destination)
         if (target !== undefined && outbox.backlogOf(target) >= BACKLOG_MAX) skipped.add(target)
         if (target === undefined || skipped.has(target)) {

@@ -64,8 +64,9 @@ export function stateHandlers(deps: StateHandlersDeps) {
   }
 
   async function setState(name: string, state: BrokerGroupState, from: BrokerGroupState[]): Promise<void> {
-    if (!(await proposals.command(brokerGroupCommands.setState(name, state, from))))
+    if (!(await proposals.command(brokerGroupCommands.setState(name, state, from)))) {
       throw refused(`${name} is ${stateOf(name)}, not ${from.join(' or ')}`)
+    }
   }
 
   /** Calls a slow operation. A cheap call comes first, so that a group that is down fails within the usual timeout. */
@@ -90,34 +91,38 @@ export function stateHandlers(deps: StateHandlersDeps) {
     const plan = await inspect(name, drainOperations.planDrainAmong, { active }).catch(errorMessage)
     const { soleTopics = [], orderedTopics = [], unreachable = [] } = typeof plan === 'string' ? {} : plan
     const obstacles: (readonly [problem: string, remedy: string])[] = []
-    if (active.length === 0)
+    if (active.length === 0) {
       obstacles.push([`${name} is the last active group, so sends will fail`, 'add a group first'])
-    else if (typeof plan === 'string') obstacles.push([`${name} did not respond: ${plan}`, 'start it first'])
+    } else if (typeof plan === 'string') obstacles.push([`${name} did not respond: ${plan}`, 'start it first'])
     else if (soleTopics.length > 0 && !(createsTopics && unreachable.length < active.length)) {
       const down = unreachable.length === 0 ? '' : ` (${listed(unreachable)} did not respond)`
       const problem = `no other active group has these topics${down}, so sends to them will fail: ${listed(soleTopics)}`
       obstacles.push([problem, 'create them on another group, or use --create-topics'])
     }
     const [obstacle] = obstacles
-    if (obstacle !== undefined && state === 'active' && !force)
+    if (obstacle !== undefined && state === 'active' && !force) {
       throw refused(`cannot drain ${name}: ${obstacle[0]}; ${obstacle[1]}, or drain anyway with --force`)
+    }
     const warnings = obstacles.map(([problem]) => problem)
-    if (orderedTopics.length > 0)
+    if (orderedTopics.length > 0) {
       warnings.push(
         `the keys of these ordered topics map to other queues during the drain, so a new message can overtake an unread one: ${listed(orderedTopics)}; to prevent that, stop their producers until their consumers have caught up`,
       )
+    }
     return { warnings }
   }
 
   async function remove(name: string, force: boolean, isDryRun: boolean): Promise<readonly Remainder[]> {
     const state = stateOf(name)
     if (state === 'removed') return []
-    if (name === cluster.metadataGroup)
+    if (name === cluster.metadataGroup) {
       throw refused(
         `cannot remove ${name}: it holds the cluster metadata; drain it, or run raftmq cluster move-metadata --to-broker GROUP`,
       )
-    if (state === 'active' && !force)
+    }
+    if (state === 'active' && !force) {
       throw refused(`cannot remove ${name}: it is active; first run raftmq cluster drain ${name}`)
+    }
     // A joining group has taken no traffic.
     const lost = state === 'joining' ? [] : await (force ? contentsOf(name) : close(name, isDryRun))
     if (!isDryRun) await setState(name, 'removed', [state])

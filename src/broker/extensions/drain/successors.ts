@@ -77,8 +77,9 @@ export class Successors {
     this.#unreachable = isExpired ? unreachable : [...this.#unreachable, ...unreachable]
     this.#responsive = [...found.keys()]
     const holders = new Map(wanted.map((topic): [string, string[]] => [topic, []]))
-    for (const [name, rows] of found)
+    for (const [name, rows] of found) {
       for (const { topic, isWritable } of rows) if (isWritable) holders.get(topic)?.push(name)
+    }
     for (const [topic, names] of holders) this.#known.set(topic, names)
   }
 

@@ -41,8 +41,9 @@ export async function unreadMessages(deps: UnreadDeps): Promise<Remainder[]> {
   const others = ordinary.length === 0 ? [] : successors.others('active', 'draining')
   const { found, unreachable } = await successors.ask(others, ordinary, true)
   const elsewhere = new Map(stored.map((topic) => [topic, new Set<string>()]))
-  for (const { topic, groups } of [...found.values()].flat())
+  for (const { topic, groups } of [...found.values()].flat()) {
     for (const group of groups) if (!isSystemGroup(group)) elsewhere.get(topic)?.add(group)
+  }
 
   const remains: Remainder[] = unreachable.map((name) => ({
     kind: 'unreachable groups',

@@ -209,8 +209,9 @@ export class Backlogs {
     for (const { topic, queueId, queueOffset, attempt, outcome } of settlements) {
       const backlog = this.get({ topic, group, queueId })
       const pending = backlog?.pending.get(queueOffset)
-      if (backlog === undefined || pending?.holder !== holder || (attempt ?? pending.attempt) !== pending.attempt)
+      if (backlog === undefined || pending?.holder !== holder || (attempt ?? pending.attempt) !== pending.attempt) {
         continue
+      }
       touched.add(backlog)
       if (outcome !== 'accept' || this.room(backlog) <= 0) this.#deps.changed(group)
       if (outcome === 'accept') {
@@ -230,8 +231,9 @@ export class Backlogs {
       scanned.delete(holder)
       const held: (QueuePosition & { outcome: Outcome })[] = []
       for (const [queueOffset, message] of pending) {
-        if (message.holder === holder && (attempt ?? message.attempt) === message.attempt)
+        if (message.holder === holder && (attempt ?? message.attempt) === message.attempt) {
           held.push({ topic, queueId, queueOffset, outcome })
+        }
         if (attempt !== undefined || message.refusers?.delete(holder) !== true) continue
         this.#countRefusals(backlog, -1)
         this.rows.touch(keyOf(backlog))
@@ -252,8 +254,9 @@ export class Backlogs {
   /** The message groups of which the consumers of `group` hold a message. */
   heldMessageGroups(group: string): Set<number> {
     const keys = new Set<number>()
-    for (const { pending } of this.#of('group', group))
+    for (const { pending } of this.#of('group', group)) {
       for (const { holder, messageGroup } of pending.values()) if (holder !== AVAILABLE) keys.add(messageGroup)
+    }
     return keys
   }
 
@@ -311,8 +314,9 @@ export class Backlogs {
   #return(backlog: Backlog, offset: number, pending: Pending, outcome: Outcome): void {
     const { group, refusalCount } = backlog
     let isDead = outcome === 'reject'
-    if (FAILURES.has(outcome) && ++pending.failures > this.#deps.maxRedeliveries(group))
+    if (FAILURES.has(outcome) && ++pending.failures > this.#deps.maxRedeliveries(group)) {
       isDead = outcome !== 'abandon' || this.#isSuspect(group, pending)
+    }
     if (outcome === 'interrupt' || outcome === 'abandon') pending.interruptions++
     if (outcome === 'refuse' || outcome === 'failAndRefuse') {
       // At the limit of refusals the message is dead-lettered, because the same consumer would otherwise get it again

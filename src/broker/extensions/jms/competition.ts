@@ -115,15 +115,17 @@ export class Competition {
 
   #ready(): Competitor[] {
     const nowMs = this.#deps.clock.monotonicMs()
-    for (const [consumer, { expectedUntilMs }] of this.#expected)
+    for (const [consumer, { expectedUntilMs }] of this.#expected) {
       if (expectedUntilMs <= nowMs || !this.#deps.isOpen(consumer)) this.#expected.delete(consumer)
+    }
     return [...this.#expected.values()].filter(({ capacity }) => capacity > 0)
   }
 
   #competitorOf(consumer: Consumer): Competitor {
     let competitor = this.#competitors.get(consumer)
-    if (competitor === undefined)
+    if (competitor === undefined) {
       this.#competitors.set(consumer, (competitor = { served: 0, capacity: TAKE_MAX, expectedUntilMs: 0 }))
+    }
     return competitor
   }
 }

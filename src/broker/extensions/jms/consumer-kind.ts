@@ -21,8 +21,9 @@ export function jmsConsumers(table: Pick<DestinationsTable, 'backlogs' | 'subscr
   return {
     isTransient: isTemporaryTopic,
     *durableSubscriptions() {
-      for (const [group, { kind, topic }] of table.subscriptions.entries())
+      for (const [group, { kind, topic }] of table.subscriptions.entries()) {
         if (kind === 'durable') yield { topic, group }
+      }
     },
     nextOf: (queue) => table.backlogs.get(queue)?.next,
     filterOf({ topic, group }) {

@@ -322,8 +322,9 @@ export class Deliveries {
     const { group, selector } = consumer
     let competition = this.#competitions.get(consumer)
     if (competition !== undefined) return competition
-    for (const other of table.consumersOfGroup(group))
+    for (const other of table.consumersOfGroup(group)) {
       if (other.selector === selector && (competition = this.#competitions.get(other)) !== undefined) break
+    }
     competition ??= new Competition({
       clock,
       isOpen: ({ id }) => table.consumers.has(id),
@@ -356,8 +357,9 @@ export class Deliveries {
               return verdict === 'take' && take.taken.push(queueOffset) > 0
             })
       at = Math.min(reached, first + count)
-      for (let queueOffset = first; queueOffset < at; queueOffset++)
+      for (let queueOffset = first; queueOffset < at; queueOffset++) {
         if (!kept.has(queueOffset)) take.dropped.push(queueOffset)
+      }
       if (at <= first) break
       if (take.dropped.length >= DROPPED_MAX) limits.spend()
     }
@@ -431,8 +433,9 @@ export class Deliveries {
       if (properties.get(JmsProperty.domain) === otherDomain) return 'drop'
       if (properties.get(JmsProperty.origin) === excludedOrigin) return 'drop'
       if (isExpired(properties, this.#deps.clock.nowMs())) return 'drop'
-      if (selector?.({ properties, bornTimestampMs: recordBornTimestampMs(record, 0) }) !== false)
+      if (selector?.({ properties, bornTimestampMs: recordBornTimestampMs(record, 0) }) !== false) {
         return admits(properties, pending) ? 'take' : 'pass'
+      }
       return kind === 'queue' ? 'pass' : 'drop'
     }
   }

@@ -114,13 +114,15 @@ export class DestinationServices implements Lifecycle {
   #rescanFull(): void {
     const { backlogs } = this.table
     const full = backlogs.full()
-    for (const { topic, group, queueId, unacknowledged, available } of full.slice(0, WARNINGS_PER_RESCAN))
+    for (const { topic, group, queueId, unacknowledged, available } of full.slice(0, WARNINGS_PER_RESCAN)) {
       this.#deps.log.warn(
         { topic, group, queueId, held: unacknowledged.size - available.size, available: available.size },
         'a JMS queue is full and delivers no new messages; acknowledge the held messages, and consume or purge the available ones',
       )
-    for (const group of new Set(full.filter(({ available }) => available.size > 0).map((backlog) => backlog.group)))
+    }
+    for (const group of new Set(full.filter(({ available }) => available.size > 0).map((backlog) => backlog.group))) {
       backlogs.rescan(group)
+    }
   }
 
   async #clean(): Promise<void> {
@@ -130,8 +132,9 @@ export class DestinationServices implements Lifecycle {
     await Promise.all(
       orphans.map((topic) => this.deleteTemporary(topic).catch((error: unknown) => this.#task.skipped(topic, error))),
     )
-    for (const backlog of withDead)
+    for (const backlog of withDead) {
       await this.#deadLetter(backlog).catch((error: unknown) => this.#task.skipped(backlog.topic, error))
+    }
   }
 
   async #deadLetter({ topic, group, queueId, pending }: Backlog): Promise<void> {
@@ -162,8 +165,9 @@ export class DestinationServices implements Lifecycle {
   /** Undefined if the message is discarded: it has expired, or its subscription would not outlive the client. */
   async #deadLetterDraft(group: string, position: QueuePosition, failures: number): Promise<RecordDraft | undefined> {
     const subscription = this.table.subscriptions.get(group)
-    if (subscription === undefined || subscription.kind === 'volatile' || isTemporaryTopic(subscription.topic))
+    if (subscription === undefined || subscription.kind === 'volatile' || isTemporaryTopic(subscription.topic)) {
       return undefined
+    }
     const record = await this.#deps.corruptMessages.recordAt(position)
     if (record === undefined) return undefined
     const message = decodeRecord(record, 0)

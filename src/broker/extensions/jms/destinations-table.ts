@@ -349,8 +349,9 @@ export class DestinationsTable implements ReplicatedTable {
     },
 
     setTemporary: ([{ topic, lease }]) => {
-      if (lease === '' ? this.temporaries.has(topic) : this.leases.has(lease) && !this.temporaries.has(topic))
+      if (lease === '' ? this.temporaries.has(topic) : this.leases.has(lease) && !this.temporaries.has(topic)) {
         this.temporaries.set(topic, lease)
+      }
     },
 
     openConsumer: ([consumer]) => {
@@ -385,8 +386,9 @@ export class DestinationsTable implements ReplicatedTable {
     take: ([{ consumer: id, attempt, received, queues }]) => {
       const consumer = this.consumers.get(id)
       if (consumer === undefined || attempt < consumer.attempt || consumer.delivered !== received) return false
-      if (!queues.every((queue) => this.#deps.topics.has(queue.topic) && this.backlogs.allows(consumer.group, queue)))
+      if (!queues.every((queue) => this.#deps.topics.has(queue.topic) && this.backlogs.allows(consumer.group, queue))) {
         return false
+      }
       const keys = messageGroupsOf(queues)
       if (keys.some((key) => (this.messageGroups.ownerOf(consumer.group, key) ?? id) !== id)) return false
       const histories = queues.flatMap((queue) => this.backlogs.take(consumer.group, queue, id, attempt))

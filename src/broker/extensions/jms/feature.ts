@@ -84,8 +84,9 @@ export const jmsFeature = defineFeature({
   handlers: destinationHandlers,
   interceptors: (deps) => jmsInterceptors(deps),
   *remains({ jmsTable }) {
-    for (const { topic, group, queueId, unacknowledged } of jmsTable.backlogs.rows.values())
+    for (const { topic, group, queueId, unacknowledged } of jmsTable.backlogs.rows.values()) {
       yield { kind: 'unacknowledged messages', name: `${topic}/${queueId} by ${group}`, count: unacknowledged.size }
+    }
   },
   metrics: [
     {

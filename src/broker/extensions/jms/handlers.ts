@@ -82,8 +82,9 @@ const isTemporary = ({ topic }: { readonly topic: string }): boolean => isTempor
 function checkDestinationName(topic: string): void {
   const problem = topicNameError(topic)
   if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
-  if (isSystemTopic(topic) || isRetryTopic(topic))
+  if (isSystemTopic(topic) || isRetryTopic(topic)) {
     throw brokerError('BROKER_NO_PERMISSION', `${topic} is a system topic and cannot be a destination`)
+  }
 }
 
 export function destinationHandlers(deps: DestinationHandlersDeps) {
@@ -119,8 +120,9 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
         else throw inUse(`the client id ${JSON.stringify(requested)}`, other.id, waitedMs)
       }
       const lease = { id, username, clientId, durationMs, commits: {} }
-      if (!(await proposals.command(chargedTo(ownerOf(context), destinationCommands.openLease(lease)))))
+      if (!(await proposals.command(chargedTo(ownerOf(context), destinationCommands.openLease(lease))))) {
         throw brokerError('BROKER_BUSY', 'another connection has just taken the client id')
+      }
     },
 
     renewLease: async ({ lease }, context) => {
@@ -137,11 +139,13 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     },
 
     createTemporary: async ({ lease, topic }, context) => {
-      if (!isTemporaryTopic(topic) || topicNameError(topic) !== undefined)
+      if (!isTemporaryTopic(topic) || topicNameError(topic) !== undefined) {
         throw brokerError('BROKER_INVALID_PARAMETER', `${topic} is not the name of a temporary topic`)
+      }
       await leaseOf(lease, context)
-      if (topics.has(topic) && !table.temporaries.has(topic))
+      if (topics.has(topic) && !table.temporaries.has(topic)) {
         throw brokerError('BROKER_ILLEGAL_OPERATION', `topic ${topic} already exists`)
+      }
       await proposals.command(chargedTo(ownerOf(context), destinationCommands.setTemporary({ topic, lease })))
       if (table.temporaries.get(topic) !== lease) throw leaseEnded()
       await deps.autoCreate.topic(topicConfig(topic, { readQueueNums: 1, writeQueueNums: 1 }), ownerOf(context))
@@ -155,11 +159,12 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     openConsumer: async ({ lease, consumer: id, definition: requested, waitedMs, sinceMs }, context) => {
       const { topic, kind, selector, name } = requested
       const definition = kind === 'queue' ? requested : { ...requested, name: scoped(name, context) }
-      if (!SubscriptionDefinition(definition))
+      if (!SubscriptionDefinition(definition)) {
         throw brokerError(
           'BROKER_INVALID_PARAMETER',
           'the subscription name is too long together with the user name; use a shorter name',
         )
+      }
       compileSelector(selector)
       // Check the lease first, so that a request without a valid one cannot create the topic.
       if (!topics.has(topic)) await leaseOf(lease, context)
@@ -169,34 +174,39 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       await leadership.readBarrier()
       const starts: number[] = []
       const count = kind === 'queue' ? 0 : readQueueNums
-      for (let queueId = 0; queueId < count; queueId++)
+      for (let queueId = 0; queueId < count; queueId++) {
         if (kind === 'durable' && (await deps.inheritance.isUndecided(topic, queueId))) starts.push(0)
-        else
+        else {
           starts.push(
             sinceMs === undefined
               ? (deps.store.queueBounds(topic, queueId)?.max ?? 0)
               : await deps.store.queueOffsetByTime(topic, queueId, sinceMs, 'lower'),
           )
+        }
+      }
       await leaseOf(lease, context)
       if (table.consumers.has(id)) return
-      if (table.consumersByLease.count(lease) >= LEASE_CONSUMERS_MAX)
+      if (table.consumersByLease.count(lease) >= LEASE_CONSUMERS_MAX) {
         throw brokerError(
           'BROKER_LIMIT_EXCEEDED',
           `a connection may have ${LEASE_CONSUMERS_MAX} consumers; close one or use another`,
         )
+      }
       const group = groupOf(definition)
       checkReadable(topic, group)
       const existing = table.subscriptions.get(group)
-      if (existing !== undefined)
+      if (existing !== undefined) {
         deps.authorizer.check(jmsOperations.deleteSubscription, context, { name, topic: existing.topic })
+      }
       const conflict = table.conflictOf({ lease, definition })
       if (conflict !== undefined) throw conflictError(conflict, topic, waitedMs)
       if (
         (await proposals.command(
           chargedTo(ownerOf(context), destinationCommands.openConsumer({ id, lease, definition, starts })),
         )) !== undefined
-      )
+      ) {
         throw brokerError('BROKER_BUSY', `the subscription changed in the meantime; subscribe to ${topic} again`)
+      }
     },
 
     closeConsumer: async ({ consumer }) => {
@@ -207,8 +217,9 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     async findSubscription({ name }, context) {
       await leadership.readBarrier()
       const found = table.subscriptions.get(durableGroup(name, context))
-      if (found !== undefined)
+      if (found !== undefined) {
         deps.authorizer.check(jmsOperations.deleteSubscription, context, { name, topic: found.topic })
+      }
       return found && { ...found, name }
     },
 
@@ -216,11 +227,12 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       await leadership.readBarrier()
       const group = durableGroup(name, context)
       if (table.subscriptions.get(group)?.topic !== topic) return
-      if (!(await proposals.command(chargedTo(ownerOf(context), destinationCommands.deleteSubscription({ group })))))
+      if (!(await proposals.command(chargedTo(ownerOf(context), destinationCommands.deleteSubscription({ group }))))) {
         throw brokerError(
           'BROKER_ILLEGAL_OPERATION',
           'the subscription cannot be deleted while it has consumers; close them first',
         )
+      }
     },
 
     awaitDeliveries({ consumer: id, topic, received, waitMs }, context, done) {
@@ -232,8 +244,9 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
         const consumer = table.consumers.get(id)
         // If the consumer is missing or has lost a response, tell the caller to take. `takeDeliveries` then reports the
         // missing consumer, or releases the messages of the lost response.
-        if (consumer?.delivered !== received || table.subscriptions.get(consumer.group)?.topic !== topic)
+        if (consumer?.delivered !== received || table.subscriptions.get(consumer.group)?.topic !== topic) {
           return done(undefined, true)
+        }
         const { group } = consumer
         const turnMs = deliveries.delayMs(consumer, topic)
         const delayMs = turnMs === 0 ? deps.deliveryThrottle.delay(group) : turnMs
@@ -254,8 +267,9 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       if (!table.consumers.has(request.consumer)) await leadership.readBarrier()
       const consumer = table.consumers.get(request.consumer)
       const subscription = consumer && table.subscriptions.get(consumer.group)
-      if (consumer === undefined || subscription?.topic !== topic)
+      if (consumer === undefined || subscription?.topic !== topic) {
         throw brokerError('BROKER_NOT_FOUND', `the subscription to ${topic} has been deleted`)
+      }
       checkReadable(topic, consumer.group)
       const grant = deps.deliveryThrottle.grant(consumer.group, request.maxCount)
       const limited = { ...request, maxCount: grant?.messages ?? request.maxCount }
@@ -293,20 +307,23 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       const unresolved = local.filter((send) => validator.existingTopic(send) === undefined)
       if (unresolved.length > 0) for (const send of local) await validator.preview(asSingle(send))
       for (const send of unresolved) await validator.resolveTopic(asSingle(send), ownerOf(context))
-      if (sends.length > 0 && writePath.throttle.isActive)
+      if (sends.length > 0 && writePath.throttle.isActive) {
         await writePath.throttle.awaitCredit(
           context,
           sends.map(({ topic }) => topic),
         )
+      }
       if (!claims.has(claimOf(request)) && !holdsAll(request)) await leadership.readBarrier()
       // Nothing is awaited between these checks and the proposal, because applying the entry stores its records
       // unconditionally.
       if (isCommitted(request)) return repeatedCommit(request)
-      if (claims.has(claimOf(request)))
+      if (claims.has(claimOf(request))) {
         throw brokerError('BROKER_OUTCOME_UNKNOWN', 'an earlier attempt to commit is still in flight')
+      }
       if (!table.leases.has(lease) || leases.isClosing(lease)) throw leaseEnded()
-      if (!holdsAll(request))
+      if (!holdsAll(request)) {
         throw brokerError('BROKER_ILLEGAL_OPERATION', 'a message of the transaction no longer belongs to its consumer')
+      }
       const write = {
         requester: context,
         sends: prepareSends(request, context),
@@ -397,8 +414,9 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     return sends.map((send) => {
       const { brokerNames = [brokerName], queueCount = 1 } = byTopic.get(send.topic) ?? {}
       const bound = homeOfSend(send, brokerNames)
-      if (bound !== undefined)
+      if (bound !== undefined) {
         return { send: { ...send, queueId: 0 }, home: bound === brokerName ? undefined : bound, queueCount }
+      }
       const position = brokerNames.indexOf(brokerName)
       const home = placements.homeOf(send.topic) ?? (position < 0 ? brokerNames[0] : undefined)
       return { send: position > 0 ? { ...send, queueId: 0 } : send, home, queueCount }
@@ -412,11 +430,12 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       if (home !== undefined) {
         checkDestinationName(send.topic)
         // A message for an unknown or removed group would stay in the outbox forever.
-        if ((deps.brokerGroups.get(home)?.state ?? 'removed') === 'removed')
+        if ((deps.brokerGroups.get(home)?.state ?? 'removed') === 'removed') {
           throw brokerError(
             'BROKER_ILLEGAL_OPERATION',
             `${send.topic} is in ${home}, which is not a broker group of this cluster`,
           )
+        }
         const config = topicConfig(send.topic, { readQueueNums: queueCount, writeQueueNums: queueCount })
         const { draft, ...rest } = validator.prepare(asSingle(send), bornHost(session), config)
         assert(!('batch' in draft), 'a single send is not a batch')
@@ -446,11 +465,12 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     checkDestinationName(topic)
     if (!topics.has(topic)) await leadership.readBarrier()
     if (isTemporaryTopic(topic) && (table.temporaries.get(topic) ?? '') === '') throw noTopic(topic)
-    if (!topics.has(topic) && deps.cluster.ownState === 'draining')
+    if (!topics.has(topic) && deps.cluster.ownState === 'draining') {
       throw brokerError(
         'BROKER_NOT_HOLDER',
         `${deps.options.brokerName} is draining, so ${topic} must be created in its successor`,
       )
+    }
     // The topic is created with one queue, which keeps its messages in order.
     const template = { defaultTopic: SystemTopic.autoCreate, queueNums: 1, sysFlag: 0 }
     const config = await deps.autoCreate.topicOfSend({ topic, ...template }, owner)
@@ -468,16 +488,18 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
   function checkBrowser(topic: string, context: RequestContext): void {
     if (!isTemporaryTopic(topic)) return
     const creator = table.leases.get(table.temporaries.get(topic) ?? '')?.username
-    if (creator !== context.principal.username)
+    if (creator !== context.principal.username) {
       deps.authorizer.require(jmsOperations.browseQueue, context, onTopic(topic, 'Sub'))
+    }
   }
 
   function checkReadable(topic: string, group: string): void {
     const config = topics.get(topic)
     if (config === undefined) throw noTopic(topic)
     const isDisabled = deps.groups.get(group)?.consumeEnable === false || deps.forbidden.isReadForbidden(group, topic)
-    if (isDisabled || !isReadable(config) || (deps.options.brokerPermission & Perm.read) === 0)
+    if (isDisabled || !isReadable(config) || (deps.options.brokerPermission & Perm.read) === 0) {
       throw brokerError('BROKER_NO_PERMISSION', `reading topic ${topic} is disabled for the group ${group}`)
+    }
   }
 
   /**

@@ -36,8 +36,9 @@ export function movableJmsState(table: DestinationsTable, { topics, groups }: Mo
   function importLease(moved: ConnectionLease): void {
     const existing = leases.get(moved.id)
     const movedCommits = { ...existing?.movedCommits }
-    for (const [slot, sequence] of [moved.commits, moved.movedCommits ?? {}].flatMap((each) => Object.entries(each)))
+    for (const [slot, sequence] of [moved.commits, moved.movedCommits ?? {}].flatMap((each) => Object.entries(each))) {
       movedCommits[slot] = Math.max(sequence, movedCommits[slot] ?? 0)
+    }
     // `isCopy` is also set on a lease that an earlier move left here, because its connection now renews it only at the
     // source.
     leases.set(moved.id, { ...moved, commits: existing?.commits ?? {}, movedCommits, isCopy: true })
@@ -49,24 +50,35 @@ export function movableJmsState(table: DestinationsTable, { topics, groups }: Mo
     ownsTopic: isTemporaryTopic,
 
     *exportRows(after, ownerOf) {
-      for (const [key, lease] of inKeyOrder(leases.values(), ({ id }) => LEASE + id, after))
+      for (const [key, lease] of inKeyOrder(leases.values(), ({ id }) => LEASE + id, after)) {
         yield [key, ownerOf('jmsLeases', lease.id), lease]
-      for (const [key, [topic, lease]] of inKeyOrder(temporaries.entries(), (entry) => TEMPORARY + entry[0], after))
+      }
+      for (const [key, [topic, lease]] of inKeyOrder(temporaries.entries(), (entry) => TEMPORARY + entry[0], after)) {
         yield [key, ownerOf('jmsTemporaries', topic), lease]
+      }
       const moved = new Set([...temporaries.keys()].flatMap((topic) => table.groupsOfTopic(topic)))
-      for (const [key, group] of inKeyOrder(moved, (name) => SUBSCRIPTION + name, after))
-        if (subscriptions.has(group))
+      for (const [key, group] of inKeyOrder(moved, (name) => SUBSCRIPTION + name, after)) {
+        if (subscriptions.has(group)) {
           yield [
             key,
             ownerOf('jmsSubscriptions', group),
             { definition: subscriptions.get(group), settings: groups.get(group) },
           ]
-      for (const [key, consumer] of inKeyOrder(consumers.values(), ({ id }) => CONSUMER + id, after))
+        }
+      }
+      for (const [key, consumer] of inKeyOrder(consumers.values(), ({ id }) => CONSUMER + id, after)) {
         if (moved.has(consumer.group)) yield [key, ownerOf('jmsConsumers', consumer.id), consumer]
-      for (const [key, [name, backlog]] of inKeyOrder(backlogs.rows.entries(), (entry) => BACKLOG + entry[0], after))
+      }
+      for (const [key, [name, backlog]] of inKeyOrder(backlogs.rows.entries(), (entry) => BACKLOG + entry[0], after)) {
         if (isTemporaryTopic(backlog.topic)) yield [key, ownerOf('jmsBacklogs', name), encodeBacklog(backlog)]
-      for (const [key, [group, row]] of inKeyOrder(messageGroups.rows.entries(), (entry) => BINDINGS + entry[0], after))
+      }
+      for (const [key, [group, row]] of inKeyOrder(
+        messageGroups.rows.entries(),
+        (entry) => BINDINGS + entry[0],
+        after,
+      )) {
         if (moved.has(group)) yield [key, ownerOf('jmsMessageGroups', group), encodeBindings(row)]
+      }
       if (after < END) yield [END, BROKER_OWNER, null]
     },
 
@@ -93,8 +105,9 @@ export function movableJmsState(table: DestinationsTable, { topics, groups }: Mo
       } else {
         // The last row. Temporary topics without a lease were deleted at the source after they had been copied, so they
         // are marked for deletion.
-        for (const topic of topics.namesWithPrefix(TEMPORARY_PREFIX))
+        for (const topic of topics.namesWithPrefix(TEMPORARY_PREFIX)) {
           if (!temporaries.has(topic) && topics.get(topic)?.readQueueNums === 1) temporaries.set(topic, '')
+        }
         table.onUse()
       }
     },

@@ -107,8 +107,9 @@ export class LiteClients implements Lifecycle {
     if (action === 'clear') return proposals.command(subscriptionCommands.delete(id))
     const { readQueueNums: queues } = checkedParent(topics, topic)
     const { config } = checkedGroup(groups, group, topic)
-    if (action !== 'remove' && !config.consumeEnable)
+    if (action !== 'remove' && !config.consumeEnable) {
       throw brokerError('BROKER_ILLEGAL_OPERATION', 'Consumer group is not allowed to consume.')
+    }
     if (isWildcard(config)) {
       if (action !== 'add') return
       throw brokerError(

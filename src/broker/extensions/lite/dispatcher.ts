@@ -132,8 +132,9 @@ export class Dispatcher implements Binding {
       this.changed(row.id)
     }
     await forEachPaced(clock, liteKeys.of(this), visit, 2)
-    for (const { keys } of this.isWildcard ? [] : liteSubscriptions.of(this))
+    for (const { keys } of this.isWildcard ? [] : liteSubscriptions.of(this)) {
       await forEachPaced(clock, keys, (key) => this.changed(this.prefix + key), 3)
+    }
   }
 
   /**
@@ -202,8 +203,9 @@ export class Dispatcher implements Binding {
       if (!this.#isReady(id, nowMs)) continue
       this.#taken.add(id)
       // Withdraw the key from its other subscribers, so that they compute their shares from the keys that are left.
-      for (const other of this.isWildcard ? [] : this.#deps.liteSubscriptions.subscribersOf(id))
+      for (const other of this.isWildcard ? [] : this.#deps.liteSubscriptions.subscribersOf(id)) {
         this.withdraw(other, id)
+      }
       ids.push(id)
     }
     if (ready?.ids.size === 0) this.#ready.delete(name)
@@ -275,8 +277,9 @@ export class Dispatcher implements Binding {
   }
 
   #shouldScan(): boolean {
-    if (!this.isWildcard || this.#isClosed || this.#unserved.size >= UNSERVED_KEYS || this.retryAtMs !== undefined)
+    if (!this.isWildcard || this.#isClosed || this.#unserved.size >= UNSERVED_KEYS || this.retryAtMs !== undefined) {
       return false
+    }
     const cursor = this.#deps.liteCursors.get(this)
     if (cursor === undefined || hasUnscanned(this.#deps, this.topic, cursor.next)) return true
     this.scanError = undefined
@@ -301,13 +304,15 @@ export class Dispatcher implements Binding {
       copiedBytes: Math.min(COPIED_BYTES_MAX, this.#shared.copyableBytes),
     })
     if (String(to) === String(cursor.next)) return void (this.#scanAfterMs = clock.monotonicMs() + PAUSE_MS)
-    if (this.#isClosed || (await liteProposer.propose(liteChanges.scan(this, cursor, to, found), owner)) !== true)
+    if (this.#isClosed || (await liteProposer.propose(liteChanges.scan(this, cursor, to, found), owner)) !== true) {
       return
+    }
     this.#scanKeys = Math.min(UNSERVED_KEYS, 2 * this.#scanKeys)
     for (const { key, first, messages } of this.#isClosed ? [] : found) {
       const row = liteKeys.get(this.prefix + key)
-      if (row?.next !== first || row.flight !== undefined || this.#taken.has(row.id) || this.#unserved.has(row.id))
+      if (row?.next !== first || row.flight !== undefined || this.#taken.has(row.id) || this.#unserved.has(row.id)) {
         continue
+      }
       const bytes = sumOf(messages, ({ record }) => record.length)
       const fits = bytes <= this.#shared.copyableBytes
       this.#unserved.set(row.id, fits ? messages : [])

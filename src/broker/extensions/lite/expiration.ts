@@ -37,8 +37,9 @@ export async function boundGroups({
   const byTopic = new Map<string, string[]>()
   await collectPaced(clock, groups.all(), (group) => {
     const topic = boundTopicOf(group)
-    if (topic !== undefined && byTopic.get(topic)?.push(group.groupName) === undefined)
+    if (topic !== undefined && byTopic.get(topic)?.push(group.groupName) === undefined) {
       byTopic.set(topic, [group.groupName])
+    }
   })
   return byTopic
 }
@@ -81,11 +82,12 @@ export class Expiration implements Lifecycle {
       const idleSinceMs = clock.nowMs() - Math.max(minutes * 60_000, options.minLiteTTl)
       const { count, example } = await this.#expire(topic, bound?.get(topic) ?? [], idleSinceMs)
       overdue.set(topic, count)
-      if (count > (this.overdue.get(topic) ?? 0))
+      if (count > (this.overdue.get(topic) ?? 0)) {
         log.warn(
           { topic, liteTopics: count, example },
           'idle lite topics do not expire, because they have unconsumed messages',
         )
+      }
     }
     this.overdue = overdue
   }
@@ -107,16 +109,18 @@ export class Expiration implements Lifecycle {
       },
       2,
     )
-    for (let at = 0; at < changes.length; at += PAGE_KEYS)
+    for (let at = 0; at < changes.length; at += PAGE_KEYS) {
       await proposals.command(liteCommands.apply(changes.slice(at, at + PAGE_KEYS)))
+    }
   }
 
   /** Removes a key now, unless it has unconsumed messages. */
   async release(topic: string, name: string): Promise<void> {
     const bound = await boundGroups(this.#deps)
     const queue = this.#deps.store.logical.state(name)
-    if (queue !== undefined)
+    if (queue !== undefined) {
       await this.#expire(topic, bound.get(topic) ?? [], Infinity, { queues: [queue], cursor: undefined })
+    }
   }
 
   /**
@@ -170,8 +174,9 @@ export class Expiration implements Lifecycle {
     const { liteProgress, store } = this.#deps
     let firstMs = Infinity
     for (const binding of wildcards) {
-      for (const { queueId, from } of liteProgress.unscanned(binding))
+      for (const { queueId, from } of liteProgress.unscanned(binding)) {
         firstMs = Math.min(firstMs, (await store.timeOfQueueOffset(binding.topic, queueId, from, true)) ?? 0)
+      }
     }
     return firstMs
   }

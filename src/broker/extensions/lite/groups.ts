@@ -51,7 +51,8 @@ export function checkedGroup(groups: Pick<SubscriptionGroups, 'get'>, name: stri
   const bound = boundTopicOf(group)
   if (group !== undefined && bound !== undefined && bound === (topic ?? bound)) return { config: group, topic: bound }
   const remedy = `the attribute ${LiteAttribute.bindTopic}=${topic ?? '<parent topic>'}`
-  if (group === undefined)
+  if (group === undefined) {
     throw brokerError('BROKER_GROUP_NOT_EXIST', `subscription group [${name}] not exist; create it with ${remedy}`)
+  }
   throw brokerError('BROKER_INVALID_PARAMETER', `subscription bind topic not match, ${name}; it needs ${remedy}`)
 }

@@ -80,8 +80,9 @@ const ROUNDS_MAX = 8
 const ATTEMPT_ID_LENGTH_MAX = 64
 
 function checkRange(name: string, value: number, max: number): void {
-  if (value < 1 || value > max)
+  if (value < 1 || value > max) {
     throw brokerError('BROKER_INVALID_PARAMETER', `${name} must be 1 to ${max}, got ${value}`)
+  }
 }
 
 /**
@@ -249,8 +250,9 @@ export function liteHandlers(deps: LiteHandlersDeps) {
   /** Holds a pop that can take nothing now as a long poll, or ends it without messages. */
   function waitOrEnd(pop: PendingPop, { dispatcher, id, ready, place, delayMs, shouldWait }: IdleRound): void {
     const { scanError } = dispatcher
-    if (ready === 0 && scanError !== undefined && (!shouldWait || errorCode(scanError) === 'BROKER_LIMIT_EXCEEDED'))
+    if (ready === 0 && scanError !== undefined && (!shouldWait || errorCode(scanError) === 'BROKER_LIMIT_EXCEEDED')) {
       throw scanError
+    }
     const unsubscribed = liteClients.takeUnsubscribed(id)
     if (!shouldWait || unsubscribed.length > 0) return completeEmpty(pop, 'empty', unsubscribed)
     // There is no await between the checks and parking, so a key cannot be missed.

@@ -119,8 +119,9 @@ export class KeyHomes implements Lifecycle, WriteGuard {
   claim(topic: string, name: string): Pick<Claim, 'search'> & { readonly release: () => void } {
     const claim = this.#claims.get(name) ?? { sends: 0, search: undefined, hasYielded: false }
     const drop = (): void => void (this.#claims.get(name) === claim && this.#claims.delete(name))
-    if (claim.sends++ === 0 && this.needsSearch(topic, name))
+    if (claim.sends++ === 0 && this.needsSearch(topic, name)) {
       claim.search = this.#search(topic, name, claim).finally(() => claim.search && drop())
+    }
     this.#claims.set(name, claim)
     return { search: claim.search, release: () => void (--claim.sends === 0 && drop()) }
   }

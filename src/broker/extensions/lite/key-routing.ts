@@ -64,12 +64,13 @@ export function keyRouting(deps: KeyRoutingDeps): Interceptor[] {
   ): Promise<SendResult> {
     const { topic, properties = '', body } = request
     const leave = homes.needsSearch(topic, name) ? waiting.take(ownerOf(context), body.length) : () => {}
-    if (leave === undefined)
+    if (leave === undefined) {
       throw unknownOutcomes.errorFor(
         topic,
         properties,
         busy('too many sends are waiting for other broker groups', 'forwarding'),
       )
+    }
     const { search, release } = homes.claim(topic, name)
     try {
       const home = search && (await search)
@@ -98,10 +99,12 @@ export function keyRouting(deps: KeyRoutingDeps): Interceptor[] {
       return await callAsync(otherGroups.onBehalf(brokerName), produceOperations.send, context, copy)
     } catch (error) {
       // Report both codes as busy, or the producer would conclude that this group is draining or has lost its leader.
-      if (errorCode(error) === 'BROKER_DRAINING')
+      if (errorCode(error) === 'BROKER_DRAINING') {
         throw busy(`${name} has unconsumed messages in the draining group ${brokerName}; retry when they are consumed`)
-      if (errorCode(error) === 'BROKER_NOT_LEADER')
+      }
+      if (errorCode(error) === 'BROKER_NOT_LEADER') {
         throw busy(`${name} belongs to ${brokerName}: ${errorMessage(error)}`)
+      }
       throw error
     }
   }

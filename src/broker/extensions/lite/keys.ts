@@ -428,8 +428,9 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     hide: (args) => this.#hide(args),
     pass: (args) => this.#pass(args),
     forget: ([topic, group, key, queueOffset]) => {
-      if (this.#rowOf(topic, group, key) === undefined && this.offsetOf({ topic, group }, key) === queueOffset)
+      if (this.#rowOf(topic, group, key) === undefined && this.offsetOf({ topic, group }, key) === queueOffset) {
         this.#deps.offsets.remove(liteQueueName(topic, key), group)
+      }
     },
     drop: ([topic, group, key]) =>
       key === '' ? this.#deps.cursors.set({ topic, group }, undefined) : this.#drop(prefixOf({ topic, group }) + key),

@@ -231,8 +231,9 @@ export class LitePops implements Lifecycle {
     } catch (error) {
       // The budget has no room for new offsets. Pause the keys that need one, so that they do not keep failing the pops
       // of the other keys.
-      for (const { id, key } of errorCode(error) === 'BROKER_LIMIT_EXCEEDED' ? reads : [])
+      for (const { id, key } of errorCode(error) === 'BROKER_LIMIT_EXCEEDED' ? reads : []) {
         if (this.#deps.liteKeys.offsetOf(dispatcher, key) === undefined) failed.set(id, toError(error))
+      }
       throw error
     } finally {
       for (const id of ids) dispatcher.release(id, failed.has(id))
@@ -259,11 +260,12 @@ export class LitePops implements Lifecycle {
     if (inFlight() === undefined) return
     const claim = `${id}/${queueOffset}`
     const draft = letter && messageHomes.place(letter)
-    if (this.#burials.has(claim) || (letter !== undefined && draft === undefined))
+    if (this.#burials.has(claim) || (letter !== undefined && draft === undefined)) {
       throw brokerError(
         'BROKER_BUSY',
         `the dead letter of message ${queueOffset} of lite topic ${liteTopic} is not stored yet; retry`,
       )
+    }
     const drafts = draft === undefined ? [] : [draft]
     const command = liteCommands.apply([liteChanges.bury(row, { liteTopic, queueOffset, popTimeMs })])
     await whileClaimed(this.#burials, [claim], () => proposals.commandWithRecords(command, drafts))
@@ -281,8 +283,9 @@ export class LitePops implements Lifecycle {
     const row = liteKeys.get(id)
     const key = id.slice(dispatcher.prefix.length)
     const failures = row === undefined ? 0 : failuresOf(row)
-    if (row?.flight !== undefined && failures > Math.max(0, retryMaxTimes))
+    if (row?.flight !== undefined && failures > Math.max(0, retryMaxTimes)) {
       return this.bury(id, row.next, row.flight.popTimeMs, owner).then(() => undefined)
+    }
     // A message that has failed is delivered alone, so that those after it are not processed again and again.
     const maxCount = failures > 0 ? 1 : maxPerKey
     const { from, end } = dispatcher.rangeOf(id, row)
@@ -292,8 +295,9 @@ export class LitePops implements Lifecycle {
     const name = liteQueueName(dispatcher.topic, key)
     const scanned = dispatcher.takeScanned(id).slice(0, maxCount)
     const hasFilter = reader.hasFilter(dispatcher.group)
-    if (scanned[0]?.queueOffset === from && !hasFilter && (store.logical.state(name)?.min ?? Infinity) <= from)
+    if (scanned[0]?.queueOffset === from && !hasFilter && (store.logical.state(name)?.min ?? Infinity) <= from) {
       return readOf(scanned, from + scanned.length)
+    }
     return this.#messages(dispatcher.topic, key, from, end, maxCount, maxBytes).then(async ({ messages, next }) => {
       const queueOffset = messages[0]?.queueOffset
       if (!hasFilter || queueOffset === undefined) return readOf(messages, next)

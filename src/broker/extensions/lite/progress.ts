@@ -147,8 +147,9 @@ export class LiteProgress {
       }
     }
     const reuseMs = keys * REUSE_MS_PER_KEY
-    if (reuseMs > PERIOD_MS / 10)
+    if (reuseMs > PERIOD_MS / 10) {
       this.#counts.set(prefixOf(binding), { lag: total, stored, untilMs: clock.monotonicMs() + reuseMs })
+    }
     return total
   }
 
@@ -160,8 +161,9 @@ export class LiteProgress {
   lagOf(binding: Binding): Promise<number> | undefined {
     const { topics, groups, clock } = this.#deps
     const { topic, group } = binding
-    if (!isLiteTopic(topics.get(topic) ?? { attributes: {} }) || boundTopicOf(groups.get(group)) !== topic)
+    if (!isLiteTopic(topics.get(topic) ?? { attributes: {} }) || boundTopicOf(groups.get(group)) !== topic) {
       return undefined
+    }
     const known = this.#counts.get(prefixOf(binding))
     if (known === undefined || known.untilMs < clock.monotonicMs()) return this.count(binding)
     return Promise.resolve(known.lag + Math.max(0, this.#storedIn(topic) - known.stored))
@@ -184,8 +186,9 @@ export class LiteProgress {
     const visibleMs = row?.flight?.visibleMs[row.flight.offsets.indexOf(queueOffset)]
     if (visibleMs === ACKED) return { state: 'consumed' }
     const isFirst = row?.next === queueOffset
-    if (row !== undefined && visibleMs !== undefined && unblocksAtMs(row) > clock.nowMs())
+    if (row !== undefined && visibleMs !== undefined && unblocksAtMs(row) > clock.nowMs()) {
       return { state: 'inFlight', attempt: isFirst ? row.failures + 1 : undefined, nextAtMs: unblocksAtMs(row) }
+    }
     if (isFirst && failuresOf(row) > 0) return { state: 'retrying', attempt: failuresOf(row) + 1 }
     const passed: MessageState = { state: 'unknown', reason: 'passed' }
     const next = isWildcard(groups.get(group)) ? row?.next : liteKeys.offsetOf(queue, key)
@@ -282,7 +285,8 @@ export class LiteProgress {
       }
       await spend(5 + 2 * read.count)
     }
-    if (to > from)
+    if (to > from) {
       await liteProposer.propose(liteChanges.pass({ topic, group, queueId }, cursor?.generation ?? 0, from, to))
+    }
   }
 }

@@ -108,8 +108,9 @@ export function liteReports(deps: LiteReportsDeps) {
     async getLiteGroupInfo({ group, liteTopic = '', topK = 0 }) {
       await leadership.readBarrier()
       const binding = { topic: checkedGroup(groups, group).topic, group }
-      if (liteTopic !== '')
+      if (liteTopic !== '') {
         return { topic: binding.topic, byLag: [], byAge: [], ...(await keyInfo(binding, liteTopic)) }
+      }
       const count = topK > 0 ? Math.min(topK, TOP_MAX) : TOP_DEFAULT
       return admitListing(clock, store.logical.count(binding.topic), () => groupInfo(binding, count))
     },
@@ -130,12 +131,14 @@ export function liteReports(deps: LiteReportsDeps) {
       idlest.add({ lastMs: store.logical.state(liteQueueName(topic, behind.key))?.lastStoredMs ?? 0, ...behind })
     })
     const lags = new Map<string, LiteLag>()
-    for (const behind of [...largest.sorted(), ...idlest.sorted()])
+    for (const behind of [...largest.sorted(), ...idlest.sorted()]) {
       if (!lags.has(behind.key)) lags.set(behind.key, await lagOf(binding, behind))
+    }
     const byAge = [...lags.values()].sort((a, b) => a.earliestUnconsumedMs - b.earliestUnconsumedMs).slice(0, count)
     const times = byAge.map(({ earliestUnconsumedMs }) => earliestUnconsumedMs)
-    for (const { queueId, from } of isWildcard(groups.get(group)) ? liteProgress.unscanned(binding) : [])
+    for (const { queueId, from } of isWildcard(groups.get(group)) ? liteProgress.unscanned(binding) : []) {
       times.push((await store.timeOfQueueOffset(topic, queueId, from)) ?? -1)
+    }
     const earliestMs = Math.min(...times.filter((timeMs) => timeMs >= 0))
     const byLag = [...lags.values()].slice(0, count)
     return { topic, lag, earliestUnconsumedMs: earliestMs === Infinity ? -1 : earliestMs, byLag, byAge }

@@ -94,8 +94,9 @@ export async function scan(deps: ScanDeps, topic: string, cursor: readonly numbe
         found.set(key, (own = { key, first: queueOffset, end: queueOffset, messages: [] }))
       }
       const isNext = own.first + own.messages.length === queueOffset && own.messages.length < PER_KEY_MAX
-      if (isNext && (copiedBytes += record.length) <= limits.copiedBytes)
+      if (isNext && (copiedBytes += record.length) <= limits.copiedBytes) {
         own.messages.push({ queueOffset, record: Buffer.from(record) })
+      }
       own.end = Math.max(own.end, queueOffset + 1)
     }
     messages++

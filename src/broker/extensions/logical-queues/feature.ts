@@ -90,8 +90,9 @@ function attributesProblem(
 ): string | undefined {
   const { topicName } = topic
   const isLite = isLiteTopic(topic)
-  if (previous !== undefined && isLiteTopic(previous) !== isLite && store.queueIds(topicName).length > 0)
+  if (previous !== undefined && isLiteTopic(previous) !== isLite && store.queueIds(topicName).length > 0) {
     return `topic ${topicName} has had messages, so its message.type cannot change ${isLite ? 'to' : 'from'} LITE; create another topic, or delete it first`
+  }
   if (!isLite) {
     const minutes = Number(topic.attributes[LiteAttribute.expirationMinutes] ?? -1)
     return minutes > 0

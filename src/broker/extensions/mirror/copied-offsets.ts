@@ -75,8 +75,9 @@ export function planCopy(
     const ownOffset = own.get(queueId)
     const last = copied.get(queueId)
     const hasSourceMoved = queueOffset !== last && last !== UNKNOWN
-    if (ownOffset === undefined || (isReader ? hasSourceMoved && queueOffset > ownOffset : queueOffset !== ownOffset))
+    if (ownOffset === undefined || (isReader ? hasSourceMoved && queueOffset > ownOffset : queueOffset !== ownOffset)) {
       changed.set(queueId, queueOffset)
+    }
     copied.set(queueId, queueOffset)
   }
   return { isNewReader: isReader && !wasReader, changed, copied }
@@ -177,8 +178,9 @@ export class CopiedOffsets extends RowTable<Row> implements ReplicatedTable {
         if (mirror === undefined) continue
         const { isNewReader, changed, copied } = planCopy(this.#deps, source, this.get(id, key))
         if (isNewReader) applyTo(closedTopics, markReaders(mirror, [key]), at)
-        for (const change of offsetChanges(this.#deps, [{ topic, group, offsets: changed }]))
+        for (const change of offsetChanges(this.#deps, [{ topic, group, offsets: changed }])) {
           applyTo(offsets, change, at)
+        }
         // A group that does not exist here gets no offsets.
         if (offsets.ofTopic(topic, group).size === 0) continue
         const queueIds = [...copied.keys()].sort((a, b) => a - b)
@@ -251,7 +253,8 @@ export class CopiedOffsetsService implements Lifecycle {
   async #prune(): Promise<void> {
     const { copiedOffsets, proposals, clock } = this.#deps
     const ifObsolete = (key: string): string | undefined => (copiedOffsets.isObsolete(key) ? key : undefined)
-    for (const keys of chunksOf(await collectPaced(clock, copiedOffsets.keys(), ifObsolete, 2), KEYS_PER_COMMAND))
+    for (const keys of chunksOf(await collectPaced(clock, copiedOffsets.keys(), ifObsolete, 2), KEYS_PER_COMMAND)) {
       await proposals.commandWithRecords(copiedOffsetCommands.prune(keys), [])
+    }
   }
 }

@@ -114,8 +114,9 @@ function stagedOffset({ mirrors, store }: MirrorDeps): number {
   let offset = Infinity
   for (const mirror of mirrors.all()) {
     if (mirror.phase !== 'preparing' && mirror.phase !== 'fencing' && mirror.phase !== 'opening') continue
-    for (const { topic, queueId } of [stagingQueue(mirror), earlyQueue(mirror)])
+    for (const { topic, queueId } of [stagingQueue(mirror), earlyQueue(mirror)]) {
       offset = Math.min(offset, store.oldestOffset(topic, queueId))
+    }
   }
   return offset
 }

@@ -93,14 +93,16 @@ export class FencedSource {
     const { topics, closedTopics, queueHomes, commits } = this.#deps
     for (const topic of names) {
       if (!topics.has(topic)) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
-      if (!selects([topic], topic) || queueHomes.isStatic(topic))
+      if (!selects([topic], topic) || queueHomes.isStatic(topic)) {
         throw brokerError(
           'BROKER_INVALID_PARAMETER',
           `topic ${topic} cannot be mirrored, because it is a static, system, retry, temporary or MQTT topic`,
         )
+      }
       const closure = closedTopics.get(topic)
-      if (closure !== undefined && closure.id !== id)
+      if (closure !== undefined && closure.id !== id) {
         throw brokerError('BROKER_ILLEGAL_OPERATION', `cannot fence: ${closedTopics.refusal(topic)?.message}`)
+      }
     }
     if (isDryRun) return
     await this.#propose(mirrorCommands.close({ kind: 'fence', id, name }, names))
@@ -271,11 +273,12 @@ export class FencedSource {
       }
     }
     yield* this.#messages(isFenced)
-    if (!fenced.every(isFenced))
+    if (!fenced.every(isFenced)) {
       throw brokerError(
         'BROKER_ILLEGAL_OPERATION',
         `the fence was lifted during the read of the pending messages (fence ${id}); promote the mirror again`,
       )
+    }
   }
 
   /**
@@ -287,14 +290,19 @@ export class FencedSource {
     for await (const message of this.#halves(isFenced)) yield { message }
     for (let level = highestLevel(delayLevels, store); level >= 1; level--) {
       const queue = { topic: SystemTopic.schedule, queueId: delayQueueId(level) }
-      for await (const message of this.#queue(queue, (at) => Math.max(at, delayOffsets.get(level))))
-        if (isDestinedFor(isFenced, message))
+      for await (const message of this.#queue(queue, (at) => Math.max(at, delayOffsets.get(level)))) {
+        if (isDestinedFor(isFenced, message)) {
           yield { message, dueMs: message.storeTimestampMs + delayLevels.delayMs(level) }
+        }
+      }
     }
     for await (const offsets of this.#timerOffsets()) {
       for (const chunk of chunksOf(offsets, READS_AT_A_TIME)) {
-        for (const message of await Promise.all(chunk.map(async (offset) => store.recordAt(offset).then(decodedCopy))))
+        for (const message of await Promise.all(
+          chunk.map(async (offset) => store.recordAt(offset).then(decodedCopy)),
+        )) {
           if (message !== undefined && isDestinedFor(isFenced, message)) yield { message, dueMs: dueMsOfTimer(message) }
+        }
         await pace(clock, 10 * chunk.length)
       }
     }
@@ -319,8 +327,9 @@ export class FencedSource {
   async *#halves(isFenced: (topic: string) => boolean): AsyncGenerator<StoredMessage> {
     const { halfMessages } = this.#deps
     const queue = { topic: SystemTopic.transactionHalf, queueId: 0 }
-    for await (const half of this.#queue(queue, (at) => halfMessages.next(at, Infinity) ?? Infinity))
+    for await (const half of this.#queue(queue, (at) => halfMessages.next(at, Infinity) ?? Infinity)) {
       if (halfMessages.isPending(half.queueOffset) && isDestinedFor(isFenced, half)) yield half
+    }
   }
 
   /** `skip` returns the first queue offset from `at` on that may be pending. */

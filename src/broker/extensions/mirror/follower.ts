@@ -247,8 +247,9 @@ export class QueueFollower {
     if (typeof page === 'boolean') return page
     if (page.next > page.from) {
       this.checkRunning()
-      if (!(await queueCopier.exclusively(this.queue, () => queueCopier.append(this.queue, page.messages, page))))
+      if (!(await queueCopier.exclusively(this.queue, () => queueCopier.append(this.queue, page.messages, page)))) {
         throw busy('the queue has changed during the read')
+      }
     }
     this.copied(page)
     return page.next > page.from
@@ -261,8 +262,9 @@ export class QueueFollower {
     if ('kind' in found) {
       const wasOtherQueue = stop !== undefined && stop.kind !== 'expired'
       this.#repair = { resumeAt: found.resumeAt, isOtherQueue: wasOtherQueue || found.kind !== 'expired' }
-      if (stop === undefined || (!wasOtherQueue && found.kind !== 'expired'))
+      if (stop === undefined || (!wasOtherQueue && found.kind !== 'expired')) {
         this.#update({ stop: stopOf(this.#session.mirror.name, queue, found.kind, found.reason) })
+      }
     } else if (stop === undefined) return found
     else if (found.isConfirmed && stop.kind !== 'expired') this.#repair = undefined
     else this.#repair = { resumeAt: found.min, isOtherQueue: !found.isConfirmed }
@@ -279,8 +281,9 @@ export class QueueFollower {
     this.checkRunning()
     const { min, max: end } = this.bounds
     if (counters.peek(queue.topic, queue.queueId) !== end) throw busy('an earlier page is not applied yet')
-    if (retention.rejectsSends)
+    if (retention.rejectsSends) {
       throw brokerError('BROKER_DISK_FULL', 'the disks of this group are nearly full; free space to resume copying')
+    }
     const readAtMs = clock.nowMs()
     const last = await this.#lastMessage()
     const isUnknown = last === undefined && min === end && end > 0
@@ -306,10 +309,12 @@ export class QueueFollower {
     if (
       (theirs !== undefined && last !== undefined && !isConfirmed) ||
       (page.max < end && (await source.end(queue)) < end)
-    )
+    ) {
       return this.#divergence(page)
-    if (allowsGaps && last !== undefined && theirs === undefined && (await this.#beginsDifferently(page, last)))
+    }
+    if (allowsGaps && last !== undefined && theirs === undefined && (await this.#beginsDifferently(page, last))) {
       return this.#divergence(page)
+    }
     const isNew = min === end && !mirror.isPositioned && this.sourceEnd === undefined && this.stop === undefined
     // A new, empty queue starts at the source's oldest message. This includes an adopted queue that is empty but ends
     // above 0, because nothing shows that it ever had the messages before its end.

@@ -59,29 +59,34 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
     },
 
     async setMirror({ name, source, sourceBroker, otherBrokers, topics, adopts, mustExist }) {
-      if (topics.length === 0 || source.namesrvs.length === 0)
+      if (topics.length === 0 || source.namesrvs.length === 0) {
         throw brokerError('BROKER_INVALID_PARAMETER', 'a mirror needs a topic and a name server')
+      }
       await withSource(source, sourceBroker, checkIsOther)
       await leadership.readBarrier()
       await dropRemains(name)
       const previous = mirrors.get(name)
-      if (previous === undefined && mustExist === true)
+      if (previous === undefined && mustExist === true) {
         throw refused(`there is no mirror ${name}; see raftmq mirror status`)
-      if (previous !== undefined && previous.phase !== 'copying')
+      }
+      if (previous !== undefined && previous.phase !== 'copying') {
         throw refused(`mirror ${name} is ${previous.phase}, so it cannot be changed; delete it or use another name`)
+      }
       const id = previous?.id ?? [0, 1].map(() => random.integer(0, 2 ** 48).toString(36)).join('')
       await propose(mirrorCommands.define(name, id, { source, sourceBroker, otherBrokers, topics, adopts }))
       if (mirrors.get(name) === undefined) throw refused(`this group has ${MIRRORS_MAX} mirrors; delete one`)
-      if (mirrors.get(name)?.revision === previous?.revision || mirrors.get(name)?.id !== id)
+      if (mirrors.get(name)?.revision === previous?.revision || mirrors.get(name)?.id !== id) {
         throw busy(`mirror ${name} has changed meanwhile; repeat the command`)
+      }
     },
 
     async deleteMirror({ name }) {
       await leadership.readBarrier()
       const mirror = mirrors.get(name)
       if (mirror !== undefined) await propose(mirrorCommands.delete(mirror.id, ['copying', 'cancelling', 'promoted']))
-      if (mirrors.byId(mirror?.id) !== undefined)
+      if (mirrors.byId(mirror?.id) !== undefined) {
         throw refused(`mirror ${name} is being promoted; wait, or run raftmq mirror cancel ${name}`)
+      }
       await dropRemains(name)
       return mirror !== undefined
     },
@@ -89,8 +94,9 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
     async listMirrors() {
       await leadership.readBarrier()
       const fenced = new Map<string, string[]>()
-      for (const [topic, { name }] of closedTopics.fences())
+      for (const [topic, { name }] of closedTopics.fences()) {
         if (fenced.get(name)?.push(topic) === undefined) fenced.set(name, [topic])
+      }
       return {
         mirrors: mirrors.all().map((mirror) => {
           const { name, source, sourceBroker, topics, phase, promotion } = mirror
@@ -128,13 +134,15 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
 
     async promoteMirror({ name, force = false }) {
       const { id, phase } = await existing(name)
-      if (phase === 'cancelling' && !force)
+      if (phase === 'cancelling' && !force) {
         throw refused(`the promotion of mirror ${name} is being cancelled; wait, or force it`)
+      }
       const promotion = { atMs: deps.clock.nowMs(), obstacles: [], isComplete: false }
-      if (phase === 'copying')
+      if (phase === 'copying') {
         await propose(mirrorCommands.change(id, ['copying'], { phase: 'preparing', isForced: force, promotion }))
-      else if (force)
+      } else if (force) {
         await propose(mirrorCommands.change(id, ['preparing', 'fencing', 'cancelling'], { isForced: true }))
+      }
     },
 
     async cancelMirrorPromotion({ name }) {
@@ -148,14 +156,16 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
         }),
       )
       const mirror = mirrors.byId(id)
-      if (mirror !== undefined && isOpened(mirror))
+      if (mirror !== undefined && isOpened(mirror)) {
         throw refused(`mirror ${name} is already promoted; to return, mirror this cluster`)
+      }
     },
 
     async resyncMirror({ name, topic, isDryRun }) {
       const mirror = await existing(name)
-      if (mirror.phase !== 'copying')
+      if (mirror.phase !== 'copying') {
         throw refused(`mirror ${name} is ${mirror.phase}, not copying, so it cannot be resynced`)
+      }
       const { topics } = runningOf(mirror)
       try {
         // The topics are synchronized first, for two reasons: a new leader knows no queues until then, and a recreated
@@ -165,8 +175,9 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
           ({ queue, stop }) => stop !== undefined && queue.topic === (topic ?? queue.topic),
         )
         let messages = 0
-        for (const chunk of chunksOf(stopped, 64))
+        for (const chunk of chunksOf(stopped, 64)) {
           for (const count of await Promise.all(chunk.map((one) => one.resync(isDryRun === true)))) messages += count
+        }
         return { queues: stopped.length, messages }
       } catch (error) {
         if (errorCode(error)?.startsWith('REMOTING_') !== true) throw error
@@ -201,16 +212,18 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
    */
   async function dropRemains(name: string): Promise<void> {
     const { topic } = stagingQueue({ name })
-    if (mirrors.get(name) === undefined && deps.store.queueIds(topic).length > 0)
+    if (mirrors.get(name) === undefined && deps.store.queueIds(topic).length > 0) {
       await propose(deps.topics.commands.delete(topic, []))
+    }
     for (const chunk of chunksOf(closedTopics.abandonedLightQueues(), 1_000)) await propose(mirrorCommands.open(chunk))
   }
 
   async function existing(name: string): Promise<Mirror> {
     await leadership.readBarrier()
     const mirror = mirrors.get(name)
-    if (mirror === undefined)
+    if (mirror === undefined) {
       throw brokerError('BROKER_NOT_FOUND', `this group has no mirror ${name}; see raftmq mirror status`)
+    }
     return mirror
   }
 
@@ -225,8 +238,9 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
     brokerName: string,
     use: (source: MirrorSource) => Promise<Result>,
   ) {
-    if (access.namesrvs.some((address) => deps.nameServers().includes(address)))
+    if (access.namesrvs.some((address) => deps.nameServers().includes(address))) {
       throw brokerError('BROKER_INVALID_PARAMETER', 'the source uses a name server of this cluster; each needs its own')
+    }
     const source = deps.openSource(access, brokerName)
     try {
       return await use(source)
@@ -240,11 +254,12 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
 
   async function checkIsOther(source: MirrorSource): Promise<void> {
     await source.locate()
-    if ((await describeSource(source))?.nonce === mirrorRunner.nonce)
+    if ((await describeSource(source))?.nonce === mirrorRunner.nonce) {
       throw brokerError(
         'BROKER_INVALID_PARAMETER',
         'the source is this cluster; name the name servers of the other one',
       )
+    }
     await source.offsets()
   }
 
@@ -300,8 +315,9 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
 export function mirrorInterceptors({ closedTopics, mirrors, mirrorRunner }: MirrorHandlerDeps): Interceptor[] {
   function checkReadable({ topic, group }: { readonly topic: string; readonly group: string }): void {
     // A fenced topic cannot be consumed here, because the standby would deliver the same messages again.
-    if (closedTopics.get(topic)?.kind === 'fence' && group !== MIRROR_GROUP)
+    if (closedTopics.get(topic)?.kind === 'fence' && group !== MIRROR_GROUP) {
       throw present(closedTopics.refusal(topic), 'a fence')
+    }
   }
   /** A message of a fenced topic cannot be acknowledged here, because the standby would still deliver it again. */
   function checkSettleable({ topic, group }: { readonly topic: string; readonly group: string }): void {
@@ -339,10 +355,11 @@ export function mirrorInterceptors({ closedTopics, mirrors, mirrorRunner }: Mirr
       const { topic } = request
       const mirror = mirrors.byId(closedTopics.get(topic)?.id)
       const source = mirror && mirrorRunner.running.get(mirror.id)?.topics.source
-      if (mirror !== undefined && source?.configs.has(topic) !== false)
+      if (mirror !== undefined && source?.configs.has(topic) !== false) {
         throw refused(
           `topic ${topic} belongs to mirror ${mirror.name}, whose source still has it; leave it out of the mirror, or, if it has stopped, run raftmq mirror resync ${mirror.name}`,
         )
+      }
       return next(request, context, done)
     }),
   ]

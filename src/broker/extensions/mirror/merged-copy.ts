@@ -70,12 +70,15 @@ export class MergedCopy {
         bounded.add(other)
       }
     }
-    for (const outcome of await Promise.allSettled(followers.map(fetch)))
+    for (const outcome of await Promise.allSettled(followers.map(fetch))) {
       if (outcome.status === 'rejected') throw outcome.reason
+    }
     if (pages.size === 0) return hasRestarted
-    for (const { topic } of [...pages.values()].flatMap(({ messages }) => messages))
-      if (topic !== followers[0]?.queue.topic)
+    for (const { topic } of [...pages.values()].flatMap(({ messages }) => messages)) {
+      if (topic !== followers[0]?.queue.topic) {
         throw brokerError('BROKER_REJECTED', `the source has returned a message of topic ${topic}`)
+      }
+    }
     // The pages were read at different times. A queue that was read early may since have received a message that
     // precedes those in the later pages. So the end of each queue is read again, and a queue with unread messages
     // lowers the frontier.
@@ -83,8 +86,9 @@ export class MergedCopy {
       followers.map(async (follower) => {
         if (follower.stop !== undefined || bounded.has(follower)) return
         const page = pages.get(follower)
-        if ((await reads.run(() => source.end(follower.queue))) > (page?.next ?? follower.bounds.max))
+        if ((await reads.run(() => source.end(follower.queue))) > (page?.next ?? follower.bounds.max)) {
           frontier = Math.min(frontier, page?.messages.at(-1)?.offset ?? -1)
+        }
       }),
     )
     const isDue = ({ offset }: StoredMessage): boolean => offset <= frontier
@@ -99,8 +103,9 @@ export class MergedCopy {
       for (const follower of followers) follower.checkRunning()
       const queue = { topic: message.topic, queueId: 0 }
       const messages = entry
-      if (!(await this.#copier.exclusively(queue, () => this.#copier.appendMerged(messages))))
+      if (!(await this.#copier.exclusively(queue, () => this.#copier.appendMerged(messages)))) {
         throw busy('the topic has changed during the read')
+      }
       entry = []
       bytes = 0
     }

@@ -90,8 +90,9 @@ export class OffsetSync {
     if (!isReplicated) return
     this.#copied.clear()
     const { id } = this.#session.mirror
-    for await (const changes of this.#changesOf(rows, (key) => this.#deps.copiedOffsets.get(id, key)))
+    for await (const changes of this.#changesOf(rows, (key) => this.#deps.copiedOffsets.get(id, key))) {
       await this.#propose([copiedOffsetCommands.copy(id, changes)])
+    }
   }
 
   async #copyAtLevel1(rows: readonly Row[]): Promise<void> {
@@ -101,8 +102,9 @@ export class OffsetSync {
       if (readers.length > 0) await session.propose(markReaders(session.mirror, readers))
       // The command may be applied although it fails. The remembered offsets are dropped first, or the next pass would
       // take the difference for a commit of a local consumer.
-      for (const { key, topic, group } of changes)
+      for (const { key, topic, group } of changes) {
         if (!this.#deps.closedTopics.isReadHere(topic, group)) this.#copied.delete(key)
+      }
       const commits = changes.map(({ topic, group, plan }) => ({ topic, group, offsets: plan.changed }))
       await this.#propose(offsetChanges(this.#deps, commits))
       for (const { key, plan } of changes) this.#copied.set(key, plan.copied)
@@ -130,8 +132,9 @@ export class OffsetSync {
         if (end !== undefined && isCount(theirOffset)) offsets.set(queueId, Math.min(theirOffset, end))
       }
       const plan = planCopy(this.#deps, { topic, group, offsets }, previous)
-      for (const [queueId, queueOffset] of offsets)
+      for (const [queueId, queueOffset] of offsets) {
         if (queueOffset === previous?.get(queueId) && !plan.changed.has(queueId)) offsets.delete(queueId)
+      }
       if (offsets.size > 0 || plan.isNewReader) {
         changes.push({ key, topic, group, offsets, plan })
         size += ROW_WEIGHT + plan.copied.size

@@ -95,8 +95,9 @@ export function raftmqHandover(session: MirrorSession, canPreview: boolean): Han
     async unfence() {
       // Check for a fence first. The promotion may have failed for lack of permission to set one, and lifting it needs
       // the same permission.
-      if ((await source.call(mirrorOperations.describeMirrorSource, {})).fenceIds.includes(id))
+      if ((await source.call(mirrorOperations.describeMirrorSource, {})).fenceIds.includes(id)) {
         await source.call(mirrorOperations.unfenceTopics, { id, name })
+      }
     },
     pending: () => read(undefined),
     preview: () => (canPreview ? read(session.mirror.topics) : undefined),

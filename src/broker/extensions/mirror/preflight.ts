@@ -49,15 +49,17 @@ export function preflight(source: PreflightSource, destination: PreflightDestina
   findRejectedClients(setting, destination, findings)
   const hours = Number(setting('fileReservedTime') ?? 0)
   const ownHours = destination.fileReservedTime
-  if (hours > ownHours)
+  if (hours > ownHours) {
     findings.add('retention', `fileReservedTime is ${hours} hours at the source, but ${ownHours} at the destination`)
+  }
   const levels = delays.fromText(setting('messageDelayLevel') ?? '')
   const ownLevels = destination.messageDelayLevel
-  if (levels !== undefined && levels.length > 0 && levels.join() !== ownLevels.join())
+  if (levels !== undefined && levels.length > 0 && levels.join() !== ownLevels.join()) {
     findings.add(
       'delay-levels',
       `messageDelayLevel is ${delays.toText(levels)} at the source, but ${delays.toText(ownLevels)} at the destination`,
     )
+  }
   if (!source.isStock) return
   const shorter = topics.flatMap(({ topicName, attributes }) => {
     const reserved = Number(attributes[LimitAttribute.reserveTime] ?? -1)
@@ -97,7 +99,9 @@ function findRejectedClients(setting: Setting, destination: PreflightDestination
 }
 
 export function findUnreadableState(setting: Setting, findings: Findings): void {
-  for (const [kind, key, what] of UNREADABLE)
-    if (isEnabled(setting, key))
+  for (const [kind, key, what] of UNREADABLE) {
+    if (isEnabled(setting, key)) {
       findings.add(kind, `the source has ${key}=true, so its ${what} are in RocksDB and cannot be carried over`)
+    }
+  }
 }

@@ -177,8 +177,9 @@ export class Promoter {
     const { phase, isForced } = session.mirror
     if (phase === 'opening') return this.#open()
     if (phase === 'promoted') return this.#retire()
-    if (isForced && session.silentMs >= LOST_MS)
+    if (isForced && session.silentMs >= LOST_MS) {
       return this.#abandon(`the source is unreachable: ${session.failure ?? 'it does not respond'}`)
+    }
     if (phase === 'cancelling' && !isForced) return this.#cancel()
     const startMs = this.#deps.clock.monotonicMs()
     try {
@@ -259,8 +260,9 @@ export class Promoter {
     await this.#catchUp()
     await this.#copy.offsets.apply(offsets)
     await this.#copy.topics.sync()
-    if (this.#configs.some(({ topicName }, at) => topicName !== fenced[at]?.topicName))
+    if (this.#configs.some(({ topicName }, at) => topicName !== fenced[at]?.topicName)) {
       throw busy('the source has created a topic during the promotion')
+    }
     await source.locate()
     if (source.epoch !== epoch) throw busy('the master of the source has changed during the promotion')
     const obstacles = this.#obstacles(unreadable, stager.unfit)
@@ -386,8 +388,9 @@ export class Promoter {
   #leftBehind(): string {
     const { mirror } = this.#session
     const counted = this.#counted ?? mirror.pending
-    if (counted === undefined)
+    if (counted === undefined) {
       return 'an unknown number of scheduled messages, open transactions, retries and unacknowledged messages stay in the source'
+    }
     // The messages that an interrupted attempt has staged are delivered here, so only some of the counted ones stay
     // behind.
     const isPartial = (this.#deps.store.queueBounds(stagingQueue(mirror).topic, 0)?.max ?? 0) > 0

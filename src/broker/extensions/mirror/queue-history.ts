@@ -116,8 +116,9 @@ export class QueueHistory {
     this.#saveProgress = saveProgress
     const { id, progress } = session.mirror
     this.inheritedAtMs = progress.contactAtMs
-    for (const topic of deps.closedTopics.topicsOf(id))
+    for (const topic of deps.closedTopics.topicsOf(id)) {
       this.#rows.set(topic, new Map(deps.mirroredQueues.ofTopic(topic).map((row) => [row.queueId, row])))
+    }
     for (const { kind, topic = '', queueId, message } of progress.problems) {
       if (!isStopKind(kind) || queueId === undefined || !this.#rows.has(topic)) continue
       if (this.get({ topic, queueId })?.stop === undefined) this.update({ topic, queueId }, { stop: { kind, message } })
@@ -153,9 +154,11 @@ export class QueueHistory {
 
   problems(): MirrorProblem[] {
     const problems: MirrorProblem[] = []
-    for (const rows of this.#rows.values())
-      for (const { topic, queueId, stop } of rows.values())
+    for (const rows of this.#rows.values()) {
+      for (const { topic, queueId, stop } of rows.values()) {
         if (stop !== undefined) problems.push({ topic, queueId, ...stop })
+      }
+    }
     return problems
   }
 

@@ -88,10 +88,11 @@ export class RunningMirror implements Copy {
       .filter(({ topic = '' }) => topics.source === undefined || topics.followers.has(topic))
     const problems = [...stops, ...this.#uncovered, ...topics.problems, ...this.offsets.problems]
     // A new leader that cannot reach the source knows only what its predecessor has saved.
-    if (topics.source === undefined)
+    if (topics.source === undefined) {
       problems.push(
         ...this.session.mirror.progress.problems.filter((one) => one.kind !== 'unreachable' && !isStop(one)),
       )
+    }
     for (const { queue, stop, failure } of topics.queues()) {
       if (stop !== undefined || failure === undefined) continue
       const message = `queue ${queue.queueId} of topic ${queue.topic} cannot be copied: ${failure}`
@@ -108,12 +109,12 @@ export class RunningMirror implements Copy {
     const contactAtMs = session.hasContact ? Math.round(nowMs - session.silentMs) : saved.contactAtMs
     const problems = this.problems()
     const isSilent = session.silentMs >= SILENCE_MS || (!session.hasContact && session.failure !== undefined)
-    if (isSilent)
+    if (isSilent) {
       problems.unshift({
         kind: 'unreachable',
         message: `the source is unreachable: ${session.failure ?? 'it does not respond'}`,
       })
-    else if (this.#failure !== undefined) problems.unshift({ kind: 'failing', message: this.#failure })
+    } else if (this.#failure !== undefined) problems.unshift({ kind: 'failing', message: this.#failure })
     const isKnown = this.topics.source !== undefined
     let completeAtMs = isKnown
       ? isSilent
@@ -172,8 +173,9 @@ export class RunningMirror implements Copy {
     if (isSurveyDue) this.#dueMs.survey = clock.monotonicMs() + SURVEY_MS
     const offsets = await session.source.offsets()
     await this.offsets.apply(offsets)
-    if (!session.mirror.isPositioned && [...topics.queues()].every(({ sourceEnd }) => sourceEnd !== undefined))
+    if (!session.mirror.isPositioned && [...topics.queues()].every(({ sourceEnd }) => sourceEnd !== undefined)) {
       await session.change(['copying'], { isPositioned: true })
+    }
     const rows = offsets.size + (topics.source?.configs.size ?? 0)
     this.#dueMs.sync = clock.monotonicMs() + Math.max(SYNC_MS, rows * SYNC_MS_PER_ROW)
   }
@@ -206,10 +208,11 @@ export class RunningMirror implements Copy {
     if (summary === this.#logged) return
     this.#logged = summary
     if (problemCount === 0) log.info({ mirror: name }, 'the mirror has no problems any more')
-    else
+    else {
       log.warn(
         { mirror: name, problemCount, problems: problems.map(({ message }) => message) },
         'the mirror has problems',
       )
+    }
   }
 }

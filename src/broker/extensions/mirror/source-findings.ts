@@ -114,8 +114,9 @@ function removedHere({ store }: SourceFindingsDeps, source: MirrorSource, offset
     for (const [queueId, committed] of queues) {
       const name = `${topic}@${queueId}`
       const min = store.queueBounds(topic, queueId)?.min ?? 0
-      if (committed >= 0 && committed < (behind.get(name)?.committed ?? min))
+      if (committed >= 0 && committed < (behind.get(name)?.committed ?? min)) {
         behind.set(name, { topic, queueId, committed, min })
+      }
     }
   }
   return found([...behind.values()], async ({ committed, min, ...queue }) => {
@@ -139,8 +140,9 @@ async function found<Item>(
   look: (item: Item) => Promise<string | undefined>,
 ): Promise<string[]> {
   const texts: string[] = []
-  for (const chunk of chunksOf(items, READS_AT_A_TIME))
+  for (const chunk of chunksOf(items, READS_AT_A_TIME)) {
     for (const text of await Promise.all(chunk.map(look))) if (text !== undefined) texts.push(text)
+  }
   return texts
 }
 

@@ -191,8 +191,9 @@ export async function unstage(deps: StagingDeps, session: MirrorSession): Promis
         continue
       }
       if (records.length > 0) await move(records.splice(0), record.queueOffset)
-      for (const [from, to] of parsed(Ranges, record.body))
+      for (const [from, to] of parsed(Ranges, record.body)) {
         for await (const early of pagesOf(deps, earlyQueue(session.mirror), from, to)) records.push(...early.records)
+      }
       await move(records.splice(0), record.queueOffset + 1)
     }
     if (records.length > 0) await move(records, page.next)

@@ -90,8 +90,9 @@ export class StockHandover implements Handover {
     const { source } = this.#session
     const theirs = (await source.topics()).configs
     const current = configs.flatMap(({ topicName }) => theirs.get(topicName) ?? [])
-    for (const chunk of chunksOf(current, TOPICS_AT_A_TIME))
+    for (const chunk of chunksOf(current, TOPICS_AT_A_TIME)) {
       await Promise.all(chunk.map((config) => source.stock.checkTopicUpdate(config)))
+    }
   }
 
   /**
@@ -148,8 +149,9 @@ export class StockHandover implements Handover {
   }
 
   async #update(configs: readonly TopicConfig[]): Promise<void> {
-    for (const chunk of chunksOf(configs, TOPICS_AT_A_TIME))
+    for (const chunk of chunksOf(configs, TOPICS_AT_A_TIME)) {
       await Promise.all(chunk.map((config) => this.#session.source.stock.updateTopic(config)))
+    }
   }
 
   /** Resolves once the queues have every message that is in the broker's log now. */
@@ -175,24 +177,28 @@ export class StockHandover implements Handover {
       source,
       { topic: SystemTopic.transactionOp, queueId: 0 },
       fromOf(SystemTopic.transactionOp),
-    ))
+    )) {
       for (const queueOffset of endedHalves(op)) ended.add(queueOffset)
+    }
     await this.#dispatched()
-    for await (const message of scan(source, HALVES, fromOf(HALVES.topic)))
+    for await (const message of scan(source, HALVES, fromOf(HALVES.topic))) {
       if (!ended.has(message.queueOffset) && !ended.has(originalQueueOffset(message))) yield { message }
+    }
   }
 
   async *#delayed(settings: ReadonlyMap<string, string>): AsyncGenerator<Pending> {
     const { source } = this.#session
     const text = settings.get('messageDelayLevel') ?? ''
     const delaysMs = delays.fromText(text)
-    if (delaysMs === undefined)
+    if (delaysMs === undefined) {
       throw brokerError('BROKER_REJECTED', `the source has the invalid messageDelayLevel "${text}"`)
+    }
     const progress = await source.stock.delayOffsets()
     for (const [queueId, delayMs] of delaysMs.entries()) {
       const from = progress.get(queueId + 1) ?? 0
-      for await (const message of scan(source, { topic: SystemTopic.schedule, queueId }, from))
+      for await (const message of scan(source, { topic: SystemTopic.schedule, queueId }, from)) {
         yield { message, dueMs: message.storeTimestampMs + delayMs }
+      }
     }
   }
 
@@ -214,9 +220,9 @@ export class StockHandover implements Handover {
       const timer = stockTimerOf(properties)
       timers.next = queueOffset + 1
       if (timer === undefined || isDelivered(checkpoint, queueOffset, timer.dueMs)) continue
-      if (timer.recalls !== undefined)
+      if (timer.recalls !== undefined) {
         timers.recalls.set(timer.dueMs, (timers.recalls.get(timer.dueMs) ?? new Set<string>()).add(timer.recalls))
-      else if (realDestination(message)?.topic.startsWith(REVIVE_TOPIC_PREFIX) === true) timers.pops.add(message)
+      } else if (realDestination(message)?.topic.startsWith(REVIVE_TOPIC_PREFIX) === true) timers.pops.add(message)
       else if (isDestinedFor(this.#isSelected, message)) timers.pending.set(queueOffset, timer.dueMs)
     }
     return timers
@@ -228,8 +234,9 @@ export class StockHandover implements Handover {
     // The scan began before the fence, and the source has delivered more timers since.
     const checkpoint = (await source.stock.timerCheckpoint()) ?? timers.checkpoint
     const queueOffsets: number[] = []
-    for (const [queueOffset, dueMs] of pending)
+    for (const [queueOffset, dueMs] of pending) {
       if (!isDelivered(checkpoint, queueOffset, dueMs)) queueOffsets.push(queueOffset)
+    }
     const wanted = new Set(queueOffsets)
     let next = 0
     for (const [at, queueOffset] of queueOffsets.entries()) {
@@ -262,9 +269,11 @@ export class StockHandover implements Handover {
     const { source } = this.#session
     const topic = REVIVE_TOPIC_PREFIX + source.clusterName
     const revived = offsets.get(`${topic}@${REVIVE_GROUP}`)
-    for (let queueId = clampQueueCount(Number(settings.get('reviveQueueNum')) || 0); queueId-- > 0; )
+    for (let queueId = clampQueueCount(Number(settings.get('reviveQueueNum')) || 0); queueId-- > 0; ) {
       for await (const message of scan(source, { topic, queueId }, (revived?.get(queueId) ?? -1) + 1)) pops.add(message)
-    for (const { topic: popped, queueId, ...checkpoint } of pops.unacknowledged())
+    }
+    for (const { topic: popped, queueId, ...checkpoint } of pops.unacknowledged()) {
       yield { queue: { topic: popped, queueId, rows: [{ kind: 'pop', owner: BROKER_OWNER, ...checkpoint }] } }
+    }
   }
 }

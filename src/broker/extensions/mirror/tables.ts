@@ -231,8 +231,9 @@ export class ClosedTopics extends RowTable<Closure> implements ReplicatedTable {
    */
   abandonedLightQueues(): string[] {
     const names = new Set<string>()
-    for (const [key, { id }] of this.stored.entries())
+    for (const [key, { id }] of this.stored.entries()) {
       if (isLmq(key) && this.mirrorOf(id) === undefined) names.add(keyParts(key)[0])
+    }
     return [...names]
   }
 
@@ -263,9 +264,11 @@ export class ClosedTopics extends RowTable<Closure> implements ReplicatedTable {
     },
     forgetPops: ([names]) => {
       const { topics, checkpoints } = this.#deps
-      for (const topic of names)
-        for (let queueId = topics.get(topic)?.readQueueNums ?? 0; queueId-- > 0; )
+      for (const topic of names) {
+        for (let queueId = topics.get(topic)?.readQueueNums ?? 0; queueId-- > 0; ) {
           checkpoints.forgetQueue({ topic, queueId })
+        }
+      }
     },
     restart: ([start, forgetsConsumers]) => {
       if (forgetsConsumers) this.#deps.queueState.forget(startOf(start))
@@ -341,8 +344,9 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
     advance: ([id, staged, queues], at) => {
       const mirror = this.byId(id)
       if (mirror === undefined) return
-      for (const { rows, ...queue } of queues)
+      for (const { rows, ...queue } of queues) {
         if (this.#deps.topics.get(queue.topic) !== undefined) this.#deps.queueState.add(queue, rows, at)
+      }
       this.#set({ ...mirror, staged })
     },
     delete: ([id, from]) => {
@@ -361,8 +365,9 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
       return this.stored.size < MIRRORS_MAX ? this.#set({ ...definition, name, id, ...state }) : undefined
     }
     if (previous.id !== id || previous.phase !== 'copying') return undefined
-    for (const topic of this.#closedTopics.topicsOf(id))
+    for (const topic of this.#closedTopics.topicsOf(id)) {
       if (!selects(definition.topics, topic, isLevel1SystemTopic)) this.#closedTopics.forgetTopic(topic)
+    }
     const isPositioned = previous.isPositioned && definition.topics.every((one) => previous.topics.includes(one))
     return this.#set({ ...previous, ...definition, revision: previous.revision + 1, isPositioned })
   }

@@ -50,14 +50,16 @@ export function obstacleTo(
   const problem = (kind: MirrorProblem['kind'], text: string) => ({ kind, topic, message: `topic ${topic} ${text}` })
   const invalid = topicNameError(topic)
   if (invalid !== undefined) return problem('unsupported', `has an invalid name: ${invalid}`)
-  if (source.staticTopics.has(topic) || staticTopics.live(topic) !== undefined)
+  if (source.staticTopics.has(topic) || staticTopics.live(topic) !== undefined) {
     return problem(
       'unsupported',
       'is static, and static topics cannot be mirrored; select only the other topics, by name or prefix',
     )
+  }
   const closure = closedTopics.get(topic)
-  if (closure?.kind === 'mirror')
+  if (closure?.kind === 'mirror') {
     return closure.id === id ? undefined : problem('conflict', `belongs to mirror ${closure.name}; select it only once`)
+  }
   const hasMessages = store.queueIds(topic).some((queueId) => (store.queueBounds(topic, queueId)?.max ?? 0) > 0)
   if (adopts || closure !== undefined || !hasMessages) return undefined
   return problem('conflict', 'already has messages here; delete it, or make it read-only and continue it with --adopt')
@@ -112,8 +114,9 @@ export class TopicSync {
       await this.#close(
         usable.flatMap(({ topicName }) => (closedTopics.get(topicName)?.id === mirror.id ? [] : topicName)),
       )
-      for (const problem of await Promise.all(usable.map((config) => this.#define(config, source))))
+      for (const problem of await Promise.all(usable.map((config) => this.#define(config, source)))) {
         if (problem !== undefined) problems.push(problem)
+      }
       const absent = usable.flatMap(({ topicName }) => (this.#deps.topics.has(topicName) ? [] : topicName))
       if (absent.length > 0) await this.#session.propose(mirrorCommands.open(absent))
       for (const { topicName } of usable) if (this.#follow(topicName)) copied.add(topicName)
@@ -139,8 +142,9 @@ export class TopicSync {
     const reason = 'the source has deleted the topic, so it has a different queue of this name'
     for (const queueId of store.queueIds(topic)) {
       const queue = { topic, queueId }
-      if (this.#history.get(queue)?.stop?.kind !== 'recreated' && (store.queueBounds(topic, queueId)?.max ?? 0) > 0)
+      if (this.#history.get(queue)?.stop?.kind !== 'recreated' && (store.queueBounds(topic, queueId)?.max ?? 0) > 0) {
         this.#history.update(queue, { stop: stopOf(this.#session.mirror.name, queue, 'recreated', reason) })
+      }
     }
   }
 
@@ -199,8 +203,9 @@ export class TopicSync {
       ),
     ])
     const lacksQueues = queues > Math.max(readQueueNums, writeQueueNums, own === undefined ? 0 : queuesOf(own))
-    if (own !== undefined && !lacksQueues && Object.keys(changes).length === 0 && includes(own, config))
+    if (own !== undefined && !lacksQueues && Object.keys(changes).length === 0 && includes(own, config)) {
       return undefined
+    }
     try {
       // The names of the inherited attributes are saved first. Otherwise the next leader could mistake a limit of the
       // source for the copy's own, and keep deleting messages by it after the source has dropped it.
@@ -233,8 +238,9 @@ export class TopicSync {
     let queues = clampQueueCount(reducedTopics?.get(topic) ?? queuesOf(config))
     if (reducedTopics !== undefined || this.followers.has(topic)) return queues
     const { reads, source } = this.#session
-    for (let queueId = queues; queueId < clampQueueCount(queues + EMPTY_QUEUES_MAX); queueId++)
+    for (let queueId = queues; queueId < clampQueueCount(queues + EMPTY_QUEUES_MAX); queueId++) {
       if ((await reads.run(() => source.end({ topic, queueId }))) > 0) queues = queueId + 1
+    }
     return queues
   }
 

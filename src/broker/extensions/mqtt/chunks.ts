@@ -64,8 +64,9 @@ function* itemsOf({ bytes, size, dead }: Chunk): Generator<Buffer, void, void> {
 
 /** The position of a live item, or -1. */
 function positionIn({ bytes, size, dead }: Chunk, queueOffset: number): number {
-  for (let at = 0; at < size; at += bytes.readUInt32BE(at))
+  for (let at = 0; at < size; at += bytes.readUInt32BE(at)) {
     if (bytes.readUIntBE(at + 4, 6) === queueOffset && dead?.has(at) !== true) return at
+  }
   return -1
 }
 

@@ -81,8 +81,9 @@ export class GatewayRegistry {
     this.liveness.heardFrom(gateway)
     polls.wake(EVENTS, id)
     if (receipt === undefined || receipt !== gateway.receipt) await leadership.readBarrier()
-    else if (gateway.evicted.size + gateway.assigned.size === 0)
+    else if (gateway.evicted.size + gateway.assigned.size === 0) {
       await polls.wait({ topics: [EVENTS], group: id, deadlineMs })
+    }
     const sessions = table.gateways.get(id)
     const owned = receipt !== undefined && receipt === gateway.receipt ? undefined : [...(sessions?.keys() ?? [])]
     const assignments = (owned ?? [...gateway.assigned])

@@ -29,8 +29,9 @@ export async function listSessions(
     const { clientId: key, username, owner, subscriptions } = session
     const expiresAtMs = owner === undefined ? rules.expiresAtMs(session) : Infinity
     const filters: string[] = []
-    for (const filter of subscriptions.keys())
+    for (const filter of subscriptions.keys()) {
       if (filters.push(filter.slice(0, FILTER_LENGTH_MAX)) === FILTERS_MAX) break
+    }
     return {
       key,
       clientId: unscopedName(username, key),

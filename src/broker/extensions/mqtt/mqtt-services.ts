@@ -143,23 +143,26 @@ export class MqttServices implements Lifecycle {
         const clientId = rules.sessionKey(request.clientId, context)
         const willAction = will && ({ kind: 'publish', packetId: 0, message: will.message } as const)
         if (willAction !== undefined) checkAction(willAction)
-        if (will !== undefined && isReserved(will.message.topic, request.clientId))
+        if (will !== undefined && isReserved(will.message.topic, request.clientId)) {
           throw brokerError('BROKER_NO_PERMISSION', 'the topic of a will must not be under $SYS')
+        }
         // A will is published even if it exceeds the quota. A user who is over its quota must therefore wait here,
         // before it can set another will.
         if (will !== undefined && throttle.isActive) await throttle.awaitCredit(context, [MQTT_TOPIC])
         await queue.create()
         const previous = table.sessions.get(clientId)
-        if (previous?.owner !== undefined && table.sessionOf(request) === undefined)
+        if (previous?.owner !== undefined && table.sessionOf(request) === undefined) {
           await this.#gateways.evict(previous.owner)
+        }
         await this.#submit(
           clientId,
           clientId.length + (willAction === undefined ? 0 : bytesOf(willAction)),
           (entry) => {
             // After the deadline the client may have connected elsewhere, and this request must not take over that
             // session.
-            if (clock.monotonicMs() > (context.deadlineMs ?? Infinity))
+            if (clock.monotonicMs() > (context.deadlineMs ?? Infinity)) {
               throw brokerError('BROKER_BUSY', 'the connect timed out')
+            }
             rules.connect(entry, request, context)
           },
           ownerOf(context),
@@ -336,13 +339,15 @@ export class MqttServices implements Lifecycle {
         .finally(() => this.#sweepJobs--)
     }
     for (const gateway of dead) {
-      for (const [token, { clientId }] of table.gateways.get(gateway) ?? [])
+      for (const [token, { clientId }] of table.gateways.get(gateway) ?? []) {
         submit(clientId, (entry) => this.#rules.disconnect(entry, { gateway, token }))
+      }
     }
     await this.#due.forEach(({ clientId }) => submit(clientId, (entry) => this.#rules.expire(entry, clientId)))
     const expired = table.retained.expired(clock.nowMs(), JOBS_PER_SWEEP)
-    if (expired.length > 0)
+    if (expired.length > 0) {
       submit(undefined, ({ changes }) => changes.push(['expire', expired.slice(0, JOBS_PER_SWEEP)]))
+    }
     if (count === 0) this.#task.succeeded()
   }
 }

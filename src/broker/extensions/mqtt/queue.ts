@@ -44,8 +44,9 @@ export class MqttQueue {
     mqttRead: ({ queueOffset, waitMs = 0, filters }, context) =>
       this.#deps.placements.reading('mqtt', async () => {
         const deadlineMs = pollDeadline(context, waitMs, this.#deps.clock.monotonicMs())
-        if (queueOffset >= this.end && waitMs > 0)
+        if (queueOffset >= this.end && waitMs > 0) {
           await this.#deps.polls.wait({ topics: [MQTT_TOPIC], queueId: 0, queueOffset, deadlineMs })
+        }
         const { slices, nextQueueOffset } = await (filters === undefined
           ? this.read(queueOffset)
           : this.readMatching(queueOffset, filters))
@@ -58,8 +59,9 @@ export class MqttQueue {
         let bytes = 0
         for (const queueOffset of queueOffsets) {
           if (bytes >= READ_BYTES) break
-          if (queueOffset >= this.end)
+          if (queueOffset >= this.end) {
             throw brokerError('BROKER_NOT_LEADER', `message ${queueOffset} is not applied yet`)
+          }
           const record = this.#deps.table.retained.recordAt(queueOffset) ?? (await this.read(queueOffset, 1)).slices[0]
           // A read from a gap between carried messages returns the next message.
           records.push(record !== undefined && recordQueueOffset(record, 0) > queueOffset ? undefined : record)

@@ -95,8 +95,9 @@ export function encodeMessage(
   let properties = common
   for (const [name, value] of fields) properties += pair(name, value)
   let withCopies = properties
-  for (const [name, value] of userProperties ?? [])
+  for (const [name, value] of userProperties ?? []) {
     if (isUserName(name) && isStorable(name) && isStorable(value)) withCopies += pair(name, value)
+  }
   if (fields.every(([, value]) => isStorable(value))) {
     if (Buffer.byteLength(withCopies) <= PROPERTIES_BUDGET_BYTES) return { properties: withCopies, body: payload }
     if (Buffer.byteLength(properties) <= PROPERTIES_BUDGET_BYTES) return { properties, body: payload }
@@ -117,8 +118,9 @@ const IMPLIED_NAMES: ReadonlySet<string> = new Set([Name.topic, Name.qos, Name.c
 export function retainedFieldsOf(properties: Buffer): RetainedFields {
   const fields = parseProperties(properties.toString())
   let others = ''
-  for (const [name, value] of fields)
+  for (const [name, value] of fields) {
     if (name.startsWith('MQTT_') && !IMPLIED_NAMES.has(name)) others += pair(name, value)
+  }
   return { clientId: fields.get(Name.clientId) ?? '', others }
 }
 
@@ -132,9 +134,11 @@ export function retainedProperties(topic: string, { qos, clientId, others }: Ret
 
 /** The records in the result of a read. */
 export function* recordsIn(slices: readonly Buffer[]): Generator<Buffer, void, void> {
-  for (const slice of slices)
-    for (let at = 0; at < slice.length; at += recordSize(slice, at))
+  for (const slice of slices) {
+    for (let at = 0; at < slice.length; at += recordSize(slice, at)) {
       yield slice.subarray(at, at + recordSize(slice, at))
+    }
+  }
 }
 
 /** A stored record as an MQTT message. A RocketMQ producer may have written it, so nothing in it is trusted. */

@@ -191,8 +191,9 @@ export class RetainedMessages implements BudgetedRows {
 
   /** The messages from a queue offset on, for `import` in another group. */
   *export(from: number): Iterable<{ readonly queueOffset: number; readonly owner: string; readonly data: string }> {
-    for (const item of this.#items.from(from))
+    for (const item of this.#items.from(from)) {
       yield { queueOffset: queueOffsetOf(item), owner: textOf(item, OWNER), data: item.toString('base64') }
+    }
   }
 
   import(data: string): void {

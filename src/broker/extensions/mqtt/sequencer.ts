@@ -79,8 +79,9 @@ export class Sequencer {
 
   submit(job: Job): void {
     const { owner = BROKER_OWNER } = job
-    if (!this.#bytes.fits(owner, 0, this.#deps.options.maxInFlightBytes))
+    if (!this.#bytes.fits(owner, 0, this.#deps.options.maxInFlightBytes)) {
       return job.done(busy(`${this.#bytes.total} bytes of MQTT requests are waiting for the log`, 'inFlightBytes'))
+    }
     this.#jobs.push(job)
     this.#bytes.add(owner, JOB_BYTES + job.bytes)
     this.#schedule()

@@ -73,16 +73,18 @@ export const takenOver = (): Error => brokerError('BROKER_NOT_FOUND', 'the conne
 
 /** Throws `BROKER_INVALID_PARAMETER`. A gateway reports these errors in its protocol before it calls the broker. */
 export function checkAction(action: MqttAction): void {
-  if (action.kind === 'publish' && !isTopicName(action.message.topic))
+  if (action.kind === 'publish' && !isTopicName(action.message.topic)) {
     throw brokerError(
       'BROKER_INVALID_PARAMETER',
       'the MQTT topic name is invalid: it must have 1 to 65,535 bytes, and no +, # or null character',
     )
-  if (action.kind === 'subscribe' && !isTopicFilter(action.subscription.filter))
+  }
+  if (action.kind === 'subscribe' && !isTopicFilter(action.subscription.filter)) {
     throw brokerError(
       'BROKER_INVALID_PARAMETER',
       'the MQTT topic filter is invalid: it must not be empty, + and # must be whole levels, and # the last',
     )
+  }
 }
 
 function inflightGrowth({ inflight }: Session, action: MqttAction): number {
@@ -189,9 +191,9 @@ export class SessionRules {
       if (action.kind === 'publish') {
         const { packetId, message } = action
         if (message.qos === 2 && (unreleased.get(packetId) ?? session.unreleased.has(packetId))) continue
-        if (message.qos === 2 && entry.reserve({ mqttDeliveries: PACKET_ID_BYTES }) !== undefined)
+        if (message.qos === 2 && entry.reserve({ mqttDeliveries: PACKET_ID_BYTES }) !== undefined) {
           rejection = 'quotaExceeded'
-        else rejection = this.#publish(entry, action, this.#preparePublish(message, publisher, context))
+        } else rejection = this.#publish(entry, action, this.#preparePublish(message, publisher, context))
         if (message.qos === 2 && (rejection === undefined || rejection === 'notRetained')) {
           unreleased.set(packetId, true)
           changes.push({ kind: 'stored', packetId })
@@ -362,8 +364,9 @@ export class SessionRules {
       identity.storeHost,
     )
     entry.changes.push(['dropWill', clientId])
-    if (send instanceof Error)
+    if (send instanceof Error) {
       return warnings.warn({ clientId, reason: send.message }, 'discarded an MQTT will that is no longer valid')
+    }
     // The client is gone and cannot be told of a refusal, so the will is published even if it exceeds the quota.
     const isRetained = will.retain && this.#mayRetain(entry, will.topic, send, will.body === '')
     writePath.throttle.charge(will.owner, { topic: MQTT_TOPIC, messages: 1, bytes: draftLength(send.draft) })

@@ -211,8 +211,9 @@ export class ShareDispatcher {
 
   async #readTopics(from: number): Promise<Topics> {
     const topics: Heading[] = []
-    for (let next; topics.length < SCAN_COUNT && (next = this.#topics.get(from + topics.length)) !== undefined; )
+    for (let next; topics.length < SCAN_COUNT && (next = this.#topics.get(from + topics.length)) !== undefined; ) {
       topics.push(next)
+    }
     if (topics.length > 0) return { topics, next: from + topics.length }
     const { slices, nextQueueOffset } = await this.#deps.queue.read(from, SCAN_COUNT)
     for (const [queueOffset, { topic }] of this.#topics) {

@@ -263,8 +263,9 @@ export class MqttTable implements ReplicatedTable, Movable {
     let bytes = this.#packetBytesMax.get(key)
     if (bytes !== undefined) return bytes
     bytes = 0
-    for (const { owner, packetBytesMax } of this.members.get(key) ?? [])
+    for (const { owner, packetBytesMax } of this.members.get(key) ?? []) {
       if (owner !== undefined) bytes = Math.max(bytes, packetBytesMax)
+    }
     this.#packetBytesMax.set(key, bytes)
     return bytes
   }
@@ -317,12 +318,14 @@ export class MqttTable implements ReplicatedTable, Movable {
 
   /** Retained messages are in the order of their queue offsets, in which they must be imported. */
   *exportRows(after: string, ownerOf: (budget: string, key: string) => string): Iterable<MovedRow> {
-    for (const [key, [name, share]] of inKeyOrder(this.shares.entries(), (entry) => SHARE + entry[0], after))
+    for (const [key, [name, share]] of inKeyOrder(this.shares.entries(), (entry) => SHARE + entry[0], after)) {
       yield [key, ownerOf('mqttShares', name), share]
+    }
     const from = after.startsWith(RETAINED) ? Number(after.slice(1)) + 1 : after < RETAINED ? 0 : Infinity
     for (const message of this.retained.export(from)) yield [retainedKey(message), message.owner, message.data]
-    for (const [key, session] of inKeyOrder(this.sessions.values(), ({ clientId }) => SESSION + clientId, after))
+    for (const [key, session] of inKeyOrder(this.sessions.values(), ({ clientId }) => SESSION + clientId, after)) {
       yield [key, ownerOf('mqttSessions', session.clientId), rowOf(session)]
+    }
   }
 
   importRow(key: string, value: unknown): void {
@@ -381,8 +384,9 @@ export class MqttTable implements ReplicatedTable, Movable {
       this.#detach(session)
       // The list has a position for every shard that still exists, so the cursors in any other shard are dropped.
       const shards = change[3].map(shardOf)
-      if (session.cursors !== undefined && shards.length > 0)
+      if (session.cursors !== undefined && shards.length > 0) {
         session.cursors = session.cursors.filter((position) => shards.includes(shardOf(position)))
+      }
       for (const position of change[3]) advance(session, position)
       this.#set(session, { expirySeconds: change[2], detachedAtMs: timestampMs, rejections: NONE })
       this.onDisconnected(session)
@@ -427,8 +431,9 @@ export class MqttTable implements ReplicatedTable, Movable {
         if (
           assigned !== undefined &&
           (oversizeBytes ?? 0) <= this.packetBytesMaxOf(shareKey(session, assigned.subscription.filter))
-        )
+        ) {
           this.#giveBack(session, assigned.subscription.filter, assigned.queueOffset, oversizeBytes)
+        }
         if (delivery.packetId > 0) inflightOf(session).set(delivery.packetId, delivery)
         if (serial !== undefined) session.assignments = session.assignments.filter((each) => each.serial !== serial)
         return advance(session, cursor)
@@ -449,8 +454,9 @@ export class MqttTable implements ReplicatedTable, Movable {
         subscriptions.set(filter, { ...options, from, ...(starts && { starts }) })
         if (previous === undefined) this.#indexSubscription(session, filter)
         const key = shareKey(session, filter)
-        if (isShared(filter) && !this.shares.has(key))
+        if (isShared(filter) && !this.shares.has(key)) {
           this.shares.set(key, { cursor: from, ...(starts && { cursors: starts }), returned: [] })
+        }
         return
       }
       case 'unsubscribe':
@@ -516,8 +522,9 @@ export class MqttTable implements ReplicatedTable, Movable {
 
   #end(session: Session): void {
     // A QoS 2 message must not go to another member (MQTT 5 §4.8.2).
-    for (const { share, qos, queueOffset } of session.inflight.values())
+    for (const { share, qos, queueOffset } of session.inflight.values()) {
       if (share !== undefined && qos === 1) this.#giveBack(session, share, queueOffset)
+    }
     this.#detach(session)
     this.#delete(session)
   }
@@ -536,11 +543,12 @@ export class MqttTable implements ReplicatedTable, Movable {
 
   #index(session: Session): void {
     const { owner } = session
-    if (owner !== undefined)
+    if (owner !== undefined) {
       this.gateways.set(
         owner.gateway,
         (this.gateways.get(owner.gateway) ?? new Map<number, Session>()).set(owner.token, session),
       )
+    }
   }
 
   #unindex(session: Session): void {

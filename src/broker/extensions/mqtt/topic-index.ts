@@ -24,8 +24,9 @@ const positionOf = (block: readonly number[], queueOffset: number): number =>
 /** The ids of the lists that the levels of a topic or filter are hashed to. A wildcard level has no list. */
 function listsOf(topicOrFilter: string): Set<number> {
   const lists = new Set<number>()
-  for (const [depth, level] of topicOrFilter.split('/', INDEXED_LEVELS).entries())
+  for (const [depth, level] of topicOrFilter.split('/', INDEXED_LEVELS).entries()) {
     if (level !== '+' && level !== '#') lists.add(crc32(`${depth}/${level}`) % LISTS)
+  }
   return lists
 }
 
@@ -76,8 +77,9 @@ export class LevelIndex {
 }
 
 function* listFrom(list: List, from: number): Generator<number, void, void> {
-  for (let at = blockOf(list, from), block; (block = list[at]) !== undefined; at++)
+  for (let at = blockOf(list, from), block; (block = list[at]) !== undefined; at++) {
     yield* block.slice(positionOf(block, from))
+  }
 }
 
 /** Keeps clients from choosing topics that collide. It affects no result, so replicas need not share it. */

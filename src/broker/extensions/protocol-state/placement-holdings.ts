@@ -167,8 +167,9 @@ export class Holdings extends RowTable<Row> implements ReplicatedTable {
     },
     attempt: ([{ name, epoch, attempt }]) => {
       const row = this.stored.get(name)
-      if (row?.state === 'receiving' && row.epoch === epoch && compareAttempts(attempt, row.attempt) > 0)
+      if (row?.state === 'receiving' && row.epoch === epoch && compareAttempts(attempt, row.attempt) > 0) {
         this.stored.set(name, { ...row, attempt, partial: undefined })
+      }
     },
     import: ([{ name, epoch, attempt, after, position, isLast, bytes }], { timestampMs }) => {
       const row = this.stored.get(name)

@@ -68,8 +68,9 @@ export class Placements implements TopicLocator {
     const { holdings, options } = this.#deps
     const own = holdings.get(name)
     const { brokerName, epoch, origin } = this.listed(name)
-    if (own?.origin !== origin)
+    if (own?.origin !== origin) {
       return { state: brokerName === options.brokerName ? 'held' : 'vacant', epoch, origin, target: brokerName }
+    }
     const isCurrent = own.state === 'copying' || own.state === 'sealed' ? epoch < own.epoch : epoch <= own.epoch
     if (isCurrent || brokerName === options.brokerName) return own
     // Another group is listed with a later epoch, so this copy is obsolete: the move to this group was cancelled, or

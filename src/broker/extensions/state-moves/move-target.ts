@@ -86,8 +86,9 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
     if (own?.epoch === epoch) return
     // A valid move has the epoch that follows the one in the cluster-wide table. Otherwise this group's copy of that
     // table is behind, or the request is a late one of a move that its source has cancelled.
-    if (deps.placementTable.get(name)?.epoch !== epoch - 1)
+    if (deps.placementTable.get(name)?.epoch !== epoch - 1) {
       throw busy(`${brokerName} does not have the current cluster-wide metadata`)
+    }
     if (own !== undefined && own.state !== 'vacant') throw busy(`${brokerName} has not discarded an earlier copy yet`)
     const used = placements.topicsOf(name).find((topic) => (deps.store.queueBounds(topic, 0)?.max ?? 0) > 0)
     if (used !== undefined) throw inTheWay(used)
@@ -118,8 +119,9 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
   function receiving(move: Move, topic?: string) {
     const { name, epoch, attempt } = move
     const own = holdings.get(name)
-    if (own?.state !== 'receiving' || own.epoch !== epoch || compareAttempts(attempt, own.attempt) !== 0)
+    if (own?.state !== 'receiving' || own.epoch !== epoch || compareAttempts(attempt, own.attempt) !== 0) {
       throw notReceiving(move)
+    }
     if (topic !== undefined && holdings.placementOf(topic) !== name) throw inTheWay(topic)
     return own
   }

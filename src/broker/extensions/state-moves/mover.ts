@@ -118,8 +118,9 @@ export class Mover implements Lifecycle {
     if (progress.isRunning) return
     progress.isRunning = true
     try {
-      for (let step; this.#isActive && (step = this.#decide(name) ?? this.#step(name, progress)) !== undefined; )
+      for (let step; this.#isActive && (step = this.#decide(name) ?? this.#step(name, progress)) !== undefined; ) {
         await step
+      }
       progress.problem = undefined
       this.#task.succeeded(name)
     } catch (error) {
@@ -169,8 +170,9 @@ export class Mover implements Lifecycle {
     const { brokerName } = options
     const row = placementTable.get(name)
     if (row === undefined) return undefined
-    if ((holdings.get(name)?.origin ?? row.origin) !== row.origin)
+    if ((holdings.get(name)?.origin ?? row.origin) !== row.origin) {
       return proposals.command(holdings.commandToChange(name, undefined))
+    }
     const holding = placements.holdingOf(name)
     const { state, epoch, origin, target } = holding
     const change = (to: Partial<Holding>): Promise<unknown> => this.#change(name, { ...holding, ...to })
@@ -190,18 +192,20 @@ export class Mover implements Lifecycle {
     if (state === 'receiving' && row.epoch === epoch) return change({ state: 'held' })
     if (state === 'vacant' || state === 'receiving') return undefined
     if (state === 'held') {
-      if (epoch > row.epoch)
+      if (epoch > row.epoch) {
         return cluster
           .call(stateMoveOperations.reportHolder, { name, brokerName, epoch, origin })
           .then(() => this.#untilListed(name, epoch))
+      }
       return row.target === brokerName ? undefined : change({ state: 'copying', epoch: epoch + 1, target: row.target })
     }
     if (state === 'released') {
       // The source keeps its copy until the metadata group lists the new holder. Until then, the removal of the target
       // would make the source the holder again.
       if (row.epoch === epoch) return change({ state: 'discarding' })
-      if (brokerGroups.get(target)?.state === 'removed')
+      if (brokerGroups.get(target)?.state === 'removed') {
         return change({ state: 'held', epoch: epoch + 1, target: brokerName })
+      }
       if (progress.completedEpoch === epoch) return undefined
       return otherGroups
         .call(target, stateMoveOperations.completePlacementMove, { name, epoch })
@@ -237,15 +241,17 @@ export class Mover implements Lifecycle {
    * before it reports again.
    */
   #untilListed(name: PlacementName, epoch: number): void {
-    if ((this.#deps.placementTable.get(name)?.epoch ?? -1) < epoch)
+    if ((this.#deps.placementTable.get(name)?.epoch ?? -1) < epoch) {
       throw busy('the cluster-wide metadata has not arrived yet')
+    }
   }
 
   async #change(name: PlacementName, to: Holding): Promise<void> {
     const { holdings, proposals, log } = this.#deps
     const { state, epoch, origin, target } = to
-    if (await proposals.command(holdings.commandToChange(name, { state, epoch, origin, target })))
+    if (await proposals.command(holdings.commandToChange(name, { state, epoch, origin, target }))) {
       log.info({ placement: name, state, epoch, target }, 'the state of a placement changed')
+    }
   }
 
   async #discard(name: PlacementName): Promise<void> {
@@ -255,8 +261,9 @@ export class Mover implements Lifecycle {
       await dropExcessDependents(this.#deps, ['topic', topic], BROKER_OWNER)
       // Unlike `command`, `commandWithRecords` is never forwarded to a later leader, which may already be receiving the
       // topic again.
-      if (holdings.get(name)?.state === 'discarding')
+      if (holdings.get(name)?.state === 'discarding') {
         await proposals.commandWithRecords(topics.commands.delete(topic, []), [])
+      }
     })
     let keys: string[] = []
     let bytes = 0

@@ -155,8 +155,9 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
   async function define(request: Update, owner: string | undefined): Promise<void> {
     const { topic } = request
     const command = await definitionOf(request)
-    if (!(await proposals.command(owner === undefined ? command : chargedTo(owner, command))))
+    if (!(await proposals.command(owner === undefined ? command : chargedTo(owner, command)))) {
       throw busy(`topic ${topic} was changed at the same time; retry`)
+    }
     await syncGroups(deps, topic)
   }
 
@@ -168,17 +169,19 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     const { topic, brokerNames, attributes = {} } = request
     const problem = topicNameError(topic) ?? reservedNameError(topic)
     if (problem !== undefined) throw invalid(problem)
-    if (topicKind(topic, [deps.identity]) !== 'user' || isPlaced(topic) || brokerGroups.get(topic) !== undefined)
+    if (topicKind(topic, [deps.identity]) !== 'user' || isPlaced(topic) || brokerGroups.get(topic) !== undefined) {
       throw invalid(`${topic} is a system topic, and cannot be static`)
+    }
     brokerNames?.forEach(requireActive)
 
     const previous = staticTopics.get(topic)
     const live = staticTopics.live(topic)
     const { ordinary, unreachable } = live === undefined ? await findOrdinary(topic) : { ordinary: [], unreachable: [] }
-    if (ordinary.length > 1)
+    if (ordinary.length > 1) {
       throw invalid(
         `${topic} is an ordinary topic of ${ordinary.map(([name]) => name).join(' and ')}, whose queues cannot be merged; create a static topic with another name`,
       )
+    }
     const [convertedIn, converted, obstacle] = ordinary[0] ?? []
     if (obstacle !== undefined) throw invalid(`${topic} has ${obstacle}, which a static topic cannot have`)
     const current = live?.config ?? converted
@@ -204,8 +207,9 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     deps.retentionPolicy.check(config, current)
     const type = config.attributes[MESSAGE_TYPE]
     if (type === 'PRIORITY') throw invalid('a PRIORITY topic cannot be static, because its queues are its priorities')
-    if (type === 'LITE')
+    if (type === 'LITE') {
       throw invalid('a LITE topic cannot be static, because the offsets of its keys cannot move with a queue')
+    }
     if (type === 'MIXED' && !deps.options.enableMixedMessageType) throw invalid('MIXED message type is not supported.')
 
     const candidates = brokerNames ?? brokerGroups.namesIn('active').filter((name) => !unreachable.includes(name))
@@ -261,14 +265,16 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     if (config === undefined || limitsOf(config).maxAgeMs === undefined) return
     const request = { topic: config.topicName, attributes: config.attributes }
     const ask = (name: string) => deps.otherGroups.call(name, operations.checkStaticRetention, request, SYNC_TIMEOUT_MS)
-    for (const result of await Promise.allSettled([...new Set(names)].map(ask)))
+    for (const result of await Promise.allSettled([...new Set(names)].map(ask))) {
       if (result.status === 'fulfilled' && result.value.problem !== undefined) throw invalid(result.value.problem)
+    }
   }
 
   function requireActive(name: string): void {
     const state = brokerGroups.get(name)?.state ?? 'not a member of this cluster'
-    if (state !== 'active')
+    if (state !== 'active') {
       throw invalid(`broker group ${name} cannot take queues, because it is ${state}; choose an active group`)
+    }
   }
 
   /**
@@ -279,8 +285,9 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     const [found, listed] = await Promise.all([syncGroups(deps, topic), deps.brokersOf(topic)])
     const members = brokerGroups.namesIn('active', 'draining')
     const foreign = listed?.find((name) => !members.includes(name))
-    if (foreign !== undefined)
+    if (foreign !== undefined) {
       throw invalid(`${foreign}, which is not a member of this cluster, has a topic ${topic}; choose another name`)
+    }
     const silent = found.unreachable.find((name) => listed?.includes(name) !== false)
     if (silent !== undefined) throw busy(`${silent} may have a topic ${topic}, and did not respond; retry`, 'remote')
     return found
@@ -317,10 +324,12 @@ async function finishDeletion(deps: DefinitionsDeps, topic: string): Promise<boo
 function checkedQueueCount({ topic, queueCount: requested }: Update, current: TopicConfig | undefined): number {
   const existing = current && Math.max(current.readQueueNums, current.writeQueueNums)
   const queueCount = requested ?? existing ?? DEFAULT_QUEUES
-  if (queueCount < 1 || queueCount > STATIC_QUEUES_MAX)
+  if (queueCount < 1 || queueCount > STATIC_QUEUES_MAX) {
     throw invalid(`a static topic must have 1 to ${STATIC_QUEUES_MAX} queues, got ${queueCount}`)
-  if (queueCount < (existing ?? 0))
+  }
+  if (queueCount < (existing ?? 0)) {
     throw invalid(`${topic} has ${existing} queues, and a static topic cannot lose any; got ${queueCount}`)
+  }
   return queueCount
 }
 

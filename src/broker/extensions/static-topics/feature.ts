@@ -150,8 +150,9 @@ function statusHandlers(deps: StatusDeps): Pick<StaticTopicHandlers, Reports> {
       await reconciler.settle(topic)
       // Do not report success while this group still has the deleted topic, because the metadata group would then
       // remove the marker. `settle` can return early, since it does not repeat a step that has just failed.
-      if (staticTopics.get(topic)?.isDeleted === true && queueHomes.adoption(topic) !== undefined)
+      if (staticTopics.get(topic)?.isDeleted === true && queueHomes.adoption(topic) !== undefined) {
         throw busy(`this group has not deleted its part of topic ${topic} yet`)
+      }
       return {
         ordinary: queueHomes.isStatic(topic) ? undefined : topics.get(topic),
         obstacle: deps.topicDependents.ask('immovableState', topic),

@@ -88,8 +88,9 @@ export class QueueMove {
     const { topic, queueId, id, generation } = this.#move
     if (!(await this.#open())) throw busy(`${this.target} has a later generation of the queue`)
     await this.#catchUp()
-    for (let round = 0; round < EARLY_ROUNDS && this.#isWanted && (await this.#copyEarlyState()); round++)
+    for (let round = 0; round < EARLY_ROUNDS && this.#isWanted && (await this.#copyEarlyState()); round++) {
       await this.#catchUp()
+    }
     if (!this.#isWanted || queueHomes.closesQueue(topic, queueId)) return
     const sealedMs = clock.monotonicMs()
     this.#timeoutMs = SEALED_CALL_MS
@@ -153,8 +154,9 @@ export class QueueMove {
     const page = await queueCopier.read(this.#move, from)
     if (page === undefined || page.next <= from) throw busy('retention has overtaken the copy, which starts again')
     const markersFrom = queueCopier.markersFrom(this.#move)
-    if (markersFrom > Math.max(from, this.#markersFrom))
+    if (markersFrom > Math.max(from, this.#markersFrom)) {
       throw busy('compaction has removed deletion markers that the copy needs, so it starts again')
+    }
     const request = { from, next: page.next, body: page.body, ...this.#move }
     this.position = await this.#call(operations.copyQueueRecords, request)
   }

@@ -55,12 +55,14 @@ export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, 
         await (start === undefined ? deps.leadership.readBarrier() : propose(queueHomeCommands.barrier()))
         if (wasActivated(move)) return { isActive: true }
         const { state = 'gone' } = queueHomes.holding(keyOfQueue(move)) ?? {}
-        if (queueHomes.homeOf(move.topic, move.queueId) === undefined || (state !== 'gone' && state !== 'incoming'))
+        if (queueHomes.homeOf(move.topic, move.queueId) === undefined || (state !== 'gone' && state !== 'incoming')) {
           throw busy(`this group is not ready for queue ${move.queueId} of topic ${move.topic}`)
+        }
         const config = staticTopics.live(move.topic)?.config
         if (move.outlivesLog === true && config !== undefined) deps.retentionPolicy.check(config, undefined)
-        if (start !== undefined)
+        if (start !== undefined) {
           await propose(queueHomeCommands.restart(move, start, { id, state: 'incoming', generation }))
+        }
         return { isActive: false, position: incoming(move) && (await queueCopier.position(move)) }
       }),
 
@@ -68,11 +70,12 @@ export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, 
       queueCopier.exclusively(move, async () => {
         if (incoming(move) === undefined) throw queueMoved(move)
         // Copied records bypass the write path, so its check for a full disk is repeated here.
-        if (deps.retention.rejectsSends)
+        if (deps.retention.rejectsSends) {
           throw brokerError(
             'BROKER_DISK_FULL',
             'the disks of the target are nearly full; free space there, or move the queue to another group',
           )
+        }
         await queueCopier.append(move, decodeRecords(move.body), move)
         return counters.peek(move.topic, move.queueId)
       }),
@@ -128,7 +131,8 @@ export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, 
   function requireDelivered(move: Move & { readonly attempt: string; readonly end: number }, pages: number): void {
     const { topic, queueId, attempt, end } = move
     const holding = incoming(move)
-    if (holding?.attempt !== attempt || (holding.pages ?? 0) < pages || counters.peek(topic, queueId) !== end)
+    if (holding?.attempt !== attempt || (holding.pages ?? 0) < pages || counters.peek(topic, queueId) !== end) {
       throw busy(`the copy of queue ${queueId} of topic ${topic} is incomplete`)
+    }
   }
 }

@@ -134,8 +134,9 @@ export class Reconciler implements Lifecycle {
     this.#term = 0
     this.#alarm.cancel()
     this.#retryAlarm.cancel()
-    for (const collection of [this.#due, this.#failed, this.#waiting, this.#unregistered, this.problems])
+    for (const collection of [this.#due, this.#failed, this.#waiting, this.#unregistered, this.problems]) {
       collection.clear()
+    }
   }
 
   #allKeys(): string[] {
@@ -344,8 +345,9 @@ export class Reconciler implements Lifecycle {
   async #restart(queue: Queue, expected: Holding | undefined, start: number, holding: Holding): Promise<void> {
     const { queueHomes } = this.#deps
     await this.#propose(queueHomeCommands.barrier())
-    if (queueHomes.holding(keyOfQueue(queue)) === expected && queueHomes.adoption(queue.topic)?.id === holding.id)
+    if (queueHomes.holding(keyOfQueue(queue)) === expected && queueHomes.adoption(queue.topic)?.id === holding.id) {
       await this.#propose(queueHomeCommands.restart(queue, start, holding))
+    }
   }
 
   #propose(command: Command): Promise<unknown> {

@@ -148,10 +148,11 @@ export class QueueRouter implements Lifecycle {
       const place = queueHomes.placeOf(topic, queueId)
       const before = generation()
       if (isDeposed()) return settle(undefined, [notLeader('leadership changed while the queue was moving')])
-      if (this.#senders.isSuperseded(context.principal))
+      if (this.#senders.isSuperseded(context.principal)) {
         return settle(undefined, [busy('the node that passed the request on is no longer the leader of its group')])
+      }
       if (place === MOVING) return settle(WAIT)
-      if (place === HERE)
+      if (place === HERE) {
         return invoke(next, current, attempt, (...outcome) => {
           // If the queue was sealed while the request ran, its effect may be missing from the state that was copied to
           // the next home.
@@ -163,11 +164,13 @@ export class QueueRouter implements Lifecycle {
           if (errorCode(outcome[0]) === 'BROKER_QUEUE_MOVED' || (hasLeft && !stands)) settle(WAIT)
           else settle(undefined, outcome)
         })
+      }
       if (context.principal.isPassedOn === true) return settle(undefined, [queueMoved(queue)])
       const bytes = isObject(current) && Buffer.isBuffer(current['body']) ? current['body'].length : 0
       const release = this.#passedOn.take(ownerOf(context), bytes)
-      if (release === undefined)
+      if (release === undefined) {
         return settle(undefined, [busy(`too many requests are being passed on to ${place}`, 'forwarding')])
+      }
       const sender = needsLeader(runsOn) ? { brokerName: identity.brokerName, term: leadership.term } : undefined
       const onOutcome: Callback<Result> = (...outcome) => {
         release()
@@ -311,8 +314,12 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
     intercept(produceOperations.sendMany, (next) => (request, context, done) => {
       const parts = staticTopics.keys.length === 0 || request.parts.length === 0 ? [] : decodeSendParts(request.parts)
       if (!parts.some(isStatic)) return next(request, context, done)
-      if (router.isHolding || parts.some(({ topic, queueId }) => queueId < 0 || queueHomes.closesQueue(topic, queueId)))
+      if (
+        router.isHolding ||
+        parts.some(({ topic, queueId }) => queueId < 0 || queueHomes.closesQueue(topic, queueId))
+      ) {
         return sendEach(deps, request, context)
+      }
       invoke(next, request, context, (...outcome) => {
         if (errorCode(outcome[0]) !== 'BROKER_QUEUE_MOVED') return done(...outcome)
         sendEach(deps, request, context).then(
@@ -376,11 +383,12 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
             .map((name) => deps.otherGroups.call(name, staticTopicOperations.recallStaticMessage, recalled, RECALL_MS)),
         )
         await told.catch((error: unknown) => {
-          if (staticTopics.queuesOf(topic).some((queue) => queue?.generation !== 0 || queue.target !== ''))
+          if (staticTopics.queuesOf(topic).some((queue) => queue?.generation !== 0 || queue.target !== '')) {
             throw brokerError(
               'BROKER_OUTCOME_UNKNOWN',
               `not every group has applied the recall; repeat it: ${errorMessage(error)}`,
             )
+          }
         })
         return result
       })
@@ -395,8 +403,9 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
         const queue = staticTopics.queue(key, staticTopics.live(keyParts(key)[0])?.id)
         return queue === undefined || queue.target === '' ? [] : [[key, queue.id, brokerName] as const]
       })
-      for (let at = 0; at < moving.length; at += TARGETS_PER_ENTRY)
+      for (let at = 0; at < moving.length; at += TARGETS_PER_ENTRY) {
         await deps.proposals.command(staticTopicCommands.target(moving.slice(at, at + TARGETS_PER_ENTRY)))
+      }
     }),
     inAnyLog(produceOperations.sendBack),
     inAnyLog(transactionOperations.endTransaction),
@@ -404,10 +413,11 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
     intercept(adminOperations.resetOffsets, (next) => (request, context, done) => {
       const { topic, queueId = -1 } = request
       if (!isStatic(request)) return next(request, context, done)
-      if (queueId >= 0)
+      if (queueId >= 0) {
         return promised((settle) =>
           router.route([adminOperations.resetOffsets, next], { topic, queueId }, [request, context, settle]),
         )
+      }
       // Tools send this to every group, and each resets its own queues. A queue between two groups would be missed by
       // both.
       const moving = staticTopics.queuesOf(topic).findIndex((queue) => queue?.target !== '')
@@ -435,17 +445,19 @@ export function staticTopicInterceptors(deps: InterceptorDeps): Interceptor[] {
         // Tools send back the configuration that they have read, and a group that hosts no queue of the topic reports 0
         // queues. So 0 is accepted from such a group.
         const hostsNone = !staticTopics.queuesOf(topic).some((queue) => queue?.home === deps.identity.brokerName)
-        if (readQueueNums !== writeQueueNums || !(readQueueNums === queues || (readQueueNums === 0 && hostsNone)))
+        if (readQueueNums !== writeQueueNums || !(readQueueNums === queues || (readQueueNums === 0 && hostsNone))) {
           throw brokerError(
             'BROKER_INVALID_PARAMETER',
             `${topic} is a static topic with ${queues} queues; keep that number, or add queues with raftmq topic set ${commandWord(topic)} --static --queues COUNT`,
           )
+        }
       }
       await promised((done) =>
         invoke(next, { topics: request.topics.filter((topic) => !isOfStatic(topic)) }, context, done),
       )
-      for (const { topicName: topic, perm, order, attributes } of updates)
+      for (const { topicName: topic, perm, order, attributes } of updates) {
         await deps.cluster.call(staticTopicOperations.changeStaticTopic, { topic, perm, order, attributes })
+      }
     }),
     intercept(
       adminOperations.deleteTopic,

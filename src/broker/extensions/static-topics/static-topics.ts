@@ -160,8 +160,9 @@ export class StaticTopics extends RowTable<Row> implements ReplicatedTable {
   readonly apply = commandHandlers(staticTopicCommands, {
     define: ([row, previousVersion, homes]) => this.#define(row, previousVersion, homes),
     target: ([targets]) => {
-      for (const [key, id, target] of targets)
+      for (const [key, id, target] of targets) {
         this.#change(key, id, (row) => ({ ...row, target: target === row.home ? '' : target }))
+      }
       return true
     },
     confirm: ([key, id, generation, home]) =>
@@ -171,10 +172,11 @@ export class StaticTopics extends RowTable<Row> implements ReplicatedTable {
     recover: ([homes]) => {
       // The generation increases by two, because the removed group may have used the next one for a move that it never
       // reported.
-      for (const [key, id, generation, home] of homes)
+      for (const [key, id, generation, home] of homes) {
         this.#change(key, id, (row) =>
           row.generation === generation ? { id, home, generation: generation + 2, target: '' } : row,
         )
+      }
       return true
     },
     delete: ([topic]) => this.#delete(topic),

@@ -218,8 +218,9 @@ export class ManifestTable extends RowTable<Manifest> implements ReplicatedTable
   #change(current: Manifest, { track = [], start = [], untrack = [], sizes = [], upload, replace }: Change): void {
     const topics = this.#topics
     let { nextTopicId, roots } = current
-    for (const topic of track)
+    for (const topic of track) {
       if (topics.get(topic) === undefined) topics.set(topic, { id: nextTopicId++, queues: {}, messages: 0, bytes: 0 })
+    }
     for (const [topic, id, uploadedOffset, minimums] of start) {
       const row = topics.get(topic)
       if (row?.id !== id) continue
@@ -236,8 +237,9 @@ export class ManifestTable extends RowTable<Manifest> implements ReplicatedTable
       roots = upload.packs.length === 0 ? roots : [...roots, ...upload.packs]
       for (const [topic, row] of topics.all()) {
         const { uploadedOffset = Infinity } = row
-        if (upload.from <= uploadedOffset && uploadedOffset < upload.to)
+        if (upload.from <= uploadedOffset && uploadedOffset < upload.to) {
           topics.set(topic, { ...row, uploadedOffset: upload.to })
+        }
       }
     }
     if (replace !== undefined) roots = roots.toSpliced(replace.at, replace.count, ...replace.by)

@@ -108,8 +108,9 @@ export class PageCache {
   async #request(ref: ObjectRef, first: number, end: number, owner: string): Promise<Buffer> {
     const own = this.#owners.get(owner) ?? new Semaphore(REQUESTS_PER_OWNER)
     // An owner without pending requests is always admitted, so that the others cannot lock it out by filling the queue.
-    if (own.waiting >= WAITING_PER_OWNER || (this.#fetches >= WAITING_MAX && !own.isIdle))
+    if (own.waiting >= WAITING_PER_OWNER || (this.#fetches >= WAITING_MAX && !own.isIdle)) {
       throw busy('too many reads are waiting for tiered storage; retry later', 'pendingRequests')
+    }
     this.#owners.set(owner, own)
     this.#fetches++
     const send = (): Promise<Buffer> => {

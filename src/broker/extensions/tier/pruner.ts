@@ -165,8 +165,9 @@ export async function rewritePack(
   const builder = session.newPack()
   for (const { topicId, queueId, generation, where, bytes } of entries) {
     const series = { topicId, queueId, generation }
-    for (let at = where; at < where + bytes; at += recordSize(records, at))
+    for (let at = where; at < where + bytes; at += recordSize(records, at)) {
       if (recordOffset(records, at) >= from && recordOffset(records, at) < to) builder.add(series, records, at)
+    }
     await session.spend(1 + (bytes >>> 8))
   }
   return builder.cost === 0 ? undefined : session.writePack(builder)

@@ -273,11 +273,12 @@ export class TierReader implements OlderMessages {
     const { tieredTopics, manifest, store, cache } = this.#deps
     const row = tieredTopics.get(topic)
     // A follower with a full disk deletes segments before it can apply the entries that record their upload.
-    if (row === undefined || (row.uploadedOffset ?? 0) < store.logStart)
+    if (row === undefined || (row.uploadedOffset ?? 0) < store.logStart) {
       throw brokerError(
         'BROKER_TIER_UNAVAILABLE',
         `this node does not have the current manifest of topic ${topic} yet; retry`,
       )
+    }
     const read: Read = (ref, position, length) => cache.read(ref, position, length, owner)
     return { roots: manifest.roots, series: seriesOf(row, queueId), owner, read }
   }
@@ -404,8 +405,9 @@ export class TierReader implements OlderMessages {
       const position = bodyStart(pack) + where
       const remaining = lastWhere + lastBytes - where
       // Prefetch only when less than half of the read-ahead window is cached, so that the requests are few and large.
-      if (!cache.has(pack, position + Math.min(remaining - 1, aheadBytes >>> 1)))
+      if (!cache.has(pack, position + Math.min(remaining - 1, aheadBytes >>> 1))) {
         cache.prefetch(pack, position, Math.min(remaining, aheadBytes), view.owner)
+      }
       return remaining
     }
     if (prefetch(extent, block) > aheadBytes / 2 || extent.end >= end) return
@@ -424,8 +426,9 @@ export class TierReader implements OlderMessages {
     let isLong = false
     const admitLong = (): void => {
       if (isLong) return
-      if (this.#longLookups.of(owner) >= LONG_LOOKUPS_PER_OWNER)
+      if (this.#longLookups.of(owner) >= LONG_LOOKUPS_PER_OWNER) {
         throw busy(`${LONG_LOOKUPS_PER_OWNER} long lookups of ${owner} are in progress; retry later`, 'pendingRequests')
+      }
       this.#longLookups.add(owner, 1)
       isLong = true
     }
@@ -529,7 +532,7 @@ const readBlock = (read: Read, pack: ObjectRef, { where, bytes }: Entry): Promis
 /** Adds a record to the slices of a result. Adjacent records share one, which makes for fewer writes to the socket. */
 function append(slices: Buffer[], record: Buffer): void {
   const last = slices.at(-1)
-  if (last?.buffer === record.buffer && last.byteOffset + last.length === record.byteOffset)
+  if (last?.buffer === record.buffer && last.byteOffset + last.length === record.byteOffset) {
     slices[slices.length - 1] = Buffer.from(last.buffer, last.byteOffset, last.length + record.length)
-  else slices.push(record)
+  } else slices.push(record)
 }

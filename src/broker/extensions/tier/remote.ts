@@ -100,8 +100,9 @@ export class Remote {
     this.#lastFailures.set(activity, { reason, atMs: this.#deps.clock.monotonicMs() })
     // The other activities are background tasks, which log their own failures.
     if (activity === 'read') this.#deps.warnings.warn({ reason }, 'tiered storage: read failed, and will be retried')
-    if (activity === 'verification')
+    if (activity === 'verification') {
       this.#deps.warnings.warn({ reason }, 'tiered storage: cannot verify the objects, so their segments are kept')
+    }
   }
 
   /** For a loop over a listing, whose pages arrive with many objects at once. */
@@ -116,8 +117,9 @@ export class Remote {
   async store(): Promise<ObjectStore> {
     const { options, openObjectStore } = this.#deps
     this.signal.throwIfAborted()
-    if (options.tierUrl === undefined)
+    if (options.tierUrl === undefined) {
       throw brokerError('BROKER_TIER_UNAVAILABLE', 'tierUrl is not set on this node; set it as on the other members')
+    }
     return (this.#store ??= openObjectStore(options.tierUrl, { timeoutMs: REQUEST_TIMEOUT_MS }))
   }
 
@@ -147,8 +149,9 @@ export class Remote {
     } catch (error) {
       access = { state: 'unavailable', url, problem: errorMessage(error) }
     }
-    if (access.problem !== undefined && !this.signal.aborted)
+    if (access.problem !== undefined && !this.signal.aborted) {
       warnings.warn({ reason: access.problem }, 'tiered storage: this node cannot use the object store')
+    }
     this.#checked = { subject, access, atMs: clock.monotonicMs() }
     return access
   }
@@ -172,8 +175,9 @@ export class Remote {
   async identify(): Promise<void> {
     const key = identityKey(this.#prefix)
     if (await this.#has(key)) return
-    if (this.#subject === '' || (await this.#hasTraces()))
+    if (this.#subject === '' || (await this.#hasTraces())) {
       await (await this.store()).put(key, Buffer.alloc(0), { signal: this.signal })
+    }
     await this.confirm()
   }
 
@@ -201,8 +205,9 @@ export class Remote {
   /** Reads every page of an object, a few at a time. Rejects like `pages`. */
   async verify(ref: Pick<ObjectRef, 'key' | 'length'>): Promise<void> {
     const pages = pageCount(ref.length)
-    for (let page = 0; page < pages; page += PAGES_PER_READ)
+    for (let page = 0; page < pages; page += PAGES_PER_READ) {
       await this.#retried(() => this.pages(ref, page, Math.min(pages, page + PAGES_PER_READ)))
+    }
     this.#suspects.delete(ref.key)
   }
 

@@ -74,8 +74,9 @@ export async function repairStep(
   const includes = (uploadedOffset: number, offset: number): boolean =>
     offset >= start && offset < Math.min(end, uploadedOffset)
   const { packs } = await writePacks(deps, session, { start, end, includes })
-  if (logStart.offset > start)
+  if (logStart.offset > start) {
     throw brokerError('BROKER_BUSY', `offset ${start} of the log was deleted during the upload`)
+  }
   const { roots } = session.manifest
   const by = [...(await slice(roots, 0, start)), ...packs, ...(await slice(roots, end, Infinity))]
   await remote.confirm()

@@ -169,11 +169,12 @@ export class TierService implements Lifecycle {
     const { current } = manifest
     const claims = current === undefined ? [] : await otherClaims(remote, current.prefix, current.writer)
     const claim = claims.find((other) => other.writer === writer)
-    if (current === undefined || claim === undefined)
+    if (current === undefined || claim === undefined) {
       throw brokerError(
         'BROKER_NOT_FOUND',
         `${writer} is not another writer of this group's tiered storage; see raftmq tier status`,
       )
+    }
     if (!force && clock.nowMs() - claim.publishedMs < CLAIM_FRESH_MS) {
       throw brokerError(
         'BROKER_ILLEGAL_OPERATION',
@@ -227,8 +228,9 @@ export class TierService implements Lifecycle {
         await this.#selectTopics()
         return this.#upload()
       })
-      if (this.#suspectOffset > 0 && (await this.#attempt('repair', () => this.#repair())) === undefined)
+      if (this.#suspectOffset > 0 && (await this.#attempt('repair', () => this.#repair())) === undefined) {
         hasUploaded = undefined
+      }
       await this.#attempt('cleanup', () => this.#cleanUp())
     } while (hasUploaded === true)
     this.#session?.rest()
@@ -246,8 +248,9 @@ export class TierService implements Lifecycle {
     } catch (error) {
       this.#collection.isNeeded = true
       this.#task.failed(error, step)
-      if (leadership.isReady && errorCode(error) !== 'BROKER_NOT_LEADER')
+      if (leadership.isReady && errorCode(error) !== 'BROKER_NOT_LEADER') {
         remote.failed(step === 'upload' || step === 'repair' ? 'upload' : 'cleanup', error)
+      }
       return undefined
     }
   }
@@ -398,8 +401,9 @@ export class TierService implements Lifecycle {
     }
     if (remote.access.state !== 'ok') return
     // Each part is attempted, so that one that keeps failing does not hold up the others.
-    if (this.#collecting === undefined && this.#collection.isDue(clock.monotonicMs()))
+    if (this.#collecting === undefined && this.#collection.isDue(clock.monotonicMs())) {
       await this.#attempt('start of a collection', () => this.#startCollection())
+    }
     if (this.#sweep.isDue(clock.monotonicMs())) await this.#attempt('sweep', () => this.#runSweep())
     while (this.#pruner.nextRun(manifest.roots) >= 0) {
       await this.#pruner.combine(await this.#currentSession())

@@ -99,8 +99,9 @@ export class Session {
     if (sizes.length <= TOPICS_PER_CHANGE) return this.#commit(change)
     // The sizes only give averages, so they need not change atomically. They go first, so that no upload is without its
     // sizes.
-    for (let at = 0; at < sizes.length; at += TOPICS_PER_CHANGE)
+    for (let at = 0; at < sizes.length; at += TOPICS_PER_CHANGE) {
       await this.#commit({ sizes: sizes.slice(at, at + TOPICS_PER_CHANGE) })
+    }
     return this.#commit({ ...change, sizes: [] })
   }
 

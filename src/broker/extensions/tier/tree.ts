@@ -173,7 +173,8 @@ export async function positionsOfKey(read: Read, pack: ObjectRef, hash: number):
   const end = starts.readUInt32BE(4)
   const keys = await read(pack, keysStart(pack) + first * KEY_BYTES, (end - first) * KEY_BYTES)
   const positions = new Set<number>()
-  for (let at = 0; at < keys.length; at += KEY_BYTES)
+  for (let at = 0; at < keys.length; at += KEY_BYTES) {
     if (keys.readUInt32BE(at) === hash) positions.add(keys.readUInt32BE(at + 4))
+  }
   return [...positions]
 }

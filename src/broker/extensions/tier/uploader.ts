@@ -57,8 +57,9 @@ export function sealedOffset({ state, store }: Pick<UploaderDeps, 'state' | 'sto
 export function nextUpload(deps: UploaderDeps): number | undefined {
   const sealed = sealedOffset(deps)
   let first: { readonly id: number; readonly uploadedOffset: number } | undefined
-  for (const [, { id, uploadedOffset = Infinity }] of deps.tieredTopics.all())
+  for (const [, { id, uploadedOffset = Infinity }] of deps.tieredTopics.all()) {
     if (uploadedOffset < sealed && id < (first?.id ?? Infinity)) first = { id, uploadedOffset }
+  }
   return first?.uploadedOffset
 }
 

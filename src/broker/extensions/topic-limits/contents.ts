@@ -65,8 +65,9 @@ export class Contents implements Lifecycle {
     let olderBytes = 0
     for (const { queueId, min, endBytes } of spans) {
       const older = { ...store.olderPart(topic, queueId, min) }
-      if (min > 0 && older.end > min && compactedContents.isCompacted(topic))
+      if (min > 0 && older.end > min && compactedContents.isCompacted(topic)) {
         older.bytes = await compactedContents.bytesOf({ topic, queueId, from: min, end: older.end })
+      }
       bytes += older.bytes + Math.max(0, endBytes - (await store.bytesBefore(topic, queueId, older.end)))
       olderBytes += older.bytes
       await spend(3)

@@ -112,8 +112,9 @@ export class ExpiredRetries implements RetryFilter {
     while (all.length > 0) {
       const counts = all.splice(0, COUNTED_RETRIES_MAX)
       if (leadership.isReady) await remover.count('age', counts)
-      else if (featureLevel.current >= 2)
+      else if (featureLevel.current >= 2) {
         await callAsync(forwarder, topicLimitOperations.countExpiredRetries, this.#own, { counts })
+      }
     }
   }
 }

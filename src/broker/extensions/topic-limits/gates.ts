@@ -109,8 +109,9 @@ export class Gates implements Lifecycle, RoomGuard {
       const limit = this.#exceeded(gate, topic, amount)
       const claim = this.#refresh(gate, topic, limit !== undefined)
       if (claim !== undefined && mayWait) return claim
-      if (gate.measured?.base === undefined || this.#deps.pendingCounts.of(topic.topicName) === undefined)
+      if (gate.measured?.base === undefined || this.#deps.pendingCounts.of(topic.topicName) === undefined) {
         return brokerError('BROKER_BUSY', `the size of topic ${topic.topicName} is not known yet; retry`)
+      }
       if (limit !== undefined) return this.#refuse(gate, topic, limit, amount)
       admitted.push([gate, amount])
     }
@@ -140,8 +141,9 @@ export class Gates implements Lifecycle, RoomGuard {
 
   /** The sends that this leader has rejected. */
   *rejections(): Generator<{ topic: string; limit: string; messages: number }> {
-    for (const [topic, { rejected }] of this.#gates)
+    for (const [topic, { rejected }] of this.#gates) {
       for (const [limit, messages] of Object.entries(rejected)) yield { topic, limit, messages }
+    }
   }
 
   arrived(topic: string, queueId: number): void {

@@ -55,10 +55,12 @@ export function topicLimitHandlers(deps: TopicLimitHandlersDeps): Handlers<typeo
   return {
     async purgeTopic(request) {
       const { topic, queueId, queueOffset, beforeMs } = request
-      if (queueOffset !== undefined && (queueId === undefined || beforeMs !== undefined))
+      if (queueOffset !== undefined && (queueId === undefined || beforeMs !== undefined)) {
         throw invalid('a purge up to a queue offset needs a queue id, and no time')
-      if (isSendForbidden(topic) && topic !== SystemTopic.transactionCheckMax)
+      }
+      if (isSendForbidden(topic) && topic !== SystemTopic.transactionCheckMax) {
         throw invalid(`${topic} holds the pending messages of other topics, and cannot be purged`)
+      }
       await leadership.readBarrier()
       const { messages, unconsumed } = await purge(request)
       const byGroup = new Map(unconsumed.map(([, group, count]) => [group, count]))
@@ -112,14 +114,16 @@ export function topicLimitHandlers(deps: TopicLimitHandlersDeps): Handlers<typeo
     const moving = deps.staticTopics
       .queuesOf(topic)
       .findIndex((one, id) => one?.target !== '' && (queueId ?? id) === id)
-    if (moving >= 0)
+    if (moving >= 0) {
       throw brokerError('BROKER_BUSY', `queue ${moving} of topic ${topic} is moving; purge it when it has arrived`)
+    }
     if (queueId !== undefined && !deps.isQueueClosed(topic, queueId)) {
       const queues = queuesOf(config)
       if (queueId >= queues) throw invalid(`topic ${topic} has ${queues} queues, so it has no queue ${queueId}`)
       const { max = 0 } = store.queueBounds(topic, queueId) ?? {}
-      if ((queueOffset ?? 0) > max)
+      if ((queueOffset ?? 0) > max) {
         throw invalid(`queue ${queueId} of topic ${topic} ends at offset ${max}, before ${queueOffset}`)
+      }
     }
     const spans = contents.spans(topic).filter((span) => (queueId ?? span.queueId) === span.queueId)
     if (beforeMs !== undefined) return remover.before(topic, spans, beforeMs)
@@ -160,8 +164,9 @@ export function topicLimitInterceptors(deps: TopicLimitHandlersDeps): Intercepto
   return [
     intercept(adminOperations.viewMessage, (next) => async (request, context) => {
       const record = await promised<Buffer>((done) => invoke(next, request, context, done))
-      if ((await isDeliveredAndRemoved(record)) || (await isMovedAndRemoved(record, context)))
+      if ((await isDeliveredAndRemoved(record)) || (await isMovedAndRemoved(record, context))) {
         throw brokerError('BROKER_REJECTED', `can not find message by the offset, ${request.offset}`)
+      }
       return record
     }),
 

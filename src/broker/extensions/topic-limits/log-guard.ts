@@ -94,8 +94,9 @@ export class LogGuard {
         const min = await store.queueOffsetAt(topic, queueId, from, span)
         const max = await store.queueOffsetAt(topic, queueId, to, { min, max: span.max })
         const inRange = { queueId, min, max }
-        for (const deleted of carried.get(`${topic}@${queueId}`)?.outside(inRange) ?? [inRange])
+        for (const deleted of carried.get(`${topic}@${queueId}`)?.outside(inRange) ?? [inRange]) {
           if (deleted.min < deleted.max) spans.push(deleted)
+        }
         await spend(READ_UNITS)
       }
       for (const count of await countUnconsumed(progress, topic, spans)) counts.push(count)

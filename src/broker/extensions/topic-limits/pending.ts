@@ -205,8 +205,9 @@ export class PendingCounts implements Lifecycle {
     if (epoch === undefined || listed === this.#listed) return
     this.#listed = listed
     this.#topics = floors.topicsThat('rejects')
-    for (const tally of this.#tallies())
+    for (const tally of this.#tallies()) {
       for (const topic of tally.topics) if (!this.#scope(topic)) tally.topics.delete(topic)
+    }
     if (this.#topics.length === 0) {
       this.#current = undefined
       this.#next = undefined

@@ -281,11 +281,12 @@ export class Remover implements Lifecycle {
     const candidates: Span[] = []
     for (const { queueId, min, max: end } of spans) {
       let max = ends.get(queueId) ?? end
-      if (step !== undefined)
+      if (step !== undefined) {
         max = await store.queueOffsetAt(name, queueId, step.offset, {
           min: store.olderPart(name, queueId, min).end,
           max,
         })
+      }
       if (min < max) candidates.push({ queueId, min, max })
     }
     return this.before(name, candidates, cutoffMs)

@@ -123,9 +123,9 @@ export class Reports {
       const expires = maxAgeMs < Infinity && !(isProtected && (ownAgeMs === undefined || agePolicy === 'reject'))
       const sinceMs = expires ? await this.#oldestMs(topic, backlog.spans) : undefined
       const inMs = (sinceMs ?? Infinity) + maxAgeMs - retention.nowMs()
-      if (!isKept && !isProtected && (await this.#startsBefore(topic, backlog, retention.threatenedOffset)))
+      if (!isKept && !isProtected && (await this.#startsBefore(topic, backlog, retention.threatenedOffset))) {
         yield { topic, group, messages, cause: 'disk' }
-      else if (inMs < maxAgeMs * (1 - WARNING_FRACTION))
+      } else if (inMs < maxAgeMs * (1 - WARNING_FRACTION)) {
         yield {
           topic,
           group,
@@ -133,7 +133,7 @@ export class Reports {
           cause: ownAgeMs === undefined && !isKept ? 'retention' : 'age',
           inMs: Math.max(0, inMs),
         }
-      else if (isSized) {
+      } else if (isSized) {
         const firsts = new Map(backlog.spans.map(({ queueId, min }) => [queueId, min]))
         const unread = spans.map((span) => ({ ...span, min: firsts.get(span.queueId) ?? span.max }))
         const { bytes } = await contents.sizeOf(topic, unread)

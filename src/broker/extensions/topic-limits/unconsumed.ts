@@ -15,7 +15,8 @@ export async function countUnconsumed(
   spans: readonly Span[],
 ): Promise<Unconsumed> {
   const counts: Unconsumed[number][] = []
-  for await (const { group, messages } of progress.backlogs(topic, { basis: 'reported', spans }))
+  for await (const { group, messages } of progress.backlogs(topic, { basis: 'reported', spans })) {
     counts.push([topic, group, messages])
+  }
   return largestCounts(counts)
 }

@@ -185,12 +185,12 @@ export function invoke<Request, Result>(
     return fail(done, error)
   }
   if (result === DEFERRED) return
-  if (result instanceof Promise)
+  if (result instanceof Promise) {
     result.then(
       (value) => done(undefined, value),
       (error: unknown) => fail(done, error),
     )
-  else done(undefined, result)
+  } else done(undefined, result)
 }
 
 /** Passes a caught error to `done`. A failed assertion is rethrown, because it must stop the node. */

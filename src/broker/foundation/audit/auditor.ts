@@ -100,8 +100,9 @@ export class Auditor implements Lifecycle {
     const isStored = await this.#briefly(this.#store({ ...row, outcome: 'succeeded' }))
     // An overloaded log may have refused the first audit entry and still admitted the change. If neither entry is
     // stored, success must not be reported.
-    if (!isStored && begun !== undefined && this.#canStore && !(await begun) && this.#canStore)
+    if (!isStored && begun !== undefined && this.#canStore && !(await begun) && this.#canStore) {
       throw brokerError('BROKER_OUTCOME_UNKNOWN', `the audit entry of ${operation.name} is not stored yet; repeat it`)
+    }
     return result
   }
 

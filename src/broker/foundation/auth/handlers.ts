@@ -45,8 +45,9 @@ export function accessAdminHandlers({ users, acls, cluster, proposals, leadershi
       const outcome = await proposals.command(
         chargedTo(ownerOf(context), userCommands.create(parseNewUser(request), isSuper(principal))),
       )
-      if (outcome === 'onlyBySuper')
+      if (outcome === 'onlyBySuper') {
         throw brokerError('BROKER_REJECTED', 'The super user can only be create by super user')
+      }
       checkOutcome(outcome)
       return cluster.propagation(context)
     },
@@ -88,11 +89,12 @@ export function accessAdminHandlers({ users, acls, cluster, proposals, leadershi
       const outcome = await proposals.command(
         chargedTo(ownerOf(context), aclCommands.update(username, policies.map(parsePolicy))),
       )
-      if (outcome === 'tooLarge')
+      if (outcome === 'tooLarge') {
         throw brokerError(
           'BROKER_LIMIT_EXCEEDED',
           `the ACL of ${username} would exceed ${ACL_BYTES_MAX} bytes; use prefixes such as Topic:app-*`,
         )
+      }
       if (outcome !== 'done') throw denied(`The subject of User:${username} is not exist.`)
       return cluster.propagation(context)
     },
@@ -141,8 +143,9 @@ export function accessAdminHandlers({ users, acls, cluster, proposals, leadershi
     if (!options.authenticationEnabled || !isSuper(by)) return propose()
     if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'leadership changed before the user was changed')
     const remains = (user: User): boolean => isActive(user) && user.username !== username && !leaving.has(user.username)
-    if (isActive(users.get(username)) && !users.some(remains))
+    if (isActive(users.get(username)) && !users.some(remains)) {
       throw denied(`User:${username} is the last enabled super user; create another one first.`)
+    }
     // The user may still be claimed by an earlier attempt whose outcome is unknown. That claim must not be released.
     return leaving.has(username) ? propose() : whileClaimed(leaving, [username], propose)
   }
@@ -189,11 +192,12 @@ export function parseNewUser(request: UserDetails): User {
 
 /** Omits a blank password and an unknown type or status. */
 function parseUser({ password = '', ...user }: UserDetails): UserChanges {
-  if (/^\*{3,}$/.test(password))
+  if (/^\*{3,}$/.test(password)) {
     throw brokerError(
       'BROKER_INVALID_PARAMETER',
       'the password consists of asterisks; pass the real password, not its mask',
     )
+  }
   const userType = findIgnoringCase(['Super', 'Normal'], user.userType)
   const userStatus = findIgnoringCase(['enable', 'disable'], user.userStatus)
   return {
@@ -231,7 +235,8 @@ function parseEntry(entry: AclDetails['policies'][number]['entries'][number]): P
   const decision = findIgnoringCase(['Allow', 'Deny'], entry.decision)
   if (decision === undefined) throw denied('The decision is null or illegal.')
   // ACLs do not interpret MQTT wildcards, so a `Deny` rule that contains one would protect no topic.
-  if (decision === 'Deny' && resource.name.startsWith(`${MQTT_TOPIC}/`) && /[#+]/.test(resource.name))
+  if (decision === 'Deny' && resource.name.startsWith(`${MQTT_TOPIC}/`) && /[#+]/.test(resource.name)) {
     throw denied(`The resource ${entry.resource} contains an MQTT wildcard; use a trailing * instead.`)
+  }
   return { resource: resourceText(resource), actions: known, sourceIps: entry.sourceIps, decision }
 }

@@ -77,8 +77,9 @@ export class PlainAclFiles {
       log.info({ files: files.map(([path]) => path) }, 'reloaded the ACL')
     } catch (error) {
       const reason = errorMessage(error)
-      if (reason !== this.#lastError)
+      if (reason !== this.#lastError) {
         log.error({ reason }, 'cannot reload the ACL: the previous version stays in force')
+      }
       this.#lastError = reason
     }
   }
@@ -142,8 +143,9 @@ function parseYaml(text: string): unknown {
   const options = { schema: 'failsafe', merge: true, uniqueKeys: false, logLevel: 'error', lineCounter } as const
   const document = parseDocument(text, options)
   const [error] = document.errors
-  if (error !== undefined)
+  if (error !== undefined) {
     throw new Error(`invalid YAML in line ${lineCounter.linePos(error.pos[0]).line} (${error.code})`)
+  }
   try {
     return document.toJS()
   } catch {

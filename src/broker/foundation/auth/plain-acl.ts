@@ -76,8 +76,9 @@ export class PlainAcl {
       const isUnderPrefix = ([name, bits]: readonly [string, number]): boolean =>
         name.startsWith(permission.name) && (bits & needed) !== 0
       if (permission.isPrefix === true && [...account.permissions].some(isUnderPrefix)) continue
-      if ((granted & needed) === 0)
+      if ((granted & needed) === 0) {
         return `No default permission for ${isGroup ? 'group' : 'topic'} ${shownName(permission)}`
+      }
     }
     return undefined
   }

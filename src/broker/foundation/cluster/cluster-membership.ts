@@ -128,14 +128,16 @@ export class ClusterMembership {
     const source = clusterState.position?.metadataGroup ?? this.#name
     if (clusterState.ownState === 'removed') return
     let statuses = await this.contacts.survey(asksAll || source === this.#name ? [source, ...this.others] : [source])
-    if (source !== this.#name && !asksAll && statuses.get(source)?.isSource !== true)
+    if (source !== this.#name && !asksAll && statuses.get(source)?.isSource !== true) {
       statuses = await this.contacts.survey(this.others)
+    }
     await this.#catchUp(statuses)
     const current = clusterState.position?.metadataGroup ?? source
     if (this.isSource || this.status.isRemoved) return
     if (current === this.#name) return this.#resume(statuses)
-    if (this.contacts.lastStatus(current)?.isSource !== true || this.hasLeft(current))
+    if (this.contacts.lastStatus(current)?.isSource !== true || this.hasLeft(current)) {
       throw unavailable(`the metadata group ${current} ${this.silenceOf(current)}`)
+    }
   }
 
   /** Updates this group's row if it is outdated, which also ends the state `joining`. */
@@ -173,11 +175,12 @@ export class ClusterMembership {
     const found = strangers.flatMap(({ name, status }) => (status.isPristine ? [] : name)).sort()
     if (isDeepStrictEqual(found, conflicts)) return
     await proposals.command(clusterCommands.conflicts(found))
-    if (found.length > 0)
+    if (found.length > 0) {
       log.error(
         { groups: found },
         'these groups have founded a separate cluster of this name; see raftmq cluster merge --help',
       )
+    }
   }
 
   /**
@@ -189,8 +192,9 @@ export class ClusterMembership {
     if (position.metadataGroup === this.#name) return this.copier.join(name, position, stamp)
     await this.#registerAt(position, await this.#addresses(), undefined)
     const [source] = holdersIn(await this.contacts.survey([position.metadataGroup]))
-    if (source?.position.clusterId !== position.clusterId)
+    if (source?.position.clusterId !== position.clusterId) {
       throw unavailable(`the metadata group ${position.metadataGroup} ${this.silenceOf(position.metadataGroup)}`)
+    }
     await this.copier.join(source.name, source.position, stamp)
   }
 
@@ -203,11 +207,13 @@ export class ClusterMembership {
     const statuses = await this.contacts.survey(this.others, NOTIFY_TIMEOUT_MS)
     await this.#catchUp(statuses)
     const { position, ownState } = clusterState
-    if (position === undefined || ownState === undefined || ownState === 'removed')
+    if (position === undefined || ownState === undefined || ownState === 'removed') {
       throw refused(`${this.#name} is not a member of a cluster`)
+    }
     const source = this.#membersIn(statuses).find(({ status }) => status.isSource)
-    if (source !== undefined && !this.isSource && compareEpochs(source.position, position) >= 0)
+    if (source !== undefined && !this.isSource && compareEpochs(source.position, position) >= 0) {
       throw refused(`the metadata group ${source.name} is available; move the metadata without force`)
+    }
     if (!this.isSource) await this.#claim(position)
     return this.others.filter((name) => !statuses.has(name))
   }
@@ -250,23 +256,27 @@ export class ClusterMembership {
    */
   async #resume(statuses: Statuses): Promise<void> {
     const { position } = this.#deps.clusterState
-    if (position === undefined || this.isSuperseded(position))
+    if (position === undefined || this.isSuperseded(position)) {
       throw unavailable('the metadata group is changing; retry')
+    }
     const silent = this.others.filter((name) => !statuses.has(name))
-    if (silent.length > 0)
+    if (silent.length > 0) {
       throw unavailable(
         `the metadata group ${this.#name} was restored, and waits for ${silent.join(', ')}, which may have newer metadata; ` +
           `if that is lost for good, run: raftmq cluster move-metadata --to-broker ${this.#name} --force`,
       )
-    if (this.#membersIn(statuses).some(({ status }) => status.hasSource))
+    }
+    if (this.#membersIn(statuses).some(({ status }) => status.hasSource)) {
       throw unavailable(`another group named ${this.#name} was the metadata group a moment ago`)
+    }
     await this.#claim(position)
   }
 
   async #claim({ stamp }: Position): Promise<void> {
     const { proposals, log } = this.#deps
-    if (!(await proposals.command(clusterCommands.takeOver(stamp, this.#name, this.#logId))))
+    if (!(await proposals.command(clusterCommands.takeOver(stamp, this.#name, this.#logId)))) {
       throw unavailable('the metadata changed during the takeover; retry')
+    }
     log.info({}, 'this group has taken over as the metadata group')
   }
 
@@ -274,8 +284,9 @@ export class ClusterMembership {
     const { clusterState, otherGroups, listGroups, options, proposals, uniqueId, clock } = this.#deps
     const [{ names, responded }, addresses] = await Promise.all([listGroups(), this.#addresses()])
     const nowMs = clock.monotonicMs()
-    if (responded === 'none' || (responded === 'some' && this.#listingSettledMs === undefined))
+    if (responded === 'none' || (responded === 'some' && this.#listingSettledMs === undefined)) {
       this.#listingSettledMs = nowMs + LISTING_SETTLE_MS
+    }
     const statuses = await this.contacts.survey(names)
     const silent = [...names, options.metadataBrokerName].filter(
       (name) => name !== '' && name !== this.#name && !statuses.has(name) && !otherGroups.isForeign(name),
@@ -298,11 +309,12 @@ export class ClusterMembership {
     })
     if (decision.kind === 'wait') throw unavailable(`${this.#name} has not joined a cluster: ${decision.reason}`)
     if (decision.kind === 'join') return this.join(decision.holder, '')
-    if (isWaitOver)
+    if (isWaitOver) {
       this.#deps.log.warn(
         { groups: silent },
         'founding a separate cluster, because these groups do not respond; check brokerIP1, brokerIP2 and the cluster secret',
       )
+    }
     await Promise.all([
       proposals.command(brokerGroupCommands.register({ name: this.#name, generation: 0, ...addresses })),
       proposals.command(clusterCommands.found(this.#name, uniqueId(), this.#logId)),
@@ -313,8 +325,8 @@ export class ClusterMembership {
     const { otherGroups, proposals } = this.#deps
     const { clusterId, metadataGroup } = position
     const request = { clusterId, name: this.#name, generation, ...addresses }
-    if (metadataGroup !== this.#name)
+    if (metadataGroup !== this.#name) {
       await otherGroups.call(metadataGroup, clusterOperations.registerBrokerGroup, request)
-    else if (this.isSource) await proposals.command(brokerGroupCommands.register(request))
+    } else if (this.isSource) await proposals.command(brokerGroupCommands.register(request))
   }
 }

@@ -253,8 +253,9 @@ export class ClusterState extends RowTable<State> implements ReplicatedTable {
     if (state === undefined || !isSource(state)) return
     const ids = this.#step?.index === this.#applying().index ? this.#step.ids : this.#advance(state, {})
     this.#record(ids, `${table}/${key}`)
-    if (state.isUnchanged && table !== this.#groups.name)
+    if (state.isUnchanged && table !== this.#groups.name) {
       this.stored.set(KEY, { ...(this.#state ?? state), isUnchanged: false })
+    }
   }
 
   #advance(state: State, changes: Partial<Position>): Set<string> {

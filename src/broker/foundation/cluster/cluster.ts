@@ -113,10 +113,12 @@ export class Cluster implements Lifecycle {
   /** Why this group takes no traffic: it has not joined a cluster, or was removed. Undefined for a member. */
   get absence(): string | undefined {
     const { brokerName } = this.#deps.identity
-    if (this.ownState === 'removed')
+    if (this.ownState === 'removed') {
       return `${brokerName} was removed from its cluster; to add it again, start its nodes with empty data directories`
-    if (this.ownState === undefined || this.ownState === 'joining')
+    }
+    if (this.ownState === undefined || this.ownState === 'joining') {
       return this.#failure ?? `${brokerName} has not joined a cluster yet`
+    }
     return undefined
   }
 
@@ -216,21 +218,24 @@ export class Cluster implements Lifecycle {
     const { position } = clusterState
     if (position === undefined || this.problem !== undefined) throw unavailable(this.problem ?? 'there is no cluster')
     if (!this.isMetadataGroup) {
-      if (context.principal.isPassedOn !== true)
+      if (context.principal.isPassedOn !== true) {
         return flushBarrier.beforeCall(operation, () =>
           this.#passOn(position.metadataGroup, operation, context, request),
         )
+      }
       throw unavailable(`the metadata has moved from ${identity.brokerName} to ${position.metadataGroup}; retry`)
     }
-    if (this.#senders.isSuperseded(context.principal))
+    if (this.#senders.isSuperseded(context.principal)) {
       throw unavailable('the leader that passed the change on has been replaced, so nothing was changed; retry')
+    }
     const result = await execute()
     if (this.#hasOthers && !Propagation(result)) await this.propagate(context.deadlineMs)
-    if (this.membership.isSuperseded(position))
+    if (this.membership.isSuperseded(position)) {
       throw brokerError(
         'BROKER_OUTCOME_UNKNOWN',
         `another group has newer metadata than ${identity.brokerName}; repeat the change`,
       )
+    }
     return result
   }
 
@@ -266,11 +271,13 @@ export class Cluster implements Lifecycle {
     const { position } = clusterState
     if (changed?.size === 0 && position === this.#notified) return
     this.#notified = position
-    for (const [table, listeners] of this.#watchers)
+    for (const [table, listeners] of this.#watchers) {
       if (changed?.has(table) !== false) for (const listener of listeners) listener(changed?.get(table))
+    }
     this.#publish()
-    if (this.#term !== 0 && this.#hasOthers && this.isMetadataGroup)
+    if (this.#term !== 0 && this.#hasOthers && this.isMetadataGroup) {
       this.propagate().catch((error) => this.#failed(error))
+    }
   }
 
   close(): void {
@@ -300,8 +307,9 @@ export class Cluster implements Lifecycle {
         `the metadata group ${metadataGroup} has no reachable leader, so nothing was changed; start it or, if it is lost for ` +
           'good, run raftmq cluster move-metadata --to-broker GROUP --force',
       )
-    if (this.membership.hasLeft(metadataGroup))
+    if (this.membership.hasLeft(metadataGroup)) {
       throw unavailable(`the metadata group ${metadataGroup} ${this.membership.silenceOf(metadataGroup)}`)
+    }
     // Probe a group that was unreachable before sending the request, because a timeout of the request itself would have
     // an unknown outcome.
     if (contacts.isUnreachable(metadataGroup) && (await contacts.survey([metadataGroup])).size === 0) throw noLeader()
@@ -340,8 +348,9 @@ export class Cluster implements Lifecycle {
       if (this.ownState === 'joining') await this.#prepare()
       if (isThorough || !this.isServing) await membership.register()
       if (isThorough && this.isMetadataGroup && term === this.#term) await membership.checkStrangers()
-      if (this.#failure !== undefined && this.absence === undefined)
+      if (this.#failure !== undefined && this.absence === undefined) {
         this.#deps.log.info({ metadataGroup: this.metadataGroup }, 'the cluster-wide metadata is up to date')
+      }
       this.#failure = undefined
       this.#task.succeeded()
     } catch (error) {
@@ -364,8 +373,9 @@ export class Cluster implements Lifecycle {
     // It is normal for groups that start together to wait for each other, so the first failures are not warnings.
     const level = this.ownState === undefined && this.#rounds <= SLOW_ROUNDS ? 'debug' : 'warn'
     if (level === 'warn') this.#task.failed(error)
-    if (reason !== this.#failure || (this.ownState === undefined && this.#rounds === SLOW_ROUNDS + 1))
+    if (reason !== this.#failure || (this.ownState === undefined && this.#rounds === SLOW_ROUNDS + 1)) {
       this.#deps.log[level]({ reason }, 'cannot update the cluster-wide metadata')
+    }
     this.#failure = reason
   }
 

@@ -58,28 +58,33 @@ function clusterHandlers(deps: ClusterFeatureDeps & { readonly cluster: Cluster 
   const { shared } = clusterState
 
   function requireSource(clusterId: string): void {
-    if (!cluster.isMetadataGroup || clusterState.position?.clusterId !== clusterId)
+    if (!cluster.isMetadataGroup || clusterState.position?.clusterId !== clusterId) {
       throw unavailable(cluster.problem ?? `${identity.brokerName} is not the metadata group`)
+    }
   }
 
   async function moveMetadata({ to }: { readonly to: string }, { deadlineMs }: RequestContext): Promise<void> {
     if (to === identity.brokerName) return
     const state = brokerGroups.get(to)?.state ?? 'not a member of this cluster'
-    if (state !== 'active')
+    if (state !== 'active') {
       throw brokerError(
         'BROKER_ILLEGAL_OPERATION',
         `cannot move the metadata to ${to}, which is ${state}; choose an active broker group`,
       )
+    }
     const status = (await contacts.survey([to])).get(to)
-    if (status === undefined || (await cluster.propagate(deadlineMs)).includes(to))
+    if (status === undefined || (await cluster.propagate(deadlineMs)).includes(to)) {
       throw brokerError(
         'BROKER_ILLEGAL_OPERATION',
         `cannot move the metadata to ${to}, which is unreachable or behind; check that group and retry`,
       )
-    if (!(await proposals.command(clusterCommands.handOver(to, status.logId))))
+    }
+    if (!(await proposals.command(clusterCommands.handOver(to, status.logId)))) {
       throw unavailable('the metadata group has changed; retry')
-    if ((await cluster.propagate(deadlineMs)).includes(to))
+    }
+    if ((await cluster.propagate(deadlineMs)).includes(to)) {
       throw brokerError('BROKER_OUTCOME_UNKNOWN', `${to} becomes the metadata group once it responds; repeat the move`)
+    }
   }
 
   return {
@@ -106,8 +111,9 @@ function clusterHandlers(deps: ClusterFeatureDeps & { readonly cluster: Cluster 
       const hash = createHash('sha256')
       const add = (id: string): unknown => hash.update(canonicalRow([id, shared.read(id)]))
       await forEachPaced(deps.clock, shared.idsAfter(''), add, DIGEST_ROW_UNITS)
-      if (position !== clusterState.position || position?.stamp === '')
+      if (position !== clusterState.position || position?.stamp === '') {
         throw brokerError('BROKER_BUSY', 'the metadata changed during the digest; repeat it')
+      }
       return { version: position?.version ?? 0, digest: hash.digest('hex') }
     },
 
@@ -126,11 +132,12 @@ function clusterHandlers(deps: ClusterFeatureDeps & { readonly cluster: Cluster 
     async exchangeMetadataStatus({ from, status, waits }) {
       if (brokerGroups.get(from) !== undefined) contacts.received(from, status)
       if (waits) await copier.catchUp(from, status)
-      else if (copier.isIdle)
+      else if (copier.isIdle) {
         // The next round reports a failure.
         copier.catchUp(from, status).catch((error: unknown) => {
           if (errorCode(error) === 'RMQ_ASSERTION') deps.fatal(toError(error))
         })
+      }
       return membership.status
     },
 
@@ -142,8 +149,9 @@ function clusterHandlers(deps: ClusterFeatureDeps & { readonly cluster: Cluster 
     async readMetadataRows({ clusterId, after }) {
       await leadership.readBarrier()
       const { position } = clusterState
-      if (position?.clusterId !== clusterId || position.stamp === '')
+      if (position?.clusterId !== clusterId || position.stamp === '') {
         throw unavailable(`${identity.brokerName} has no complete copy of the metadata`)
+      }
       return shared.page(shared.idsAfter(after))
     },
 

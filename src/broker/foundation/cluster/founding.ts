@@ -50,8 +50,9 @@ export function decide({ ownName, configuredSource, clusterId, statuses, silent,
   if (holder !== undefined) return { kind: 'join', holder }
   if (clusterId !== undefined) return wait('no group of its cluster is reachable')
   if (configuredSource === ownName) return { kind: 'found' }
-  if (configuredSource !== '')
+  if (configuredSource !== '') {
     return wait(`${configuredSource} (metadataBrokerName) ${silent.get(configuredSource) ?? 'has no cluster yet'}`)
+  }
   const remedy = `to found a cluster anyway, set metadataBrokerName=${ownName}`
   if (!rest.isListingSettled) return wait(`the name servers have not listed the running groups yet; ${remedy}`)
   if (rest.isWaitOver !== true) for (const [name, reason] of silent) return wait(`${name} ${reason}; ${remedy}`)

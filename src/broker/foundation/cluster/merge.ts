@@ -28,10 +28,12 @@ export async function mergeInto(
   if (holder === undefined) throw unavailable(`${to} is not another reachable group with cluster-wide metadata`)
   const { clusterId, metadataGroup } = holder.position
   const { position, shared } = clusterState
-  if (position === undefined || position.clusterId === clusterId)
+  if (position === undefined || position.clusterId === clusterId) {
     return { isMerged: true, differing: [], differingCount: 0 }
-  if (metadataGroup === identity.brokerName)
+  }
+  if (metadataGroup === identity.brokerName) {
     throw brokerError('BROKER_ILLEGAL_OPERATION', `the metadata group of ${to} is also named ${metadataGroup}`)
+  }
 
   async function send(isDryRun: boolean, skipped: ReadonlySet<string>): Promise<string[]> {
     const differing: string[] = []

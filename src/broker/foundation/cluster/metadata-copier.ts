@@ -139,7 +139,8 @@ export class MetadataCopier {
   }
 
   async #propose(command: Command<boolean>): Promise<void> {
-    if (!(await this.#deps.proposals.command(command)))
+    if (!(await this.#deps.proposals.command(command))) {
       throw brokerError('BROKER_BUSY', 'the cluster-wide metadata of this group changed during the copy; retry')
+    }
   }
 }

@@ -43,8 +43,9 @@ export class SharedTables {
     for (const [name, rows] of this.#tables) {
       if (after !== '' && name < afterTable) continue
       let keys = rows.keysAfter(name === afterTable ? afterKey : undefined, PAGE_ROWS)
-      for (; keys.length > 0; keys = rows.keysAfter(keys.at(-1), PAGE_ROWS))
+      for (; keys.length > 0; keys = rows.keysAfter(keys.at(-1), PAGE_ROWS)) {
         for (const key of keys) yield `${name}/${key}`
+      }
     }
   }
 

@@ -99,8 +99,9 @@ export interface TableBudget {
 
 export function totalGrowth(growths: Iterable<Growth>): Growth {
   const total: Record<string, number> = {}
-  for (const growth of growths)
+  for (const growth of growths) {
     for (const [name, bytes] of Object.entries(growth)) total[name] = (total[name] ?? 0) + bytes
+  }
   return total
 }
 

@@ -214,8 +214,9 @@ export function commandHandlers<Commands extends Decoders>(
     const one = found.get(op)
     // An unknown command cannot come from a newer build: this node would have stopped at the earlier entry that raised
     // the feature level beyond its own. So this is a bug.
-    if (one === undefined)
+    if (one === undefined) {
       throw new AssertionError(`unknown operation ${op}; expected one of [${[...found.keys()].join(', ')}]`)
+    }
     return one.handle(one.decoder.decode(args), at)
   }
   return Object.assign(apply, { commands: new Map(Object.values(commands).map((format) => [format.op, format])) })

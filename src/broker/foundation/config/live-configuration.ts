@@ -147,8 +147,9 @@ export class LiveConfiguration {
       else if (canReplicate) settings[key] = option.toText(parsed)
       else local.set(key, option.toText(parsed))
     }
-    for (const [key, value] of local)
+    for (const [key, value] of local) {
       if (this.#file.has(key)) this.#file.set(key, { value, isDefault: false, isChanged: true })
+    }
     const isLocal = local.size > 0
     const unsaved = isLocal ? this.#save(local) : undefined
     if (isLocal) this.#apply(local)

@@ -79,11 +79,12 @@ export function decodeCall(bytes: Buffer, find: (name: string) => Operation | un
   if (head === undefined) throw brokerError('BROKER_INVALID_PARAMETER', 'the forwarded request is malformed')
   const { principal, protocolRequest, remoteHost, remotePort, timeoutMs, sessionId, value: request } = head
   const operation = find(head.operation) ?? findWithFields(head.operation, find)
-  if (operation === undefined)
+  if (operation === undefined) {
     throw brokerError(
       'BROKER_UNSUPPORTED',
       `this node has no operation ${JSON.stringify(head.operation.slice(0, 100))}`,
     )
+  }
   if (!operation.request(request)) throw invalidRequest(operation, request)
   return { operation, request, principal, protocolRequest, remoteHost, remotePort, timeoutMs, sessionId }
 }
@@ -145,11 +146,12 @@ export function errorOf({ code, message }: { readonly code?: string | undefined;
   const lacking = code === 'BROKER_UNSUPPORTED' ? LACKS_FIELDS.exec(message) : null
   // Do not pass on `BROKER_UNSUPPORTED`: a client would conclude that it is talking to a RocketMQ broker, and would
   // make the change through another request.
-  if (lacking !== null)
+  if (lacking !== null) {
     return brokerError(
       'BROKER_INVALID_PARAMETER',
       `${lacking[1]} has no field "${lacking[2]}" on a leader that runs an earlier release; upgrade every broker first`,
     )
+  }
   if (code === 'BROKER_BUSY') return busy(message, 'remote')
   return code !== undefined && isBrokerErrorCode(code)
     ? brokerError(code, message)

@@ -155,8 +155,9 @@ export class Forwarder implements BrokerApi {
   ): void {
     const { locator, ownId, isDiskFull, clock } = this.#deps
     const leader = locator.current()
-    if (leader === undefined || leader.id === ownId)
+    if (leader === undefined || leader.id === ownId) {
       return done(this.#noLeader[isDiskFull() ? 'diskFull' : 'withSpace'])
+    }
     if (!needsClient(operation, context)) return this.#send(leader, operation, context, request, done)
     // The call is dropped if its client has disconnected, because that client has probably repeated it on another node.
     // The check waits for the end of the turn, because a disconnect is read after the client's data.
@@ -221,10 +222,11 @@ export class Forwarder implements BrokerApi {
     if (this.#local === undefined || disposition === 'forward') return false
     if (disposition === 'diskFull') done(diskFull())
     else if (operation.settlesMessage !== true) this.#local.call(operation, context, request, done)
-    else
+    else {
       this.#local.call(operation, context, request, (...outcome) =>
         outcome[0] === undefined ? done(...outcome) : done(afterDelivery(operation, outcome[0])),
       )
+    }
     return true
   }
 
@@ -250,10 +252,12 @@ export class Forwarder implements BrokerApi {
     if (service !== undefined) return service.execute(context, wired(request), wired(done))
     // An operation that runs on `node` or `session` concerns the node or connection that received it from the client.
     // Executed here, it would act on the wrong node or connection.
-    if (!isForwardedDuringRecovery(operation))
+    if (!isForwardedDuringRecovery(operation)) {
       return done(brokerError('BROKER_INVALID_PARAMETER', `${operation.name} cannot be forwarded`))
-    if (this.#isClosed || !this.#execute(operation, context, request, done))
+    }
+    if (this.#isClosed || !this.#execute(operation, context, request, done)) {
       done(notLeader('this node is not the leader'))
+    }
   }
 }
 

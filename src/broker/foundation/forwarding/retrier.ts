@@ -162,8 +162,9 @@ export class Retrier {
     }
     const settle: typeof callback = (...outcome) => {
       const [error] = outcome
-      if (--line.inFlight === 0 && line.heldCount > 0 && error === undefined)
+      if (--line.inFlight === 0 && line.heldCount > 0 && error === undefined) {
         clock.endOfTurn(() => this.#resumeAll([line]))
+      }
       if (error === undefined) {
         line.storedOrder = Math.max(line.storedOrder, pending.order)
         if (patience !== undefined) line.storedMs = clock.monotonicMs()
@@ -175,8 +176,9 @@ export class Retrier {
       pending.isRefused = isOverload(error)
       const isTransient = pending.isRefused ? patience?.isWanted() === true : isRepeatable && isUnknown(error)
       if (isTransient || errorCode(error) === 'BROKER_NOT_LEADER') {
-        if (!pending.isRefused && attemptTerm !== undefined && clock.monotonicMs() - attemptMs >= STALL_MS)
+        if (!pending.isRefused && attemptTerm !== undefined && clock.monotonicMs() - attemptMs >= STALL_MS) {
           pending.stalledTerms = new Set(pending.stalledTerms).add(attemptTerm)
+        }
         return this.#hold(pending)
       }
       const isNotStored = pending.isRefused || errorCode(error) === 'BROKER_DISK_FULL'
@@ -199,9 +201,9 @@ export class Retrier {
         const nowMs = isRetry || patience !== undefined || pending.release !== undefined ? clock.monotonicMs() : startMs
         let current = request
         if (sequence !== undefined) current = { ...request, sendId: this.#sequences().idOf(sequence) }
-        else if (isRetry && isPoll(request))
+        else if (isRetry && isPoll(request)) {
           current = { ...request, waitMs: Math.max(0, Math.round(pollEndMs - nowMs)) }
-        else if (isRetry) current = policy.repeated?.(request, Math.floor(nowMs - startMs)) ?? request
+        } else if (isRetry) current = policy.repeated?.(request, Math.floor(nowMs - startMs)) ?? request
         const deadlineMs = patience === undefined ? pending.deadlineMs : Math.max(pending.deadlineMs, nowMs + holdMs)
         attemptMs = nowMs
         attemptTerm = leaderTerm?.()
@@ -240,13 +242,14 @@ export class Retrier {
   #hold(pending: PendingCall): void {
     if (this.#isClosed) return this.#giveUp(pending, pending.failure)
     pending.release = this.#shares.take(ownerOf(pending.context), pending.bytes)
-    if (pending.release === undefined)
+    if (pending.release === undefined) {
       return this.#giveUp(
         pending,
         isUnknown(pending.failure)
           ? pending.failure
           : busy('too many requests are waiting for the leader', 'forwarding'),
       )
+    }
     pending.line.heldCount++
     this.#keep(pending)
   }

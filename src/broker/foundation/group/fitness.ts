@@ -172,8 +172,9 @@ export class Fitness {
     if (!isSynced || !trusted) return 'initial sync in progress'
     // A node with a `client-network` fault stays ready. That fault ends when health checks arrive again, and a balancer
     // that checks only ready nodes would never send any.
-    if (this.#isShedding && this.#fault !== undefined && this.#fault.cause !== 'client-network')
+    if (this.#isShedding && this.#fault !== undefined && this.#fault.cause !== 'client-network') {
       return `this node is unfit: ${this.#fault.detail}`
+    }
     const request = { method: CAUGHT_UP_METHOD, timeoutMs: CAUGHT_UP_TIMEOUT_MS }
     const response = await peers.sendRequest(leader, request).catch(() => undefined)
     if (response === undefined) return 'the leader is not responding'
@@ -292,13 +293,16 @@ export class Fitness {
     const { state, options, clock } = this.#deps
     // A leader that has used up its reserve rejects sends that the other members could store.
     if (state.reserve.isReleased || state.log.isDiskFull) return { cause: 'disk-full', detail: 'its disk is full' }
-    if (this.#nowMs - this.#hadDescriptorAtMs >= this.#limitMs)
+    if (this.#nowMs - this.#hadDescriptorAtMs >= this.#limitMs) {
       return { cause: 'descriptors', detail: 'it has no file descriptor left' }
+    }
     const isHung = this.#writeLagMs >= Math.max(this.#limitMs, options.slowDiskLimitMs)
-    if (isHung || state.slowDisk.isTooSlow(clock.monotonicMs()))
+    if (isHung || state.slowDisk.isTooSlow(clock.monotonicMs())) {
       return { cause: 'disk-slow', detail: `its disk hangs, or needs over ${options.slowDiskLimitMs} ms for a flush` }
-    if (this.#applyLag.ms >= Math.max(this.#limitMs, CLIENT_TIMEOUT_MS))
+    }
+    if (this.#applyLag.ms >= Math.max(this.#limitMs, CLIENT_TIMEOUT_MS)) {
       return { cause: 'apply-lag', detail: `it applies committed entries ${seconds(this.#applyLag)} late` }
+    }
     return undefined
   }
 
@@ -324,8 +328,9 @@ export class Fitness {
     // majority of the voters answers slowly, the fault is taken to be this node's in either case.
     const slow = others.filter((voter) => reports.delayMs(voter) >= this.#limitMs / (this.#isShedding ? 2 : 1))
     if (slow.length >= majority(members.voters.length)) return this.#linkFault(slow)
-    if (leader !== null)
+    if (leader !== null) {
       return reports.unansweredMs(leader) >= 2 * this.#limitMs ? this.#linkFault([leader]) : undefined
+    }
     if (!this.#isLeaderless) return undefined
     const isLedElsewhere = others.some(
       (voter) => reports.freshOf(voter) !== undefined && reports.unansweredMs(voter) < CAUGHT_UP_MS,
@@ -367,8 +372,9 @@ export class Fitness {
   }
 
   #isolationFault(isUnbalanced: boolean): Fault | undefined {
-    if (isUnbalanced)
+    if (isUnbalanced) {
       return { cause: 'client-network', detail: "the load balancer's health checks reach only the other members" }
+    }
     const detail = 'it cannot reach the name servers that other members reach, so its clients probably cannot reach it'
     return this.#nameServers.isIsolated ? { cause: 'client-network', detail } : undefined
   }

@@ -50,8 +50,9 @@ export function groupHandlers(deps: GroupHandlersDeps): GroupHandlers {
 
     joinMaster({ id, clusterId, peerAddress, masterAddress, usesSourceHost }, { session }) {
       const { address } = deps.identity
-      if (masterAddress !== undefined && masterAddress !== address)
+      if (masterAddress !== undefined && masterAddress !== address) {
         throw brokerError('BROKER_REJECTED', `this node is ${address}, not ${masterAddress}`)
+      }
       const port = usesSourceHost === true ? parseAddress(peerAddress)?.port : undefined
       return deps.group.slaves.join({
         id: id === undefined ? id : checkedId(id),

@@ -80,8 +80,9 @@ export class Members {
     this.#committed = committed
     for (const { check } of this.#waiters) check()
     this.#warnOfEmptyDisk(committed.membership)
-    if (this.#isSettled && membersOf(current.membership).includes(this.#deps.ownId))
+    if (this.#isSettled && membersOf(current.membership).includes(this.#deps.ownId)) {
       this.#compareWithConfig(current.membership)
+    }
   }
 
   /**
@@ -91,8 +92,9 @@ export class Members {
   #warnOfEmptyDisk({ voters, clusterId }: Membership): void {
     const { ownId, replica, log } = this.#deps
     // A voter of an existing group has completed its initial sync before. A bootstrapping group has no cluster id yet.
-    if (this.#hasWarnedOfEmptyDisk || clusterId === undefined || !voters.includes(ownId) || replica.status().isSynced)
+    if (this.#hasWarnedOfEmptyDisk || clusterId === undefined || !voters.includes(ownId) || replica.status().isSynced) {
       return
+    }
     this.#hasWarnedOfEmptyDisk = true
     log.warn(
       {},
@@ -173,8 +175,9 @@ export class Members {
       const target = targetMembership(members, change)
       if (target !== undefined) {
         const promoted = target.voters.filter((id) => members.learners.includes(id))
-        if (promoted.some((id) => this.fitness?.isCaughtUp(id) === false))
+        if (promoted.some((id) => this.fitness?.isCaughtUp(id) === false)) {
           throw raftErrors.create('RAFT_NOT_CAUGHT_UP', rejectionMessage('RAFT_NOT_CAUGHT_UP', change))
+        }
         const successor = this.#successor(target, members)
         if (successor !== undefined) {
           await replica.transferLeadership(successor)
@@ -197,11 +200,12 @@ export class Members {
     const [successor] = target.voters
       .filter((id) => members.voters.includes(id) && progress[id]?.isSynced === true)
       .sort((a, b) => diskScore(b) - diskScore(a) || (progress[b]?.match ?? 0) - (progress[a]?.match ?? 0))
-    if (successor === undefined)
+    if (successor === undefined) {
       throw raftErrors.create(
         'RAFT_WOULD_LOSE_QUORUM',
         'no remaining voter could become the leader; wait until another voter has completed its initial sync',
       )
+    }
     return successor
   }
 

@@ -86,7 +86,8 @@ export class ModeSwitch {
     )
     const hasNewMismatch = mismatches.some((text) => !this.#logged.includes(text))
     this.#logged = mismatches
-    if (hasNewMismatch)
+    if (hasNewMismatch) {
       log.warn({ mode, file }, `using the group's durability mode from the log: ${mismatches.join('; ')}`)
+    }
   }
 }

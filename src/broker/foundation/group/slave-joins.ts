@@ -68,19 +68,21 @@ export class SlaveJoins {
    */
   async join(slave: Slave): Promise<string> {
     const { isMaster, clusterId } = this.#deps
-    if (!isMaster)
+    if (!isMaster) {
       throw brokerError(
         'BROKER_REJECTED',
         'this is a Raft group and does not accept slaves; to add a node, see raftmq member add --help',
       )
+    }
     if (slave.clusterId !== undefined && slave.clusterId !== clusterId()) {
       throw brokerError(
         'BROKER_REJECTED',
         `the slave's log belongs to cluster ${slave.clusterId}, but the master's cluster is ${clusterId() ?? '?'}`,
       )
     }
-    if (this.#waiting >= MAX_WAITING)
+    if (this.#waiting >= MAX_WAITING) {
       throw brokerError('BROKER_BUSY', `${this.#waiting} slaves are joining; retry later`)
+    }
     this.#waiting++
     const joined = this.#last.then(() => this.#join(slave))
     this.#last = joined.catch(() => undefined)
@@ -94,8 +96,9 @@ export class SlaveJoins {
   async #join({ id, peerAddress }: Slave): Promise<string> {
     const { members } = this.#deps
     if (id !== undefined) {
-      if (hasId(members.list().removed, id))
+      if (hasId(members.list().removed, id)) {
         throw brokerError('BROKER_REMOVED', `${id} was permanently removed from the group`)
+      }
       await members.change({ kind: 'move', id, peerAddress })
       return id
     }

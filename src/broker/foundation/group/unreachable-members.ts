@@ -30,8 +30,9 @@ export class UnreachableMembers {
       const isBack = checks >= WARN_AFTER_CHECKS && member in progress && !this.#failedChecks.has(member)
       if (isBack) this.#log.info({ member }, 'a member is reachable again')
     }
-    for (const [member, checks] of this.#failedChecks)
+    for (const [member, checks] of this.#failedChecks) {
       if (checks === WARN_AFTER_CHECKS) this.#warn(member, members.voters)
+    }
   }
 
   #warn(member: string, voters: readonly string[]): void {

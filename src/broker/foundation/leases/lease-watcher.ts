@@ -119,8 +119,9 @@ export class LeaseWatcher<Lease extends object> {
     if (watch === undefined) return undefined
     const id = this.#kind.idOf(lease)
     watch.unheard.delete(lease)
-    if (watch.silent.delete(id) || this.#deps.leaseSilences.silentMs(this.#kind.name, id) !== undefined)
+    if (watch.silent.delete(id) || this.#deps.leaseSilences.silentMs(this.#kind.name, id) !== undefined) {
       watch.ended.add(id)
+    }
     if (!watch.ended.has(id)) return undefined
     return (watch.removal ??= nextTurn(this.#deps.clock).then(() => {
       watch.removal = undefined

@@ -59,8 +59,9 @@ export class AdminTurns {
   ): Promise<T> {
     const turns = byOwner.get(owner) ?? new Semaphore(permits)
     byOwner.set(owner, turns)
-    if (turns.waiting >= WAITING_MAX)
+    if (turns.waiting >= WAITING_MAX) {
       throw busy(`${WAITING_MAX} administrative requests of ${owner} are waiting; retry later`, 'pendingRequests')
+    }
     try {
       return await turns.run(change)
     } finally {

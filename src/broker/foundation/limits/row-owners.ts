@@ -134,8 +134,9 @@ export class RowOwners implements ReplicatedTable {
 
   /** Called during apply. Charges the changes made so far to the previous owner, and the following ones to `owner`. */
   chargeTo(owner: string): void {
-    for (let meter; (meter = this.#unsettled.pop()) !== undefined; meter.unsettled.clear())
+    for (let meter; (meter = this.#unsettled.pop()) !== undefined; meter.unsettled.clear()) {
       for (const key of meter.unsettled) this.#measure(meter, key)
+    }
     this.#payer = owner
   }
 
@@ -330,8 +331,9 @@ export class RowOwners implements ReplicatedTable {
     if (bytes === 0 && charge?.addedAfter === this.#snapshots) reassigned.delete(key)
     else if (owner !== previous) reassigned.add(key)
     if (bytes > 0) budget.charge(owner, bytes)
-    if (isUnsaved)
+    if (isUnsaved) {
       return void charges.set(key, { owner, bytes, changedAfter: this.#snapshots, addedAfter: this.#snapshots })
+    }
     if (charge === undefined) return void charges.set(key, { owner, bytes, changedAfter: this.#snapshots })
     budget.release(previous, charge.bytes)
     if (bytes === 0) return void charges.delete(key)

@@ -94,8 +94,9 @@ export class Backups {
       const { leadership, identity, clock, openBackup } = this.#deps
       this.#checkSuper(principal)
       if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'a backup must start at the leader')
-      if (this.#open.size >= OPEN_MAX)
+      if (this.#open.size >= OPEN_MAX) {
         throw busy(`${OPEN_MAX} backups are already running; retry when one has finished`, 'pendingRequests')
+      }
       // The time distinguishes this id from those of backups that were opened before a restart.
       const id = `${Math.floor(clock.nowMs())}-${++this.#count}`
       const backup: OpenBackup = { source: undefined, expiry: undefined, isReading: false }
@@ -145,13 +146,16 @@ export class Backups {
       this.#checkSuper(principal)
       const backup = this.#open.get(id)
       const source = backup?.source
-      if (backup === undefined || source === undefined)
+      if (backup === undefined || source === undefined) {
         throw brokerError('BROKER_NOT_FOUND', 'the backup has expired, or the node has restarted; start a new one')
+      }
       const length = source.snapshotBytes + source.logBytes
-      if (!Number.isSafeInteger(position) || position < 0 || position > length)
+      if (!Number.isSafeInteger(position) || position < 0 || position > length) {
         throw brokerError('BROKER_INVALID_PARAMETER', `position must be from 0 to ${length}, got ${position}`)
-      if (backup.isReading)
+      }
+      if (backup.isReading) {
         throw brokerError('BROKER_BUSY', 'another read of this backup is in progress; send one read at a time')
+      }
       this.#restartExpiry(id, backup)
       backup.isReading = true
       return { bytes: await source.read(position, READ_BYTES).finally(() => (backup.isReading = false)) }
@@ -171,8 +175,9 @@ export class Backups {
   #checkSuper({ username }: Principal): void {
     const { options, users } = this.#deps
     if (!options.authenticationEnabled && !options.authorizationEnabled) return
-    if (users.get(username)?.userType !== 'Super')
+    if (users.get(username)?.userType !== 'Super') {
       throw brokerError('BROKER_NO_PERMISSION', 'a backup contains passwords, so only a super user may take one')
+    }
   }
 
   #restartExpiry(id: string, backup: OpenBackup): void {

@@ -38,8 +38,9 @@ export async function chooseCarry(input: CarryInput): Promise<{ before: number; 
     if (bytes > freeBytes * (count === 1 ? SEGMENT_FRACTION : REWRITE_FRACTION)) continue
     // The oldest segment is carried even if it is dense with held messages, provided that the whole deletable part of
     // the log is sparse. Moving that backlog out of the way lets the segments behind it be deleted.
-    if (isSparse(bytes, before) || (count === 1 && isSparse(await heldBytes(deletableEnd), deletableEnd)))
+    if (isSparse(bytes, before) || (count === 1 && isSparse(await heldBytes(deletableEnd), deletableEnd))) {
       return { before, bytes }
+    }
   }
   return undefined
 }

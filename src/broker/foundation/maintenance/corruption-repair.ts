@@ -149,8 +149,9 @@ export class CorruptionRepair {
     const end = Math.min(last, log.end.index)
     if (first > end) return { meta: { first, last: first - 1 } satisfies EntryRange }
     const found = await log.read(first, end, MAX_BYTES)
-    if (found === undefined)
+    if (found === undefined) {
       throw peerErrors.create('PEER_FAILED', `entries ${first} to ${last} are not available on this node`)
+    }
     const returned: EntryRange = { first: found.first, last: found.last }
     return { meta: returned, payload: found.bytes }
   }

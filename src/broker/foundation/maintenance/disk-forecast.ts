@@ -195,8 +195,9 @@ export class DiskForecast {
     for (const { hold, parts } of byHolder.values()) {
       const { topic, group, reason } = hold
       const bytes = await sizeOf(parts)
-      if (bytes > (largest.get(`${topic}@${group}`)?.bytes ?? 0))
+      if (bytes > (largest.get(`${topic}@${group}`)?.bytes ?? 0)) {
         largest.set(`${topic}@${group}`, { topic, group, reason, bytes, release: this.#releaseOf(hold) })
+      }
       await spend(READ_UNITS * parts.length)
     }
     return [...largest.values()]
@@ -210,8 +211,9 @@ export class DiskForecast {
     // Suggest a purge where a reset would not help. A reader with a filter, such as the MQTT sessions, does not keep
     // its positions in its offsets for this topic. For a group without offsets, such as a broadcasting one, a reset
     // would create offsets that nobody advances.
-    if (filter !== undefined || this.#deps.offsets.get(topic, group, queueId) === undefined)
+    if (filter !== undefined || this.#deps.offsets.get(topic, group, queueId) === undefined) {
       return `raftmq topic purge ${commandWord(topic)} --all --broker ${this.#deps.identity.brokerName}`
+    }
     return `raftmq group reset ${commandWord(group)} --topic ${commandWord(topic)} --to-last`
   }
 }

@@ -65,8 +65,9 @@ export class HeldMessages {
     for (const queue of logHolds.carrier?.queues() ?? []) {
       const { min } = this.#boundsOf(queue)
       const pages = this.#pagesOf(queue)
-      if (pages.some(({ offset, last, agesFromMs }) => offset < before || last < min || agesFromMs < rules.expiredMs))
+      if (pages.some(({ offset, last, agesFromMs }) => offset < before || last < min || agesFromMs < rules.expiredMs)) {
         found.set(keyOf(queue), { queue, holds: [] })
+      }
       await spend(1 + pages.length / 20)
     }
     if (before === 0 && found.size === 0) return []

@@ -122,8 +122,9 @@ export class LogHolds implements RewrittenMessages, HoldSource {
     let kept = Infinity
     // Stop once some message before `offset` could not be rewritten. That message keeps the segment anyway, so
     // rewriting others would gain nothing.
-    for (const messages of this.#rewritten)
+    for (const messages of this.#rewritten) {
       if (kept >= offset) kept = Math.min(kept, await messages.rewriteBefore(offset))
+    }
     return kept
   }
 

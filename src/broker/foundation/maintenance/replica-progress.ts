@@ -69,8 +69,9 @@ export class ReplicaProgress {
       const last = previous?.get(id)
       const fresh = { match, stalledMs: 0, totalMs: 0, isUnknown: false }
       if (lagEntries === 0) return fresh
-      if (last === undefined)
+      if (last === undefined) {
         return { ...fresh, totalMs: leaseSilences.silentMs(KIND, id) ?? 0, isUnknown: match === 0 }
+      }
       if (last.match !== match) return last.isUnknown ? { ...fresh, totalMs: last.totalMs } : fresh
       return { ...last, stalledMs: last.stalledMs + elapsedMs, totalMs: last.totalMs + elapsedMs }
     }

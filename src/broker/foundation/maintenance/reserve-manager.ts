@@ -52,8 +52,9 @@ export class ReserveManager {
         if (!(await this.#wouldReserveHelp())) return
         if (!(await hasDeletableSegments())) {
           // A node that the group can do without keeps the whole reserve for deleting its segments later.
-          if ((log.segments().length === 1 || !mover.isSpared) && (await reserve.releaseHalf()))
+          if ((log.segments().length === 1 || !mover.isSpared) && (await reserve.releaseHalf())) {
             logger.warn({}, 'disk full: released reserved space for consumer offsets and POP; sends are rejected')
+          }
           return
         }
         await reserve.whileReclaiming(async () => {

@@ -251,12 +251,12 @@ export class RetentionService {
         // Another leader may have changed what is held or carried since it was checked.
         if (leadership.term !== term) return
         await proposals.command(logStartCommands.move(offset, deleted))
-        if (isForced)
+        if (isForced) {
           logger.warn(
             { offset },
             this.#deps.options().deletesUnconsumed ? FORCED_DELETION_WARNING : EARLY_DELETION_WARNING,
           )
-        else logger.info({ offset }, 'deleting old segments')
+        } else logger.info({ offset }, 'deleting old segments')
       }
       this.#decisions.succeeded()
     } catch (error) {

@@ -134,10 +134,11 @@ export function checkAttributeChanges(
     if (current !== undefined && !spec.changeable && (current[name] ?? fallback) !== (isRemoval ? fallback : value)) {
       throw invalid(`attempt to update an unchangeable attribute. key: ${name}`)
     }
-    if (!isRemoval && !spec.accepts(value))
+    if (!isRemoval && !spec.accepts(value)) {
       throw invalid(
         `value is not in set: ${name}=${value}${spec.allowed === undefined ? '' : `; it must be ${spec.allowed}`}`,
       )
+    }
   }
 }
 

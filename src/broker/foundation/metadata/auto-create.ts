@@ -155,8 +155,9 @@ export class AutoCreate {
     const topic = await this.topic(topicConfig(name, queues), owner)
     if (topic.readQueueNums >= queueNums) return topic
     const extended = { ...topic, ...queues }
-    if (this.preview !== this)
+    if (this.preview !== this) {
       await this.#deps.proposals.command(chargedTo(owner, topics.commands.update([extended], [{}])))
+    }
     return extended
   }
 }

@@ -69,8 +69,9 @@ export class SettingsTable extends RowTable<SettingRow> implements ReplicatedTab
 
   readonly apply = commandHandlers(settingCommands, {
     set: (settings) => {
-      for (const { key, value, files } of settings)
+      for (const { key, value, files } of settings) {
         this.#write(key, { value, files: [...new Set([...(this.get(key)?.files ?? []), ...files])] })
+      }
     },
     survey: (surveys) => {
       for (const survey of surveys) this.#write(survey.key, afterSurvey(this.get(survey.key), survey))

@@ -165,8 +165,9 @@ export class RetentionPolicy {
     const neededMs = this.neededLogAgeMs(topic)
     // An age that the topic already had is accepted even if the log is now too short for it. Otherwise no other
     // attribute of the topic could be changed.
-    if (neededMs <= Math.max(this.logAgeMs, previous === undefined ? 0 : this.neededLogAgeMs(previous)))
+    if (neededMs <= Math.max(this.logAgeMs, previous === undefined ? 0 : this.neededLogAgeMs(previous))) {
       return undefined
+    }
     const { options, identity } = this.#deps
     return (
       `${identity.brokerName} keeps its log for ${options.fileReservedTime} hours, so it cannot keep topic ${topic.topicName} for ` +

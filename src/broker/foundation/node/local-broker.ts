@@ -54,8 +54,9 @@ export class LocalBroker implements BrokerApi {
       callback(...outcome)
     }
     const found = this.#implementations.get(operation.name)
-    if (found === undefined)
+    if (found === undefined) {
       return done(brokerError('BROKER_UNSUPPORTED', `this node has no operation ${operation.name}`))
+    }
     const refusal = operation.boundsError(request) ?? featureLevel.refusal(found.level, operation.name)
     if (refusal !== undefined) return done(refusal)
     const handler: Handler<Request, Result> = wired(found.handler)

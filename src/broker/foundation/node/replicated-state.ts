@@ -99,8 +99,9 @@ export class ReplicatedState<Tables = unknown> {
   }
 
   readonly isQueueClosed: IsQueueClosed = (topic, queueId) => {
-    for (const table of this.#queueClosers)
+    for (const table of this.#queueClosers) {
       if (table.scope?.(topic) !== false && table.closesQueue?.(topic, queueId) === true) return true
+    }
     return false
   }
 
@@ -170,8 +171,9 @@ export class ReplicatedState<Tables = unknown> {
         // An empty table adds nothing, so a build that has more tables gets the same digest.
         hash.update(name + canonicalRow(row))
         if (++count > UNPACED_DIGEST_ROWS) await spend(DIGEST_ROW_UNITS)
-        if (this.#lastAppliedIndex !== appliedIndex)
+        if (this.#lastAppliedIndex !== appliedIndex) {
           throw brokerError('BROKER_BUSY', 'entries were applied during the digest; repeat it when the group is idle')
+        }
       }
     }
     return { appliedIndex, digest: hash.digest('hex') }

@@ -54,8 +54,9 @@ export class RunningFeatures<Provided extends Omit<LocalBrokerDeps, 'handlers' |
           : deleteRow
       },
       *metrics() {
-        for (const feature of features)
+        for (const feature of features) {
           for (const family of feature.metrics ?? []) yield { ...family, samples: family.samples(context.of(feature)) }
+        }
       },
       async remains() {
         const lists = await Promise.all(
@@ -86,8 +87,9 @@ export class RunningFeatures<Provided extends Omit<LocalBrokerDeps, 'handlers' |
     this.provided = wired(context.all)
     const handlers: Record<string, Handler<unknown, unknown>> = {}
     for (const feature of features) provide(handlers, feature.handlers?.(context.of(feature)) ?? {})
-    for (const { name, wrap } of features.flatMap((feature) => feature.interceptors?.(context.of(feature)) ?? []))
+    for (const { name, wrap } of features.flatMap((feature) => feature.interceptors?.(context.of(feature)) ?? [])) {
       handlers[name] = wired(wrap(wired(handlers[name])))
+    }
     this.#routineTables = new Set(features.flatMap(({ routineTables = [] }) => routineTables))
     this.broker = new LocalBroker({ ...this.provided, handlers, operations: operationsOf(features) })
     this.#arrivalListeners = this.#listeners.filter((listener) => 'arrived' in listener)
@@ -100,8 +102,9 @@ export class RunningFeatures<Provided extends Omit<LocalBrokerDeps, 'handlers' |
   }
 
   arrived(topic: string, queueId: number, next: number): void {
-    for (const listener of this.#arrivalListeners)
+    for (const listener of this.#arrivalListeners) {
       if (listener.arrivalScope?.(topic) !== false) listener.arrived?.(topic, queueId, next)
+    }
   }
 
   listed(name: string, next: number, topic: string): void {

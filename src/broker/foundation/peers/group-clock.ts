@@ -157,8 +157,9 @@ export class GroupClock {
       const answer = response?.meta
       if (!isAnswer(answer)) return
       const receivedMs = local.monotonicMs()
-      if (answer.confirmedMs !== null && this.#voters.includes(peer))
+      if (answer.confirmedMs !== null && this.#voters.includes(peer)) {
         this.#reportedOffsetMs = answer.confirmedMs - receivedMs
+      }
       // Wall clocks count whole milliseconds.
       this.#record(peer, { minMs: answer.localMs - receivedMs, maxMs: answer.localMs + 1 - sentMs })
     })

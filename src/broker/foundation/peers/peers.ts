@@ -361,8 +361,9 @@ export class Peers {
       return this.#warnings.warn({ peer: from }, 'dropped a malformed Raft message')
     }
     if (isFollowerReply(message)) this.#links.raft(from)?.markAlive()
-    if (message.type === 'heartbeat' || (message.type === 'append' && message.runs.length === 0))
+    if (message.type === 'heartbeat' || (message.type === 'append' && message.runs.length === 0)) {
       this.#heartbeat = message
+    }
     this.#raft?.receive(from, { message, payload: frame.payload.byteLength === 0 ? [] : [frame.payload] })
   }
 }

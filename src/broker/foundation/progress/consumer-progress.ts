@@ -132,9 +132,11 @@ export class ConsumerProgress {
   allReaders(): (topic: string) => string[] {
     const { clients } = this.#deps
     const connected = new Map<string, Set<string>>()
-    for (const group of clients.consumerGroups())
-      for (const topic of clients.consumerGroup(group)?.subscriptions.keys() ?? [])
+    for (const group of clients.consumerGroups()) {
+      for (const topic of clients.consumerGroup(group)?.subscriptions.keys() ?? []) {
         connected.set(topic, (connected.get(topic) ?? new Set<string>()).add(group))
+      }
+    }
     return (topic) => {
       const permitted = [...(connected.get(topic) ?? [])].filter((group) => this.#hasPermittedMember({ topic, group }))
       return applicationGroups([...this.#knownReaders(topic), ...permitted])
@@ -143,8 +145,9 @@ export class ConsumerProgress {
 
   #hasPermittedMember(reader: TopicGroup): boolean {
     const { clients, mayConsume } = this.#deps
-    for (const { registrant } of clients.consumerGroup(reader.group)?.members ?? [])
+    for (const { registrant } of clients.consumerGroup(reader.group)?.members ?? []) {
       if (mayConsume(registrant, reader)) return true
+    }
     return false
   }
 
@@ -243,11 +246,13 @@ export class ConsumerProgress {
     for (const group of groups) {
       const backlog = await this.#backlogOf({ topic, group }, spans, basis, spend)
       let { messages } = backlog
-      for (const retries of basis === 'receivable' ? this.retryTopicsOf({ topic, group }) : [])
+      for (const retries of basis === 'receivable' ? this.retryTopicsOf({ topic, group }) : []) {
         messages += (await this.#backlogOf({ topic: retries, group }, this.spans(retries), basis, spend)).messages
+      }
       if (messages > (largest?.messages ?? 0)) largest = { ...backlog, messages }
-      for (const span of backlog.spans)
+      for (const span of backlog.spans) {
         if (span.min < (firsts.get(span.queueId)?.min ?? Infinity)) firsts.set(span.queueId, span)
+      }
       const turn = spend()
       if (turn !== undefined) await turn
     }
@@ -391,8 +396,9 @@ export class ConsumerProgress {
     const all = this.#ask((kind) => kind.unacknowledgedOf?.(queue))
     const held = { messages: 0, first: Infinity, visited: 0 }
     if (all === undefined || all.first >= end) return held
-    if (all.first >= min && this.nextOf(queue, 'replicated') <= end)
+    if (all.first >= min && this.nextOf(queue, 'replicated') <= end) {
       return { messages: all.count, first: all.first, visited: 0 }
+    }
     for (const queueOffset of all.queueOffsets) {
       held.visited++
       if (queueOffset < min || queueOffset >= end) continue

@@ -106,8 +106,9 @@ export class SubscriptionMatches implements Lifecycle {
   async #examine(subscription: Subscription, queueId: number, from: number, verdicts: Uint8Array): Promise<number> {
     const { store, clock } = this.#deps
     const { data, tagsCodes, filter } = subscription
-    if (clock.monotonicMs() >= this.#budget.untilMs)
+    if (clock.monotonicMs() >= this.#budget.untilMs) {
       this.#budget = { untilMs: clock.monotonicMs() + 1_000, left: COST_PER_SECOND }
+    }
     if (this.#budget.left <= 0) return 0
     const cost = verdicts.length * (filter === undefined ? 1 : RECORD_COST)
     this.#budget.left -= cost

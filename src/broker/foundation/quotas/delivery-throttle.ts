@@ -47,8 +47,9 @@ export class DeliveryThrottle {
     this.#deps = deps
     this.#alarm = new Alarm(deps.clock, () => this.#report())
     deps.peers.handle(METHOD, (_from, meta) => {
-      for (const [group, messages, bytes] of fromPeer(Report, meta, 'delivery report'))
+      for (const [group, messages, bytes] of fromPeer(Report, meta, 'delivery report')) {
         this.#meterOf(group)?.take(messages, bytes)
+      }
       return Promise.resolve({ meta: null })
     })
   }

@@ -42,10 +42,12 @@ export function quotaHandlers({ quotas, cluster, proposals, leadership }: QuotaH
 
 function problemOf(change: QuotaChange): string | undefined {
   const { type, name, connections } = change
-  if (QUOTA_LIMITS.every((limit) => change[limit] === undefined))
+  if (QUOTA_LIMITS.every((limit) => change[limit] === undefined)) {
     return `a quota needs at least one of ${QUOTA_LIMITS.join(', ')}`
-  if (type === 'group' && connections !== undefined)
+  }
+  if (type === 'group' && connections !== undefined) {
     return 'a consumer group has no connection quota; set one on its user'
+  }
   if (name === DEFAULT_QUOTA) return undefined
   if (type !== 'user') return type === 'topic' ? topicNameError(name) : groupNameError(name)
   return /^\P{Cc}+$/u.test(name) ? undefined : `invalid user name ${JSON.stringify(name)}`

@@ -47,6 +47,7 @@ export class TopicConnections {
 
 function dropIdle(senders: Senders, nowMs: number): void {
   senders.checkedMs = nowMs
-  for (const [address, { session, sentMs }] of senders.connections)
+  for (const [address, { session, sentMs }] of senders.connections) {
     if (session.closed || nowMs - sentMs >= IDLE_MS) senders.connections.delete(address)
+  }
 }

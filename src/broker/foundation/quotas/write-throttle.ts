@@ -118,8 +118,9 @@ export class WriteThrottle {
 
   /** Charges a write that can be neither delayed nor refused. Later writes wait for it. */
   charge(owner: string, usage: TopicUsage): void {
-    for (const { meter, messages, bytes } of this.#charges(owner, [usage], this.#deps.clock.monotonicMs()))
+    for (const { meter, messages, bytes } of this.#charges(owner, [usage], this.#deps.clock.monotonicMs())) {
       meter.take(messages, bytes)
+    }
   }
 
   /** Resolves when the requester's earlier writes are paid off. Rejects with `BROKER_BUSY` if that takes too long. */
@@ -189,8 +190,9 @@ export class WriteThrottle {
     }
     const waits = cause !== undefined && mayWait
     const isOutOfOrder = !mayWait && lines.length > 0
-    if (cause !== undefined && (isOutOfOrder || (waits && !this.#hasRoom(held))))
+    if (cause !== undefined && (isOutOfOrder || (waits && !this.#hasRoom(held)))) {
       return this.#refuse(held, cause, nowMs)
+    }
     for (const { meter, messages, bytes } of charges) meter.take(messages, bytes)
     if (cause === undefined || !waits) return write.done(undefined)
 
@@ -306,8 +308,9 @@ export class WriteThrottle {
 
   #lineOf(key: string): WaitingLine {
     let line = this.#lines.get(key)
-    if (line === undefined)
+    if (line === undefined) {
       this.#lines.set(key, (line = { key, waiting: 0, dueMs: 0, closedUntilMs: 0, cause: undefined, parked: [] }))
+    }
     return line
   }
 

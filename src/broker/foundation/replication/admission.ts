@@ -30,8 +30,9 @@ export class Admission {
   /** Throws `BROKER_BUSY` at the limit and `BROKER_DISK_FULL` when closed. On success, call `leave` exactly once. */
   enter(owner: string): void {
     if (this.#isClosed()) throw diskFull()
-    if (!this.#shares.fits(owner, 1, this.#max))
+    if (!this.#shares.fits(owner, 1, this.#max)) {
       throw busy(`${this.count} ${this.#label} are waiting for the log`, 'pendingRequests')
+    }
     this.#shares.add(owner, 1)
   }
 

@@ -102,8 +102,9 @@ export class Leadership {
     this.#view = view
     const { role, term, leader } = view
     if (leader !== null && term > this.#ledTerm) {
-      if (this.#ledTerm > 0 || role === 'leader')
+      if (this.#ledTerm > 0 || role === 'leader') {
         this.#elections.push({ term, leader, atMs: this.#deps.clock.monotonicMs() })
+      }
       if (this.#elections.length > MAX_ELECTIONS) this.#elections.shift()
       this.#ledTerm = term
     }

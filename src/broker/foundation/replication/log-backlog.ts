@@ -172,8 +172,9 @@ export class LogBacklog {
     // After the process was paused for this long, every waiting request is old even if the log is fast. Start measuring
     // again instead of reporting a backlog.
     if (lateMs > BACKLOG_MAX_MS) return this.restart(nowMs)
-    if (nowMs - Math.max(oldestMs, this.#restartMs) >= this.queueTimeoutMs)
+    if (nowMs - Math.max(oldestMs, this.#restartMs) >= this.queueTimeoutMs) {
       this.#backloggedUntilMs = nowMs + OVERLOAD_MEMORY_MS
+    }
   }
 
   /** Discards the measurements after a pause or leadership change, because they no longer predict throughput. */

@@ -89,8 +89,9 @@ export function receiptsCommand(items: readonly ProposalItem[]): Command | undef
   const args: PlacedReceipt<unknown>[] = []
   let record = 0
   for (const { receipt, records } of items) {
-    if (receipt !== undefined)
+    if (receipt !== undefined) {
       args.push(receipt.owner === undefined ? [record, receipt.value] : [record, receipt.value, receipt.owner])
+    }
     record += records
   }
   return args.length === 0 ? undefined : stored(args)

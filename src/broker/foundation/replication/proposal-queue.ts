@@ -43,8 +43,9 @@ class OwnerQueue {
 
   shift(): void {
     this.#head++
-    if (this.#head === this.items.length || (this.#head > MAX_TAKEN && 2 * this.#head > this.items.length))
+    if (this.#head === this.items.length || (this.#head > MAX_TAKEN && 2 * this.#head > this.items.length)) {
       this.#compact()
+    }
   }
 
   /** Moves the items that match to `taken`. */
@@ -98,8 +99,9 @@ export class ProposalQueue {
   take(capacity: Capacity): readonly ProposalItem[] {
     const command = this.#commands.first
     const isShared = capacity.shares !== undefined
-    if (command === undefined || !this.#isNext(command, isShared))
+    if (command === undefined || !this.#isNext(command, isShared)) {
       return this.#takeRecords(capacity, isShared ? Infinity : (command?.order ?? Infinity))
+    }
     if (capacity.bytes <= 0 && !command.isExempt) return isShared ? this.#takeRecords(capacity, Infinity) : []
     this.#commands.shift()
     this.#bytes -= command.bytes
@@ -141,8 +143,9 @@ export class ProposalQueue {
         if (
           !isFirst &&
           (bytes + item.bytes > this.#options.maxEntryBytes || records + item.records > MAX_ENTRY_RECORDS)
-        )
+        ) {
           break
+        }
         if (bytes >= capacityBytes && !item.isExempt) break
         taken.push(item)
         queue.shift()

@@ -292,8 +292,9 @@ export class LocalProposals implements Proposals {
     if (!leadership.isReady) return notLeader('this node is not the leader')
     this.#sharing.saw(owner, nowMs)
     // Always admit one request, since a message with its properties may exceed the limit.
-    if (this.inFlightBytes > 0 && !shares.fits(owner, bytes, options.maxInFlightBytes))
+    if (this.inFlightBytes > 0 && !shares.fits(owner, bytes, options.maxInFlightBytes)) {
       return busy(`${this.inFlightBytes} bytes are in flight`, 'inFlightBytes')
+    }
     // Commands are proposed in order of arrival, so a command and its records cannot wait in the queue while other
     // owners go first. The command is rejected instead if its owner already exceeds the window (`LogSharing`).
     if (
@@ -301,8 +302,9 @@ export class LocalProposals implements Proposals {
       owner !== BROKER_OWNER &&
       this.#sharing.isShared(nowMs) &&
       shares.of(owner) > this.#sharing.windowBytes(1)
-    )
+    ) {
       return busy(`${shares.of(owner)} bytes of ${owner} are waiting for the log`, 'logBacklog')
+    }
     // Commands are rare and other requests depend on them, so they bypass the backlog limit.
     if (isCommand || this.#backlog.admits(bytes, nowMs) || this.#isLight(owner, bytes, nowMs)) return undefined
     this.#backlog.refused(nowMs)
@@ -365,8 +367,9 @@ export class LocalProposals implements Proposals {
         break
       }
       if (rejection === 'notLeader') {
-        for (const item of this.#queue.takeAll())
+        for (const item of this.#queue.takeAll()) {
           this.#drop(item, notLeader('leadership changed before the request was proposed'))
+        }
         return
       }
       const items = this.#queue.take(this.#capacity(nowMs))
@@ -519,8 +522,9 @@ export class LocalProposals implements Proposals {
   #expireQueued(nowMs: number): void {
     this.#hasDrainedLarge = false
     const isOverdue = (item: ProposalItem): boolean => this.#backlog.isOverdue(item.bytes, nowMs - item.queuedMs, nowMs)
-    for (const item of this.#queue.takeExpired(nowMs, isOverdue))
+    for (const item of this.#queue.takeExpired(nowMs, isOverdue)) {
       this.#drop(item, busy('timed out waiting for the log', 'logWait'))
+    }
   }
 
   #stopSweep(): void {

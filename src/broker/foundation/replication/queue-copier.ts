@@ -101,8 +101,9 @@ export class QueueCopier {
       nextQueueOffset: next,
     } = await this.#deps.store.pull({ topic, queueId, queueOffset, ...PAGE })
     if (status === 'tooSmall' || status === 'removing') return undefined
-    if (status === 'offsetFoundNull')
+    if (status === 'offsetFoundNull') {
       throw busy(`message ${queueOffset} of queue ${queueId} of ${topic} cannot be read`)
+    }
     return { body: Buffer.concat(slices), count, next }
   }
 
@@ -149,11 +150,12 @@ export class QueueCopier {
     if (
       next < end ||
       !messages.every((one, at) => one.topic === topic && one.queueId === queueId && isInOrder(one, at))
-    )
+    ) {
       throw brokerError(
         'BROKER_INVALID_PARAMETER',
         `the page is not a consecutive part of queue ${queueId} of ${topic}`,
       )
+    }
     if (next === end) return Promise.resolve(true)
     compactedCopies.admitCopy(
       topic,

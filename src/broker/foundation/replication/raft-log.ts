@@ -41,8 +41,9 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
     appendMembership: (id, membership) => log.appendMembership(id, encodeMembership(membership)),
     appendFrames(entries, runs, memberships) {
       // Only one append may wait for space. More would consume freed space before segments can be deleted.
-      if (ports.isSpaceReserved() || (log.isDiskFull && log.pendingBytes > 0))
+      if (ports.isSpaceReserved() || (log.isDiskFull && log.pendingBytes > 0)) {
         throw raftErrors.create('RAFT_LOG_FULL', 'the disk is full')
+      }
       log.appendFrames(entries, runs, (frames) => ports.checkReceived(frames, memberships))
     },
     validateFrames(entries, runs, memberships) {
@@ -88,11 +89,12 @@ const MEMBERSHIP_BYTES_MAX = 3_900
 /** Throws `RAFT_BAD_ENTRIES` if a membership from a peer would not fit in the log start file. */
 export function checkMembershipSize(membership: Membership): void {
   const bytes = encodeMembership(membership).length
-  if (bytes > MEMBERSHIP_BYTES_MAX)
+  if (bytes > MEMBERSHIP_BYTES_MAX) {
     throw raftErrors.create(
       'RAFT_BAD_ENTRIES',
       `membership is too large: ${bytes} bytes; the maximum is ${MEMBERSHIP_BYTES_MAX}`,
     )
+  }
 }
 
 /** Decodes a membership from the log. The bytes passed the frame checksum, so a wrong shape is a bug. */

@@ -108,8 +108,9 @@ export class ClientRelay {
 
   /** @throws `BROKER_BUSY` if `heartbeat` is large and the leader has yet to handle many others of `owner`. */
   checkBacklog(heartbeat: Heartbeat, owner: string): void {
-    if (groupsIn(heartbeat) >= LARGE_HEARTBEAT_GROUPS && this.#unhandled.of(owner) >= UNHANDLED_GROUPS_MAX)
+    if (groupsIn(heartbeat) >= LARGE_HEARTBEAT_GROUPS && this.#unhandled.of(owner) >= UNHANDLED_GROUPS_MAX) {
       throw busy(`the leader has not handled the earlier heartbeats of ${owner} yet; retry later`, 'forwarding')
+    }
   }
 
   /** Reports to the leader how far groups have pulled from this node. */

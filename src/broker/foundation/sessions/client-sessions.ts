@@ -104,8 +104,9 @@ export class ClientSessions {
     const location = relay.locationOf(session)
     const mismatched = leadership.isReady ? findMismatchedTopics(clients, heartbeat) : []
     clients.heartbeat(heartbeat, location, registrant)
-    if (this.#shouldReport(session, heartbeat))
+    if (this.#shouldReport(session, heartbeat)) {
       relay.reportToLeader({ kind: 'heartbeat', connectionId: location.connectionId, heartbeat, registrant })
+    }
     await this.#ensureGroups(heartbeat.consumers, ownerOf(registrant)).catch((error: unknown) => {
       // On full disks the failure is ignored: the consumer can read without its group and retry topic, which a later
       // heartbeat creates.
@@ -165,8 +166,9 @@ export class ClientSessions {
         const group = autoCreate.groupOrDefault(consumer.groupName)
         if (group === undefined) return []
         const sysFlag = consumer.unitMode ? TopicFlag.unitSub : 0
-        if (group.retryQueueNums > 0)
+        if (group.retryQueueNums > 0) {
           retryTopics.push(retryTopicConfig(group, { sysFlag, order: this.#isOrdered(consumer) }))
+        }
         return [group]
       },
     )
@@ -196,8 +198,9 @@ export class ClientSessions {
     if (
       !(leadership.isReady || leadership.isAlone || leadership.isReadOnly) ||
       !this.#deps.options.notifyConsumerIdsChangedEnable
-    )
+    ) {
       return
+    }
     if (this.#coolingDown.has(group)) {
       this.#coolingDown.set(group, true)
       return

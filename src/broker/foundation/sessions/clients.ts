@@ -237,8 +237,9 @@ export class Clients {
       return report
     }
     for (const group of this.#producers.groups()) {
-      for (const member of this.#producers.ofGroup(group) ?? [])
+      for (const member of this.#producers.ofGroup(group) ?? []) {
         if (isLocal(member)) reportOf(member).producerGroups.push(group)
+      }
     }
     for (const group of this.#consumers.values()) {
       for (const member of group.members) if (isLocal(member)) reportOf(member).consumers.push(group.data)

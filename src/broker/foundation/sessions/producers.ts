@@ -61,8 +61,9 @@ export class Producers {
   }
 
   remove(group: string, shouldRemove: (member: Member) => boolean): void {
-    for (const [key, member] of Array.from(this.#groups.get(group) ?? []))
+    for (const [key, member] of Array.from(this.#groups.get(group) ?? [])) {
       if (shouldRemove(member)) this.#drop(group, key)
+    }
   }
 
   #drop(group: string, key: string): void {

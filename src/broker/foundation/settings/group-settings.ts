@@ -190,11 +190,12 @@ export class GroupSettings implements Lifecycle {
       const last = previous.get(member)
       const warnAtMs = last?.differs === differs ? last.warnAtMs : clock.monotonicMs() + DRIFT_WARNING_MS
       const isDue = warnAtMs <= clock.monotonicMs()
-      if (isDue)
+      if (isDue) {
         log.warn(
           { member, differs },
           'group-wide settings differ on a member; its values will take effect if it becomes leader',
         )
+      }
       this.#drifts.set(member, { differs, warnAtMs: isDue ? Infinity : warnAtMs })
     }
   }

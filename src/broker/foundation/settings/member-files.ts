@@ -52,8 +52,9 @@ export class MemberFiles {
   refresh(isForced = false): void {
     const { peers, clock } = this.#deps
     const { ids } = peers
-    for (const known of [this.#files, this.#dueMs])
+    for (const known of [this.#files, this.#dueMs]) {
       for (const id of known.keys()) if (!ids.includes(id)) known.delete(id)
+    }
     for (const id of ids) if (isForced || (this.#dueMs.get(id) ?? 0) <= clock.monotonicMs()) this.#ask(id)
   }
 

@@ -225,11 +225,12 @@ export class BrokerStats {
     if (!isSystemGroup(group)) {
       const nowMs = this.#deps.clock.nowMs()
       for (const slice of slices) {
-        for (let at = 0; at < slice.length; at += recordSize(slice, at))
+        for (let at = 0; at < slice.length; at += recordSize(slice, at)) {
           this.latencies.delivery.record(
             Math.max(0, nowMs - recordStoreTimestampMs(slice, at)),
             messagesInRecord(slice, at),
           )
+        }
       }
     }
     this.#counters.getFound++
@@ -361,12 +362,14 @@ export class BrokerStats {
   }
 
   #sample(window: 'minute' | 'hour' | 'day', keep: number): void {
-    if (window === 'minute' && this.#sendCounts.push(this.latencies.send.counts.slice()) > keep)
+    if (window === 'minute' && this.#sendCounts.push(this.latencies.send.counts.slice()) > keep) {
       this.#sendCounts.shift()
+    }
     const nowMs = this.#deps.clock.monotonicMs()
     for (const items of this.#items.values()) {
-      for (const item of items.values())
+      for (const item of items.values()) {
         item[window] = item[window].slice((1 - keep) * SAMPLE_LENGTH).concat(nowMs, item.sum, item.times)
+      }
     }
   }
 

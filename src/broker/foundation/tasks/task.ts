@@ -175,11 +175,12 @@ export class Task {
       this.bugCount++
       if (this.#mayLog('bug')) log.error({ ...fields, reason: formatErrorForLog(error) }, TASK_BUG_MESSAGE)
     } else if (streak.isFailing) {
-      if (this.#mayLog('failing'))
+      if (this.#mayLog('failing')) {
         log.warn(
           { ...fields, failingForMs: Math.round(nowMs - sinceMs) },
           'a background task keeps failing; will retry',
         )
+      }
     } else {
       log[kind === 'fault' && this.#mayLog('fault') ? 'warn' : 'debug'](fields, 'a background task failed; will retry')
     }

@@ -85,11 +85,12 @@ async function finalize(deps: UpgradeDeps, requested: number | undefined) {
   const members = await survey(deps)
   const previousLevel = featureLevel.current
   const level = requested ?? Math.max(...members.map(({ supportedLevel }) => supportedLevel ?? 1))
-  if (level < previousLevel)
+  if (level < previousLevel) {
     throw brokerError(
       'BROKER_ILLEGAL_OPERATION',
       `the feature level is ${previousLevel} and cannot be lowered to ${level}`,
     )
+  }
   if (level === previousLevel) return { previousLevel, level }
   // A member that joined during the survey has not been asked.
   const obstacles = membersOf(replica.status().members).flatMap((id) => {

@@ -68,8 +68,9 @@ export function clientAdminHandlers(deps: ClientAdminDeps) {
 
     async consumeMessageDirectly({ group, clientId, topic, messageId, fields }, context) {
       const record = await store.anyRecordAt(decodeOffsetMessageId(messageId).offset, ownerOf(context))
-      if (record === undefined || !store.isVisible(record))
+      if (record === undefined || !store.isVisible(record)) {
         throw brokerError('BROKER_REJECTED', `can not find message by the id, ${messageId}`)
+      }
       authorizer.checkMessage(adminOperations.consumeMessageDirectly, context, record, (message) =>
         toConsume({ topic: consumedTopic(message), group }),
       )
@@ -92,8 +93,9 @@ export function clientAdminHandlers(deps: ClientAdminDeps) {
       const members = clients
         .consumers(group)
         .filter((member) => clientId === undefined || member.clientId === clientId)
-      if (members.length === 0)
+      if (members.length === 0) {
         throw brokerError('BROKER_REJECTED', `No Any Consumer online in the consumer group: [${group}]`)
+      }
       const replies = await Promise.all(
         members.map((member) =>
           relay.query(member, { kind: 'offsets', topic, group }, QUERY_TIMEOUT_MS).catch(() => undefined),
@@ -108,8 +110,9 @@ export function clientAdminHandlers(deps: ClientAdminDeps) {
 
   function consumer(group: string, clientId: string | undefined): Member {
     const member = clientId === undefined ? clients.consumers(group)[0] : clients.consumer(group, clientId)
-    if (member === undefined)
+    if (member === undefined) {
       throw brokerError('BROKER_REJECTED', `The Consumer <${group}> <${clientId ?? ''}> not online`)
+    }
     return member
   }
 }

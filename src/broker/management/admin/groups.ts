@@ -121,8 +121,9 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       if (!groups.has(group)) throw noSuchGroup(group)
       const problem = topicNameError(topic)
       if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
-      if (readable !== undefined)
+      if (readable !== undefined) {
         await proposals.command(chargedTo(ownerOf(context), forbiddenCommands.set(group, topic, !readable)))
+      }
       return !deps.forbidden.isReadForbidden(group, topic)
     },
 
@@ -215,11 +216,12 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
 }
 
 function checkQueueCountOfReport(count: number): void {
-  if (count > REPORTED_QUEUES_MAX)
+  if (count > REPORTED_QUEUES_MAX) {
     throw brokerError(
       'BROKER_REJECTED',
       `the report would have more than ${REPORTED_QUEUES_MAX} queues; ask for one topic`,
     )
+  }
 }
 
 const noSuchGroup = (group: string): Error =>

@@ -57,10 +57,12 @@ export function messageAdminHandlers({
         beginMs,
         endMs,
       })
-      if (found.records.length === 0 && found.isCutShort === true)
+      if (found.records.length === 0 && found.isCutShort === true) {
         throw brokerError('BROKER_REJECTED', 'the query has too many candidates to examine; give a shorter time range')
-      if (found.records.length === 0)
+      }
+      if (found.records.length === 0) {
         throw brokerError('BROKER_NOT_FOUND', 'can not find message, maybe time range not correct')
+      }
       const host = await masterHost()
       return {
         records: found.records.map((record) => asServed(record, host)),
@@ -71,8 +73,9 @@ export function messageAdminHandlers({
 
     async viewMessage({ offset }, context) {
       const record = await store.anyRecordAt(offset, ownerOf(context))
-      if (record === undefined || !store.isVisible(record))
+      if (record === undefined || !store.isVisible(record)) {
         throw brokerError('BROKER_REJECTED', `can not find message by the offset, ${offset}`)
+      }
       authorizer.checkMessage(adminOperations.viewMessage, context, record, (message) =>
         onTopic(originalTopic(message), 'Get'),
       )

@@ -29,8 +29,9 @@ export function nodeAdminHandlers(deps: NodeAdminDeps) {
     async updateConfig({ text }, { principal }) {
       // Only a super user may change the name servers. A node proves its identity to every broker that they list, so a
       // forged name server could borrow that identity.
-      if (Object.hasOwn(shownSettings(text), 'namesrvAddr') && !deps.authorizer.isUnrestricted(principal))
+      if (Object.hasOwn(shownSettings(text), 'namesrvAddr') && !deps.authorizer.isUnrestricted(principal)) {
         throw brokerError('BROKER_NO_PERMISSION', 'namesrvAddr can be changed only by a super user')
+      }
       const {
         flushDiskType,
         raftReplication: replication,
@@ -41,8 +42,9 @@ export function nodeAdminHandlers(deps: NodeAdminDeps) {
       if (isLocal) groupSettings.fileChanged()
       if (Object.keys(settings).length > 0) await groupSettings.change(settings)
       const flush = flushDiskType === undefined ? undefined : flushOf(flushDiskType)
-      if (flush !== undefined || replication !== undefined)
+      if (flush !== undefined || replication !== undefined) {
         await deps.group.changeMode({ ...(flush && { flush }), ...(replication && { replication }) })
+      }
       return { saveError: unsaved, isReplicated: isLocal ? undefined : true }
     },
 

@@ -117,8 +117,9 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
           (copy) => copy.offsets.size > 0,
         )
       await deps.autoCreate.all({ groups: [row], topics: [] }, owner, [offsetCommands.reset(copyOf(names))])
-      for (const part of partsOf(names, (topic) => offsets.ofTopic(topic, fromGroup).size))
+      for (const part of partsOf(names, (topic) => offsets.ofTopic(topic, fromGroup).size)) {
         await reset(copyOf(part), owner)
+      }
     },
 
     listConsumerOffsets: () =>
@@ -166,12 +167,14 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
     if (queueId < 0) {
       const targets = new Map<number, number>()
       const count = options.useServerSideResetOffset ? config.readQueueNums : config.writeQueueNums
-      for (let id = 0; id < count; id++)
+      for (let id = 0; id < count; id++) {
         if (!deps.isQueueClosed(topic, id)) targets.set(id, await offsetAtTime(request, id))
+      }
       return targets
     }
-    if (queueId >= config.readQueueNums)
+    if (queueId >= config.readQueueNums) {
       throw brokerError('BROKER_REJECTED', `${topic} has no readable queue ${queueId}`)
+    }
     if (queueOffset === -1) return new Map([[queueId, await offsetAtTime(request, queueId)]])
     const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
     if (queueOffset < min || queueOffset > max + 1) {

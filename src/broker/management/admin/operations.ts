@@ -132,8 +132,9 @@ export const adminOperations = defineOperations({
     audit({ topics }) {
       const [first] = topics
       const named = topics.slice(0, AUDITED_NAMES_MAX).map(({ topicName }) => topicName)
-      if (first === undefined || topics.length > 1)
+      if (first === undefined || topics.length > 1) {
         return ['topics created or updated', { topics: topics.length, named }]
+      }
       const { topicName: topic, readQueueNums, writeQueueNums, perm, attributes } = first
       return ['topic created or updated', { topic, readQueueNums, writeQueueNums, perm, attributes }]
     },

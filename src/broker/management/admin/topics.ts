@@ -188,7 +188,8 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
   }
 
   function rejectSystemTopic(topic: string): void {
-    if (isBuiltInTopic(topic, identity))
+    if (isBuiltInTopic(topic, identity)) {
       throw brokerError('BROKER_INVALID_PARAMETER', `The topic[${topic}] is conflict with system topic.`)
+    }
   }
 }

@@ -30,10 +30,12 @@ const DELETIONS_PER_TURN = 25
 export function usageAdminHandlers({ ledger, owners, declared, broker, leadership, clock }: UsageAdminDeps) {
   function deletionOf(budget: string): (key: string, context: RequestContext) => Promise<unknown> {
     const deletion = declared.rowDeletion(budget)
-    if (deletion === 'topic')
+    if (deletion === 'topic') {
       return (topic, context) => callAsync(broker, adminOperations.deleteTopic, context, { topic })
-    if (deletion === 'group')
+    }
+    if (deletion === 'group') {
       return (group, context) => callAsync(broker, adminOperations.deleteGroup, context, { group, withOffsets: true })
+    }
     if (deletion !== undefined) return deletion
     const names = declared.budgetNames.join(', ')
     throw brokerError('BROKER_INVALID_PARAMETER', `${JSON.stringify(budget)} is not a table; the tables are ${names}`)

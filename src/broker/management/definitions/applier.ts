@@ -155,8 +155,9 @@ export class DefinitionApplier implements Lifecycle {
       this.#dirty.clear()
       for (const kind of KINDS) {
         const ofKind = keys.filter((key) => kindOf(key) === kind)
-        for (let at = 0; at < ofKind.length; at += BATCH_KEYS)
+        for (let at = 0; at < ofKind.length; at += BATCH_KEYS) {
           await this.#applyAll(ofKind.slice(at, at + BATCH_KEYS), this.#local[kind], term)
+        }
       }
       this.#task.succeeded()
     } catch (error) {
@@ -193,8 +194,9 @@ export class DefinitionApplier implements Lifecycle {
     const name = nameOf(key)
     const owner = owners.ownerOf('definitions', key)
     // A static topic has taken the name since. Changing or deleting it here would do so in the whole cluster.
-    if (kindOf(key) === 'topic' && this.#deps.queueLocations.staticConfigOf(name) !== undefined)
+    if (kindOf(key) === 'topic' && this.#deps.queueLocations.staticConfigOf(name) !== undefined) {
       return [key, { ...applied, [step]: change.revision }]
+    }
     try {
       await ('config' in change ? local.define(name, change, owner) : local.delete(name, owner))
       return [key, { ...applied, [step]: change.revision }]
@@ -247,7 +249,8 @@ export class DefinitionApplier implements Lifecycle {
 
   #checkTerm(term: number): void {
     const { leadership } = this.#deps
-    if (!leadership.isReady || leadership.term !== term)
+    if (!leadership.isReady || leadership.term !== term) {
       throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
+    }
   }
 }

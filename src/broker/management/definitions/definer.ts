@@ -90,8 +90,9 @@ export class Definer implements Lifecycle {
         return row === undefined || holding.revision === latestOf(row)?.revision ? [[name, holding] as const] : []
       }
       const answers = await Promise.allSettled(this.members.filter(({ state }) => state !== 'joining').map(ask))
-      if (definitions.get(key) === row && !this.#underway.has(key))
+      if (definitions.get(key) === row && !this.#underway.has(key)) {
         return change(new Map(answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []))))
+      }
     }
     throw brokerError('BROKER_BUSY', `${key} is being changed by others; retry`)
   }
@@ -104,8 +105,9 @@ export class Definer implements Lifecycle {
     const result = await this.withDependents(key, change)
     // Every group has applied the deletion, so its row can be removed. If some have not, or if this fails, the sweep
     // removes the row later.
-    if (result.pending.length === 0)
+    if (result.pending.length === 0) {
       await this.#deps.proposals.command(definitionCommands.revert(key, revision, undefined)).catch(() => undefined)
+    }
     return result
   }
 
@@ -175,10 +177,11 @@ export class Definer implements Lifecycle {
     const { otherGroups, identity } = this.#deps
     const ask = async ({ name, state }: BrokerGroupRow): Promise<readonly Outcome[]> => {
       if (state === 'joining' || stale.includes(name)) return []
-      if (name !== identity.brokerName)
+      if (name !== identity.brokerName) {
         return otherGroups
           .call(name, definitionOperations.getDefinitionOutcomes, { keys }, OUTCOME_TIMEOUT_MS)
           .catch(() => [])
+      }
       await this.#applier.settle().catch(incomplete)
       return keys.map((key) => this.#applier.outcomeOf(key))
     }

@@ -76,8 +76,9 @@ function definitionHandlers(
   function groupsOf(key: string, names: readonly string[] | undefined): BrokerGroupRow[] {
     const { members } = definer
     const unknown = names?.find((name) => !members.some((member) => member.name === name))
-    if (unknown !== undefined)
+    if (unknown !== undefined) {
       throw brokerError('BROKER_INVALID_PARAMETER', `${unknown} is not a group of this cluster`)
+    }
     const isDefault = (group: BrokerGroupRow): boolean =>
       group.state === 'active' || variantOf(definitions.get(key), memberOf(group)) !== undefined
     const groups = members.filter((group) => names?.includes(group.name) ?? isDefault(group))
@@ -109,18 +110,21 @@ function definitionHandlers(
   function checkIsNew(topic: TopicConfig, groups: readonly BrokerGroupRow[], holdings: Holdings): void {
     const configIn = (group: BrokerGroupRow) => topicIn(group, topic.topicName, holdings)
     const holder = definer.members.find((group) => configIn(group) !== undefined)
-    if (holder !== undefined && !groups.every((group) => isInEffect(configIn(group), topic)))
+    if (holder !== undefined && !groups.every((group) => isInEffect(configIn(group), topic))) {
       throw refused(`topic ${topic.topicName} already exists in ${holder.name}`)
+    }
   }
 
   function groupsWith(topic: TopicConfig, existing: ExistingTopic, holdings: Holdings): BrokerGroupRow[] {
     const groups = definer.members.filter(({ name }) => existing.brokers.includes(name))
     for (const group of groups) {
       const config = topicIn(group, topic.topicName, holdings)
-      if (config === undefined)
+      if (config === undefined) {
         throw refused(`${group.name} does not have topic ${topic.topicName}, or did not respond`)
-      if (!hasLayout(config, existing) && !isInEffect(config, topic))
+      }
+      if (!hasLayout(config, existing) && !isInEffect(config, topic)) {
         throw refused(`topic ${topic.topicName} has been changed in ${group.name} meanwhile; try again`)
+      }
     }
     if (groups.length === 0) throw refused(`no group of this cluster has topic ${topic.topicName}`)
     return groups
@@ -134,13 +138,14 @@ function definitionHandlers(
         checked(topicName, (name) => topicNameError(name) ?? reservedNameError(name)),
       )
       const isStatic = (): boolean => queueLocations.staticConfigOf(topicName) !== undefined
-      if (isNew || existing !== undefined)
+      if (isNew || existing !== undefined) {
         return definer.afterSurvey(key, (holdings) => {
           if (isStatic()) throw refused(`${topicName} is a static topic`)
           const groups = existing === undefined ? groupsOf(key, brokers) : groupsWith(topic, existing, holdings)
           if (isNew) checkIsNew(topic, groups, holdings)
           return definer.define(key, { config, changes, groups }, context)
         })
+      }
       if (!isStatic()) return definer.define(key, { config, changes, groups: groupsOf(key, brokers) }, context)
       await callAsync(broker, unaudited(adminOperations.updateTopics), context, { topics: [topic] })
       return { refused: [], ...(await cluster.propagation(context)) }
@@ -162,8 +167,9 @@ function definitionHandlers(
       return definer.afterSurvey(key, (holdings) => {
         const has = (group: BrokerGroupRow): boolean =>
           holdings.get(group.name)?.exists ?? variantOf(definitions.get(key), memberOf(group)) !== undefined
-        if (!definer.members.some(has))
+        if (!definer.members.some(has)) {
           throw brokerError('BROKER_GROUP_NOT_EXIST', `consumer group ${groupName} does not exist`)
+        }
         return definer.define(key, { config, changes }, context)
       })
     },
@@ -172,10 +178,12 @@ function definitionHandlers(
 
     defineRequestMode({ topic, group, mode, popShareQueueNum }, context) {
       if (isRetryTopic(topic)) throw brokerError('BROKER_NO_PERMISSION', 'retry topic is not allowed to set mode')
-      if (mode !== 'PULL' && mode !== 'POP')
+      if (mode !== 'PULL' && mode !== 'POP') {
         throw brokerError('BROKER_INVALID_PARAMETER', `mode must be PULL or POP, got ${mode}`)
-      if (!topics.has(topic) && !isLightQueue(topic) && definer.members.length === 1)
+      }
+      if (!topics.has(topic) && !isLightQueue(topic) && definer.members.length === 1) {
         throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
+      }
       const key = keyOf('requestMode', `${checked(topic, topicNameError)}@${checked(group, groupNameError)}`)
       return definer.define(key, { config: { mode, popShareQueueNum } }, context)
     },

@@ -93,8 +93,9 @@ export function localChanges(deps: LocalChangesDeps): Readonly<Record<Kind, Loca
       define(name, variant, owner) {
         const [topic, group] = topicAndGroup(name)
         const request = { ...configOf(variant), topic, group }
-        if (topics.has(topic) || !consumeOperations.setRequestMode.request(request))
+        if (topics.has(topic) || !consumeOperations.setRequestMode.request(request)) {
           return call(consumeOperations.setRequestMode, request, owner)
+        }
         // This group lacks the topic, for which the operation would refuse the mode. Store the mode directly, because
         // the topic may come to this group later.
         const mode = {

@@ -57,8 +57,9 @@ export const healthFeature = defineFeature({
       }
     },
     async reportGroupTopics({ brokerName, topics }) {
-      if (brokerGroups.get(brokerName) !== undefined)
+      if (brokerGroups.get(brokerName) !== undefined) {
         await proposals.command(groupTopicCommands.set(brokerName, topics))
+      }
     },
     listConsumedTopics({ from }) {
       const keys: string[] = []

@@ -65,11 +65,12 @@ function statusHandlers(deps: StatusDeps): Handlers<typeof statusOperations> {
     )
 
   function searchedTopics(context: RequestContext, topic = ''): Promise<string[]> | string[] {
-    if (isSendForbidden(topic) || isRetryTopic(topic))
+    if (isSendForbidden(topic) || isRetryTopic(topic)) {
       throw brokerError(
         'BROKER_INVALID_PARAMETER',
         `${topic} holds copies; name the topic that the message was sent to`,
       )
+    }
     if (topic !== '') return [topic]
     const all = topics
       .namesWithPrefix('')

@@ -126,8 +126,9 @@ export class GroupStates {
     // another message, or merely be compressed differently.
     const { message } = subject
     const doubtful = trails.filter(({ latest }) => latest?.bodyCrc !== message?.bodyCrc)
-    if (message !== undefined && doubtful.length > 0 && (await mayShareId(search, message)))
+    if (message !== undefined && doubtful.length > 0 && (await mayShareId(search, message))) {
       for (const trail of doubtful) trail.state = unknown('sharedId')
+    }
     return trails.flatMap(({ group, latest, state }) => {
       const copiedAtMs = latest === subject.message ? undefined : latest?.storeTimestampMs
       return state === undefined ? [] : { group, copiedAtMs, ...state }
@@ -170,10 +171,11 @@ export class GroupStates {
     const position = positionOf(group, latest)
     const { topic, queueId, queueOffset } = position
     const isCopy = latest !== subject.message
-    if (isCopy && SCHEDULE_TOPICS.includes(topic))
+    if (isCopy && SCHEDULE_TOPICS.includes(topic)) {
       return (await search.isScheduled(latest))
         ? { state: 'retrying', nextAtMs: search.dueAtMs(latest) }
         : unknown('untraceable')
+    }
     const isDeleted = isCopy && !isSurvivor(latest) && !store.isQueued(topic, queueId, latest.offset)
     if (isCopy && isDlqTopic(topic)) return this.#deadLetter(latest, isDeleted)
     if (isDeleted) return unknown('untraceable')
@@ -280,8 +282,9 @@ export class GroupStates {
   }
 
   #holderOf({ group, queueOffset }: Position, witness: Witness | undefined): string | undefined {
-    if (witness === undefined || queueOffset < witness.reader.from || queueOffset >= witness.reader.next)
+    if (witness === undefined || queueOffset < witness.reader.from || queueOffset >= witness.reader.next) {
       return undefined
+    }
     return this.#deps.witnesses.clientAt(group, witness.reader.address) ?? witness.reader.address
   }
 
@@ -295,9 +298,11 @@ export class GroupStates {
     const isInOrder = message !== undefined && !queueLocations.isStatic(topic) && !isSurvivor(message)
     const range = isInOrder ? { fromOffset: message.offset + 1 } : { beginMs: storedAtMs - STATUS_SKEW_MS }
     const byTopic = new Map<string, Trail[]>()
-    for (const trail of trails)
-      for (const name of [retryTopic(trail.group), ...popRetryTopics(topic, trail.group), dlqTopic(trail.group)])
+    for (const trail of trails) {
+      for (const name of [retryTopic(trail.group), ...popRetryTopics(topic, trail.group), dlqTopic(trail.group)]) {
         if (name !== topic) byTopic.set(name, [...(byTopic.get(name) ?? []), trail])
+      }
+    }
 
     const moved = new Set<Trail>()
     const offer = (copy: Found, name: string): boolean => {
@@ -325,9 +330,11 @@ export class GroupStates {
       }
       if (!(await search.each({ topic: name, key, visit, ...range }))) for (const trail of trails) incomplete.add(trail)
     }
-    for (const [name, owners] of byTopic)
-      if (!(await search.each({ topic: name, key, visit: (copy) => offer(copy, name), ...range })))
+    for (const [name, owners] of byTopic) {
+      if (!(await search.each({ topic: name, key, visit: (copy) => offer(copy, name), ...range }))) {
         for (const trail of owners) incomplete.add(trail)
+      }
+    }
     for (const trail of incomplete) trail.state = unknown('incomplete')
     return [...moved].filter((trail) => !incomplete.has(trail))
   }

@@ -76,10 +76,11 @@ export async function locate(deps: StagesDeps, search: Search, { key, topics, ma
     if (!(await search.each({ topic, key, visit }))) isCutShort = true
     // Keep enough candidates for `maxCount` distinct messages, each of which appears once for every topic that it has
     // passed through.
-    if (own.size > 0)
+    if (own.size > 0) {
       found = newestFirst([...found, ...own.values()])
         .sort((a, b) => hasId(b) - hasId(a))
         .slice(0, (STAGING_TOPICS.length + 1) * (maxCount + 1))
+    }
     if (search.isOver) break
   }
   const seen = new Set<string>()
@@ -117,8 +118,9 @@ async function follow(deps: StagesDeps, search: Search, first: Found): Promise<L
     const staged = (stage: MessageStatus['stage']): Located => ({ status: statusOf(deps, search, message, stage) })
     if (message.topic === transactionCheckMax) return staged('discarded')
     const isHalf = message.topic === transactionHalf
-    if (isHalf ? halfMessages.isPending(message.queueOffset) : await search.isScheduled(message))
+    if (isHalf ? halfMessages.isPending(message.queueOffset) : await search.isScheduled(message)) {
       return staged(isHalf ? 'awaitingTransaction' : 'scheduled')
+    }
     const next = step < STEPS_MAX ? await successorOf(search, message) : 'unknown'
     if (next === 'unknown') return staged('unknown')
     if (next === undefined) return staged(endOf(deps, search, message))
@@ -156,8 +158,9 @@ async function successorOf(search: Search, message: Found): Promise<Found | 'unk
   const identity = identityOf(message)
   const later: Found[] = []
   const visit = (other: Found): boolean => identityOf(other) === identity && later.push(other) > 0
-  for (const topic of [...STAGING_TOPICS, destinationOf(message).topic])
+  for (const topic of [...STAGING_TOPICS, destinationOf(message).topic]) {
     if (!(await search.each({ topic, key, fromOffset: message.offset + 1, visit }))) return 'unknown'
+  }
   return newestFirst(later)[0]
 }
 
@@ -168,8 +171,9 @@ function endOf(
   message: Found,
 ): MessageStatus['stage'] {
   const { topic, queueId } = destinationOf(message)
-  if (queueLocations.homeOf(topic, queueId) !== undefined || queueLocations.activeSuccession !== undefined)
+  if (queueLocations.homeOf(topic, queueId) !== undefined || queueLocations.activeSuccession !== undefined) {
     return 'unknown'
+  }
   if (message.topic === transactionHalf) return 'rolledBack'
   const timer = { topic, uniqueKey: idOf(message) ?? '', dueMs: search.dueAtMs(message) }
   if (queueLocations.movedTimers?.mayBeElsewhere(identity.brokerName, timer) === true) return 'unknown'

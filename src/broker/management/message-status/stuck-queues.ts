@@ -87,8 +87,9 @@ export async function stuckQueues(
       if (
         stalled.push({ queueOffset, messages, sinceMs, isAttended: members !== undefined, ...queue }) >
         2 * LISTED_MAX
-      )
+      ) {
         stalled = mostUrgent(stalled)
+      }
     }
   }
   stalled = mostUrgent(stalled)
@@ -122,8 +123,9 @@ function* readers({ offsets, clients }: StuckQueuesDeps, only: string | undefine
   else for (const [key] of offsets.all()) yield { topic: keyParts(key)[0], group: keyParts(key)[1] }
   for (const group of only === undefined ? clients.consumerGroups() : [only]) {
     const known = new Set(offsets.topicsOfGroup(group))
-    for (const topic of clients.consumerGroup(group)?.subscriptions.keys() ?? [])
+    for (const topic of clients.consumerGroup(group)?.subscriptions.keys() ?? []) {
       if (!known.has(topic)) yield { topic, group }
+    }
   }
 }
 
@@ -141,17 +143,20 @@ function causeOf(
   const isReadable = ((topics.get(topic)?.perm ?? Perm.read) & options.brokerPermission & Perm.read) !== 0
   if (groups.get(group)?.consumeEnable === false) return { cause: 'disabled', isOrdered }
   if (!isReadable || forbidden.isReadForbidden(group, topic)) return { cause: 'unreadable', isOrdered }
-  if (checkpoints.inFlight(position) >= options.popInflightMessageThreshold)
+  if (checkpoints.inFlight(position) >= options.popInflightMessageThreshold) {
     return { cause: 'inFlightLimit', client: reader, isOrdered }
-  if (popped !== undefined && (members !== undefined || popped.visibleMs > clock.nowMs()))
+  }
+  if (popped !== undefined && (members !== undefined || popped.visibleMs > clock.nowMs())) {
     return {
       cause: 'held',
       client: reader ?? (witness?.reader.address || undefined),
       attempt: popped.attempt,
       isOrdered,
     }
-  if (reader !== undefined && queueOffset < (witness?.reader.next ?? 0))
+  }
+  if (reader !== undefined && queueOffset < (witness?.reader.next ?? 0)) {
     return { cause: 'held', client: reader, isOrdered }
+  }
   if (locker !== undefined) return { cause: 'locked', client: locker, isOrdered }
   if (members === undefined) return { cause: 'noConsumer', isOrdered }
   const isSubscribed = members.subscriptions.has(topic) || isRetryTopic(topic)

@@ -94,8 +94,9 @@ export class Witnesses {
 
   /** The ID of the group's consumer at an address; undefined if none is registered there. */
   clientAt(group: string, address: string | undefined): string | undefined {
-    for (const member of this.#deps.clients.consumerGroup(group)?.members ?? [])
+    for (const member of this.#deps.clients.consumerGroup(group)?.members ?? []) {
       if (member.address === address) return member.clientId
+    }
     return undefined
   }
 }

@@ -66,8 +66,9 @@ function* rowsOf(
   for (const row of offsets.all()) {
     yield row
     const [topic, group] = keyParts(row[0])
-    for (const name of progress.retryTopicsOf({ topic, group }))
+    for (const name of progress.retryTopicsOf({ topic, group })) {
       if (offsets.ofTopic(name, group).size === 0) yield [`${name}@${group}`, new Map()]
+    }
   }
   for (const key of withoutOffsets) yield [key, new Map()]
 }
@@ -89,8 +90,9 @@ export async function consumerLags(
     }
     const backlog = await deps.progress.lagOf({ topic, group })
     const sinceMs = await oldestMsOf(deps.store, topic, backlog)
-    if (lags.push({ topic, group, messages: backlog.messages, sinceMs }) >= 2 * LAGS_MAX)
+    if (lags.push({ topic, group, messages: backlog.messages, sinceMs }) >= 2 * LAGS_MAX) {
       lags = largest(lags, ownerOfLag)
+    }
     await spend(5 + 2 * Math.max(queues.size, backlog.spans.length))
   }
   return lags.length > LAGS_MAX ? largest(lags, ownerOfLag) : lags

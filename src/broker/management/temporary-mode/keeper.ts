@@ -91,8 +91,9 @@ export class ModeKeeper implements Lifecycle {
   check({ topic: own, isForced }: RequestOf<Operations['checkTemporaryMode']>): void {
     const { mode, stats } = this.#deps
     const { temporary } = mode
-    if (this.#grant?.isBeginning === true || (temporary !== undefined && this.#endOf(temporary.id) === undefined))
+    if (this.#grant?.isBeginning === true || (temporary !== undefined && this.#endOf(temporary.id) === undefined)) {
       throw brokerError('BROKER_REJECTED', 'another comparison holds the group in a temporary mode; wait until it ends')
+    }
     if (temporary !== undefined) throw busy(RETURNING)
     if (isForced) return
     const others = stats
@@ -165,8 +166,9 @@ export class ModeKeeper implements Lifecycle {
     const grant = this.#grant
     if (grant?.id !== id) return ELECTION
     if (grant.term !== leadership.term) grant.endedBecause ??= ELECTION
-    if (clock.monotonicMs() - grant.renewedMs > grant.timeoutMs)
+    if (clock.monotonicMs() - grant.renewedMs > grant.timeoutMs) {
       grant.endedBecause ??= `it was not renewed for ${grant.timeoutMs} ms`
+    }
     return grant.endedBecause
   }
 

@@ -45,8 +45,9 @@ export const trafficFeature = defineFeature({
     return {
       getTrafficHistory({ group, topics: listed }, context) {
         const names = group === undefined ? [...new Set(listed)] : topicsOf(group, listed)
-        if (group !== undefined)
+        if (group !== undefined) {
           authorizer.require(getTrafficHistory, context, [...onGroup(group, 'Get'), ...toView(group, names)])
+        }
         const served = names.filter((topic) => queueCountOf(deps, [topic]) > 0)
         return admitListing(clock, served.length * HISTORY_UNITS, () => trafficHistory.history(served, group))
       },
@@ -66,8 +67,9 @@ export const trafficFeature = defineFeature({
             if (
               cost > budget ||
               (names.length > 0 && !authorizer.allows(summarizeGroups, context, toView(group, names)))
-            )
+            ) {
               continue
+            }
             budget -= cost
             const maySeeDead = authorizer.allows(summarizeGroups, context, onTopic(dlqTopic(group), 'Get'))
             rows.push({
@@ -99,8 +101,9 @@ export const trafficFeature = defineFeature({
               const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
               queues++
               messages += max - min
-              if (max > min)
+              if (max > min) {
                 lastMs = Math.max(lastMs, (await store.timeOfQueueOffset(topic, queueId, max - 1, true)) ?? 0)
+              }
             }
             rows.push({
               topic,

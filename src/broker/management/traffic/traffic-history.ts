@@ -177,9 +177,11 @@ export class TrafficHistory {
     let queues = 0
     for (const { topicName: topic } of Array.from(topics.all())) {
       queues += await this.#record(round, topic, NO_GROUP, spend)
-      for (const group of readersOf(topic))
-        for (const name of [topic, ...progress.retryTopicsOf({ topic, group })])
+      for (const group of readersOf(topic)) {
+        for (const name of [topic, ...progress.retryTopicsOf({ topic, group })]) {
           queues += await this.#record(round, name, group, spend)
+        }
+      }
     }
     for (const [topic, byGroup] of this.#series) {
       for (const [group, { lastRound }] of byGroup) if (lastRound !== round.id && byGroup.delete(group)) this.#size--
@@ -220,8 +222,9 @@ export class TrafficHistory {
     const { progress, groups } = this.#deps
     if (isLeader) return progress.lagOf({ topic, group })
     if (groups.get(group)?.attributes[LiteAttribute.bindTopic] !== undefined) return undefined
-    for await (const backlog of progress.backlogs(topic, { basis: 'replicated', groups: [group], spans }))
+    for await (const backlog of progress.backlogs(topic, { basis: 'replicated', groups: [group], spans })) {
       return backlog
+    }
     return { group, messages: 0, spans: [], isLocated: true }
   }
 

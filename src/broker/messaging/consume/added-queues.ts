@@ -113,8 +113,9 @@ export class AddedQueues extends RowTable<number> implements ReplicatedTable {
     const { offsets } = this.#deps
     const first = previous?.readQueueNums ?? 0
     if (readQueueNums <= first) return
-    if (previous !== undefined)
+    if (previous !== undefined) {
       for (const group of offsets.groupsOfTopic(topic)) offsets.startAtBeginning(topic, group, first, readQueueNums)
+    }
     // Retry and system topics inherit no offsets. Clients read retry topics from their start anyway.
     if (isRetryTopic(topic) || isLevel1SystemTopic(topic)) return
     this.stored.set(topic, Math.min(first, this.stored.get(topic) ?? first))

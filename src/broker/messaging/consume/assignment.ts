@@ -62,8 +62,9 @@ export function assignmentHandlers(deps: AssignmentDeps) {
         requestModes.get(request.topic, request.group) ?? (isRetryTopic(request.topic) ? PULL_MODE : defaultMode())
       const { topic } = request
       const config = deps.queueLocations.staticConfigOf(topic)
-      if (config === undefined)
+      if (config === undefined) {
         return { mode: mode.mode, queues: assign(request, mode, await deps.topicQueues.of(topic)) }
+      }
       if (!isReadable(config)) return { mode: mode.mode }
       // A client sends a pop to the broker group that the assignment names. POP consumers are therefore assigned every
       // broker group, so that they find a static queue wherever it moves.
@@ -80,10 +81,12 @@ export function assignmentHandlers(deps: AssignmentDeps) {
 
     async setRequestMode({ topic, group, mode, popShareQueueNum }, context) {
       if (isRetryTopic(topic)) throw brokerError('BROKER_NO_PERMISSION', 'retry topic is not allowed to set mode')
-      if (!topics.has(topic) && !isLightQueue(topic))
+      if (!topics.has(topic) && !isLightQueue(topic)) {
         throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
-      if (mode !== 'PULL' && mode !== 'POP')
+      }
+      if (mode !== 'PULL' && mode !== 'POP') {
         throw brokerError('BROKER_INVALID_PARAMETER', `mode must be PULL or POP, got ${mode}`)
+      }
       const owner = ownerOf(context)
       const row = deps.autoCreate.groupOrDefault(group)
       if (row === undefined) throw brokerError('BROKER_GROUP_NOT_EXIST', 'subscription group does not exist')

@@ -107,8 +107,9 @@ export class ConsumerPositions implements Lifecycle {
   isGuarded(queue: GroupQueue): boolean {
     const { topic, group, queueId } = queue
     const last = this.#ranges.lastOf(queue)
-    if (!this.#deps.offsets.isMoved(topic, group, queueId) && (last === 0 || last <= this.#committed(queue)))
+    if (!this.#deps.offsets.isMoved(topic, group, queueId) && (last === 0 || last <= this.#committed(queue))) {
       return false
+    }
     return group !== TOOLS_GROUP && !this.notifier.isBroadcasting(group)
   }
 
@@ -153,8 +154,9 @@ export class ConsumerPositions implements Lifecycle {
    */
   starting(queue: GroupQueue, context: RequestContext): void {
     const hasOffset = this.#deps.offsets.get(queue.topic, queue.group, queue.queueId) !== undefined
-    if (this.isGuarded(queue) && !(hasOffset && this.#awaitsFirstReader(queue)))
+    if (this.isGuarded(queue) && !(hasOffset && this.#awaitsFirstReader(queue))) {
       this.#addReader(queue, context.session, ownerOf(context))
+    }
   }
 
   /** Moves groups to new offsets. Their consumers follow with the next pull. */
@@ -166,8 +168,9 @@ export class ConsumerPositions implements Lifecycle {
     )
     for (const key of keys) this.#countChange(key, 1)
     this.#deps.commits.forget((topic, group, queueId) => keys.has(queueKey({ topic, group, queueId })))
-    for (const { topic, group, offsets } of rows)
+    for (const { topic, group, offsets } of rows) {
       this.#deps.pullOffsets.forget({ topic, group }, ({ queueId }) => offsets.has(queueId))
+    }
     try {
       await propose(offsetCommands.reset(rows))
     } catch (error) {

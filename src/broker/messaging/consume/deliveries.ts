@@ -199,12 +199,15 @@ export class Deliveries implements Lifecycle {
   applied(command: Command): void {
     const resets = offsetCommands.reset.argsOf(command)
     const [commits = []] = resets ?? offsetCommands.commit.argsOf(command) ?? []
-    for (const [topic, group, ...pairs] of commits)
-      for (let at = 0; at < pairs.length; at += 2)
+    for (const [topic, group, ...pairs] of commits) {
+      for (let at = 0; at < pairs.length; at += 2) {
         this.#committed({ topic, group, queueId: pairs[at] ?? 0 }, pairs[at + 1] ?? 0, resets !== undefined)
+      }
+    }
     const restarted = restartedQueue(command)
-    if (restarted !== undefined)
+    if (restarted !== undefined) {
       this.#rows.deleteIn({ topic: restarted.topic }, ({ queueId }) => queueId === restarted.queueId)
+    }
     if (resets !== undefined || restarted !== undefined) this.#resetIndex = this.#deps.store.appliedIndex
   }
 

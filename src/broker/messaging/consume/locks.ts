@@ -90,8 +90,9 @@ export class LockLeases implements Lifecycle {
     // Only what is renewed here is reported, and an unlock may be applied during each wait.
     const renewed = held()
     await renew()
-    if (term === undefined || term !== this.#term)
+    if (term === undefined || term !== this.#term) {
       throw brokerError('BROKER_NOT_LEADER', 'leadership changed before the locks were granted')
+    }
     return renewed.filter((queue) => locks.isHeldBy(group, clientId, queue))
   }
 
@@ -103,8 +104,9 @@ export class LockLeases implements Lifecycle {
   }
 
   #expireIfDue(lease: LockLease | undefined): void {
-    if (lease !== undefined && lease.state !== 'replaced' && this.#watcher.silentMs(lease) > LEASE_MS)
+    if (lease !== undefined && lease.state !== 'replaced' && this.#watcher.silentMs(lease) > LEASE_MS) {
       lease.state = 'expired'
+    }
   }
 
   #releaseExpired(leases: readonly LockLease[]): void {
@@ -113,8 +115,9 @@ export class LockLeases implements Lifecycle {
       this.#expireIfDue(lease)
       if (lease.state === 'expired' && keys.push(lease.key) >= RELEASES_PER_CHECK) break
     }
-    if (keys.length > 0 && !this.#release.isRunning())
+    if (keys.length > 0 && !this.#release.isRunning()) {
       void this.#release.attempt(() => this.#deps.locks.revoke(...keys))
+    }
   }
 }
 

@@ -232,8 +232,9 @@ export class OffsetCommits {
     this.#pending = new Map()
     this.#shares = new FairShares()
     this.#inFlight = new Map()
-    for (const { done } of this.#takeWaiting())
+    for (const { done } of this.#takeWaiting()) {
       done(brokerError('BROKER_NOT_LEADER', 'leadership changed before the offset was committed'))
+    }
   }
 
   #schedule(): void {
@@ -313,8 +314,9 @@ export class OffsetCommits {
       const { topic, group, offsets, owner } = row
       const known = new Map<number, number>()
       const added = new Map<number, number>()
-      for (const [queueId, queueOffset] of offsets)
-        (this.#deps.offsets.get(topic, group, queueId) === undefined ? added : known).set(queueId, queueOffset)
+      for (const [queueId, queueOffset] of offsets) {
+        ;(this.#deps.offsets.get(topic, group, queueId) === undefined ? added : known).set(queueId, queueOffset)
+      }
       add(undefined, { topic, group, offsets: known, owner })
       add(owner, { topic, group, offsets: added, owner })
     }
@@ -341,8 +343,9 @@ function removeMatching(
   shares?: FairShares,
 ): void {
   for (const [key, { topic, group, offsets, owner = BROKER_OWNER }] of rows) {
-    for (const queueId of offsets.keys())
+    for (const queueId of offsets.keys()) {
       if (matches(topic, group, queueId) && offsets.delete(queueId)) shares?.add(owner, -1)
+    }
     if (offsets.size === 0) rows.delete(key)
   }
 }

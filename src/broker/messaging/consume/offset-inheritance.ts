@@ -88,14 +88,16 @@ export class OffsetInheritance {
     const { addedQueues, clock } = this.#deps
     this.#isRunning = true
     const topics = addedQueues.topics()
-    for (let at = 0; at < topics.length && this.#isActive; at += TOPICS_AT_A_TIME)
+    for (let at = 0; at < topics.length && this.#isActive; at += TOPICS_AT_A_TIME) {
       await Promise.all(topics.slice(at, at + TOPICS_AT_A_TIME).map((topic) => this.#attempt(topic)))
+    }
     for (const topic of this.#failed) if (!addedQueues.has(topic)) this.#failed.delete(topic)
     const hasFailed = this.#failed.size > 0
     this.#isRunning = false
     if (!hasFailed) this.#task.succeeded()
-    if (this.#isActive && addedQueues.topics().length > 0)
+    if (this.#isActive && addedQueues.topics().length > 0) {
       this.#alarm.fireBy(clock.monotonicMs() + (hasFailed ? RETRY_MS : 0))
+    }
   }
 
   #attempt(topic: string): Promise<void> {

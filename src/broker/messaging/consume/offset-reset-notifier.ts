@@ -67,9 +67,11 @@ export class OffsetResetNotifier {
     const { clients, relay, identity, queueLocations } = this.#deps
     const brokerName = queueLocations.isStatic(topic) ? STATIC_BROKER_NAME : identity.brokerName
     const reset = { topic, group, timestampMs, force, offsets: offsetTableOf({ brokerName }, topic, targets) }
-    for (const member of clients.consumers(group))
-      if (address === undefined || member.address === address)
+    for (const member of clients.consumers(group)) {
+      if (address === undefined || member.address === address) {
         relay.notify(member, { kind: 'offsetReset', ...reset, language: member.language })
+      }
+    }
   }
 
   /** Sends the broadcasting consumers of deleted or replaced queues to their `starts`. */

@@ -53,8 +53,9 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       const committed = read()
       if (committed !== undefined) return committed
       if (isUndecided) return 0
-      if (committedOnly === true)
+      if (committedOnly === true) {
         throw brokerError('BROKER_NOT_FOUND', 'Not found, do not set to zero, maybe this group boot first')
+      }
       deps.deliveries.interrupt({ topic, group, queueId })
       // After "not found", stock clients ask for the end of the queue and would skip messages that arrive in between.
       const { min, max } = boundsOf(topic, queueId)
@@ -89,8 +90,9 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
 
     commitOffset({ group, topic, queueId, queueOffset, isBestEffort }, context, done) {
       if (!groups.has(group)) throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} not exist!`)
-      if (!topics.has(topic) && !isLightQueue(topic))
+      if (!topics.has(topic) && !isLightQueue(topic)) {
         throw brokerError('BROKER_TOPIC_NOT_EXIST', `Topic ${topic} not exist!`)
+      }
       // Bounds the table: every queue id becomes a row on every node.
       if (queueId < 0 || queueId >= TOPIC_QUEUES_MAX || queueOffset < 0) {
         throw brokerError(

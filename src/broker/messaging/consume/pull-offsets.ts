@@ -58,8 +58,9 @@ export class PullOffsets {
   /** `position.queueOffset` is the first message that the group has not fetched. */
   record(position: Position): void {
     this.#positions.set(position, position.owner)
-    if (!this.#deps.leadership.isReady)
+    if (!this.#deps.leadership.isReady) {
       this.#reportTimer ??= this.#deps.clock.after(REPORT_DELAY_MS, () => this.#report())
+    }
   }
 
   /** A member of a broadcasting group pulls from `position.queueOffset`, and so has received all messages before it. */

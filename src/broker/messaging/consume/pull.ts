@@ -193,8 +193,9 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     function resume(mayWait: boolean): void {
       try {
         const hasRoom = polls.count(SUBSCRIPTIONS, request.group) < options.maxHeldPulls
-        if (!mayWait || !hasRoom || !needsHeartbeat(request) || !polls.hold(poll, context))
+        if (!mayWait || !hasRoom || !needsHeartbeat(request) || !polls.hold(poll, context)) {
           start(request, context, done)
+        }
       } catch (error) {
         fail(done, error)
       }
@@ -323,9 +324,9 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
       complete(pull, emptyResult('overflowOne', queueOffset, min, max), STATUSES.overflowOne)
     }
     const resume = (mayPark: boolean): void => {
-      if (mayPark || clock.monotonicMs() >= dueMs)
+      if (mayPark || clock.monotonicMs() >= dueMs) {
         unpark({ ...pull, throttledUntilMs: untilMs }, deadlineMs !== undefined)
-      else giveUp()
+      } else giveUp()
     }
     if (nowMs >= untilMs) return giveUp()
     // The pull waits for the quota, so its queue offset is Infinity, which no new message reaches.
@@ -417,10 +418,11 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     }
     const isParked = hold(pull, queueOffset, deadlineMs, (mayPark) => unpark(pull, mayPark))
     // BROKER_BUSY makes clients back off; an empty result would cause immediate retries.
-    if (!isParked)
+    if (!isParked) {
       pull.done(
         busy(`too many held pulls (${polls.readerCount}); retry later or raise maxHeldPulls`, 'pendingRequests'),
       )
+    }
     return true
   }
 
@@ -448,15 +450,17 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
       throw brokerError('BROKER_NO_PERMISSION', `the broker[${deps.identity.ip}] pulling message is forbidden`)
     }
     const group = groupOf(request.group)
-    if (!group.consumeEnable)
+    if (!group.consumeEnable) {
       throw brokerError('BROKER_NO_PERMISSION', `subscription group no permission, ${request.group}`)
+    }
     const topic = consumableTopic(topics, request.topic)
     if (topic === undefined) {
       if (leadership.isReady && groups.has(request.group)) deps.positions.notifier.pulledMissing(request, context)
       throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${request.topic}] not exist, apply first please! `)
     }
-    if (!isReadable(topic))
+    if (!isReadable(topic)) {
       throw brokerError('BROKER_NO_PERMISSION', `the topic[${request.topic}] pulling message is forbidden`)
+    }
     if (queueId < 0 || queueId >= topic.readQueueNums) {
       throw brokerError(
         'BROKER_INVALID_PARAMETER',
@@ -467,8 +471,9 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     const subscription = subscriptionFor(request, group)
     const { tagsCodes, filter } = subscription
     // Creation fails on a follower. The consumer's heartbeat creates the group on the leader.
-    if (!groups.has(request.group))
+    if (!groups.has(request.group)) {
       Promise.resolve(deps.autoCreate.group(request.group, ownerOf(context))).catch(() => undefined)
+    }
     const accept = ownRetries(groups, request, filter?.accepts)
     const deadlineMs =
       waitMs === undefined
@@ -494,8 +499,9 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
   /** A pull does not wait for its group to be created; it uses the default settings meanwhile. */
   function groupOf(name: string): SubscriptionGroup {
     const group = deps.autoCreate.groupOrDefault(name)
-    if (group === undefined)
+    if (group === undefined) {
       throw brokerError('BROKER_GROUP_NOT_EXIST', `subscription group [${name}] does not exist, `)
+    }
     return group
   }
 

@@ -97,8 +97,9 @@ export async function retriesOfTopic(
   const visit = (name: string): void => {
     if (!name.endsWith(topic)) return
     const group = name.slice(RETRY_TOPIC_PREFIX.length, -topic.length - 1)
-    if (tables.groups.has(group) && popRetryTopics(topic, group).includes(name))
+    if (tables.groups.has(group) && popRetryTopics(topic, group).includes(name)) {
       retries.push(...exclusive(tables, group, [name]))
+    }
   }
   await forEachPaced(clock, tables.topics.namesWithPrefix(RETRY_TOPIC_PREFIX), visit, 0.1)
   return retries

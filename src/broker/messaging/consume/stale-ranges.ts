@@ -86,8 +86,9 @@ export class StaleRanges {
       const range = this.get(key)
       if (range === undefined) continue
       if (this.#isPassed(key)) this.#drop(key)
-      else if (range.first === 0 || this.#deps.offsets.get(topic, group, queueId) !== undefined)
+      else if (range.first === 0 || this.#deps.offsets.get(topic, group, queueId) !== undefined) {
         last = Math.max(last, this.#endOf(range))
+      }
     }
     return last
   }
@@ -142,8 +143,9 @@ export class StaleRanges {
     // The group may have been reset again since.
     const removed = isFull ? this.#oldestKeys() : passed.filter((key) => this.#isPassed(key))
     const added: KeyedRange[] = []
-    for (const [key, { first, last, openUntilMs }] of isFull ? this.#merged(removed) : this.#unrecorded)
+    for (const [key, { first, last, openUntilMs }] of isFull ? this.#merged(removed) : this.#unrecorded) {
       if (added.push([key, first, last, openUntilMs]) >= KEYS_PER_COMMAND) break
+    }
     return proposals.commandWithRecords(deletedQueueCommands.record(removed, added), [])
   }
 

@@ -200,11 +200,12 @@ export class Deduplicator {
 
   #findSend(producerId: string, sequence: number): StoredSend | Claim | undefined {
     const stored = this.#deps.table.sessions.find(producerId, sequence)
-    if (stored === 'forgotten')
+    if (stored === 'forgotten') {
       throw brokerError(
         'BROKER_OUTCOME_UNKNOWN',
         `the result of send ${producerId}:${sequence} is no longer known; sending the message again may duplicate it`,
       )
+    }
     if (stored !== undefined) return stored
     const pending = this.#byProducer.get(producerId)
     if (pending === undefined || sequence >= pending.end) return undefined
@@ -231,12 +232,12 @@ export class Deduplicator {
         const [, , offset, queueOffset, , timerMs, uniqueKey] = entry
         // A half message is a duplicate only while the original's transaction is open. After that has ended, perhaps by
         // a rollback, the same message starts a new transaction.
-        if (draft.topic === SystemTopic.transactionHalf)
+        if (draft.topic === SystemTopic.transactionHalf) {
           isCurrent =
             offset !== IN_OTHER_LOG &&
             halfMessages.isPending(queueOffset) &&
             !['', owner].some((one) => this.#ending.has(`${queueOffset} ${one}`))
-        else if (timerMs > 0) {
+        } else if (timerMs > 0) {
           const digest = recallDigest(timerMs, uniqueKey)
           const recalling = this.#byKey.get(topic + digest)
           if (recalling !== undefined) return recalling
@@ -296,8 +297,9 @@ class PlanBuilder {
 
   addNew(send: CandidateSend): void {
     const { draft, topic, queueId, timerMs, part } = send
-    if (topic !== undefined && WAITING_TOPICS.has(draft.topic))
+    if (topic !== undefined && WAITING_TOPICS.has(draft.topic)) {
       this.destinations.push({ topic: topic.topicName, queueId })
+    }
     const messages = draftMessages(draft)
     if (this.id !== undefined) {
       const { producerId, sequence, firstPending } = this.id
@@ -347,10 +349,11 @@ class PlanBuilder {
       const end = nextInBatch(batch, start)
       // The message is copied. A view would keep the whole decompressed batch in memory, while admission control counts
       // only this message.
-      if (match === undefined)
+      if (match === undefined) {
         this.drafts.push(
           batchDraft(draft.head, Buffer.from(batch.subarray(start, end)), { start: 0, end: end - start }),
         )
+      }
       start = end
     }
   }

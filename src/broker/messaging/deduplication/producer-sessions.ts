@@ -74,8 +74,9 @@ function sendAt(results: readonly number[], at: number): StoredSend {
 /** Every message counts, also in a batch record, because the move of a queue copies each offset. */
 function sizeOfResults(results: readonly number[]): number {
   let size = RUN_OVERHEAD
-  for (let at = 0; at < results.length; at = nextSend(results, at))
+  for (let at = 0; at < results.length; at = nextSend(results, at)) {
     size += RESULT_FIELDS + Math.abs(results[at + 3] ?? 0)
+  }
   return size
 }
 

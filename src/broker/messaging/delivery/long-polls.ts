@@ -136,8 +136,9 @@ export class LongPolls implements Lifecycle {
     const polls = this.#byTopic.get(topic)
     if (polls === undefined) return
     const woken: Held[] = []
-    for (const held of polls.readers.get(queueId) ?? [])
+    for (const held of polls.readers.get(queueId) ?? []) {
       if (held.poll.group === undefined && held.poll.queueOffset < next) woken.push(held)
+    }
     for (const held of polls.competitors.values()) selectCompetitors(held, topic, queueId, woken)
     for (const held of woken) this.#resume(held, true)
   }
@@ -176,8 +177,9 @@ export class LongPolls implements Lifecycle {
   close(): void {
     this.#isClosed = true
     this.#task.close()
-    for (const held of Array.from(this.#bySweep.values(), (set) => [...set]).flat())
+    for (const held of Array.from(this.#bySweep.values(), (set) => [...set]).flat()) {
       if (this.#remove(held) && held.bytes === 0) held.poll.resume(false)
+    }
   }
 
   #add(poll: LongPoll, owner: string, bytes: number, siblings?: Set<Held>): void {
@@ -227,8 +229,9 @@ export class LongPolls implements Lifecycle {
   #sweep(): void {
     const nowMs = this.#deps.clock.monotonicMs()
     const due: Held[] = []
-    for (const [sweep, set] of this.#bySweep)
+    for (const [sweep, set] of this.#bySweep) {
       if (sweep <= sweepOf(nowMs)) for (const held of set) if (held.dueMs <= nowMs) due.push(held)
+    }
     for (const held of due) this.#resume(held, held.poll.deadlineMs > nowMs)
   }
 }

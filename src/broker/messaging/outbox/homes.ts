@@ -66,8 +66,9 @@ export class MessageHomes {
     const successor = succession?.covers(topic) === true ? succession.successorOf(topic) : undefined
     if (successor !== undefined) return successor
     const queues = topics.get(topic)?.readQueueNums ?? 0
-    for (let queueId = 1; queueId < queues; queueId++)
+    for (let queueId = 1; queueId < queues; queueId++) {
       if (queueLocations.homeOf(topic, queueId) === undefined) return undefined
+    }
     return queueLocations.homeOf(topic, 0)
   }
 }

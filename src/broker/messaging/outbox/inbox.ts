@@ -58,8 +58,9 @@ export class Inbox {
     await this.#createRetryTopics(envelopes.filter(isNew))
 
     if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
-    if (this.#proposals.isPending(source))
+    if (this.#proposals.isPending(source)) {
       throw busy(`earlier messages of ${request.brokerName} are waiting for the log`, 'pendingRequests')
+    }
     const rerouted = new Set(request.rerouted)
     // During a move, the source and the target may each consider the other to be the home of the queue. The message
     // then waits in the sender's outbox, because handing it back would let later messages overtake it.
@@ -95,8 +96,9 @@ export class Inbox {
       const { topic, queueId } = destinationOf(message)
       if (!isRetryTopic(topic) || messageHomes.homeOf(message) !== undefined) continue
       const popped = popOriginOf(message)?.topic
-      if (popped === undefined || topics.has(popped))
+      if (popped === undefined || topics.has(popped)) {
         queueCounts.set(topic, Math.max(queueId + 1, queueCounts.get(topic) ?? 0))
+      }
     }
     for (const [topic, count] of queueCounts) await autoCreate.topicWithQueues(topic, count, BROKER_OWNER)
   }

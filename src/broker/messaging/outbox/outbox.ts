@@ -100,8 +100,9 @@ export class Outbox {
 
   /** The messages that wait for other broker groups. */
   *holds(): Generator<Hold> {
-    for (const target of this.#lanes.keys())
+    for (const target of this.#lanes.keys()) {
       yield { topic: outboxTopic(target), queueId: 0, group: target, reason: 'outbox', from: this.#range(target).from }
+    }
   }
 
   #range(target: string): { readonly from: number; readonly end: number } {
@@ -140,8 +141,9 @@ export class Outbox {
     const { slices, nextQueueOffset } = await this.#read(target, from, BATCH_MESSAGES)
     const body = Buffer.concat(slices)
     const envelopes = envelopesOf(body)
-    if (envelopes.length > 0 && this.#deps.brokerGroups.get(target)?.state === 'removed')
+    if (envelopes.length > 0 && this.#deps.brokerGroups.get(target)?.state === 'removed') {
       return this.#takeBack(target, envelopes)
+    }
     const rerouted = envelopes.flatMap(({ message, position }) =>
       messageHomes.homeOf(message) === target ? [] : [position[1]],
     )

@@ -30,8 +30,9 @@ export function checkPopAccess(deps: AccessDeps, { topic: name, group: groupName
     )
   }
   const group = deps.autoCreate.groupOrDefault(groupName)
-  if (group === undefined)
+  if (group === undefined) {
     throw brokerError('BROKER_GROUP_NOT_EXIST', `subscription group [${groupName}] does not exist, `)
+  }
   if (!group.consumeEnable) throw brokerError('BROKER_NO_PERMISSION', `subscription group no permission, ${groupName}`)
   if (deps.forbidden.isReadForbidden(groupName, name)) {
     throw brokerError('BROKER_NO_PERMISSION', `the consumer group[${groupName}] is forbidden for topic[${name}]`)

@@ -105,8 +105,9 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
       const queue = checkedQueue(request)
       const { queueOffset: offset, invisibleMs, receipt, isUncounted = false } = request
       // `checkedQueue` accepts the end of the queue, as RocketMQ does for an acknowledgement.
-      if (offset === boundsOf(queue).max)
+      if (offset === boundsOf(queue).max) {
         throw brokerError('BROKER_NO_MESSAGE', `there is no message at ${offset}, which is the end of the queue`)
+      }
       checkInvisibleTime(invisibleMs, 0)
       const { popTimeMs } = receipt
       const nowMs = clock.nowMs()
@@ -246,8 +247,9 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
 
   function checkedQueue({ topic, group, queueId, queueOffset }: RequestOf<typeof popOperations.ack>): PopQueue {
     const config = consumableTopic(topics, topic)
-    if (config === undefined)
+    if (config === undefined) {
       throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist, apply first please! `)
+    }
     if (queueId < 0 || queueId >= config.readQueueNums) {
       throw brokerError(
         'BROKER_MESSAGE_ILLEGAL',

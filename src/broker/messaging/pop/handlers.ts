@@ -168,8 +168,9 @@ export function popHandlers(deps: PopHandlersDeps) {
             context,
             request.filter,
           )
-        )
+        ) {
           return
+        }
         done(undefined, { hasMessages, tooManyWaiters: shouldWait })
       }
       poll(request.waitMs > 0)
@@ -243,8 +244,9 @@ export function popHandlers(deps: PopHandlersDeps) {
         if (isExtra(pop)) return defer(pop, mayWait)
         // There is no await between this check and parking, so a new message cannot be missed.
         const hasMore = pops.hasAvailable(pop.selection)
-        if (hasMore && grant?.messages !== 0 && round < ROUNDS_MAX && !pop.context.session.closed)
+        if (hasMore && grant?.messages !== 0 && round < ROUNDS_MAX && !pop.context.session.closed) {
           return attempt(pop, mayWait, round + 1)
+        }
         // An ordered pop whose attempt id has already returned messages gets no new ones, so it wakes the next poll
         // instead of waiting.
         const isServed = pops.isServed(pop.selection)
@@ -323,8 +325,9 @@ export function popHandlers(deps: PopHandlersDeps) {
     }
     waiting.end(result.count, remaining)
     // Other pops could not read these queues while this one had claimed them, so the next one is woken.
-    if (remaining > 0 || pops.hasPriorities(topic))
+    if (remaining > 0 || pops.hasPriorities(topic)) {
       polls.wake(topic, group, waiting.competitors() > 0 ? selection.queueId : -1)
+    }
     if (consumer !== undefined) {
       const keys = queues.map((queue) => checkpointKey({ group, ...queue }, queue.start, popTimeMs))
       prefetch.delivered(

@@ -256,8 +256,9 @@ export class Pops {
   unblockedQueues(request: PopRequest): number {
     const { attemptId = '' } = request
     const queues = this.#allQueues(request)
-    if (attemptId !== '' && queues.some((queue) => this.#deps.checkpoints.ordered.attemptOf(queue) === attemptId))
+    if (attemptId !== '' && queues.some((queue) => this.#deps.checkpoints.ordered.attemptOf(queue) === attemptId)) {
       return Infinity
+    }
     return queues.filter((queue) => !this.#isBlocked(queue, request) && this.#remaining(queue) > 0).length
   }
 

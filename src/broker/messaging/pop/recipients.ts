@@ -91,8 +91,9 @@ export class PopRecipients<Held extends Pick<HeldPop, 'holder'>> implements Life
     for (const id of [...alive, ...received]) {
       this.#backoff.reported(id)
       for (const held of index.heldBy(id)) {
-        if (this.#liveness.silentMs(held) > this.#usualTimeoutMs(held))
+        if (this.#liveness.silentMs(held) > this.#usualTimeoutMs(held)) {
           this.#backoff.prolong(held.holder, ownerOf(held))
+        }
         this.#liveness.heardFrom(held)
       }
     }
@@ -109,8 +110,9 @@ export class PopRecipients<Held extends Pick<HeldPop, 'holder'>> implements Life
     this.#releasing.add(held)
     this.#backoff.released(held.holder, this.#holds.ownerOf(held))
     try {
-      if (await this.#holds.release(held, clock.nowMs()))
+      if (await this.#holds.release(held, clock.nowMs())) {
         log.debug({ consumer: held.holder.consumer }, 'released an ordered pop that no gateway has reported')
+      }
       this.#task.succeeded()
     } catch (error) {
       this.#task.skipped(held.holder.consumer, error)

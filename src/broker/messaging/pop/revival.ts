@@ -119,8 +119,9 @@ export class PopRevival {
     if (left.length === 0 || !leadership.isReady) return
     const keys = left.map(({ checkpoint, offset }) => messageKey(checkpoint.key, offset))
     const offsetsByCheckpoint = new Map<string, number[]>()
-    for (const { checkpoint, offset } of left)
+    for (const { checkpoint, offset } of left) {
       offsetsByCheckpoint.set(checkpoint.key, [...(offsetsByCheckpoint.get(checkpoint.key) ?? []), offset])
+    }
     const drafts = left.flatMap(({ draft }) => (draft && messageHomes.place(draft)) ?? [])
     await whileClaimed(claims, keys, () =>
       proposals.commandWithRecords(popCommands.revive([...offsetsByCheckpoint]), drafts),

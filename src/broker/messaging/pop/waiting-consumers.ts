@@ -60,8 +60,9 @@ export class WaitingConsumers {
         rotation.served(consumer, count)
         if (count > 0 && remaining === 0) rotation.endRound()
         if (--competition.pops === 0) this.#competitions.delete(key)
-        else if (consumers.size > competition.pops + ABSENT_MAX)
+        else if (consumers.size > competition.pops + ABSENT_MAX) {
           for (const [address, { capacity }] of consumers) if (capacity === 0) consumers.delete(address)
+        }
       },
     }
   }

@@ -45,8 +45,9 @@ export function batchWork(topic: string, batch: Buffer, { start, end }: BatchRan
   for (let at = start; at < end; ) {
     const next = nextInBatch(batch, at)
     // A property has two separators, so each counts half. Malformed pairs count too, because skipping them takes time.
-    for (let byte = propertiesStartInBatch(batch, at); byte < next; byte++)
+    for (let byte = propertiesStartInBatch(batch, at); byte < next; byte++) {
       if (batch[byte] === 1 || batch[byte] === 2) work += 0.5
+    }
     checkBatchWork((work += topic === MQTT_TOPIC ? MQTT_MESSAGE_WORK : MESSAGE_WORK))
     at = next
   }

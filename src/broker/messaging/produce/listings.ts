@@ -39,26 +39,32 @@ export function acceptListings(
   const requested = properties.get(PropertyName.INNER_MULTI_DISPATCH)?.split(',') ?? []
   const names = [...new Set(requested.filter((name) => isLmq(name) && !(isPassedOn && isLiteQueue(name))))]
   const invalid = names.find((name) => !isLightQueue(name) && name !== liteQueueName(topicName, key ?? '$'))
-  if (invalid !== undefined)
+  if (invalid !== undefined) {
     throw illegal(`${JSON.stringify(invalid.slice(0, 160))} in INNER_MULTI_DISPATCH is not a valid topic name`)
+  }
   const listed = names.filter((name) => !isLiteQueue(name))
   if (isLiteTopic(topic)) {
-    if (key === undefined)
+    if (key === undefined) {
       throw illegal(`topic ${topicName} has message.type=LITE, so each message needs a lite topic (key)`)
+    }
     const problem = liteKeyError(key)
     if (problem !== undefined) throw illegal(problem)
     listed.unshift(liteQueueName(topicName, key))
-  } else if (key !== undefined && !isPassedOn)
+  } else if (key !== undefined && !isPassedOn) {
     throw illegal(`the message has a lite topic (key), but topic ${topicName} does not have message.type=LITE`)
+  }
   if (listed.length === 0) return listed
-  if (listed.length > LISTINGS_MAX)
+  if (listed.length > LISTINGS_MAX) {
     throw illegal(`the message names ${listed.length} queues; the maximum is ${LISTINGS_MAX}`)
-  if (isCompacted(topic))
+  }
+  if (isCompacted(topic)) {
     throw illegal(`topic ${topicName} is compacted, so its messages cannot be listed in other queues`)
-  if (topicName === MQTT_TOPIC || queueLocations.isStatic(topicName))
+  }
+  if (topicName === MQTT_TOPIC || queueLocations.isStatic(topicName)) {
     throw illegal(
       `the queues of topic ${topicName} can move to another broker group, so use another parent topic for light message queues`,
     )
+  }
   properties.set(PropertyName.INNER_MULTI_DISPATCH, listed.join(','))
   properties.set(PropertyName.INNER_MULTI_QUEUE_OFFSET, listed.map(() => UNASSIGNED_OFFSET).join(','))
   return listed

@@ -28,26 +28,30 @@ export function recallHandlers(deps: RecallDeps): Pick<ProduceHandlers, 'recall'
   const { topics, timers, deduplicator, identity, clock, options } = deps
   return {
     async recall(request, requester) {
-      if (!options.recallMessageEnable)
+      if (!options.recallMessageEnable) {
         throw brokerError('BROKER_NO_PERMISSION', 'recall failed, operation is forbidden')
-      if (!topics.has(request.topic))
+      }
+      if (!topics.has(request.topic)) {
         throw brokerError('BROKER_TOPIC_NOT_EXIST', `recall failed, the topic[${request.topic}] not exist`)
+      }
       // A recall writes to the log even if the message does not exist, so it counts as one message against its user's
       // quota.
       if (deps.writePath.throttle.isActive) await deps.writePath.throttle.awaitTurn(requester, [RECALL_USAGE])
       const { topic, brokerName, timestampMs, uniqueKey } = decodeRecallHandle(request.recallHandle)
       if (topic !== request.topic) throw recallFailed('topic not match')
       const { movedTimers } = deps.queueLocations
-      if (brokerName !== identity.brokerName && movedTimers?.standsIn(brokerName) !== true)
+      if (brokerName !== identity.brokerName && movedTimers?.standsIn(brokerName) !== true) {
         throw recallFailed('broker service not available')
+      }
       const leftMs = timestampMs - clock.nowMs()
       if (leftMs <= 0) throw recallFailed('timestamp invalid')
       const dueMs = timestampMs - 1
       const target = { topic, uniqueKey, dueMs }
       const receipt = (isFound: boolean) => (isFound ? deduplicator.recallReceipt(target) : undefined)
       let isRecalled = await timers.recall(target, receipt, ownerOf(requester))
-      if (movedTimers?.mayBeElsewhere(brokerName, target) === true)
+      if (movedTimers?.mayBeElsewhere(brokerName, target) === true) {
         isRecalled = await movedTimers.recall(target, isRecalled)
+      }
       // A message that is not found but could still be pending counts as recalled earlier; RocketMQ does not check at
       // all.
       const couldBePending = dueMs > clock.nowMs() && leftMs <= options.timerMaxDelaySec * 1_000 + 1

@@ -53,8 +53,9 @@ export function replyHandlers(deps: ReplyDeps): Pick<ProduceHandlers, 'sendReply
     async sendReply(request, requester) {
       // Retry topics are refused, because any consumer may reply, and a send to a retry topic would create its consumer
       // group.
-      if (isRetryTopic(request.topic))
+      if (isRetryTopic(request.topic)) {
         throw brokerError('BROKER_NO_PERMISSION', `the topic[${request.topic}] sending message is forbidden`)
+      }
       const properties = parseProperties(request.properties ?? '')
       removeUntrusted(properties, 'producer')
       const plain: SendRequest = {

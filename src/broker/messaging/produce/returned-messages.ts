@@ -46,7 +46,8 @@ export function withAuthorizedOrigin(
   // A copy without an origin later gets the name of its retry topic as its origin. Such a name is ambiguous:
   // `%RETRY%a_b_c` stands for topic `b_c` in group `a`, and for topic `c` in group `a_b`.
   const isAmbiguous = origin === undefined || isRetryTopic(origin)
-  if (isAmbiguous || ![origin, ...kept.filter(isLightQueue)].every((name) => may('Pub', name)))
+  if (isAmbiguous || ![origin, ...kept.filter(isLightQueue)].every((name) => may('Pub', name))) {
     properties.set(PropertyName.RETURNED_BY, JSON.stringify(requester.principal.username))
+  }
   return { ...request, properties: propertyText(properties) }
 }

@@ -60,11 +60,13 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
       if (group.retryQueueNums <= 0) return
       const flags = { sysFlag: request.unitMode === true ? TopicFlag.unitSub : 0 }
       const planned = await autoCreate.preview.retryTopic(group, flags, owner)
-      if (!isWritable(planned))
+      if (!isWritable(planned)) {
         throw brokerError('BROKER_NO_PERMISSION', `the topic[${planned.topicName}] sending message is forbidden`)
+      }
       const record = await deps.store.anyRecordAt(request.offset, owner)
-      if (record === undefined || !isNamedBy(decodeRecord(record, 0), request.messageId))
+      if (record === undefined || !isNamedBy(decodeRecord(record, 0), request.messageId)) {
         throw brokerError('BROKER_REJECTED', `look message by offset failed, ${request.offset}`)
+      }
       deps.authorizer.checkMessage(produceOperations.sendBack, context, record, (stored) =>
         toConsume({ topic: consumedTopic(stored), group: request.group }),
       )
@@ -91,8 +93,9 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
    */
   function asConsumed(message: StoredMessage, requester: Requester): StoredMessage {
     const origin = isDlqTopic(message.topic) ? findProperty(message.properties, PropertyName.RETRY_TOPIC) : undefined
-    if (origin === undefined || deps.authorizer.allows(produceOperations.sendBack, requester, onTopic(origin, 'Sub')))
+    if (origin === undefined || deps.authorizer.allows(produceOperations.sendBack, requester, onTopic(origin, 'Sub'))) {
       return message
+    }
     return { ...message, properties: removeProperty(message.properties, PropertyName.RETRY_TOPIC) }
   }
 
@@ -113,11 +116,12 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
     const popTimeMs = deps.checkpoints.popTimeOf(source, message.queueOffset)
     const reconsumeTimes = incrementReconsumeTimes(message.reconsumeTimes)
     const { storeHost } = identity
-    if (isExhausted)
+    if (isExhausted) {
       return {
         ...(await deadLetterOf(autoCreate, message, { group: request.group, owner, reconsumeTimes, popTimeMs })),
         storeHost,
       }
+    }
     const requestedLevel = request.delayLevel === 0 ? FIRST_RETRY_LEVEL + message.reconsumeTimes : request.delayLevel
     const delayLevel = Math.min(requestedLevel, deps.delayLevels.max)
     // A retry topic that a send created may have more queues than the group is configured with.

@@ -46,11 +46,12 @@ export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMan
   return {
     sendMany(request, requester, done) {
       const bytesMax = Math.max(options.maxMessageSize, PARTS_BYTES_MAX)
-      if (request.parts.length > bytesMax)
+      if (request.parts.length > bytesMax) {
         throw brokerError(
           'BROKER_MESSAGE_ILLEGAL',
           `the total size of the parts exceeds ${bytesMax} bytes, got ${request.parts.length}; send smaller requests`,
         )
+      }
       // Clients probe for support with an empty request.
       if (request.parts.length === 0) return { parts: [], messageIdPrefix, retainsRequest: false }
       const rejection = writePath.rejection(requester, request.parts.length)
@@ -267,11 +268,12 @@ class PartResults {
   settle(part: number, result: PartResult): void {
     if (this.#results[part] !== undefined) return
     this.#results[part] = result
-    if (--this.#missing === 0)
+    if (--this.#missing === 0) {
       this.#complete(
         this.#results.filter((one) => one !== undefined),
         this.isIdempotent,
       )
+    }
   }
 
   settleRest(result: PartResult): void {

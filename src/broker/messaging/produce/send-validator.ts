@@ -180,10 +180,11 @@ export class SendValidator {
   async resolveTopic(request: SendRequest, owner: string, range?: BatchRange): Promise<TopicConfig> {
     const { topics, writeGuards } = this.#deps
     const pending = this.#resolvingUnits.get(owner) ?? 0
-    if (pending >= RESOLVING_UNITS_MAX)
+    if (pending >= RESOLVING_UNITS_MAX) {
       throw withoutStack(() =>
         busy(`too many sends of ${owner} are waiting for their topics; retry later`, 'pendingRequests'),
       )
+    }
     const creates = !topics.has(request.topic) && !this.#newTopics.has(request.topic)
     if (creates) this.#newTopics.add(request.topic)
     const units = this.#unitsOf(request, range) + (creates ? CREATION_UNITS : 0)
@@ -230,8 +231,9 @@ export class SendValidator {
     const topic =
       (await autoCreate.topicOfSend({ topic: name, defaultTopic, queueNums, sysFlag }, owner)) ??
       (isRetry ? await this.#createRetryTopic(name, sysFlag, autoCreate, owner) : undefined)
-    if (topic === undefined)
+    if (topic === undefined) {
       throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${name}] not exist, apply first please!`)
+    }
     this.#check(request, topic)
     return isRetry && request.isBatch !== true ? this.#retryOrDeadLetter(request, topic, autoCreate, owner) : topic
   }
@@ -432,8 +434,9 @@ export class SendValidator {
     const isPassedOn = properties.has(PropertyName.INNER_MULTI_QUEUE_OFFSET)
     removeUntrusted(properties, sender)
     const timeToLiveMs = properties.get(JmsProperty.timeToLiveMs) ?? ''
-    if (/^\d{1,15}$/.test(timeToLiveMs))
+    if (/^\d{1,15}$/.test(timeToLiveMs)) {
       properties.set(JmsProperty.expiresAtMs, String(Math.floor(clock.nowMs()) + Number(timeToLiveMs)))
+    }
     return acceptListings(topic, properties, isPassedOn, queueLocations)
   }
 
@@ -442,8 +445,9 @@ export class SendValidator {
     const properties = parseProperties(text)
     if (properties.get(PropertyName.TRAN_MSG)?.toLowerCase() !== 'true') return false
     // Clients before 4.6.1 keep the transaction marker on a message that they return for a retry.
-    if ((request.reconsumeTimes ?? 0) > 0 && Number.parseInt(properties.get(PropertyName.DELAY) ?? '0', 10) > 0)
+    if ((request.reconsumeTimes ?? 0) > 0 && Number.parseInt(properties.get(PropertyName.DELAY) ?? '0', 10) > 0) {
       return false
+    }
     if (options.rejectTransactionMessage) {
       throw brokerError('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending transaction message is forbidden`)
     }
@@ -629,8 +633,9 @@ function compressedForm(request: SendRequest, { draft, index, topic }: PreparedB
 }
 
 function requireKey(properties: Buffer): void {
-  if (compactionKey(properties) === undefined)
+  if (compactionKey(properties) === undefined) {
     throw brokerError('BROKER_MESSAGE_ILLEGAL', 'Required message key is missing')
+  }
 }
 
 const windowMsOf = ({ attributes }: TopicConfig): number => Number(attributes[DEDUPLICATION_WINDOW] ?? 0)

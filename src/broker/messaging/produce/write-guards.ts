@@ -114,8 +114,9 @@ export class WriteGuards {
 
   charge(sends: readonly PreparedSend[]): Error | undefined {
     let excess = sends.some(isListed) ? this.chargeListings?.(sends) : undefined
-    for (const guard of this.#guards)
+    for (const guard of this.#guards) {
       if (guard.charge !== undefined && concerns(guard.scope, sends)) excess ??= guard.charge(sends)
+    }
     return excess
   }
 

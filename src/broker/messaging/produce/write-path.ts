@@ -408,11 +408,11 @@ export class WritePath implements CopyWriter {
       onStored(stored)
     }
     const onError = (error: unknown): void => fail(onFailure, error)
-    if (command !== undefined)
+    if (command !== undefined) {
       proposals
         .commandWithRecords(command, drafts, receipt, owner)
         .then((stored) => onOutcome(undefined, stored), onError)
-    else if (drafts.length > 0) proposals.records(drafts, onOutcome, when, receipt, owner)
+    } else if (drafts.length > 0) proposals.records(drafts, onOutcome, when, receipt, owner)
     // All messages are duplicates. The barrier is needed because a deposed leader does not know that its successor has
     // recalled the original or deleted its topic.
     else if (usesWindow) leadership.readBarrier().then(() => onStored([]), onError)

@@ -132,11 +132,13 @@ export class QueueState {
     const { locks, sends, owners } = this.#deps
     const queueOffset = this.#deps.queueFloors.get(topic, queueId)
     if (queueOffset > 0) yield { kind: 'removed', owner: owners.ownerOf('topics', topic), queueOffset }
-    for (const { key, ...lock } of locks.ofQueue({ topic, queueId }))
+    for (const { key, ...lock } of locks.ofQueue({ topic, queueId })) {
       yield { kind: 'lock', owner: owners.ownerOf('queueLocks', key), ...lock }
+    }
     yield* this.#popRows({ topic, queueId })
-    for (const row of sends.sessions.latestMinSequences(MIN_SEQUENCES_MAX))
+    for (const row of sends.sessions.latestMinSequences(MIN_SEQUENCES_MAX)) {
       yield { kind: 'floor', owner: owners.ownerOf('producerSessions', row.producerId), ...row }
+    }
     yield* this.#sendRows(queueId)
     yield* this.keyRows({ topic, queueId }, nowMs, keysFromMs)
   }
@@ -153,8 +155,9 @@ export class QueueState {
 
   *#sendRows(queueId: number): Generator<QueueRow> {
     const { sends, owners } = this.#deps
-    for (const { queueId: _queueId, ...send } of sends.sessions.latestTo(queueId, SENDS_MAX))
+    for (const { queueId: _queueId, ...send } of sends.sessions.latestTo(queueId, SENDS_MAX)) {
       yield { kind: 'send', owner: owners.ownerOf('producerSessions', send.producerId), ...send }
+    }
   }
 
   *#popRows({ topic, queueId }: Queue): Generator<QueueRow> {
@@ -169,8 +172,9 @@ export class QueueState {
     for (const [
       key,
       { topic: _topic, queueId: _queueId, holder: _holder, releasedMs: _releasedMs, ...row },
-    ] of checkpoints.ordered.ofQueue({ topic, queueId }))
+    ] of checkpoints.ordered.ofQueue({ topic, queueId })) {
       yield { kind: 'orderedPop', owner: owners.ownerOf('orderedPops', key), ...row }
+    }
   }
 
   /**

@@ -101,8 +101,9 @@ export class DelaySchedule {
     const isNewTerm = this.#term !== leadership.term
     this.#term = leadership.term
     const highest = isNewTerm ? highestLevel(levels, store) : levels.max
-    for (let level = this.#levels.length + 1; level <= highest; level++)
+    for (let level = this.#levels.length + 1; level <= highest; level++) {
       this.#levels.push({ level, isBusy: false, unresolved: undefined, ...timingOf(level) })
+    }
     for (const level of this.#levels) {
       if (isNewTerm) level.unresolved = undefined
       if (isNewTerm || level.delayMs !== levels.delayMs(level.level)) Object.assign(level, timingOf(level.level))

@@ -107,8 +107,9 @@ export class ScheduleServices {
    */
   async rewriteBefore(offset: number): Promise<number> {
     // Usually there are none, and finding the oldest is cheaper than reading the pending messages.
-    if ((await this.#offsets.lowest()) < offset)
+    if ((await this.#offsets.lowest()) < offset) {
       for (const service of this.#services) await service.rewriteBefore(offset)
+    }
     const lowest = await this.#offsets.lowest()
     // If delayed or half messages still keep the segment from being deleted, rewriting its timer messages would gain
     // nothing.

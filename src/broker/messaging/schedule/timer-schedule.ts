@@ -137,8 +137,9 @@ export class TimerSchedule {
       try {
         let copies = await this.#copiesOf(target)
         // A timer that was migrated from RocketMQ is due at the end of its time slot, while its handle names the start.
-        if (copies.length === 0 && target.dueMs % STOCK_TIMER_SLOT_MS === 0)
+        if (copies.length === 0 && target.dueMs % STOCK_TIMER_SLOT_MS === 0) {
           copies = await this.#copiesOf({ ...target, dueMs: target.dueMs + STOCK_TIMER_SLOT_MS })
+        }
         if (copies.length === 0 && isAfterBarrier) return isRecalled
         // If a copy is not free, another entry is removing it or has removed it. That may be a rewrite, which creates a
         // new copy, so the copies are looked up again after a pause.
@@ -223,8 +224,9 @@ export class TimerSchedule {
       for (const timer of found.filter((_timer, at) => at % step === 0)) {
         const message = (await this.#read(timer))?.message
         const topic = message && this.#delivered(message) && deliveredTimer(message, 0)?.topic
-        if (message !== undefined && topic !== undefined)
+        if (message !== undefined && topic !== undefined) {
           sizes.set(topic, (sizes.get(topic) ?? 0) + step * message.size)
+        }
       }
       if (found.length < COUNT_TIMERS) break
       offset = (found.at(-1)?.offset ?? 0) + 1

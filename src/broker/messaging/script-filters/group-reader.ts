@@ -145,12 +145,14 @@ export class GroupReader {
     for (const verdict of verdicts) {
       if (verdict === Verdict.accepted) stats.accepted++
       else if (verdict === Verdict.rejected) stats.rejected++
-      else
+      else {
         stats.failures[verdict === Verdict.timeout ? 'timeout' : verdict === Verdict.memory ? 'memory' : 'exception']++
+      }
     }
     const failed = records[verdicts.findLastIndex((verdict) => verdict > Verdict.accepted)]
-    if (failed !== undefined)
+    if (failed !== undefined) {
       this.#failed(group, stats, { ...request, queueOffset: recordQueueOffset(failed, 0) }, error ?? 'unknown error')
+    }
     const delivered = records.filter((_record, at) => at < verdicts.length && verdicts[at] !== Verdict.rejected)
     return withRecords(read, delivered, queueOffsetOf(records[verdicts.length]))
   }

@@ -36,8 +36,9 @@ export function scriptFilterAdminHandlers(deps: ScriptFilterAdminDeps) {
       if (isSystemGroup(group)) throw invalid(`the system group ${group} cannot have a script filter`)
       const bytes = Buffer.byteLength(source)
       if (bytes > SOURCE_BYTES_MAX) throw invalid(`a script filter may have ${SOURCE_BYTES_MAX} bytes, got ${bytes}`)
-      if (/(?![\t\n\r])[\p{Cc}\p{Cs}]/u.test(source))
+      if (/(?![\t\n\r])[\p{Cc}\p{Cs}]/u.test(source)) {
         throw invalid('a script filter must be JavaScript text without control characters; use escape sequences')
+      }
       await reader.check(source)
       const owner = ownerOf(context)
       const row = autoCreate.groupOrDefault(group)
@@ -46,8 +47,9 @@ export function scriptFilterAdminHandlers(deps: ScriptFilterAdminDeps) {
       await autoCreate.all({ groups: [row], topics: [] }, owner, [command])
       const result = await proposals.command(chargedTo(owner, command))
       if (result === 'noGroup') throw groupNotFound(group)
-      if (result === 'full')
+      if (result === 'full') {
         throw brokerError('BROKER_REJECTED', `the limit of ${SCRIPT_FILTERS_MAX} script filters is reached; delete one`)
+      }
     },
 
     deleteScriptFilter: ({ group }, context) =>

@@ -88,12 +88,14 @@ export function transactionHandlers(
     if (offset >= store.endOffset) await deps.leadership.readBarrier()
     const half = authorizer.isEnforced ? await store.recordAt(offset, ownerOf(context)) : undefined
     // A missing record is rejected here, because one that appeared later would be ended without authorization.
-    if (half === undefined ? authorizer.isEnforced : !isNamedBy(decodeRecord(half, 0), messageId))
+    if (half === undefined ? authorizer.isEnforced : !isNamedBy(decodeRecord(half, 0), messageId)) {
       throw brokerError('BROKER_REJECTED', 'Find prepared transaction message failed')
-    if (half !== undefined)
+    }
+    if (half !== undefined) {
       authorizer.checkMessage(transactionOperations.endTransaction, context, half, (message) =>
         onTopic(originalTopic(message), 'Pub'),
       )
+    }
     const run = (): Promise<boolean> =>
       deps.transactions.end({ group, queueOffset, offset, messageId, isCommit: outcome === 'commit', isFromCheck })
     const isAuthorized =

@@ -113,8 +113,9 @@ export class PendingHalfMessages extends RowTable<Buffer | number> implements Re
     this.#from = this.#firstNotEnded(before)
     if (this.#from === before) return
     const kept = Math.floor(this.#from / MESSAGES_PER_ROW)
-    for (let row = Math.floor(before / MESSAGES_PER_ROW); row < kept; row++)
+    for (let row = Math.floor(before / MESSAGES_PER_ROW); row < kept; row++) {
       this.stored.delete(keyOf(row * MESSAGES_PER_ROW))
+    }
     this.stored.set(FROM, this.#from)
   }
 }

@@ -248,8 +248,9 @@ export class TransactionChecks {
     const ageMs = startMs - beginMsOf(half)
     const isLast = checkTimesOf(half) >= options.transactionCheckMax
     if (isLast && this.#checked.has(half.queueOffset)) return 'discard'
-    if (checkTimesOf(half) > options.transactionCheckMax)
+    if (checkTimesOf(half) > options.transactionCheckMax) {
       return startMs - half.storeTimestampMs >= options.transactionCheckInterval ? 'discard' : 'wait'
+    }
     const customImmunityMs = immunityMs(half)
     // The wall-clock age is too low if the clock has been set back.
     const seenMs = this.#ages.ageMs(half.queueOffset, clock.monotonicMs())

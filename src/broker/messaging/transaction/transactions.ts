@@ -140,8 +140,9 @@ export class Transactions {
     const [newest] = (await store.byKey(query)).records
     // The search would at least find `half` itself. No result therefore means that it gave up, because too many other
     // messages have the same key.
-    if (newest === undefined)
+    if (newest === undefined) {
       throw brokerError('BROKER_OUTCOME_UNKNOWN', 'too many half messages have this id; wait for the transaction check')
+    }
     const copy = decodeRecord(newest, 0)
     // The copy may have been re-appended during the search.
     return copy.offset === half.offset ? undefined : this.#current(copy)

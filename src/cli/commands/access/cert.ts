@@ -235,6 +235,7 @@ async function show({ dir, json = false }: CertFlags, io: ClientIo): Promise<voi
     names.join(',') || subject,
   ])
   await print(io, formatTable(['file', 'status', 'expires', 'days left', 'issuer', 'names'], rows))
-  if (nextStep !== null)
+  if (nextStep !== null) {
     await printReport(io, `\nA CA rotation is in progress. Next: raftmq cert rotate-ca ${nextStep}\n`)
+  }
 }

@@ -69,8 +69,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .action((type: QuotaType, given: string | undefined, flags: QuotaFlags, self: Command) => {
       const name = nameOf(given, flags, self)
       const { broker, messagesPerSecond, bytesPerSecond, connections } = flags
-      if ((messagesPerSecond ?? bytesPerSecond ?? connections) === undefined)
+      if ((messagesPerSecond ?? bytesPerSecond ?? connections) === undefined) {
         usageError(self, 'give at least one of --messages-per-second, --bytes-per-second and --connections')
+      }
       return withConnection(flags, io, async (connection) => {
         const brokers = await new Admin(connection).setQuota({
           type,

@@ -64,8 +64,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       withUsage(flags, async (client) => {
         const { owner, after, limit, json } = flags
         const listed = []
-        for await (const { broker, rows } of client.rows({ budget, owner, after }, { broker: flags.broker }))
+        for await (const { broker, rows } of client.rows({ budget, owner, after }, { broker: flags.broker })) {
           if (listed.push(...rows.map((row) => ({ broker, ...row }))) > limit) break
+        }
         const shown = listed.slice(0, limit)
         const cells = shown.map((row) => [row.broker, ownerName(row.owner), row.bytes, printable(row.key)])
         if (json === true) await print(io, shown.map((row) => `${JSON.stringify(row)}\n`).join(''))
@@ -91,8 +92,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         const preview = async () => {
           const wanted = new Set(keys)
           let count = 0
-          for await (const { rows } of client.rows({ budget, owner }, { broker }))
+          for await (const { rows } of client.rows({ budget, owner }, { broker })) {
             count += rows.filter(({ key }) => owner !== undefined || wanted.has(key)).length
+          }
           if (count === 0 && owner === undefined) throw new Error(`${budget} has no such rows`)
           return { plan: [`would delete ${pluralize(count, 'row')} of ${budget}`], table: budget, rows: count }
         }
@@ -103,10 +105,11 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         const line = `deleted ${pluralize(deleted, 'row')} of ${budget}`
         await reportChange(io, flags, line, { command: 'usage delete', table: budget, deleted, failures })
         const [first] = failures
-        if (first !== undefined)
+        if (first !== undefined) {
           throw new Error(
             `${pluralize(failures.length, 'row')} failed, such as ${printable(first.key)}: ${first.reason}`,
           )
+        }
         if (deleted === 0 && owner === undefined) throw new Error(`${budget} has no such rows`)
       })
     })

@@ -98,8 +98,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     (name: string, flags: UserFlags) =>
       withConnection(flags, io, async (connection) => {
         const preview = async () => {
-          if ((await new Access(connection).user(name, flags)) === undefined)
+          if ((await new Access(connection).user(name, flags)) === undefined) {
             throw new Error(`user ${name} does not exist`)
+          }
           return { plan: [`would delete user ${name} and its ACL rules`], user: name }
         }
         if (!(await confirm(io, flags, { command: 'user delete', preview }))) return
@@ -113,8 +114,9 @@ async function readPassword(name: string, flags: SettingFlags, io: ClientIo): Pr
   const file = flags.passwordStdin === true ? '-' : flags.passwordFile
   if (file !== undefined) return readSecret(file, io)
   if (flags.password !== undefined || flags.askPassword !== true) return flags.password
-  if (!isTerminal(io))
+  if (!isTerminal(io)) {
     throw new Error('no terminal to prompt for the password: use --password-file or --password-stdin')
+  }
   const [password, confirmation] = await promptSecrets([`New password for ${name}: `, 'Confirm password: '], io)
   if (password !== confirmation) throw new Error('the passwords do not match')
   return password

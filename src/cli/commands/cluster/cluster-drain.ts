@@ -188,8 +188,9 @@ async function waitUntilEmpty(admin: Admin, group: string, io: ClientIo): Promis
       const clusters = await admin.describeClusters().catch(() => undefined)
       const state = clusters?.flatMap(({ groups }) => groups).find(({ name }) => name === group)?.state
       if (state === 'removed') return { state, remains: [], notes: [] }
-      if (state !== 'draining' && (state !== undefined || (polls === 0 && clusters !== undefined)))
+      if (state !== 'draining' && (state !== undefined || (polls === 0 && clusters !== undefined))) {
         throw clientErrors.create('CLIENT_REJECTED', `${group} is ${state ?? 'unknown'}, not draining`)
+      }
     }
     const line = typeof status === 'string' ? status : `remaining: ${totals(status.remains)}`
     if (line !== last) printStatus(io, (last = line))

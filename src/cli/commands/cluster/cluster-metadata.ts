@@ -54,8 +54,9 @@ export function addMetadataCommands(cluster: Command, io: ClientIo): void {
         if (!(await confirm(io, flags, { command: 'cluster move-metadata', asks: force, preview }))) return
         const forced = force ? await call(connection, to, clusterOperations.takeOverMetadata, {}) : undefined
         if (forced === undefined) await call(connection, to, clusterOperations.moveMetadata, { to })
-        else if (forced.unreachable.length > 0)
+        else if (forced.unreachable.length > 0) {
           printStatus(io, `warning: changes that only ${forced.unreachable.join(', ')} had are discarded`)
+        }
         await reportChange(io, flags, `${to} is the metadata group`, {
           command: 'cluster move-metadata',
           to,
@@ -74,10 +75,11 @@ export function addMetadataCommands(cluster: Command, io: ClientIo): void {
           const { isMerged, ...result } = await call(connection, broker, operation, { to, force })
           const { differing, differingCount } = result
           const rows = `${pluralize(differingCount, 'row')} (${differing.join(', ')}${differingCount > differing.length ? ', …' : ''})`
-          if (!isMerged)
+          if (!isMerged) {
             throw new Error(
               `nothing was changed, because the clusters differ in ${rows}; with --force, those of ${to} are kept`,
             )
+          }
           return { result: { broker, to, ...result }, kept: differingCount > 0 ? rows : undefined }
         }
         const preview = async () => {
@@ -102,8 +104,9 @@ async function previewMove(connection: AdminConnection, to: string, force: boole
   const { metadataGroup, groups } = cluster
   const silent = groups.filter(({ state, metadataVersion }) => state !== 'removed' && metadataVersion === undefined)
   const names = silent.map(({ name }) => name)
-  if (!force && names.includes(metadataGroup))
+  if (!force && names.includes(metadataGroup)) {
     throw new Error(`the metadata group ${metadataGroup} does not respond; if it is lost for good, use --force`)
+  }
   const loss = force && names.length > 0 ? `, and discard the changes that only ${names.join(', ')} had` : ''
   return { plan: [`would make ${to} the metadata group in place of ${metadataGroup}${loss}`], to }
 }

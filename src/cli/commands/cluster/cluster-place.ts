@@ -84,8 +84,9 @@ async function show(
   for (const cluster of await describeClusters(connection)) {
     const { clusterName } = cluster
     const listed = await placementsAt(connection, memberOf(cluster))
-    for (const one of listed)
+    for (const one of listed) {
       if (one.name === (only ?? one.name)) rows.push({ clusterName, ...(await withProgress(connection, one)) })
+    }
   }
   if (rows.length === 0) throw new Error('no RaftMQ broker group that belongs to a cluster has responded')
   if (flags.json === true) return printJson(io, rows)
@@ -120,10 +121,11 @@ async function untilMoved(connection: AdminConnection, io: ClientIo, name: Place
       }
     }
     if (problem === undefined) healthyMs = performance.now()
-    else if (performance.now() - healthyMs > PROBLEM_MS)
+    else if (performance.now() - healthyMs > PROBLEM_MS) {
       throw new Error(
         `the move is recorded, but has not completed: ${problem}; to cancel it, place the state in its current holder`,
       )
+    }
     const status = problem === undefined ? line : `${line} (${problem})`
     if (status !== shown) printStatus(io, (shown = status))
   }

@@ -61,10 +61,11 @@ function show(
 function set(pairs: readonly Setting[], { broker, nameServers, ...flags }: ConfigFlags, io: ClientIo): Promise<void> {
   const changes = Object.fromEntries(pairs)
   const { brokerPermission } = changes
-  if (nameServers !== true && Number(brokerPermission) === Perm.read)
+  if (nameServers !== true && Number(brokerPermission) === Perm.read) {
     throw new Error(
       `brokerPermission=${brokerPermission} would stop the writes to ${broker ?? 'every broker group'}; to do that, run: raftmq cluster drain ${broker ?? 'GROUP'} --routes-only`,
     )
+  }
   return withConnection(flags, io, async (connection) => {
     const texts = pairs.map(([key, value]) => `${key}=${value}`)
     let target = `name servers ${connection.options.namesrv.join(', ')}`

@@ -104,8 +104,9 @@ function list({ broker, ...flags }: ListFlags, io: ClientIo): Promise<void> {
 async function previewRemoval(admin: Admin, broker: string, id: string, by: string | undefined): Promise<Preview> {
   const { members, removed } = await admin.members(broker)
   if (removed.includes(id)) return { plan: [`${id} has already been removed from ${broker}`], asks: false }
-  for (const name of by === undefined ? [id] : [id, by])
+  for (const name of by === undefined ? [id] : [id, by]) {
     if (!members.some((member) => member.id === name)) throw new Error(`${name} is not a member of ${broker}`)
+  }
   const voters = members.filter((one) => one.id !== id && (one.role === 'voter' || one.id === by)).map((one) => one.id)
   if (voters.length === 0) throw new Error(`${id} is the only voter of ${broker}`)
   const change = by === undefined ? `remove ${id} from ${broker}` : `replace ${id} with ${by} in ${broker}`
@@ -137,8 +138,9 @@ function describeChange(change: GroupChange, { broker, members }: GroupMembers):
   }
   if (change.change === 'move') return `changed the peer address of ${id} in ${broker} to ${change.peerAddress}`
   if (change.change === 'promote') return `promoted ${id} to a voter in ${broker}`
-  if (change.change === 'remove')
+  if (change.change === 'remove') {
     return `removed ${id} from ${broker}; the node shuts down and its data directory can be deleted`
+  }
   return `replaced ${id} with ${change.by} in ${broker}`
 }
 

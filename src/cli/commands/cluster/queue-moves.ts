@@ -74,14 +74,16 @@ const movesOf = (topics: readonly StaticTopic[]): QueueMove[] =>
 async function rebalance(admin: Admin, flags: RebalanceFlags, io: ClientIo): Promise<void> {
   const { topic, cluster, json = false } = flags
   const topics = await admin.staticTopics({ topic, cluster })
-  if (topic !== undefined && topics.length === 0)
+  if (topic !== undefined && topics.length === 0) {
     throw new Error(
       `${topic} is not a static topic; to make it one, run raftmq topic set ${commandWord(topic)} --static`,
     )
+  }
   const active = (await admin.describeCluster({ cluster }))?.groups.filter(({ state }) => state === 'active') ?? []
   const down = active.filter(({ metadataVersion }) => metadataVersion === undefined).map(({ name }) => name)
-  if (down.length > 0)
+  if (down.length > 0) {
     throw new Error(`${down.join(' and ')} did not respond; start or remove every missing group first`)
+  }
   const underway = movesOf(topics)
   const planned = planRebalance(
     topics,
@@ -98,8 +100,9 @@ async function rebalance(admin: Admin, flags: RebalanceFlags, io: ClientIo): Pro
     const messages = sizes.get(name)?.get(queueId) ?? 0
     return { topic: name, queueId, from, to, messages }
   })
-  if (!json && moves.length > 0)
+  if (!json && moves.length > 0) {
     await print(io, formatTable(['topic', 'queue', 'from', 'to', 'messages'], moves.map(Object.values)))
+  }
   const what = pluralize(planned.length, 'queue')
   const still = underway.length > 0 ? `; ${pluralize(underway.length, 'queue')} already moving` : ''
   const balanced =
@@ -131,8 +134,9 @@ async function follow(admin: Admin, moves: readonly QueueMove[], { cluster }: Wa
   for (; ; await sleep(io.clock, POLL_MS + wanted.size / 10)) {
     // An election must not end the command.
     const topics = await admin.staticTopics({ topic, cluster }).catch((error: unknown) => {
-      if (io.clock.monotonicMs() - respondedMs > SILENCE_MS)
+      if (io.clock.monotonicMs() - respondedMs > SILENCE_MS) {
         throw new Error(`the moves continue, but their progress is unknown: ${errorMessage(error)}`)
+      }
     })
     if (topics === undefined) continue
     respondedMs = io.clock.monotonicMs()

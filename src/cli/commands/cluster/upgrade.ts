@@ -60,8 +60,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
             if (
               responseCodeOf(error) === ResponseCode.ILLEGAL_OPERATION ||
               responseCodeOf(error) === ResponseCode.NO_PERMISSION
-            )
+            ) {
               throw error
+            }
             const advice =
               'the upgrade may have been finalized: run "raftmq upgrade status" before rolling back any node'
             throw new Error(`${errorMessage(error)}; ${advice}`, { cause: error })
@@ -81,8 +82,9 @@ async function previewFinalization(admin: Admin, broker: string, requested: numb
   const level = requested ?? Math.max(...members.map(({ supportedLevel }) => supportedLevel ?? 1))
   if (level < previousLevel) throw new Error(`the feature level is ${previousLevel} and cannot be lowered to ${level}`)
   const result = { broker, previousLevel, level }
-  if (level === previousLevel)
+  if (level === previousLevel) {
     return { plan: [`${broker} is already at feature level ${level}`], asks: false, ...result }
+  }
   const behind = members.filter(({ supportedLevel }) => (supportedLevel ?? 0) < level).map(({ id }) => id)
   if (behind.length > 0) throw new Error(`${behind.join(', ')} did not respond, or cannot run feature level ${level}`)
   return {

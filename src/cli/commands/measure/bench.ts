@@ -115,8 +115,9 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
         : sendText(report),
     )
     const { failed, indeterminate } = report
-    if (failed + indeterminate > 0)
+    if (failed + indeterminate > 0) {
       throw new Error(`${failed} sends failed and ${indeterminate} have an unknown outcome`)
+    }
   } finally {
     await Promise.all(producers.map((producer) => producer.close()))
   }

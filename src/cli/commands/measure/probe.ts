@@ -81,8 +81,9 @@ async function probe(connection: AdminConnection, flags: ProbeFlags, io: ClientI
   const sumMs = stored.reduce((sum, { milliseconds }) => sum + milliseconds, 0)
   const mean = stored.length === 0 ? '' : `, ${(sumMs / stored.length).toFixed(2)} ms on average`
   printStatus(io, `${stored.length} of ${attempts.length} stored${mean}`)
-  if (stored.length < attempts.length)
+  if (stored.length < attempts.length) {
     throw new Error(`${attempts.length - stored.length} of ${attempts.length} sends failed`)
+  }
   const missing = flags.broker === undefined ? await missingGroups(connection, flags) : []
   if (missing.length > 0) throw new Error(`nothing was sent to the missing broker groups: ${missing.join(', ')}`)
 }

@@ -148,10 +148,11 @@ function resend({ group, id, toTopic = false, discardSkipped, ...flags }: Resend
       }
       const summary = `resent ${pluralize(count, 'message')}`
       const line = `${summary} to ${toTopic ? 'the original topics' : `group ${group}`}`
-      if (missing.length > 0)
+      if (missing.length > 0) {
         throw new Error(
           `${line}, but not the dead letters of ${missing.join(', ')}, which is missing; repeat the command later`,
         )
+      }
       await reportChange(io, flags, line, { command: 'dlq resend', group, toTopic, count })
     } finally {
       await producer.close()

@@ -75,8 +75,9 @@ export function addFilterCommands(parent: Command, io: ClientIo): void {
   confirming(command('delete <group>', 'remove the filter of a group')).action((group: string, flags: FilterFlags) =>
     withFilters(flags, async (filters) => {
       const preview = async () => {
-        if ((await filters.list(group, { broker: flags.broker })).filters.length === 0)
+        if ((await filters.list(group, { broker: flags.broker })).filters.length === 0) {
           throw new Error(`group ${group} has no filter`)
+        }
         return {
           plan: [`would delete the filter of group ${group}, which then receives what the filter rejects`],
           group,

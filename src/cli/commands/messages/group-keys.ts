@@ -32,10 +32,11 @@ export function addKeysCommand(parent: Command, io: ClientIo): void {
     .action((group: string, flags: KeysFlags) =>
       withConnection(flags, io, async (connection) => {
         const binding = liteBindingOf(await new GroupSettings(connection).get(group))
-        if (binding === undefined)
+        if (binding === undefined) {
           throw new Error(
             `${group} is not a lite group; bind it with: raftmq group set ${commandWord(group)} --lite TOPIC`,
           )
+        }
         const { liteTopic, sort, limit } = flags
         const found = await liteLag(connection, { group, topic: binding.topic, liteTopic, sort, limit })
         await warnOfMissingGroups(connection, io, binding.topic)

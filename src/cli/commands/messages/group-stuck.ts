@@ -34,9 +34,10 @@ export async function findStuck(
 export async function printStuck(io: ClientIo, queues: readonly ExplainedQueue[]): Promise<void> {
   const shown = withoutRepetitions(queues)
   for (const { problem, fix } of shown) await printReport(io, `\n${problem}\n  fix: ${fix}\n`)
-  if (shown.length < queues.length)
+  if (shown.length < queues.length) {
     await printReport(
       io,
       `\n${pluralize(queues.length - shown.length, 'more queue')} stuck in the same way; --json lists all\n`,
     )
+  }
 }

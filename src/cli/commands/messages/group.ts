@@ -109,8 +109,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         const offsets = `the offsets of group ${from} to ${to}${flags.topic === undefined ? '' : ` for topic ${flags.topic}`}`
         const exists = await new GroupSettings(connection).exists(to).catch(() => true)
         const plan = [`would copy ${offsets}, ${exists ? 'replacing its own' : 'and create that group'}`]
-        if (!(await confirm(io, flags, { command: 'group clone', asks: exists, preview: async () => ({ plan }) })))
+        if (!(await confirm(io, flags, { command: 'group clone', asks: exists, preview: async () => ({ plan }) }))) {
           return
+        }
         await new GroupOffsets(connection).clone(from, to, flags.topic)
         const line = `copied ${offsets}${exists ? '' : ', a new group'}`
         await reportChange(io, flags, line, { command: 'group clone', from, to, topic: flags.topic ?? null })
@@ -152,11 +153,12 @@ async function create(
     const line = `${group}: ${exists ? 'already exists; settings unchanged' : 'created'}`
     return reportChange(io, flags, line, { command: 'group create', group })
   }
-  if (exists && !isDeepStrictEqual(liteBindingOf(await settings.get(group)), lite))
+  if (exists && !isDeepStrictEqual(liteBindingOf(await settings.get(group)), lite)) {
     throw new Error(
       `consumer group ${group} already exists with other settings; to bind it, run: ` +
         `raftmq group set ${commandWord(group)} --lite ${commandWord(lite.topic)} --lite-mode ${lite.mode}`,
     )
+  }
   await settings.bind(group, lite)
   await reportChange(io, flags, `${group}: ${lite.mode} group of ${lite.topic}`, {
     command: 'group create',
@@ -198,10 +200,12 @@ function addResetCommand(parent: Command, io: ClientIo): void {
     if (flags.toFirst === true) targets.push('first')
     if (flags.toLast === true) targets.push('last')
     const [to, ...others] = targets.filter((target) => target !== undefined)
-    if (to === undefined || others.length > 0)
+    if (to === undefined || others.length > 0) {
       return usageError(command, 'specify exactly one of --to-first, --to-last, --to-time and --to-offset')
-    if (queueId === undefined && (broker ?? flags.toOffset) !== undefined)
+    }
+    if (queueId === undefined && (broker ?? flags.toOffset) !== undefined) {
       usageError(command, `${broker === undefined ? '--to-offset' : '--broker'} requires --queue`)
+    }
     return withConnection(flags, io, async (connection) => {
       const queue =
         queueId === undefined
@@ -242,8 +246,9 @@ async function reset(connection: AdminConnection, request: GroupReset, flags: Re
 }
 
 async function requireGroup(admin: Admin, group: string): Promise<void> {
-  if (!(await admin.groups()).some((row) => row.group === group))
+  if (!(await admin.groups()).some((row) => row.group === group)) {
     throw new Error(`consumer group ${group} does not exist`)
+  }
 }
 
 async function list(
@@ -288,8 +293,9 @@ async function show(
     brokerOffset,
     lag,
   ])
-  if (rows.length > 0)
+  if (rows.length > 0) {
     await print(io, formatTable(['topic', 'broker', 'queue', 'consumer offset', 'broker offset', 'lag'], rows))
+  }
   await printStuck(io, stuck)
 }
 
@@ -411,16 +417,18 @@ function showLag({ broker, minLag, ordered = false, json = false, ...flags }: La
     }
     await warnOfMissingGroups(connection, io)
     const results = all.filter(({ lag }) => lag >= minLag)
-    if (json)
+    if (json) {
       return printJson(
         io,
         results.map(({ queue, ...row }) => ({ ...queue, ...row })),
       )
-    if (results.length === 0)
+    }
+    if (results.length === 0) {
       return printStatus(
         io,
         `no consumer groups${minLag === 0 ? '' : ` with a lag of at least ${minLag}`} on ${names.join(', ')}`,
       )
+    }
     await print(
       io,
       formatTable(

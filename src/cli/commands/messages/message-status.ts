@@ -65,8 +65,9 @@ export function addStatusCommand(message: Command, io: ClientIo): void {
         else await print(io, report.messages.map(describe).join('\n'))
         for (const note of notesOf(report)) printStatus(io, note)
         const arrived = report.messages.filter(({ queueOffset }) => queueOffset !== undefined)
-        if (group !== undefined && arrived.length > 0 && arrived.every(({ groups }) => groups.length === 0))
+        if (group !== undefined && arrived.length > 0 && arrived.every(({ groups }) => groups.length === 0)) {
           throw new Error(`consumer group ${group} does not exist on ${arrived[0]?.broker}; see raftmq group list`)
+        }
         if (report.messages.length > 0) return
         const isComplete = !report.isCutShort && report.stale.length + report.unavailable.length === 0
         const reason = isComplete ? 'it was not stored, or retention has deleted it' : 'the search was incomplete'
@@ -78,13 +79,16 @@ export function addStatusCommand(message: Command, io: ClientIo): void {
 }
 
 function* notesOf({ hasMore, isCutShort, stale, unavailable }: StatusReport): Generator<string> {
-  for (const broker of stale)
+  for (const broker of stale) {
     yield `warning: the leader of ${broker} is unavailable, so its data is possibly stale; see raftmq status`
+  }
   for (const broker of unavailable) yield `warning: the output lacks data of ${broker}, which is unavailable`
-  if (isCutShort)
+  if (isCutShort) {
     yield 'warning: the search has reached its limit, so messages may be missing; specify --topic and an ID'
-  if (hasMore)
+  }
+  if (hasMore) {
     yield 'older messages match too; raise --count, specify --topic, or look up their IDs with raftmq message find --topic TOPIC --key KEY'
+  }
 }
 
 function describe(message: MessageStatus): string {
@@ -94,8 +98,9 @@ function describe(message: MessageStatus): string {
   if (groups.length > 0) {
     const rows = groups.map((status) => [status.group, STATES[status.state], detailsOf(status)])
     lines.push(formatTable(['group', 'state', 'details'], rows).trimEnd().replace(/^/gm, '  '))
-  } else if (queueOffset !== undefined && omittedGroups === 0)
+  } else if (queueOffset !== undefined && omittedGroups === 0) {
     lines.push('  no consumer group that you may read has read the topic')
+  }
   if (omittedGroups > 0) lines.push(`  ${pluralize(omittedGroups, 'more group')}; select one with --group`)
   return `${lines.join('\n')}\n`
 }

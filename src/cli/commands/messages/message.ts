@@ -111,8 +111,9 @@ async function find(findFlags: FindFlags, command: Command, io: ClientIo): Promi
       return printStatus(io, `no messages found with that ${key === undefined ? 'tag' : 'key'}`)
     }
     await list(await found, flags, io)
-    if ((await found).length >= MATCHES_MAX)
+    if ((await found).length >= MATCHES_MAX) {
       printStatus(io, `a broker group returns only its newest ${MATCHES_MAX} matches; use --to-time to see older ones`)
+    }
   })
 }
 
@@ -135,13 +136,15 @@ function printAll({ topic, fromTime: from, toTime: to, count, ...flags }: TimeRa
 function trace(id: string, { json = false, ...flags }: ClientFlags, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (connection) => {
     const events = await traceOf(connection, id)
-    if (json)
+    if (json) {
       return printJson(
         io,
         events.map(({ type: event, ...details }) => ({ event, ...details })),
       )
-    if (events.length === 0)
+    }
+    if (events.length === 0) {
       return printStatus(io, `no trace found for ${id}; only clients created with trace: true record traces`)
+    }
     const rows = events.map(({ type, atMs, group, isSuccess, costMs, redeliveries, storeHost }) => [
       clientTime(atMs),
       type,

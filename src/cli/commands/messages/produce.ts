@@ -80,10 +80,11 @@ async function produce(messages: readonly string[], flags: ProduceFlags, io: Cli
   const speed =
     acknowledged >= RATE_MESSAGES_MIN && rate >= 1 && rate < Infinity ? ` in ${seconds.toFixed(1)} s, ${rate}/s` : ''
   printStatus(io, `${pluralize(acknowledged, 'message')} acknowledged${speed}`)
-  if (failed > 0)
+  if (failed > 0) {
     throw new Error(
       `failed to send ${pluralize(failed, 'message')}${possiblyStored > 0 ? `, of which ${possiblyStored} may be stored` : ''}; first error: ${errorMessage(firstFailure)}`,
     )
+  }
 }
 
 /** The non-empty lines of standard input, byte for byte. */

@@ -131,8 +131,9 @@ export function addPurgeCommand(topic: Command, io: ClientIo): void {
     .addOption(brokerOption())
     .option('--queue <n>', 'limit to this queue ID', integerArgument(0, 65_535))
   confirming(command).action((name: string, flags: PurgeFlags) => {
-    if ([flags.all, flags.toTime, flags.toOffset].filter((given) => given !== undefined).length !== 1)
+    if ([flags.all, flags.toTime, flags.toOffset].filter((given) => given !== undefined).length !== 1) {
       usageError(command, 'specify exactly one of --all, --to-time and --to-offset')
+    }
     if (flags.toOffset !== undefined && flags.queue === undefined) usageError(command, '--to-offset requires --queue')
     return withAdmin(flags, io, (admin) => purge(admin, name, flags, io))
   })

@@ -86,8 +86,9 @@ export function addSettingCommands(parent: Command, io: ClientIo): void {
 
   const update = add('set', 'change the given settings of a topic, in the broker groups that have it', (run, self) => {
     const changes = changesOf(run.flags)
-    if (Object.values({ ...changes, broker: undefined }).every((value) => value === undefined))
+    if (Object.values({ ...changes, broker: undefined }).every((value) => value === undefined)) {
       usageError(self, 'specify a setting to change')
+    }
     return planTopicUpdate(run.connection, run.topic, changes).then((plan) => carryOut(run, plan, 'change'))
   }).option(
     '--static',
@@ -177,23 +178,26 @@ async function createExisting(run: Run): Promise<void> {
   const spread = await planTopicSpread(connection, topic, changes).catch((error: unknown) => {
     if (errorCode(error) !== 'CLIENT_OPTION') throw error
   })
-  if (spread?.isUnchanged === false && flags.broker !== undefined && flags.static !== true)
+  if (spread?.isUnchanged === false && flags.broker !== undefined && flags.static !== true) {
     throw new Error(
       `topic ${topic} already exists, but not on ${flags.broker}; to add it there, run: ` +
         `raftmq topic spread ${commandWord(topic)} --broker ${flags.broker}`,
     )
+  }
   const plan = await planTopicUpdate(connection, topic, changes)
-  if (!plan.isUnchanged)
+  if (!plan.isUnchanged) {
     throw new Error(
       `topic ${topic} already exists with other settings; to change them, repeat this command with "set" in place of "create"`,
     )
+  }
   // The limits that the plan warns of are already in effect, so there is nothing to confirm.
   await carryOut(run, { ...plan, warnings: [] }, 'change')
-  if (spread !== undefined && spread.brokers.length > 0 && !plan.isStatic)
+  if (spread !== undefined && spread.brokers.length > 0 && !plan.isStatic) {
     printStatus(
       io,
       `note: ${topic} is not on ${spread.brokers.join(', ')}; to add it there, run: raftmq topic spread ${commandWord(topic)}`,
     )
+  }
 }
 
 async function carryOut(run: Run, plan: TopicPlan, verb: 'create' | 'change' | 'spread'): Promise<void> {

@@ -55,9 +55,11 @@ async function stats(
   const brokers = await connection.brokers()
   const topics = topic === undefined ? await new Admin(connection).topics() : [topic]
   const rows: Row[] = []
-  for (const name of topics)
-    if (all || topic !== undefined || kindOfTopic(name, brokers) === 'user')
+  for (const name of topics) {
+    if (all || topic !== undefined || kindOfTopic(name, brokers) === 'user') {
       rows.push(...(await topicRows(connection, name)))
+    }
+  }
   if (json) return printJson(io, rows)
   const cells = rows.map((row) => [
     row.topic,

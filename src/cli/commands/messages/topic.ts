@@ -137,11 +137,13 @@ async function show(
   ])
   await print(io, `${topic}: ${pluralize(messages, 'message')} in ${pluralize(stats.length, 'queue')} on ${where}\n`)
   if (route?.isStatic) await print(io, 'static: yes\n')
-  for (const { queueId, movingTo } of moving ?? [])
+  for (const { queueId, movingTo } of moving ?? []) {
     if (movingTo !== undefined) await print(io, `queue ${queueId} is moving to ${movingTo}\n`)
+  }
   if (queueType !== undefined) await print(io, `queue type: ${queueType}\n`)
-  if (cleanupPolicy !== undefined)
+  if (cleanupPolicy !== undefined) {
     await print(io, `cleanup policy: ${cleanupPolicy}; the counts include messages that compaction has removed\n`)
+  }
   if (deduplicationWindowMs !== undefined) await print(io, `deduplication window: ${deduplicationWindowMs} ms\n`)
   await print(io, storage.map(storageLines).join(''))
   await print(io, formatTable(['broker', 'queue', 'min offset', 'max offset', 'messages', 'last stored'], rows))
@@ -204,8 +206,9 @@ function addQueueLayoutCommands(topic: Command, io: ClientIo): void {
     .option('--set <queues>', 'queues per broker group, e.g. "broker-a:4;broker-b:4"')
     .option('--delete', 'delete the layout and route to the available broker groups')
     .action((name: string, flags: OrderFlags, command: Command) => {
-      if (flags.set !== undefined && flags.delete === true)
+      if (flags.set !== undefined && flags.delete === true) {
         usageError(command, '--set and --delete cannot be used together')
+      }
       return order(name, flags, io)
     })
 }

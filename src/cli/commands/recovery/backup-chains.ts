@@ -54,12 +54,14 @@ export function addChainCommands(parent: Command, io: ClientIo): void {
       .addOption(brokerOption())
       .addOption(jsonOption())
       .action((url: string, flags: Flags) => {
-        if (!isStore(url))
+        if (!isStore(url)) {
           throw new Error(`${url} is not ${STORE_HELP}; to verify a file, use backup restore --dry-run`)
+        }
         return withStore(url, async (store) => {
           const chains = await listChains(store, flags)
-          if (chains.length === 0 && action !== list)
+          if (chains.length === 0 && action !== list) {
             throw backupErrors.create('BACKUP_NOT_FOUND', `there are no such backups in ${store.url}`)
+          }
           await action(store, chains, flags, io)
         })
       })
@@ -113,15 +115,17 @@ const verify: Action = async (store, chains, flags, io) => {
     const problems = await verifyChain(access, chain, byteProgress(io)('verifying'), (header) => {
       const { externalMessages, externalStore } = header
       const most = external.externalMessages ?? 0
-      if (externalMessages === undefined ? most === 0 : externalMessages > most)
+      if (externalMessages === undefined ? most === 0 : externalMessages > most) {
         external = { externalMessages, externalStore }
+      }
     })
     if (!restorable.has(chain.broker)) problems.push('its first backup is not complete')
     const summary = summaryOf(chain, problems)
     summaries.push({ ...summary, ...external })
     const times = summary.coverage.map(formatCoverage).join(', ') || 'no time yet'
-    for (const line of problems.length > 0 ? problems : [`intact, covers ${times}`])
+    for (const line of problems.length > 0 ? problems : [`intact, covers ${times}`]) {
       if (flags.json !== true) printStatus(io, `${chain.broker}, chain ${chain.name}: ${line}`)
+    }
     noteExternal(io, chain.broker, external)
   }
   if (flags.json === true) await printJson(io, summaries)

@@ -59,8 +59,9 @@ export function addRestoreCommand(parent: Command, io: ClientIo): void {
       const use = flags.dryRun === true && flags.configFile === undefined ? check : restore
       const passphrase = await passphraseOf(flags, io)
       if (!isStore(source)) {
-        if (time !== undefined || chain !== undefined)
+        if (time !== undefined || chain !== undefined) {
           throw new Error(`--time and --chain need a store of incremental backups, but ${source} is not ${STORE_HELP}`)
+        }
         return use({ path: source, read: readBackupFile({ path: source, passphrase }) }, flags, io)
       }
       const broker = (await optionsOf(flags)).brokerName

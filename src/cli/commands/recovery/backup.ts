@@ -57,8 +57,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 function passwordWarning(destination: string, io: ClientIo): () => void {
   let hasWarned = false
   return () => {
-    if (!hasWarned)
+    if (!hasWarned) {
       printStatus(io, `warning: ${destination} will contain plaintext passwords; encrypt it with --passphrase-file`)
+    }
     hasWarned = true
   }
 }
@@ -67,8 +68,9 @@ async function toFile(connection: AdminConnection, path: string, flags: BackupFl
   const passphrase = await passphraseOf(flags, io)
   const [group, ...others] = await connection.brokersOf({ broker: flags.broker })
   const missing = flags.broker === undefined ? await missingGroups(connection) : []
-  if (group === undefined || others.length + missing.length > 0)
+  if (group === undefined || others.length + missing.length > 0) {
     throw new Error('the cluster has several broker groups; back up each of them with --broker, or all to a store')
+  }
   const backup = await takeBackup({
     connection,
     group,
@@ -109,17 +111,20 @@ async function toStore(
       backups.push(backup)
       const { broker, index, createdMs, chain, bytes } = backup
       const added = `${formatBytes(bytes)}${deps.passphrase === undefined ? '' : ', encrypted,'} to chain ${chain}`
-      if (flags.json !== true)
+      if (flags.json !== true) {
         printStatus(io, `backed up ${broker} at commit index ${index}, as of ${isoTime(createdMs)}: added ${added}`)
+      }
       noteExternal(io, broker, backup)
     } catch (error) {
       if (deps.signal.aborted) throw error
       failures.push(`${group.brokerName} was not backed up: ${errorMessage(error)}`)
     }
   }
-  if (flags.broker === undefined)
-    for (const brokerName of await missingGroups(connection))
+  if (flags.broker === undefined) {
+    for (const brokerName of await missingGroups(connection)) {
       failures.push(`${brokerName} was not backed up: it is not registered`)
+    }
+  }
   if (failures.length > 0) throw new Error(failures.join('\n'))
   if (flags.json === true) await printJson(io, { command: 'backup create', store: store.url, backups })
 }

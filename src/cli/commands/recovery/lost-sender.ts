@@ -133,11 +133,12 @@ export class LostMessageSender {
     } catch (error) {
       if (errorCode(error) !== 'CLIENT_REJECTED') throw error
       // A duplicate is better than a loss.
-      if (!this.#hasWarned)
+      if (!this.#hasWarned) {
         printStatus(
           this.#io,
           `warning: cannot search ${topic}, so messages may be stored twice: ${errorMessage(error)}`,
         )
+      }
       this.#hasWarned = true
       return []
     }

@@ -43,8 +43,9 @@ export function addExportCommand(parent: Command, io: ClientIo): void {
         printStatus(io, `wrote ${files.map(({ name }) => name).join(', ')} to ${dir}`)
         // A broker that cannot list users has none to leave out.
         const omitted = users ? [] : await new Access(connection).users({ broker }).catch(() => [])
-        if (omitted.length > 0)
+        if (omitted.length > 0) {
           printStatus(io, `warning: ${broker} has ${pluralize(omitted.length, 'user')}; add --users to export them`)
+        }
       }),
     )
 }

@@ -65,8 +65,9 @@ async function importFiles(
 
 export function checkImported(rows: readonly ImportResult[]): void {
   const failed = rows.filter(({ result }) => result === 'failed')
-  if (failed.length > 0)
+  if (failed.length > 0) {
     throw new Error(`${failed.length} of ${rows.length} entries failed to import; first error: ${failed[0]?.detail}`)
+  }
 }
 
 export function summary(rows: readonly ImportResult[]): string {

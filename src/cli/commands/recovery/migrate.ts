@@ -50,10 +50,11 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .addOption(acceptOption(OFFLINE_FINDINGS))
     .addOption(jsonOption())
     .action((flags: MigrateFlags, command: Command) => {
-      if (flags.configFile === undefined && flags.dryRun !== true)
+      if (flags.configFile === undefined && flags.dryRun !== true) {
         command.error("error: required option '-c, --config-file <file>' not specified", {
           code: 'commander.missingMandatoryOptionValue',
         })
+      }
       return withKeepAlive(io.clock, () => run(flags, program.version(), io))
     })
 }

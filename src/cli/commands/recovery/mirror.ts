@@ -90,22 +90,26 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         const topics = flags.topics.split(',').map((topic) => topic.trim())
         const invalid = topics.filter((topic) => !isTopicPattern(topic)).at(0)
         if (!isMirrorName(name)) usageError(self, 'the name of a mirror has up to 64 letters, digits, - and _')
-        if (invalid !== undefined)
+        if (invalid !== undefined) {
           usageError(self, `${JSON.stringify(invalid)} is neither a topic nor a prefix followed by *`)
+        }
         const source = await sourceOf(flags, self, io)
         const options = { name, source, topics, groups: Object.fromEntries(flags.map ?? []), adopts: flags.adopt }
         const { copies, unmatched, findings } = await withMirrors(flags, async (mirrors) => {
-          if (verb === 'create' && (await mirrors.list(name)).mirrors.length > 0)
+          if (verb === 'create' && (await mirrors.list(name)).mirrors.length > 0) {
             throw clientErrors.create(
               'CLIENT_EXISTS',
               `mirror ${name} already exists; to change it, repeat this command with "set" in place of "create"`,
             )
+          }
           return mirrors.create({ ...options, accepted: flags.accept, mustExist: verb === 'set' })
         })
         if (flags.copyUsers === true) await copyUsers(source, copies, flags, io)
-        for (const finding of findings)
-          if (finding.kind !== 'users' || flags.copyUsers !== true)
+        for (const finding of findings) {
+          if (finding.kind !== 'users' || flags.copyUsers !== true) {
             printStatus(io, `warning: this will block the promotion: ${findingText(finding)}`)
+          }
+        }
         for (const pattern of unmatched) printStatus(io, `warning: no topic of the source matches ${pattern} yet`)
         const pairs = copies.map(({ broker, sourceBroker }) => `${sourceBroker} into ${broker}`).join(', ')
         await reportChange(io, flags, `mirror ${name} copies ${pairs}; follow it with: raftmq mirror status`, {
@@ -195,9 +199,11 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         }
       }
       if (!(await confirm(io, flags, { command: 'mirror delete', preview }))) return
-      for (const { broker, phase } of await mirrors.delete(name))
-        if (phase === 'cancelling')
+      for (const { broker, phase } of await mirrors.delete(name)) {
+        if (phase === 'cancelling') {
           printStatus(io, `warning: the source of ${broker} may still be fenced; see docs/operations/mirroring.md`)
+        }
+      }
       await reportChange(io, flags, `deleted mirror ${name}`, { command: 'mirror delete', name })
     }),
   )
@@ -206,8 +212,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     (name: string, flags: MirrorFlags) =>
       withMirrors(flags, async (mirrors) => {
         const topicCount = await mirrors.unfence(name)
-        if (topicCount === 0)
+        if (topicCount === 0) {
           throw clientErrors.create('CLIENT_REJECTED', `mirror ${name} has fenced no topic of this cluster`)
+        }
         await reportChange(io, flags, `reopened the topics that ${name} had fenced`, {
           command: 'mirror unfence',
           name,
@@ -224,10 +231,12 @@ async function sourceOf(flags: CreateFlags, command: Command, io: ClientIo): Pro
     sourceServername: servername,
     sourceInsecure,
   } = flags
-  if (accessKey === undefined && passwordFile !== undefined)
+  if (accessKey === undefined && passwordFile !== undefined) {
     usageError(command, '--source-password-file needs --source-user')
-  if (accessKey !== undefined && passwordFile === undefined && !isTerminal(io))
+  }
+  if (accessKey !== undefined && passwordFile === undefined && !isTerminal(io)) {
     usageError(command, '--source-user needs --source-password-file')
+  }
   const [ca, cert, key] = [flags.sourceCa, flags.sourceCert, flags.sourceKey].map((path) =>
     path === undefined ? undefined : readFileSync(path, 'utf8'),
   )
@@ -291,10 +300,12 @@ async function untilSettled(
   for (let last = ''; ; await sleep(io.clock, POLL_MS)) {
     const listing = await mirrors.list(name).catch(() => undefined)
     const parts = listing?.mirrors.filter(({ broker }) => brokers.includes(broker)) ?? []
-    if (listing?.unavailable.length === 0 && parts.length < brokers.length)
+    if (listing?.unavailable.length === 0 && parts.length < brokers.length) {
       throw clientErrors.create('CLIENT_REJECTED', `mirror ${name} has been deleted`)
-    if (parts.length === brokers.length && parts.every(({ phase }) => phase === 'promoted' || phase === 'copying'))
+    }
+    if (parts.length === brokers.length && parts.every(({ phase }) => phase === 'promoted' || phase === 'copying')) {
       return parts
+    }
     const states = brokers.map((broker) => {
       const part = parts.find((one) => one.broker === broker)
       const problem = part?.progress.problems.find(({ kind }) => kind === 'unreachable' || kind === 'failing')
@@ -311,7 +322,7 @@ function promotionText({ broker, promotion, progress }: GroupMirror): string {
   const { atMs = 0, isComplete = false, carried, obstacles = [] } = promotion ?? {}
   const lines = obstacles.map((obstacle) => `forced although ${obstacle}`)
   if (carried !== undefined) lines.push(`carried over: ${carriedText(carried)}`)
-  if (!isComplete || progress.lagMessages > 0)
+  if (!isComplete || progress.lagMessages > 0) {
     lines.push(
       `not copied from the queues of the source: ${pluralize(progress.lagMessages, 'message')}${isComplete ? '' : ', and whatever it accepted later'}`,
       ...progress.behind.map(
@@ -319,6 +330,7 @@ function promotionText({ broker, promotion, progress }: GroupMirror): string {
           `  queue ${queueId} of ${topic} ends at ${end} here and at ${sourceEnd} in the source`,
       ),
     )
+  }
   if (!isComplete) {
     const { contactAtMs, lagMs } = progress
     lines.push(
@@ -349,25 +361,28 @@ async function showStatus(
           ].map((message) => `${of} in ${broker}: ${message}`),
     ),
   ]
-  if (flags.json === true)
+  if (flags.json === true) {
     await printJson(io, { mirrors, fences, unavailable: unavailable.map(({ broker }) => broker) })
-  else {
+  } else {
     const rows = mirrors.map(({ name: of, broker, namesrvs, sourceBroker, phase, progress }) => {
       const lag = phase === 'promoted' ? ['-', '-'] : [progress.lagMessages, secondsOf(progress.lagMs)]
       return [of, broker, `${sourceBroker} at ${namesrvs.join(';')}`, phase, progress.topicCount, ...lag]
     })
-    if (rows.length > 0)
+    if (rows.length > 0) {
       await print(io, formatTable(['MIRROR', 'GROUP', 'SOURCE', 'PHASE', 'TOPICS', 'LAG', 'BEHIND BY'], rows))
-    else if (name === undefined) printStatus(io, 'this cluster has no mirrors')
+    } else if (name === undefined) printStatus(io, 'this cluster has no mirrors')
     for (const one of mirrors) if (one.phase === 'promoted') await print(io, `${one.name} in ${promotionText(one)}`)
-    for (const { name: of, broker, topicCount, topics } of fences)
+    for (const { name: of, broker, topicCount, topics } of fences) {
       await print(
         io,
         `${broker}: the promotion of mirror ${of} has fenced ${pluralize(topicCount, 'topic')}: ${topics.join(', ')}${topicCount > topics.length ? ', …' : ''}\n`,
       )
+    }
   }
-  if (problems.length > 0)
+  if (problems.length > 0) {
     throw clientErrors.create('CLIENT_REJECTED', `mirrors have problems:\n${listed(problems).trimEnd()}`)
-  if (name !== undefined && mirrors.length + fences.length === 0)
+  }
+  if (name !== undefined && mirrors.length + fences.length === 0) {
     throw clientErrors.create('CLIENT_REJECTED', `there is no mirror ${name}`)
+  }
 }

@@ -25,11 +25,12 @@ export async function recoverSingleNode(flags: SingleNodeFlags, io: ClientIo): P
   try {
     const reachable = await reachableMembers(replica, options, io.clock)
     printStatus(io, describe(nodeId, brokerName, replica))
-    if (reachable.length > 0)
+    if (reachable.length > 0) {
       printStatus(
         io,
         `WARNING: other nodes are reachable: ${reachable.join(', ')}. If they belong to this group, start ${nodeId} normally instead.`,
       )
+    }
     const isSafe = replica.warnings.length === 0 && reachable.length === 0
     const { others, isAlone } = replica
     const refusal = unsafe || isSafe ? undefined : 'Nothing was changed. To recover from this replica, add --unsafe'

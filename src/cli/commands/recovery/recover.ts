@@ -45,16 +45,18 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 }
 
 async function forceSingleNode({ configFile, ...flags }: RecoverFlags, command: Command, io: ClientIo): Promise<void> {
-  if (configFile === undefined)
+  if (configFile === undefined) {
     usageError(command, '--force-single-node requires -c with the .properties file of the node')
+  }
   // Loaded lazily because it depends on the storage engine.
   const { recoverSingleNode } = await import('./recover-single-node.ts')
   await recoverSingleNode({ ...flags, configFile }, io)
 }
 
 async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Promise<void> {
-  if (flags.unsafe !== true && flags.dryRun !== true)
+  if (flags.unsafe !== true && flags.dryRun !== true) {
     usageError(command, 'recovery may lose acknowledged messages; add --unsafe to accept this')
+  }
   await withConnection(flags, io, async (connection) => {
     const admin = new Admin(connection)
     const broker = flags.broker ?? (await onlyBroker(command, connection))
@@ -63,8 +65,9 @@ async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Pro
     const responding = nodes.filter(({ runtime }) => runtime !== undefined)
     const leader = responding.find((node) => runtimeValue(node, 'role').startsWith('leader'))
     if (responding.length === 0) command.error(`error: no node of ${broker} responded`)
-    if (leader !== undefined)
+    if (leader !== undefined) {
       command.error(`error: ${broker} already has a leader (${runtimeValue(leader, 'nodeId')}); no recovery is needed`)
+    }
     // A node with an empty disk cannot vote until it completes its initial sync.
     const voting = responding.filter((node) => !isEmpty(node))
     const voters = runtimeValue(voting[0] ?? responding[0], 'voters').split(',')

@@ -49,8 +49,9 @@ export function register(program: Command): void {
 
 async function run(flags: ConsoleFlags, program: Command): Promise<void> {
   const { tlsCert: certPath, tlsKey: keyPath } = flags
-  if ((certPath === undefined) !== (keyPath === undefined))
+  if ((certPath === undefined) !== (keyPath === undefined)) {
     throw new Error('--tls-cert and --tls-key must be set together')
+  }
   const log = await pinoLog({ verbose: program.opts()['verbose'] === true, isTerminal: process.stderr.isTTY })
   const signal = stopSignal()
   const { startConsole } = await import('../../../http-api/index.ts')

@@ -131,8 +131,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       })
       const { lines, details } = await init(directory, flags, command, io)
       if (flags.json === true) await printJson(io, { out: flags.out, files: directory.written, ...details })
-      else
+      else {
         await print(io, `${lines.map((line) => (RUNS_ON_HOST.test(line) ? line : runnableHints(line))).join('\n')}\n`)
+      }
     })
 }
 
@@ -179,8 +180,9 @@ function init(directory: ConfigDirectory, flags: InitFlags, command: Command, io
   if (flags.addNode !== undefined) return addNode(directory, flags.addNode, onlyHost('--add-node'), flags)
   if ((flags.replace ?? flags.id) !== undefined) usageError(command, '--replace and --id need --add-node')
   if (flags.addGroup !== undefined) return addGroup(directory, flags.addGroup, flags, io)
-  if (flags.replaceHost !== undefined)
+  if (flags.replaceHost !== undefined) {
     return replaceHost(directory, flags.replaceHost, onlyHost('--replace-host'), flags.out)
+  }
   if (flags.update === true) return update(directory, flags.out)
   if (hosts === undefined) usageError(command, "required option '--hosts <hosts>' not specified")
   return createCluster(directory, { ...flags, hosts }, io)
@@ -221,10 +223,11 @@ function stableAddressLines({ stableAddress, groups }: Layout, out: string): str
     ]
   }
   const rows = groups.map(({ port }) => ({ port, ...stableSettings(stableAddress, port) }))
-  if (stableAddress.kind === 'virtualIp')
+  if (stableAddress.kind === 'virtualIp') {
     return [
       `Stock clients will be routed to ${rows.map((row) => row.stableAddress).join(', ')}. Allow VRRP between the hosts.`,
     ]
+  }
   return [
     `Before you deploy, configure ${stableAddress.host} (docs/operations/failover.md#your-own-load-balancer):`,
     ...rows.map(

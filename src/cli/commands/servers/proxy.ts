@@ -62,8 +62,9 @@ export function register(program: Command): void {
     .addOption(new Option('--brokerConfigPath <file>').hideHelp())
     .allowExcessArguments()
     .action(async (flags: ProxyFlags, { args }: Command) => {
-      if (flags.asWorker === true && process.connected)
+      if (flags.asWorker === true && process.connected) {
         return (await import('../../../process/proxy-process.ts')).runProxyWorker()
+      }
       const verbose = program.opts()['verbose'] === true
       return runProxy(flags, { args, printConfig: flags.printConfig === true, verbose, version: program.version() })
     })

@@ -77,7 +77,7 @@ export class Usage {
   async deleteOwned(budget: string, owner: string, selector: BrokerSelector = {}): Promise<Deletions> {
     const results: Deletions[] = []
     await changeGroups(this.#connection, selector, async ({ brokerName: broker }) => {
-      for await (const { rows } of this.rows({ budget, owner }, { broker }))
+      for await (const { rows } of this.rows({ budget, owner }, { broker })) {
         results.push(
           await this.delete(
             budget,
@@ -85,6 +85,7 @@ export class Usage {
             { broker },
           ),
         )
+      }
     })
     return totalOf(results)
   }
@@ -96,8 +97,9 @@ export class Usage {
     const groups = [...route.brokers.values()]
     const remaining = await this.#connection.bodies(groups, { code: RequestCode.GET_TOPIC_CONFIG, header: { topic } })
     if (remaining.length > 0) return
-    for (const clusterName of new Set(groups.map(({ cluster }) => cluster)))
+    for (const clusterName of new Set(groups.map(({ cluster }) => cluster))) {
       await this.#connection.allNamesrvs({ code: RequestCode.DELETE_TOPIC_IN_NAMESRV, header: { topic, clusterName } })
+    }
   }
 }
 

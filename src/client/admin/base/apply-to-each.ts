@@ -41,8 +41,9 @@ export async function applyToEach<Result>(
   const [first] = failures
   if (first === undefined) return successes.map(({ result }) => result)
   const applied = [...before, ...successes.map(({ name }) => name)]
-  if (applied.length === 0 && failures.every(({ error }) => errorMessage(error) === errorMessage(first.error)))
+  if (applied.length === 0 && failures.every(({ error }) => errorMessage(error) === errorMessage(first.error))) {
     throw first.error
+  }
   const reasons = failures.map(({ name, error }) => `${name} (${reasonOf(error)})`).join(', ')
   const message =
     applied.length === 0

@@ -57,8 +57,9 @@ async function changeClusters(
     }
   }
   for (const name of failures.keys()) if (isReached(name)) failures.delete(name)
-  for (const [name, reason] of reaches.flatMap(({ refused }) => refused))
+  for (const [name, reason] of reaches.flatMap(({ refused }) => refused)) {
     failures.set(name, clientErrors.create('CLIENT_REJECTED', reason))
+  }
   const change = {
     applied: reaches.flatMap(({ applied }) => applied).sort(compareText),
     pending: reaches.flatMap(({ pending }) => pending).sort(compareText),

@@ -117,9 +117,11 @@ export async function describeClusters(connection: AdminConnection, name?: strin
   const registered = (await connection.brokers()).filter(({ cluster }) => cluster === (name ?? cluster))
   const outcomes = await Promise.allSettled(registered.map((group) => viewOf(connection, group)))
   const clusters = clustersOf(outcomes.flatMap((outcome) => (outcome.status === 'fulfilled' ? outcome.value : [])))
-  for (const outcome of clusters.length === 0 ? outcomes : [])
-    if (outcome.status === 'rejected' && responseCodeOf(outcome.reason) === ResponseCode.NO_PERMISSION)
+  for (const outcome of clusters.length === 0 ? outcomes : []) {
+    if (outcome.status === 'rejected' && responseCodeOf(outcome.reason) === ResponseCode.NO_PERMISSION) {
       throw outcome.reason
+    }
+  }
   return clusters
 }
 

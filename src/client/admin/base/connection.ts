@@ -117,8 +117,9 @@ export class AdminConnection {
   /** Sends a request to the first reachable name server and returns its successful response. */
   async namesrv(request: Request): Promise<RemotingCommand> {
     const response = await this.#core.invokeNamesrv(request)
-    if (response.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
+    if (response.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) {
       throw noNamesrv(this.options.namesrv, rejection(response))
+    }
     return succeeded(response)
   }
 
@@ -291,8 +292,9 @@ export class AdminConnection {
         continue
       }
       if (address !== leaderOf(group)) this.#standIns.set(brokerName, address)
-      if (response.fields.get(STALE) === 'true' || (address !== leaderOf(group) && address !== stableAddress))
+      if (response.fields.get(STALE) === 'true' || (address !== leaderOf(group) && address !== stableAddress)) {
         this.onStale?.(brokerName)
+      }
       return succeeded(response)
     }
     throw failure ?? clientErrors.create('CLIENT_NO_LEADER', `${brokerName} has no member`)

@@ -177,8 +177,9 @@ async function invokeAnyNode(
 function failureOf(broker: string, response: RemotingCommand): Error {
   const code = response.fields.get('errorCode')
   const remark = response.remark ?? ''
-  if (code !== undefined)
+  if (code !== undefined) {
     return new RaftmqError(code, `${remark} (${code})`, transientCodes.has(code) || code === NOT_CAUGHT_UP)
+  }
   if (response.code !== ResponseCode.SERVICE_NOT_AVAILABLE) return rejection(response)
   return clientErrors.create('CLIENT_NO_LEADER', `${broker} has no leader: ${remark}`)
 }

@@ -50,8 +50,9 @@ export async function brokerLags(
     list.flatMap(({ offsetTable }) => offsetTable.map((row) => [group, ...row] as const)),
   )
   const known = new Set(reported.map(([group]) => group))
-  for (const [group, topics] of await omittedTopics(connection, broker, { known, ordered, onUnavailable }))
+  for (const [group, topics] of await omittedTopics(connection, broker, { known, ordered, onUnavailable })) {
     for (const row of await progressInTopics(connection, broker, group, topics)) rows.push([group, ...row])
+  }
   return rows
     .map(([group, queue, progress]) => ({
       group,

@@ -25,8 +25,9 @@ export interface GroupMember {
 export async function groupMembers(connection: AdminConnection, group: string): Promise<GroupMember[]> {
   const members = new Map<string, GroupMember>()
   for (const { connectionSet } of await consumerConnections(connection, group)) {
-    for (const { clientId, clientAddr: address, language } of connectionSet)
+    for (const { clientId, clientAddr: address, language } of connectionSet) {
       members.set(clientId, { clientId, address, language })
+    }
   }
   return [...members.values()].sort((a, b) => compareText(a.clientId, b.clientId))
 }

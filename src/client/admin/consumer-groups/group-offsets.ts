@@ -114,14 +114,16 @@ export class GroupOffsets {
       ({ brokerName, queueId }) =>
         only === undefined || (queueId === only.queueId && [only.brokerName, STATIC_BROKER_NAME].includes(brokerName)),
     )
-    if (only !== undefined && queues.length === 0)
+    if (only !== undefined && queues.length === 0) {
       throw clientErrors.create('CLIENT_OPTION', `topic ${topic} has no queue ${only.queueId} on ${only.brokerName}`)
+    }
     const positions = []
     for (const queue of queues.toSorted(compareQueues)) {
       const address = leaderAddress(await this.#connection.groupOfQueue(queue))
       const [min, max] = await Promise.all([minOffset(invoke, address, queue), maxOffset(invoke, address, queue)])
-      if (typeof to === 'number' && (to < min || to > max + 1))
+      if (typeof to === 'number' && (to < min || to > max + 1)) {
         throw clientErrors.create('CLIENT_OPTION', `queue offset ${to} is not in the range ${min} to ${max}`)
+      }
       const queueOffset = isDate(to)
         ? await searchOffset(invoke, address, { queue, timestampMs: to.getTime() })
         : typeof to === 'number'
@@ -183,11 +185,12 @@ export class GroupOffsets {
 function timestampOf(to: ResetTo): number {
   if (to === 'first') return FIRST_MS
   if (to === 'last' || Number.isInteger(to)) return LAST_MS
-  if (!isDate(to))
+  if (!isDate(to)) {
     throw clientErrors.create(
       'CLIENT_OPTION',
       `to must be "first", "last", a Date or a queue offset, got ${String(to)}`,
     )
+  }
   const timestampMs = to.getTime()
   if (Number.isNaN(timestampMs)) throw clientErrors.create('CLIENT_OPTION', 'to must be a valid Date')
   return timestampMs

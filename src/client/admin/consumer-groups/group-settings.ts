@@ -101,11 +101,12 @@ export class GroupSettings {
     const config = configs.find(Boolean) ?? (mustExist ? await this.get(group) : defaultGroupConfig(group))
     const attributes = bindingChanges(binding, config.attributes)
     const { topic } = binding
-    if (!(await topicSettings(this.#connection, topic, {})).some(({ messageType }) => messageType === 'LITE'))
+    if (!(await topicSettings(this.#connection, topic, {})).some(({ messageType }) => messageType === 'LITE')) {
       throw clientErrors.create(
         'CLIENT_OPTION',
         `${topic} is not a LITE topic; run: raftmq topic create ${commandWord(topic)} --type LITE`,
       )
+    }
     await defineGroup(this.#connection, brokers, { ...config, attributes }, mustExist)
   }
 

@@ -50,8 +50,9 @@ export async function setRequestMode(connection: AdminConnection, change: Reques
   })
   const request = { code: RequestCode.SET_MESSAGE_REQUEST_MODE, body }
   const inStockGroup = (broker: BrokerGroup): Promise<unknown> => connection.leader(broker, request)
-  if (change.broker !== undefined)
+  if (change.broker !== undefined) {
     return (await changeGroups(connection, change, inStockGroup)).map(({ broker }) => broker)
+  }
   const groups = await connection.brokersOf(change)
   // Check here that the topic exists, because each broker group accepts a mode for a topic that it does not have.
   if (groups.length > 1) await connection.requireRoute(topic)

@@ -122,8 +122,9 @@ export class ScriptFilters {
     const connection = this.#connection
     const options = { timeoutMs: SET_TIMEOUT_MS }
     const inStockGroup = (group: BrokerGroup): Promise<unknown> => connection.leader(group, request, options)
-    if (selector.broker !== undefined)
+    if (selector.broker !== undefined) {
       return (await changeGroups(connection, selector, inStockGroup)).map(({ broker }) => broker)
+    }
     const change = { operation: 'defineScriptFilter', request: definition, options, inStockGroup }
     return [...(await define(connection, await connection.brokersOf(selector), change)).applied]
   }

@@ -32,8 +32,9 @@ export async function findStuckQueues(
       if (omitted > 0 || isCutShort) warnings.push(`${broker.brokerName} may have more stuck queues than are shown`)
       return queues
     } catch (error) {
-      if (!isUnsupported(error))
+      if (!isUnsupported(error)) {
         warnings.push(`${broker.brokerName} did not report stuck queues: ${errorMessage(error)}`)
+      }
       return []
     }
   })

@@ -95,28 +95,33 @@ export class MirrorAdmin {
       const isTaken = wanted === undefined && Object.values(named).includes(brokerName)
       const group = isTaken ? undefined : groups.find((one) => one.brokerName === (wanted ?? brokerName))
       if (error !== undefined) obstacles.push(`broker ${brokerName} of the source cannot be read: ${error}`)
-      else if (group !== undefined && [...targets.values()].includes(group))
+      else if (group !== undefined && [...targets.values()].includes(group)) {
         obstacles.push(`${group.brokerName} can copy only one broker of the source`)
-      else if (group !== undefined) targets.set(brokerName, group)
-      else if (matched.length > 0 || wanted !== undefined)
+      } else if (group !== undefined) targets.set(brokerName, group)
+      else if (matched.length > 0 || wanted !== undefined) {
         obstacles.push(
           `no group copies broker ${brokerName} of the source; start a group named ${wanted ?? brokerName}, or choose one with --map ${brokerName}=GROUP`,
         )
+      }
     }
     const unmatched = topics.filter((pattern) => !brokers.some((broker) => broker.topics.includes(pattern)))
-    if (obstacles.length === 0)
-      for (const topic of unmatched)
+    if (obstacles.length === 0) {
+      for (const topic of unmatched) {
         if (!topic.endsWith('*')) obstacles.push(`the source has no topic ${topic} that can be mirrored`)
-    if (obstacles.length === 0 && targets.size === 0)
+      }
+    }
+    if (obstacles.length === 0 && targets.size === 0) {
       obstacles.push(
         `no group has the name of a broker of the source (${names.join(', ') || 'none is registered'}); use --map`,
       )
+    }
     const open = new Map<string, Finding>()
     for (const [brokerName, group] of obstacles.length === 0 ? targets : []) {
       const inspected = (await inspect(group, brokerName)).find((one) => one.brokerName === brokerName)
       obstacles.push(...(inspected?.obstacles ?? []))
-      for (const finding of inspected?.findings ?? [])
+      for (const finding of inspected?.findings ?? []) {
         if (!accepted.includes(finding.kind)) open.set(finding.message, finding)
+      }
     }
     if (obstacles.length > 0) throw rejected(`cannot create mirror ${name}: ${[...new Set(obstacles)].join('; ')}`)
     const findings = [...open.values()]
@@ -215,11 +220,12 @@ export class MirrorAdmin {
   async parts(name: string): Promise<readonly GroupMirror[]> {
     const { mirrors, unavailable } = await this.list(name)
     const [first] = unavailable
-    if (first !== undefined)
+    if (first !== undefined) {
       throw clientErrors.create(
         'CLIENT_NO_LEADER',
         `${first.broker} cannot be asked about mirror ${name}: ${errorMessage(first.error)}; to go on without it, name another group with --broker`,
       )
+    }
     if (mirrors.length === 0) throw rejected(`there is no mirror ${name}; see raftmq mirror status`)
     return mirrors
   }

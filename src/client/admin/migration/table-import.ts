@@ -68,8 +68,9 @@ export class TableImport {
         if (
           writableQueues(config) === writableQueues(existing.get(name)) ||
           topicSkipReason(name, group, new Set()) !== undefined
-        )
+        ) {
           continue
+        }
         if (kindOfTopic(name, [group]) !== 'user') continue
         if (((await this.#connection.route(name))?.writeQueues.length ?? 0) > 0) remapped.push(name)
       }

@@ -37,11 +37,12 @@ export async function exportUsers(connection: AdminConnection, broker: string): 
   for (const listed of await access.users({ broker }).catch(noneIfAbsent)) {
     const user = hasPassword(listed) ? listed : await access.user(listed.username ?? '', { broker })
     if (user === undefined) continue
-    if (!hasPassword(user))
+    if (!hasPassword(user)) {
       throw clientErrors.create(
         'CLIENT_REJECTED',
         `${broker} withholds the password of user ${user.username}; export as a super user, and restart the nodes of a RaftMQ group with exposeUserPasswords=true first`,
       )
+    }
     users.push(user)
   }
   const acls = await access.acls({ broker }).catch(noneIfAbsent)
@@ -74,9 +75,9 @@ export async function* importUsers(
       detail: userType + (userStatus === 'disable' ? ', disabled' : ''),
     } as const
     let row: ImportResult
-    if (current === undefined)
+    if (current === undefined) {
       row = await attempt({ ...item, result: 'created' }, send(RequestCode.AUTH_CREATE_USER, { username }, body))
-    else if (UserInfo.encode(current).equals(body)) row = { ...item, result: 'unchanged' }
+    } else if (UserInfo.encode(current).equals(body)) row = { ...item, result: 'unchanged' }
     // Skip the user as whom the import runs. Changing its password or type would lock the import out halfway.
     else if (username === self) row = { ...item, result: 'skipped', detail: 'the import runs as this user' }
     else row = await attempt({ ...item, result: 'changed' }, send(RequestCode.AUTH_UPDATE_USER, { username }, body))

@@ -77,11 +77,12 @@ async function groupsToAsk(connection: AdminConnection, cluster: string | undefi
     if (responseCodeOf(error) !== ResponseCode.NO_PERMISSION) throw error
   })
   const clusters = described === undefined ? names : new Set(described.map(({ clusterName }) => clusterName))
-  if (clusters.size > 1)
+  if (clusters.size > 1) {
     throw clientErrors.create(
       'CLIENT_OPTION',
       `the name servers know the clusters ${[...clusters].join(' and ')}; select one`,
     )
+  }
   if (described === undefined) return registered
   const [first] = described
   if (first === undefined) throw clientErrors.create('CLIENT_NO_LEADER', 'no group of a RaftMQ cluster responds')

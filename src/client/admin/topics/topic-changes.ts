@@ -73,11 +73,12 @@ export async function planTopicCreation(
   changes: TopicChanges,
 ): Promise<TopicPlan> {
   const found = await read(connection, topic, changes)
-  if (found.configs.size > 0)
+  if (found.configs.size > 0) {
     throw clientErrors.create(
       'CLIENT_EXISTS',
       `topic ${topic} already exists on ${[...found.configs.keys()].join(', ')}`,
     )
+  }
   if (changes.isStatic === true) return planStatic(found, changes)
   const { broker } = changes
   const config = changedConfig(NEW_TOPIC, changes)
@@ -135,11 +136,12 @@ export async function planTopicSpread(
   const writable = [...configs.values()].filter(({ perm }) => (perm & Perm.write) !== 0)
   const [base, ...others] = writable.length > 0 ? writable : configs.values()
   if (base === undefined) throw noRoute(topic)
-  if (route?.isStatic === true)
+  if (route?.isStatic === true) {
     throw clientErrors.create(
       'CLIENT_OPTION',
       `${topic} is a static topic; move its queues with raftmq cluster rebalance`,
     )
+  }
   const copyOf = (old: GroupTopicConfig): GroupTopicConfig => {
     const config = changedConfig(old, changes)
     const kept = Object.entries(old.attributes).map(([name, value]) => [`+${name}`, value])
@@ -148,8 +150,9 @@ export async function planTopicSpread(
   const config = copyOf(base)
   const candidates = changes.broker === undefined ? await activeGroups(found) : [changes.broker]
   const added = candidates.filter((name) => !configs.has(name))
-  if (added.length > 0 && others.some((other) => copyOf(other).writeQueueNums !== config.writeQueueNums))
+  if (added.length > 0 && others.some((other) => copyOf(other).writeQueueNums !== config.writeQueueNums)) {
     throw clientErrors.create('CLIENT_OPTION', `the groups of ${topic} have different numbers of queues; specify one`)
+  }
   for (const broker of added) await groupsToDefineOn(connection, { broker })
   return planOrdinary(found, changes, new Map(added.map((name) => [name, config])))
 }
@@ -160,8 +163,9 @@ export async function checkTopicDeletion(connection: AdminConnection, topic: str
   const routed = [...((await connection.route(topic))?.brokers.keys() ?? [])]
   const holders = [...new Set([...brokers, ...routed])].sort(compareText)
   if (holders.length === 0) throw noRoute(topic)
-  for (const group of await reachable(connection, holders))
+  for (const group of await reachable(connection, holders)) {
     await check(connection, group, 'checkTopicDeletion', { topic })
+  }
   return holders
 }
 
@@ -250,8 +254,9 @@ function changedList(
   const entries = new Map(list.split(';').map((entry) => [entry.split(':')[0], entry]))
   for (const [name, { writeQueueNums }] of after) {
     const old = before.get(name)
-    if (old === undefined || (entries.has(name) && old.writeQueueNums !== writeQueueNums))
+    if (old === undefined || (entries.has(name) && old.writeQueueNums !== writeQueueNums)) {
       entries.set(name, `${name}:${writeQueueNums}`)
+    }
   }
   return [...entries.values()].join(';')
 }
@@ -277,10 +282,11 @@ async function planOrdinary(found: Topic, changes: TopicChanges, updates: Config
   const warnings = remapsKeys ? [keyMappingWarning(`the write queues of ${topic} change from ${from} to ${to}`)] : []
   for (const [name, { readQueueNums }] of updates) {
     const old = configs.get(name)?.readQueueNums ?? 0
-    if (readQueueNums < old)
+    if (readQueueNums < old) {
       warnings.push(
         `queues ${readQueueNums} and above of ${name} will no longer be consumed, even if they contain messages; ${old} read queues keep them readable`,
       )
+    }
   }
   const brokers = [...updates.keys()]
   return {
@@ -338,10 +344,12 @@ async function deletionWarnings(
     const ageMs = (limits.maxAgeMs ?? (limits.agePolicy && old.maxAgeMs)) || Infinity
     const maxBytes = (limits.maxBytes ?? (limits.bytesPolicy && old.maxBytes)) || Infinity
     const consequence = 'will be deleted, whether or not they were consumed'
-    if ((limits.agePolicy ?? old.agePolicy) !== 'reject' && nowMs - oldestMs > ageMs)
+    if ((limits.agePolicy ?? old.agePolicy) !== 'reject' && nowMs - oldestMs > ageMs) {
       return `the messages of ${topic} on ${broker} that are older than ${formatDuration(ageMs)} ${consequence}`
-    if ((limits.bytesPolicy ?? old.bytesPolicy) !== 'reject' && bytes > maxBytes)
+    }
+    if ((limits.bytesPolicy ?? old.bytesPolicy) !== 'reject' && bytes > maxBytes) {
       return `${topic} has ${bytes} bytes on ${broker}, so its oldest messages ${consequence}`
+    }
     return []
   })
 }
@@ -349,10 +357,12 @@ async function deletionWarnings(
 async function planStatic(found: Topic, changes: TopicChanges): Promise<TopicPlan> {
   const { connection, topic, route, configs } = found
   const { queues: queueCount, broker, cluster } = changes
-  if (changes.readQueues !== undefined || changes.writeQueues !== undefined)
+  if (changes.readQueues !== undefined || changes.writeQueues !== undefined) {
     throw clientErrors.create('CLIENT_OPTION', 'a static topic has one number of queues, for reading and writing')
-  if (changes.liteExpirationMinutes !== undefined)
+  }
+  if (changes.liteExpirationMinutes !== undefined) {
     throw clientErrors.create('CLIENT_OPTION', 'a static topic cannot have lite topics')
+  }
   const [old] = configs.values()
   const update = changedConfig(old ?? NEW_TOPIC, changes)
   const from = old?.writeQueueNums ?? 0

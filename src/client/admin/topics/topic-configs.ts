@@ -154,8 +154,9 @@ export async function configsByGroup(
     } else if (
       first === undefined ||
       (!settings.has(name) && (await connection.route(topic))?.brokers.has(name) === true)
-    )
+    ) {
       throw outcome.reason
+    }
   }
   return new Map([...settings].sort(([a], [b]) => compareText(a, b)))
 }

@@ -169,8 +169,9 @@ export async function topicStorage(
       for (let at = 0; at < all.length; at += STORAGE_TOPICS_MAX) {
         const topics = all.slice(at, at + STORAGE_TOPICS_MAX)
         const result = await callOperation(connection, group, 'getTopicStorage', { topics }, { timeoutMs: TIMEOUT_MS })
-        for (const row of checkedResult(isStorage, 'getTopicStorage', result))
+        for (const row of checkedResult(isStorage, 'getTopicStorage', result)) {
           rows.push({ broker: group.brokerName, ...row })
+        }
       }
     } catch (error) {
       if (!isUnsupported(error)) throw error

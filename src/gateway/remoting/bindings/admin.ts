@@ -200,8 +200,9 @@ const topicBindings: readonly Binding[] = [
     header: CreateTopicRequestHeader,
     decode({ topic }, { body }) {
       const { totalQueues, bname = '', hostedQueues, scope = STATIC_SCOPE } = TopicQueueMappingDetail.decode(body)
-      if (scope !== STATIC_SCOPE)
+      if (scope !== STATIC_SCOPE) {
         throw brokerError('BROKER_UNSUPPORTED', `the scope of a static topic must be ${STATIC_SCOPE}`)
+      }
       const homes = Array.from(hostedQueues, ([queueId, items]) => [queueId, items.at(-1)?.bname ?? bname] as const)
       return { topic, queueCount: totalQueues, brokerName: bname, homes }
     },
@@ -414,8 +415,9 @@ const messageBindings: readonly Binding[] = [
       { minQueueOffset, maxQueueOffset, subscription, entries },
       { topic = '', queueId = 0, index = 0, count = 0, consumerGroup },
     ) {
-      if (entries.length === 0 && count > 0)
+      if (entries.length === 0 && count > 0) {
         return { ...SUCCESS, remark: `Index ${index} of ${queueId}@${topic} is not exist!` }
+      }
       const isOffline = consumerGroup !== undefined && subscription === undefined
       const unused = { eval: false, bitMap: undefined, extendDataJson: undefined, msg: undefined }
       return withBody(

@@ -105,15 +105,17 @@ export function bind<Request, Result, Header>(
         const failure = errorCode(error)
         if (failure === 'RMQ_ASSERTION') throw error
         if (recover(error, call)) return
-        if (failure === undefined)
+        if (failure === undefined) {
           log.error(
             { error: formatErrorForLog(error), request: protocolRequest.name },
             'a request failed with an unexpected error',
           )
+        }
         call.respond(encodeError?.(toError(error)) ?? errorReply(error))
         // Under overload most sends end here. They never reached the log, so their buffers are free.
-        if (releasesFrame !== undefined && (failure === 'BROKER_BUSY' || failure === 'BROKER_DISK_FULL'))
+        if (releasesFrame !== undefined && (failure === 'BROKER_BUSY' || failure === 'BROKER_DISK_FULL')) {
           call.release?.()
+        }
       }
 
       return route({
@@ -132,11 +134,12 @@ export function bind<Request, Result, Header>(
             } catch (error) {
               return respondWithError(call, error)
             }
-            if (reply instanceof Promise)
+            if (reply instanceof Promise) {
               return void reply.then(
                 (late) => call.respond(late),
                 (error: unknown) => respondWithError(call, error),
               )
+            }
             call.respond(reply)
             if (releasesFrame?.(outcome[1]) === true) call.release?.()
           })

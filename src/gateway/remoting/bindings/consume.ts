@@ -108,8 +108,9 @@ function decodeHeartbeat({
   language = LanguageCode.OTHER,
 }: Omit<RequestFrame, 'code' | 'fields'>): Heartbeat {
   const last = lastHeartbeats.get(connection)
-  if (last?.heartbeat.language === language && last.heartbeat.version === version && last.body.equals(body))
+  if (last?.heartbeat.language === language && last.heartbeat.version === version && last.body.equals(body)) {
     return last.heartbeat
+  }
   const data = HeartbeatData.decode(body)
   const heartbeat: Heartbeat = {
     clientId: data.clientID,

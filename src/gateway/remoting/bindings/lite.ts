@@ -67,8 +67,9 @@ function decodeSync(_header: unknown, { body }: RequestFrame): Sync {
   const changes = body.length === 0 ? [] : LiteSubscriptionCtlRequestBody.decode(body).subscriptionSet
   const [change] = changes
   // Only one change is supported, because RocketMQ's proxy, the only stock sender, sends one at a time.
-  if (change === undefined || changes.length > 1)
+  if (change === undefined || changes.length > 1) {
     throw brokerError('BROKER_ILLEGAL_OPERATION', `subscriptionSet must have one entry, got ${changes.length}`)
+  }
   const { topic, group, clientId, liteTopicSet, offsetOption } = change
   const action = ACTIONS.get(change.action)
   if (action === undefined) throw invalid(`unknown subscription action ${change.action.slice(0, 20)}`)

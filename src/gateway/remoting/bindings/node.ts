@@ -148,8 +148,9 @@ export const nodeBindings: readonly Binding[] = [
     header: EmptyHeader,
     decode: (_header, { body }) => ({ text: body.toString() }),
     encode({ saveError, isReplicated }) {
-      if (saveError !== undefined)
+      if (saveError !== undefined) {
         return { code: ResponseCode.SYSTEM_ERROR, remark: saveError, header: { applied: 'true' } }
+      }
       return isReplicated === true ? withHeader({ replicated: 'true' }) : SUCCESS
     },
   }),
@@ -211,9 +212,11 @@ export const nodeBindings: readonly Binding[] = [
     code: RaftmqCode.OPEN_BACKUP,
     header: OpenBackupRequestHeader,
     decode(header) {
-      for (const [name, value] of Object.entries(header))
-        if (value !== undefined && value < 0)
+      for (const [name, value] of Object.entries(header)) {
+        if (value !== undefined && value < 0) {
           throw brokerError('BROKER_INVALID_PARAMETER', `${name} must be non-negative, got ${value}`)
+        }
+      }
       return header
     },
     encode: (backup) => withHeader({ ...backup }),

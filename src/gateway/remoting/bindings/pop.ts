@@ -66,9 +66,11 @@ function decodeAckBatch(_header: unknown, { body }: RequestFrame): RequestOf<typ
       // The bytes of a Java BitSet.
       const bits = Buffer.from(bitSet, 'base64')
       const queueOffsets: number[] = []
-      for (const [at, byte] of bits.subarray(0, CHECKPOINT_MESSAGES_MAX / 8).entries())
-        for (let bit = 0; byte >> bit !== 0; bit++)
+      for (const [at, byte] of bits.subarray(0, CHECKPOINT_MESSAGES_MAX / 8).entries()) {
+        for (let bit = 0; byte >> bit !== 0; bit++) {
           if (((byte >> bit) & 1) !== 0) queueOffsets.push(start + 8 * at + bit)
+        }
+      }
       checkAckCount((messages += queueOffsets.length))
       return {
         topic: topicOfFlag(flag, topic, group),

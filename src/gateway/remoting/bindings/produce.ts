@@ -144,8 +144,9 @@ export const produceBindings: readonly Binding[] = [
       msgId,
     }) {
       const outcome = TRANSACTION_OUTCOMES.get(commitOrRollback)
-      if (outcome === undefined)
+      if (outcome === undefined) {
         throw brokerError('BROKER_REJECTED', `commitOrRollback must be 0, 8 or 12, got ${commitOrRollback}`)
+      }
       return {
         producerGroup,
         topic,

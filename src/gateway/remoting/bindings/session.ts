@@ -86,8 +86,9 @@ export class ForwardedOrigin extends ForwardedSession implements Origin {
 }
 
 function encodeEvent(event: ClientEvent): Request {
-  if (event.kind === 'rebalance')
+  if (event.kind === 'rebalance') {
     return { code: RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, header: { consumerGroup: event.group } }
+  }
   if (event.kind === 'transactionCheck') {
     const header = {
       topic: SystemTopic.transactionHalf,
@@ -109,8 +110,9 @@ function encodeEvent(event: ClientEvent): Request {
 }
 
 function encodeQuery(query: ClientQuery): Request {
-  if (query.kind === 'offsets')
+  if (query.kind === 'offsets') {
     return { code: RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT, header: { topic: query.topic, group: query.group } }
+  }
   if (query.kind !== 'deliverReply') {
     const code =
       query.kind === 'runningInfo' ? RequestCode.GET_CONSUMER_RUNNING_INFO : RequestCode.CONSUME_MESSAGE_DIRECTLY

@@ -126,8 +126,9 @@ test.each([
     commands.openConsumer({ id: 'consumer', lease: 'lease', definition, starts: [] }),
     commands.take({ consumer: 'consumer', attempt: 1, received: 0, queues }),
     commands.undoTake({ consumer: 'consumer', attempt: 2, received: 0 }),
-  ])
+  ]) {
     table.apply(op, args)
+  }
   table.backlogs.get({ topic, group, queueId: 0 })?.scanned.set('consumer', count)
   const clock = new ManualClock()
   const woken = new Set<string>()

@@ -58,15 +58,17 @@ test('agrees with a map through replacements, deletions, expiry and restarts', (
     if (!isDeleted) model.set(topic, { queueOffset, payload, owner, expires })
     if (queueOffset % 1_000 < 999) continue
 
-    for (const [key, value] of restarted.retained.takeChanges())
+    for (const [key, value] of restarted.retained.takeChanges()) {
       if (value === undefined) disk.delete(key)
       else disk.set(key, structuredClone(value))
+    }
     restarted.retained.load(disk)
     expect(digestRows(restarted.retained.rows())).toBe(digestRows(running.retained.rows()))
     const rows = [...model.values()]
     for (const { retained, usage } of [running, restarted]) {
-      for (const filter of ['#', 'fleet/+/state'])
+      for (const filter of ['#', 'fleet/+/state']) {
         expect(retainedOffsets(retained, filter)).toEqual(rows.map((row) => row.queueOffset))
+      }
       expect([...model.keys()].map((key) => retained.accounts.rowAt(key)?.owner)).toEqual(rows.map((row) => row.owner))
       const payloadAt = (at: number) => String(new MqttRecord(retained.recordAt(at) ?? record).message(1e6)?.payload)
       expect(rows.filter((row) => payloadAt(row.queueOffset) !== row.payload)).toEqual([])

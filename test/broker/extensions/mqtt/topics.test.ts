@@ -39,10 +39,11 @@ test('the tree, the names and the retained messages agree with the specification
       namesOfFilter(filter)?.some((list) => list.every((each) => names.has(each))) ?? true
     expect(filters.filter((filter) => model(filter, topic) && !isListed(filter))).toEqual([])
     // The names ignore only the deepest levels, the rule for `$`, and how many levels precede `#`.
-    if (topic.split('/').length < 5 && !topic.startsWith('$'))
+    if (topic.split('/').length < 5 && !topic.startsWith('$')) {
       expect(filters.filter((filter) => !filter.endsWith('+/#') && isListed(filter) && !model(filter, topic))).toEqual(
         [],
       )
+    }
     live.delete(topic)
     if (queueOffset % 4 > 0) live.set(topic, queueOffset)
     retain(retained, topic, queueOffset, live.has(topic) ? 'x' : '')
@@ -63,8 +64,9 @@ test('matches a prefix if a topic that starts with it can match', () => {
 test('looks up retained messages by level, and pages a filter that selects no level', () => {
   const retained = new RetainedMessages()
   for (let at = 0; at < 5_000; at++) retain(retained, `fleet/device-${at}/state`, at)
-  for (const filter of ['+/device-7/state', 'fleet/device-7/#', '+/+/alarm'])
+  for (const filter of ['+/device-7/state', 'fleet/device-7/#', '+/+/alarm']) {
     expect(retained.find(filter, 0, Infinity).units).toBeLessThan(10)
+  }
   for (const [filter, count] of [
     ['#', 5_000],
     ['+/+/+/+', 0],
@@ -77,7 +79,7 @@ test('looks up retained messages by level, and pages a filter that selects no le
 
 test('counts the work for filters that do not match', () => {
   const tree = new FilterTree<number>()
-  for (let at = 0; at < 4_096; at++)
+  for (let at = 0; at < 4_096; at++) {
     tree.add(
       `${at
         .toString(2)
@@ -85,6 +87,7 @@ test('counts the work for filters that do not match', () => {
         .replace(/./g, (bit) => (bit === '1' ? '+/' : 'a/'))}x`,
       at,
     )
+  }
   const work = { units: 0 }
   expect(tree.match(`${'a/'.repeat(16)}y`, work)).toEqual([])
   expect(work.units).toBeGreaterThan(1_000)

@@ -144,7 +144,7 @@ test('the manifest and the reads of a search grow with the logarithm of the pack
   const store = new MemoryStore(systemClock)
   const { manifest, remote, begin, upload, first, floors, clean } = group(store)
   const session = await begin()
-  for (let at = 0; at < 1_100; at++)
+  for (let at = 0; at < 1_100; at++) {
     await upload(
       session,
       at % 500 === 3
@@ -154,6 +154,7 @@ test('the manifest and the reads of a search grow with the logarithm of the pack
           ]
         : [[0, at]],
     )
+  }
   expect(manifest.roots.map(({ level }) => level)).toEqual([2, 1, 1, ...Array<number>(12).fill(0)])
 
   for (const [queueId, queueOffset] of [

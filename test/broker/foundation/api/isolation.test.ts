@@ -59,8 +59,9 @@ async function setUp(options = {}) {
 
 /** Omits every optional field, and leaves strings and lists empty. */
 function emptiest(description: Description): unknown {
-  if (description.kind === 'struct')
+  if (description.kind === 'struct') {
     return Object.fromEntries(Object.entries(description.fields).map(([name, field]) => [name, emptiest(field)]))
+  }
   if (description.kind === 'literal') return description.choices[0]
   const values: Record<string, unknown> = {
     string: '',
@@ -110,8 +111,9 @@ test('a transaction is checked with, and resumed by, only those who may use its 
     [nobody, undefined],
     [shop, undefined],
     [shop, 'shop'],
-  ] as const)
+  ] as const) {
     expect(await user.call('resumeTransactionCheck', { messageId, topic })).toBe('BROKER_NO_PERMISSION')
+  }
   expect(await bank.call('resumeTransactionCheck', { messageId })).toBe('ok')
 })
 

@@ -14,8 +14,9 @@ import { createHarness, FakeOrigin } from '../../../gateway/remoting/bindings/ha
 
 /** A value with every optional field, in which each string is the name of its field. */
 function sample(description: Description, name = ''): unknown {
-  if (description.kind === 'struct')
+  if (description.kind === 'struct') {
     return Object.fromEntries(Object.entries(description.fields).map(([key, field]) => [key, sample(field, key)]))
+  }
   if (description.kind === 'optional') return sample(description.value, name)
   if (description.kind === 'either') return sample(description.choices[0] ?? { kind: 'unknown' }, name)
   if (description.kind === 'list') return [sample(description.item, name)]
@@ -65,8 +66,9 @@ async function setUp() {
   for (const [username, userType] of [
     ['root', 'Super'],
     ['shop', 'Normal'],
-  ] as const)
+  ] as const) {
     await harness.log.command(userCommands.create({ username, password: 'p', userType, userStatus: 'enable' }, true))
+  }
   const entries = [{ resource: 'Topic:shop*', actions: ['All'], sourceIps: [], decision: 'Allow' } as const]
   await harness.log.command(aclCommands.update('shop', [{ policyType: 'Custom', entries }]))
   const session = sessionOf(new FakeOrigin())
@@ -94,8 +96,9 @@ test('records successes, failures and a limited number of denials', async () => 
 test('a denial that a follower checks again is recorded only when it is final', async () => {
   const { harness, list } = await setUp()
   const requester = { principal: { username: 'shop' }, session: sessionOf(new FakeOrigin()) }
-  for (const isFinal of [false, true])
+  for (const isFinal of [false, true]) {
     harness.authorizer.denial(adminOperations.deleteTopic, requester, () => ({ topic: 'bank' }), isFinal)
+  }
   await harness.turn()
   expect(await list()).toMatchObject([{ outcome: 'denied' }])
 })
@@ -148,8 +151,9 @@ test('a flood displaces only the entries of its own user and kind, in the same w
   const put = (user: string, action: string, pool: AuditRow['pool'] = 'users'): void => {
     const id = String(++count).padStart(9, '0')
     const row = { id, atMs: count, node: 'n0', user, userVerified: true, address: '', action, summary: '', input: '' }
-    for (const one of [table, restored])
+    for (const one of [table, restored]) {
       one.apply('put', [{ ...row, outcome: 'succeeded', error: '', droppedBefore: 0, pool } satisfies AuditRow])
+    }
   }
   put('root', 'updateTopics', 'administrators')
   put('bank', 'updateTopics')

@@ -50,8 +50,9 @@ async function setUp() {
     })
     await log.command(aclCommands.update(username, [{ policyType: 'Custom', entries }]))
   }
-  for (const name of ['orders', 'payments', 'MQTT', SystemTopic.trace])
+  for (const name of ['orders', 'payments', 'MQTT', SystemTopic.trace]) {
     await log.command(topics.commands.create(topicConfig(name, { readQueueNums: 1, writeQueueNums: 1 })))
+  }
   async function call<Name extends OperationName>(user: string, name: Name, request: RequestOf<Name>) {
     const outcome = callAsync(harness.broker, name, contextOf(user), request).then(() => 'ok', errorCode)
     await harness.turn(8)
@@ -196,11 +197,12 @@ describe('the write path', () => {
     await send('shop', '%RETRY%shop', { RETRY_TOPIC: 'orders', ...names('%LMQ%bank,%LMQ%shop') }, exhausted)
     expect(last('%DLQ%shop').fields).toMatchObject({ RETRY_TOPIC: 'orders', INNER_MULTI_DISPATCH: '%LMQ%shop' })
     expect(last('%DLQ%shop').fields).not.toHaveProperty('__RETURNED_BY')
-    for (const origin of ['payments', '%RETRY%shop_payments', '%RETRY%shop+payments'])
+    for (const origin of ['payments', '%RETRY%shop_payments', '%RETRY%shop+payments']) {
       for (const topic of ['%RETRY%shop', '%DLQ%shop']) {
         await send('shop', topic, { RETRY_TOPIC: origin, ...names('%LMQ%bank') }, exhausted)
         expect(last('%DLQ%shop').properties.toString()).not.toMatch(/payments|bank/)
       }
+    }
     await send('reader', '%RETRY%reader', { RETRY_TOPIC: 'payments' }, exhausted)
     expect(last('%DLQ%reader').fields).toMatchObject({ RETRY_TOPIC: 'payments', __RETURNED_BY: '"reader"' })
   })
@@ -239,8 +241,9 @@ describe('a topic that holds the messages of others', () => {
   test('returns a retry only to those who may read its topic, and a dead letter not to those who are denied it', async () => {
     const { call, send, last, reads } = await setUp()
     await send('root', 'payments')
-    for (const delayLevel of [-1, 1])
+    for (const delayLevel of [-1, 1]) {
       await call('root', 'sendBack', { group: 'bank', offset: last('payments').offset, delayLevel })
+    }
     await send('root', '%RETRY%bank', { RETRY_TOPIC: 'payments' })
     expect(await reads('wide', '%DLQ%bank')).toEqual([DENIED])
     for (const user of ['wide', 'anyGroup']) {
@@ -302,8 +305,9 @@ describe('the last enabled super user', () => {
     const { create, call } = await setUp()
     await create('spare', 'Super')
     expect(await call('root', 'updateUser', { username: 'spare', userStatus: 'disable' })).toBe('ok')
-    for (const change of [{ userType: 'normal' }, { userStatus: 'disable' }])
+    for (const change of [{ userType: 'normal' }, { userStatus: 'disable' }]) {
       expect(await call('root', 'updateUser', { username: 'root', ...change })).toBe(DENIED)
+    }
     expect(await call('root', 'deleteUser', { username: 'root' })).toBe(DENIED)
     expect(await call('root', 'updateUser', { username: 'spare', userStatus: 'enable' })).toBe('ok')
     expect(await call('root', 'deleteUser', { username: 'root' })).toBe('ok')

@@ -28,6 +28,7 @@ test.each([
   const before = full(`UNIQ_KEY\u0001A\u0002RETRY_TOPIC\u0001T\u0002__RETURNED_BY\u0001"u"\u0002${start}`, fill)
   const after = setRequiredProperty(before, 'ORIGIN_GROUP', 'g'.repeat(120))
   expect(after.length).toBeLessThanOrEqual(PROPERTIES_BYTES_MAX)
-  for (const name of ['UNIQ_KEY', 'RETRY_TOPIC', '__RETURNED_BY', 'ORIGIN_GROUP', '__PROPERTIES_DROPPED'])
+  for (const name of ['UNIQ_KEY', 'RETRY_TOPIC', '__RETURNED_BY', 'ORIGIN_GROUP', '__PROPERTIES_DROPPED']) {
     expect(findProperty(after, name)).toBeDefined()
+  }
 })

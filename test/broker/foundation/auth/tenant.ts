@@ -95,9 +95,9 @@ export class Tenant {
         options.observe('query', query)
         // The other queries are diagnostics, which `Get` on the group allows. A client drops a reply that it is not
         // waiting for.
-        if (query.kind === 'deliverReply' && query.message.properties?.includes(this.#secret('request')) === true)
+        if (query.kind === 'deliverReply' && query.message.properties?.includes(this.#secret('request')) === true) {
           this.history.push(`reply ${query.message.body.toString()}`)
-        else if (query.kind === 'consumeMessage') this.#received([query.body])
+        } else if (query.kind === 'consumeMessage') this.#received([query.body])
         return Promise.resolve({ status: 0, fields: {}, body: Buffer.alloc(0) })
       },
     }
@@ -182,8 +182,9 @@ export class Tenant {
       case 'temporary':
         return choice < 3 ? this.#send(random, '', false, `JMS_TEMP_${topic}`) : this.browse(`JMS_TEMP_${topic}`)
       case 'lite':
-        if (choice < 2)
+        if (choice < 2) {
           return this.#send(random, `__LITE_TOPIC\u0001key${choice}\u0002`, false, liteOf(this.#options).topic)
+        }
         if (choice < 4) return this.#popLite()
         if (random.next() < 0.7) return this.#settleLite(random)
         return this.#subscribeLite(choice === 4 ? 'add' : 'remove', ['key1'])
@@ -299,8 +300,9 @@ export class Tenant {
     const queueOffset = from ?? (await this.call('getConsumerOffset', queue)) ?? 0
     const result = await this.call('pull', { ...queue, queueOffset, maxCount: 32, filter: ALL })
     this.#pulled.push(...this.#received(result?.slices))
-    if (result !== undefined && from === undefined)
+    if (result !== undefined && from === undefined) {
       await this.call('commitOffset', { ...queue, queueOffset: result.nextQueueOffset })
+    }
   }
 
   /** Returns a message by its offset or, like an ordered consumer, as a copy. */
@@ -324,8 +326,9 @@ export class Tenant {
       const receipt = { start, popTimeMs: result?.popTimeMs ?? 0, ordered }
       // The position of a retry depends on the other tenant if they share the retry topic, so only first deliveries are
       // settled.
-      if (name === topic)
+      if (name === topic) {
         this.#popped.push(...offsets.map((queueOffset) => ({ topic: name, group, queueId, queueOffset, receipt })))
+      }
     }
   }
 
@@ -345,8 +348,9 @@ export class Tenant {
     const result = await this.call('popLite', { ...lite, clientId: CLIENT_ID, maxCount: 32, invisibleMs: 5_000 })
     this.#received(result?.slices)
     const { deliveries = [], popTimeMs = 0 } = result ?? {}
-    for (const { liteTopic, queueOffset } of deliveries)
+    for (const { liteTopic, queueOffset } of deliveries) {
       this.#poppedLite.push({ ...lite, liteTopic, queueOffset, popTimeMs })
+    }
   }
 
   async #settleLite(random: Random): Promise<unknown> {
@@ -364,8 +368,9 @@ export class Tenant {
     const attempt = ++this.#attempt
     const { topic } = this.#options
     const result = await this.call('takeDeliveries', { consumer, topic, attempt, received: attempt - 1, maxCount: 8 })
-    for (const { queueId, queueOffset } of this.#received(result?.messages.map(({ record }) => record)))
+    for (const { queueId, queueOffset } of this.#received(result?.messages.map(({ record }) => record))) {
       this.#taken.push({ topic, queueId, queueOffset, consumer, attempt, outcome: 'accept' })
+    }
   }
 
   async #settleJms(random: Random): Promise<void> {

@@ -138,10 +138,11 @@ class Knowledge {
 
   /** With `original`, only some parts differ from that. */
   generate(random: Random, description: Description, field: string, original?: unknown): unknown {
-    if (description.kind === 'optional')
+    if (description.kind === 'optional') {
       return original === undefined && random.next() < 0.5
         ? undefined
         : this.generate(random, description.value, field, original)
+    }
     if (description.kind === 'struct') {
       const fields = Object.entries(description.fields)
       const old = isObject(original) ? original : undefined
@@ -257,10 +258,12 @@ async function run({ acl, workflows, decisive, omitted, steps }: Case, isAttacke
     if (!isAttacked) return
     trace.push([`${who} ${label}`, value])
     knowledge.learn(value)
-    if (who === 'victim' && isObject(value) && typeof value['properties'] === 'string')
+    if (who === 'victim' && isObject(value) && typeof value['properties'] === 'string') {
       knowledge.learn(Object.fromEntries(parseProperties(value['properties'])))
-    if (isObject(value) && 'messageId' in value && typeof value['queueOffset'] === 'number')
+    }
+    if (isObject(value) && 'messageId' in value && typeof value['queueOffset'] === 'number') {
       knowledge.lastQueueOffset = value['queueOffset']
+    }
     const name = label.replace('request ', '')
     if (isOperationName(name)) knowledge.requests.push({ name, request: value })
     else if (who === 'attacker' && contains(value, SECRET)) leaks.push(value)
@@ -280,8 +283,9 @@ async function run({ acl, workflows, decisive, omitted, steps }: Case, isAttacke
     alter(name, planned) {
       if (!isAltering) return planned
       let request = random.next() < 0.25 ? altered(name, planned) : planned
-      if (isObject(request) && typeof request['properties'] === 'string')
+      if (isObject(request) && typeof request['properties'] === 'string') {
         request = { ...request, properties: request['properties'] + knowledge.properties(random, forgedNames()) }
+      }
       return operations[name].request(request) ? request : planned
     },
   })

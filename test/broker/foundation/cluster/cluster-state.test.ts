@@ -65,8 +65,9 @@ test('changes are copied in bounded pages, also those of one large entry, and co
   expect(copyChanges(a, b)).toEqual([1])
   a.apply(definitionCommands.forget(keys.slice(1)))
   expect(copyChanges(a, b)).toEqual([1_000, 1_000, 499])
-  for (let at = 0; at < 9; at++)
+  for (let at = 0; at < 9; at++) {
     a.apply(definitionCommands.define(`group:g${at}`, { revision: 1, config: 'x'.repeat(300_000) }))
+  }
   expect(copyChanges(a, b)).toEqual([3, 3, 3])
   expect(b.rows()).toEqual(a.rows())
 })
@@ -77,8 +78,9 @@ test('a full copy ends at a position whose rows it has, although they changed me
   const { shared } = a.clusterState
   const start = a.position()
   const call = async <Result>(_name: string, { name }: { readonly name: string }): Promise<Result> => {
-    if (name !== clusterOperations.readMetadataRows.name)
+    if (name !== clusterOperations.readMetadataRows.name) {
       return trusted({ page: a.clusterState.changesSince(start.stamp, '') })
+    }
     a.apply(create('before the page'))
     const page = shared.page(shared.idsAfter(''))
     a.apply(create('after the page'))

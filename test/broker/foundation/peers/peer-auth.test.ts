@@ -143,9 +143,9 @@ test.each([
     const fixture = new Fixture()
     await fixture.network.listen('h', 1, (socket) => {
       const frame = (received: PeerFrame): void => {
-        if (isChallenging && received.kind === PeerFrameKind.hello)
+        if (isChallenging && received.kind === PeerFrameKind.hello) {
           socket.send(PeerFrameKind.challenge, null, [received.payload])
-        else socket.send(kind, response, [received.payload])
+        } else socket.send(kind, response, [received.payload])
       }
       socket.listen({ frame, closed: () => undefined })
     })

@@ -359,8 +359,9 @@ describe('Peers', () => {
     await b.start()
     await settle(clock)
     const codes: unknown[] = []
-    for (let at = 0; at < 5; at++)
+    for (let at = 0; at < 5; at++) {
       a.request('n1', { method: 'hang', meta: at, timeoutMs: 60_000 }, (error) => codes.push(error))
+    }
     expect(codes).toMatchObject([{ code: 'PEER_BUSY' }])
   })
 
@@ -540,8 +541,9 @@ describe('the peer handshake', () => {
       { ...hello, linkKind: 'other' },
       { ...hello, from: 1 },
       { ...hello, peerAddress: 1 },
-    ])
+    ]) {
       expect(readHello(value)).toBeUndefined()
+    }
   })
 })
 
@@ -561,8 +563,9 @@ describe('the peer frame splitter', () => {
       const splitter = new PeerFrameSplitter(1 << 20)
       const seen: unknown[] = []
       for (let at = 0; at < stream.byteLength; at += step) {
-        for (const frame of splitter.push(stream.subarray(at, at + step)))
+        for (const frame of splitter.push(stream.subarray(at, at + step))) {
           seen.push([frame.meta, frame.payload.byteLength])
+        }
       }
       expect(seen).toEqual([
         [{ size: 0 }, 0],

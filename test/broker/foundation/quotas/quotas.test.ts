@@ -27,8 +27,9 @@ function clientAt(remoteHost: string, remotePort = 1): RequestContext & { readon
 
 async function setUp(...quotas: readonly QuotaChange[]) {
   const harness = createHarness({ options: { maxHeldPulls: 100, popInflightMessageThreshold: 10_000 } })
-  for (const topic of ['T', 'U'])
+  for (const topic of ['T', 'U']) {
     harness.topics.apply('create', [topicConfig(topic, { readQueueNums: 2, writeQueueNums: 2 })], { timestampMs: 1 })
+  }
   harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
   const setQuota = (quota: QuotaChange) => harness.sendRequest(RaftmqCode.SET_QUOTA, quota)
   for (const quota of quotas) expect((await setQuota(quota)).code).toBe(ResponseCode.SUCCESS)

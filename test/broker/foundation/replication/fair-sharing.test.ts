@@ -36,8 +36,9 @@ function run({ bytesPerMs, latencyMs }: { bytesPerMs: number; latencyMs: number 
         if (error !== undefined) result.failures++
         else if (clock.monotonicMs() >= warmAtMs) result.latencies.push(clock.monotonicMs() - startMs)
       }
-      for (let left = result.tenant.sends(ms); left > 0; left--)
+      for (let left = result.tenant.sends(ms); left > 0; left--) {
         proposals.records([result.draft], done, 'byMode', undefined, result.tenant.owner)
+      }
     }
     clock.advance(1)
     for (const { entry } of log.entries.slice(doneAtMs.length)) {

@@ -62,8 +62,9 @@ test.each(['topic', 'group'])('a recreated %s does not inherit an offset committ
     kind === 'topic'
       ? [topics.commands.create(topicConfig('T')), topics.commands.delete('T')]
       : [groups.commands.create(subscriptionGroup('CG')), groups.commands.delete('CG', true)]
-  for (const command of [topics.commands.create(topicConfig('T')), groups.commands.create(subscriptionGroup('CG'))])
+  for (const command of [topics.commands.create(topicConfig('T')), groups.commands.create(subscriptionGroup('CG'))]) {
     apply(command)
+  }
   apply(commit)
   expect(offsets.get('T', 'CG', 0)).toBe(9)
   for (const command of [remove, commit, create]) apply(command)

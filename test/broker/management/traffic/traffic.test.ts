@@ -13,8 +13,9 @@ function recording() {
     harness,
     create,
     send: async (count: number) => {
-      for (let at = 0; at < count; at++)
+      for (let at = 0; at < count; at++) {
         await harness.sendRequest(RequestCode.SEND_MESSAGE, sendHeader('T', { queueId: 0 }), 'x')
+      }
     },
     commit: (queueOffset: number) => harness.offsets.move({ topic: 'T', group: 'CG', queueId: 0 }, queueOffset),
     points: async () => (await history.history(['T'], 'CG')).points,

@@ -46,8 +46,9 @@ describe('producer sessions', () => {
 
   test('keep the idle producer of a small owner while a large one adds producers', () => {
     const sessions = new ProducerSessions({ maxProducers: 2, maxSize: 1_000 }, (producerId) => producerId !== 'idle')
-    for (const producerId of ['idle', 'a', 'b', 'c'])
+    for (const producerId of ['idle', 'a', 'b', 'c']) {
       sessions.add({ producerId, sequence: 0, firstPending: 0 }, 1, [0, 0, 0, 1, 0])
+    }
     expect([...sessions.rows.keys()]).toEqual(['idle', 'c'])
   })
 

@@ -64,8 +64,9 @@ async function runOnce<Result>(scenario: Scenario<Result>, all: readonly Failure
     const result = await scenario.run(group)
     scenario.check(group, result)
     const differences = group.differences()
-    if (differences.length > 0)
+    if (differences.length > 0) {
       throw new Error(`the last leader's tables differ from a replay of the log: ${differences.join()}`)
+    }
     return group.steps
   } finally {
     group.close()

@@ -122,8 +122,9 @@ export class Leader implements Proposals {
   /** Becomes a follower: applies committed entries and fails its remaining proposals with an unknown outcome. */
   follow(): void {
     this.catchUp()
-    for (const { done } of this.#proposals.splice(0))
+    for (const { done } of this.#proposals.splice(0)) {
       done(brokerError('BROKER_OUTCOME_UNKNOWN', 'another node is the leader'), [], undefined)
+    }
   }
 
   catchUp(): void {

@@ -49,8 +49,9 @@ export function createGroups() {
         callAsync(harness.broker, operation, NODE, request),
     })
     // Each group has its own copy of the cluster-wide rows, and `setState` changes all of them.
-    for (const name of NAMES)
+    for (const name of NAMES) {
       group.brokerGroups.apply('register', [{ name, generation: 0, members: [], nameServers: [] }])
+    }
     group.queueLocations.homeOf = (topic, queueId) => (topic === 'T' ? homes.get(queueId) : undefined)
     group.cluster.moveMetadata = () => Promise.resolve()
     group.schedule.start()
@@ -59,8 +60,9 @@ export function createGroups() {
     return group
   }
   function setState(name: string, state: BrokerGroupState): void {
-    for (const { brokerGroups } of groups.values())
+    for (const { brokerGroups } of groups.values()) {
       brokerGroups.apply('setState', [name, state, ['active', 'draining']])
+    }
   }
   return { a: add('a'), b: add('b'), c: add('c'), setState }
 }

@@ -42,8 +42,9 @@ describe('a timer message', () => {
     expect(delivered(harness)).toEqual(['U1'])
     const properties = decodeProperties(harness.log.messages('T', 1)[0]?.properties ?? Buffer.alloc(0))
     // The same properties as from a stock broker.
-    for (const kept of ['REAL_TOPIC', 'REAL_QID', 'TIMER_ENQUEUE_MS', 'TIMER_DEQUEUE_MS'])
+    for (const kept of ['REAL_TOPIC', 'REAL_QID', 'TIMER_ENQUEUE_MS', 'TIMER_DEQUEUE_MS']) {
       expect(properties.has(kept)).toBe(true)
+    }
     expect(properties.get('TIMER_OUT_MS')).toBe(String(1_700_000_000_000 + delayMs))
     await wait(harness, 10_000)
     expect(delivered(harness)).toEqual(['U1'])

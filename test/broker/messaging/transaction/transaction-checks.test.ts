@@ -104,8 +104,9 @@ describe('an unresolved half message', () => {
     await wait(fixture, 61_000)
     expect(receivedChecks(fixture)).toHaveLength(2)
     expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(first, COMMIT))).code).toBe(0)
-    for (const half of receivedChecks(fixture))
+    for (const half of receivedChecks(fixture)) {
       await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
+    }
     await wait(fixture, 61_000)
     expect(texts(fixture, 'T', 1)).toEqual(['paid'])
     expect(receivedChecks(fixture)).toHaveLength(2)

@@ -66,8 +66,9 @@ describe('a half message', () => {
 
   test('is an ordinary message if only its sysFlag marks it as transactional', async () => {
     const fixture = createFixture()
-    for (const sysFlag of [4, 12])
+    for (const sysFlag of [4, 12]) {
       await fixture.sendRequest(RequestCode.SEND_MESSAGE, sendHeader('T', { queueId: 1, sysFlag }), 'x')
+    }
     expect(fixture.log.messages('T', 1).map(({ sysFlag }) => sysFlag)).toEqual([0, 0])
   })
 })
@@ -76,8 +77,9 @@ describe('END_TRANSACTION', () => {
   test('delivers a committed message once despite repeated requests', async () => {
     const fixture = createFixture()
     const half = await sendHalf(fixture)
-    for (let i = 0; i < 3; i++)
+    for (let i = 0; i < 3; i++) {
       expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
+    }
     const [message, ...more] = fixture.log.messages('T', 1)
     expect(more).toEqual([])
     expect(message).toMatchObject({ sysFlag: COMMIT, preparedTransactionOffset: half.offset })
@@ -224,8 +226,9 @@ describe('END_TRANSACTION', () => {
 
   test('counts a commit, but not a rollback, in the statistics of the real topic', async () => {
     const fixture = createFixture()
-    for (const state of [COMMIT, ROLLBACK])
+    for (const state of [COMMIT, ROLLBACK]) {
       await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(await sendHalf(fixture), state))
+    }
     expect(Object.fromEntries(fixture.stats.sums('TOPIC_PUT_NUMS'))).toEqual({ [HALF]: 2, T: 1 })
   })
 

@@ -128,8 +128,9 @@ test('a JMS subscription holds only what its selector matches', async () => {
   await first.close()
   const second = connect()
   const sender = await second.sender('topic://Quotes')
-  for (const [at, kind] of ['rare', 'common', 'common', 'rare', 'common'].entries())
+  for (const [at, kind] of ['rare', 'common', 'common', 'rare', 'common'].entries()) {
     await second.transfer(sender, { body: at, application_properties: { kind } })
+  }
   await untilStored('Quotes', 2)
   expect(bodies(await (await subscribe(second)).take(2))).toEqual([0, 3])
 })
@@ -142,8 +143,9 @@ test('a lite group holds only the keys that it has not consumed', async () => {
   const consumer = opened(new LiteConsumer({ namesrv: cluster.namesrv, group: 'chats', topic: 'Chats' }))
   await consumer.run(({ body }) => void received.push(body.toString()))
   await consumer.subscribe('active', { from: 'first' })
-  for (const [at, liteTopic] of ['idle', 'active', 'idle', 'active'].entries())
+  for (const [at, liteTopic] of ['idle', 'active', 'idle', 'active'].entries()) {
     await producer.send({ topic: 'Chats', liteTopic, body: `${liteTopic} ${at}` })
+  }
   await untilStored('Chats', 2)
   await producer.send({ topic: 'Chats', liteTopic: 'idle', body: 'idle 4' })
   await consumer.subscribe('idle', { from: 'first' })

@@ -92,15 +92,17 @@ async function fixture(
   }
   /** Sends `key=body` pairs in order. A key alone deletes it. */
   const put = async (...pairs: string[]): Promise<void> => {
-    for (const [keys = '', body] of pairs.map((pair) => pair.split('=')))
+    for (const [keys = '', body] of pairs.map((pair) => pair.split('='))) {
       await producer.send({ topic, keys: keys.split(' '), ...(body === undefined ? marker : { body }) })
+    }
   }
   /** Sends `count` messages in batches. */
   const putMany = async (count: number, message: (at: number) => { keys: string; body: string }): Promise<void> => {
-    for (let from = 0; from < count; from += 1_000)
+    for (let from = 0; from < count; from += 1_000) {
       await producer.sendBatch(
         Array.from({ length: Math.min(1_000, count - from) }, (_, at) => ({ topic, ...message(from + at) })),
       )
+    }
   }
   /** Resolves when the running nodes of the first group have deleted every segment that they have now. */
   const expireLog = async (): Promise<void> => {
@@ -143,8 +145,9 @@ describe('a compacted topic', () => {
       expect(inGap.messages[0]?.queueOffset).toBe(5)
     }
     const [after] = (await pullAt(leaderOf(cluster).address, 0)).messages
-    for (const field of ['messageId', 'storeTimestampMs', 'bornTimestampMs', 'properties'] as const)
+    for (const field of ['messageId', 'storeTimestampMs', 'bornTimestampMs', 'properties'] as const) {
       expect(after?.[field]).toEqual(before?.[field])
+    }
 
     const messages = new Messages(connection)
     expect((await messages.byKey({ topic, key: 'c' })).map(shown)).toEqual(['6:c=2'])
@@ -207,8 +210,9 @@ describe('a compacted topic', () => {
     const all = ['0:first=1', '5000:hot=4999', '5001:last=1']
     expect((await pullAt(leaderOf(cluster).address, 0, 'rare')).messages.map(shown)).toEqual(['0:first=1'])
     const recent: string[] = []
-    for await (const message of new Messages(connection).range({ topic, fromMs: betweenMs }))
+    for await (const message of new Messages(connection).range({ topic, fromMs: betweenMs })) {
       recent.push(shown(message))
+    }
     expect(recent).toEqual(['5001:last=1'])
     await new Admin(connection).createGroup(`${topic}-idle`)
     const queue = { topic, brokerName: A, queueId: 0 }
@@ -345,8 +349,9 @@ describe('a compacted topic', () => {
       deleteRetentionMs: 0,
     })
     // A measurement can miss sends that are in flight, and the bytes of other topics would hide that.
-    for (const other of await admin.topics())
+    for (const other of await admin.topics()) {
       if (other !== topic && /^(compacted-|Prices)/.test(other)) await admin.deleteTopic(other)
+    }
     onTestFinished(() => admin.updateConfig(A, { maxOwnerSharePercent: '66', maxCompactedBytes: '0' }))
     await putMany(500, (at) => ({ keys: `k${at}`, body: 'x'.repeat(1_000) }))
     const used = await until('the measurement', async () => {
@@ -383,8 +388,9 @@ describe('a compacted topic', () => {
       'a follower',
     )
     await cluster.stop(follower)
-    for (const path of segmentsOf(follower))
+    for (const path of segmentsOf(follower)) {
       writeFileSync(path, readFileSync(path, 'latin1').replaceAll('needle-in', 'NEEDLE-IN'), 'latin1')
+    }
     await cluster.restart(follower)
     await hasAll(follower)
 

@@ -105,8 +105,9 @@ test('retires a group as documented, through leader failures on both sides', asy
   const consumer = opened(new PushConsumer({ namesrv, group: 'CG', from: 'first', maxReconsumeTimes: 0 }))
   consumer.subscribe('T')
   await consumer.run(({ body }) => {
-    if (received.push(body.toString()) > 0 && received.indexOf('poison') === received.length - 1)
+    if (received.push(body.toString()) > 0 && received.indexOf('poison') === received.length - 1) {
       throw new Error('failed')
+    }
   })
   await until('a dead letter', async () => (await run(`${look}`)).out.includes('raftmq dlq resend -g CG'))
   await succeed('dlq resend -g CG')

@@ -340,8 +340,9 @@ test('counts only the unconsumed messages of a purge, and follows a reset and a 
   expect(storage?.deleted).toMatchObject([{ messages: 1 }, { messages: 1 }])
 
   await call('deleteTopic', { topic })
-  for (const budget of ['liteKeys', 'liteCursors', 'liteSubscriptions', 'offsets'])
+  for (const budget of ['liteKeys', 'liteCursors', 'liteSubscriptions', 'offsets']) {
     expect(await rowsOf(budget, topic)).toEqual([])
+  }
   await createParent({}, topic)
   await send(['b.new'])
   await subscribed.sync('add', ['b'])

@@ -111,11 +111,12 @@ describe('logical queues', () => {
       await poll(() => read(name, 3)).toEqual(['3:committed'])
       await send(topic, 'delayed', { DELAY: '1', ...to(name) })
       await send(topic, 'timer', { TIMER_DELAY_MS: '1500', ...to(name) })
-      for (const { address } of cluster.nodes)
+      for (const { address } of cluster.nodes) {
         await poll(async () => (await read(name, 4, address)).map((one) => one.slice(2)).sort()).toEqual([
           'delayed',
           'timer',
         ])
+      }
     },
   )
 
@@ -167,8 +168,9 @@ describe('logical queues', () => {
       [() => define('both', '+message.type=LITE,+cleanup.policy=COMPACTION'), 'cannot be compacted'],
       [() => define(plain, '+lite.topic.expiration=5'), 'applies only to topics with message.type=LITE'],
       [() => define('MQTT', '+message.type=LITE'), 'cannot have message.type=LITE'],
-    ] as const)
+    ] as const) {
       expect((await refused()).remark).toContain(reason)
+    }
     await expect(admin.createStaticTopic(lite, { queueCount: 2 })).rejects.toThrow('a static topic cannot have')
     const wide = ['x', to(...Array.from({ length: 256 }, (_, at) => `%LMQ%${at}`))] as const
     expect(

@@ -32,8 +32,9 @@ test('copies two groups through leader failures, promotes and fails back as docu
   await createTopic(source, 'events-1')
   const sending = Promise.all([source.send('orders', numbered('b', 300)), source.send('orders', numbered('c', 300), B)])
   await Promise.all([killLeader(source.cluster), killLeader(standby.cluster), sending])
-  for (const broker of [A, B])
+  for (const broker of [A, B]) {
     await poll(() => standby.read('orders', broker)).toEqual(await source.read('orders', broker))
+  }
   await source.commit('orders', 'G', 100)
   await poll(() => standby.offsetOf('orders', 'G')).toBe(100)
   await poll(async () => (await standby.run(status)).out).toMatch(
@@ -187,8 +188,9 @@ test('refuses what it cannot copy, and copies a compacted topic with its gaps', 
   await source.succeed(`topic create lasting --broker ${A} --max-age 500h`)
   expect((await create('-t lasting')).error).toContain('cannot keep topic lasting for 500 hours')
   await until('the route', () => source.admin.route('keyed'))
-  for (const body of numbered('v', 20))
+  for (const body of numbered('v', 20)) {
     await source.producer.send({ topic: 'keyed', keys: [body === 'v3' ? 'once' : 'often'], body })
+  }
   await source.succeed('topic compact keyed')
   await poll(async () => (await source.read('keyed', B)).length).toBe(2)
   expect((await create(`-t keyed,spr* --map ${B}=${A}`)).error).toContain('no group copies broker broker-a')
@@ -267,8 +269,9 @@ test('the documented permissions suffice to copy, and a dry run reports that the
     'Cluster:DefaultCluster --actions Get,List',
     'Topic:orders Group:TOOLS_CONSUMER --actions Get,Sub',
     'Topic:SELF_TEST_TOPIC --actions Get',
-  ])
+  ]) {
     expect((await source.run(`acl set reader ${grant}`)).error).toBeUndefined()
+  }
   await source.admin().createTopic({ topic: 'orders', queues: 1 })
   const producer = opened(new Producer({ namesrv: source.namesrv, ...root }))
   await producer.start()

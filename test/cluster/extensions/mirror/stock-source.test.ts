@@ -23,13 +23,16 @@ async function stockSource(settings: Readonly<Record<string, string>> = {}) {
     SystemTopic.timer,
     'RMQ_SYS_TRANS_HALF_TOPIC',
     'RMQ_SYS_TRANS_OP_HALF_TOPIC',
-  ])
+  ]) {
     fake.createTopic(topic, 18)
+  }
   fake.put('orders', 0, 'first')
   fake.put('%RETRY%G', 0, 'retried', 'RETRY_TOPIC\x01orders\x02')
-  for (const topic of ['orders', 'eu_orders'])
-    for (let at = 0; at < 30; at++)
+  for (const topic of ['orders', 'eu_orders']) {
+    for (let at = 0; at < 30; at++) {
       fake.put('SCHEDULE_TOPIC_XXXX', 17, `delayed${at}`, `REAL_TOPIC\x01${topic}\x02REAL_QID\x010\x02`)
+    }
+  }
   const fenced = new Array<string>()
   const refused = new Set<number>()
   const stock = { fake, fenced, refused, delayOffsets: {}, timerReadMs: 0, onFence() {} }
@@ -42,10 +45,12 @@ async function stockSource(settings: Readonly<Record<string, string>> = {}) {
   function updateTopic(call: Call): Reply {
     const topic = text(call, 'topic')
     const attributes = call.fields.get('attributes')
-    if (SYSTEM_TOPICS.includes(topic))
+    if (SYSTEM_TOPICS.includes(topic)) {
       return { code: ResponseCode.INVALID_PARAMETER, remark: `The topic[${topic}] is conflict with system topic.` }
-    if (attributes !== undefined)
+    }
+    if (attributes !== undefined) {
       return { code: ResponseCode.SYSTEM_ERROR, remark: `delete attribute format is wrong: ${attributes}` }
+    }
     queueNums.set(topic, Number(text(call, 'writeQueueNums')))
     stock.fenced.push(topic)
     stock.onFence()

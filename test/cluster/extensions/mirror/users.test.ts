@@ -64,8 +64,9 @@ test('a promotion is blocked if the applications of the source need no credentia
   await createTopic(source, 'orders')
   const { notes } = await destination.run(`mirror create move --from ${source.namesrv} -t orders`)
   expect(notes).toContain('will block the promotion: applications may lack credentials')
-  for (const flag of ['--dry-run', '--yes'])
+  for (const flag of ['--dry-run', '--yes']) {
     expect((await destination.run(`mirror promote move ${flag}`)).error).toContain('--accept credentials')
+  }
   await source.send('orders', ['not fenced'])
   expect((await destination.run('mirror promote move --dry-run --accept credentials')).error).toBeUndefined()
 })

@@ -35,8 +35,9 @@ async function start(options: StartClusterOptions = {}) {
   const log = {
     ...silentLog,
     debug(details: object, message: string) {
-      if (message === 'copied a page of a placement' && 'state' in details)
+      if (message === 'copied a page of a placement' && 'state' in details) {
         hooks.onState?.(`${String(details.state)} page`)
+      }
     },
     info(details: object, message: string) {
       if (message === 'the state of a placement changed' && 'state' in details) hooks.onState?.(String(details.state))
@@ -109,13 +110,14 @@ test('moves MQTT state there and back with its sessions, QoS 2 state, retained m
   await cluster.restart(present(cluster.nodes[nodeOf(cluster, B)], 'a node'))
   const reader = await mqtt.connect({}, 5, address)
   await reader.publish('t', 'end')
-  for (const clientId of ['offline', 'member'])
+  for (const clientId of ['offline', 'member']) {
     expect(await (await mqtt.connect({ clientId, ...PERSISTENT }, 5, address)).receiveUntil('end')).toEqual([
       'once',
       B,
       A,
       B,
     ])
+  }
   await reader.subscribe('state/+', { qos: 1 })
   expect([(await reader.receive()).payload.length, String((await reader.receive()).payload)]).toEqual([2_000_000, 'a'])
 })
@@ -385,8 +387,9 @@ test('keeps the state where it is when a group starts whose name sorts first, un
     for (const call of [
       () => groups.call(broker, 'openLease', lease),
       () => groups.call(broker, 'mqttConnect', connect),
-    ])
+    ]) {
       await expect(call()).rejects.toMatchObject({ code: 'BROKER_NOT_HOLDER' })
+    }
   }
   await expectRefusals(B)
 

@@ -109,8 +109,9 @@ test('a tenant has the same permissions through every group, and cannot move que
   const tenant = groups.admin({ accessKey: 'tenant', secretKey: 'secret' })
   await expect(tenant.call(B, 'activateQueue', {})).rejects.toThrow(/activateQueue/)
   await tenant.createStaticTopic('Own2', { queueCount: 2 })
-  for (const topic of ['%RETRY%readers', 'MQTT', B, 'RMQ_SYS_TRANS_HALF_TOPIC'])
+  for (const topic of ['%RETRY%readers', 'MQTT', B, 'RMQ_SYS_TRANS_HALF_TOPIC']) {
     await expect(groups.call(A, 'updateStaticTopic', { topic })).rejects.toThrow('cannot be static')
+  }
   await groups.converged(A, B)
 })
 

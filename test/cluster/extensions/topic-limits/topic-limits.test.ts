@@ -137,7 +137,7 @@ test('a purge holds for every way of reading, through a restart, a restore and a
     const purged = await groups.call(A, 'purgeTopic', { topic, queueId: 0, queueOffset: 2 })
     expect(purged.unconsumed).toEqual(['ordered', 'plain'].map((group) => ({ group, messages: 2 })))
     const receipt = { start: 0, popTimeMs, ordered: false }
-    for (const queueOffset of [0, 1])
+    for (const queueOffset of [0, 1]) {
       await groups.call(A, 'changeInvisibility', {
         topic,
         group: 'plain',
@@ -146,6 +146,7 @@ test('a purge holds for every way of reading, through a restart, a restore and a
         receipt,
         invisibleMs: 0,
       })
+    }
   })
   // Neither the revival of a checkpoint nor a consumer that returns the message brings it back.
   await until('the checkpoints are gone', async () =>
@@ -165,8 +166,9 @@ test('a purge holds for every way of reading, through a restart, a restore and a
     ['ordered', true],
     ['plain', false],
     ['new', false],
-  ] as const)
+  ] as const) {
     expect((await pop(group, { ordered, invisibleMs: 600_000 })).queues.flatMap(({ offsets }) => offsets)).toEqual([2])
+  }
 
   const check = async (): Promise<void> => {
     expect(await orders.pull(0)).toMatchObject({ outcome: 'offsetMoved', nextQueueOffset: 2, slices: [] })
@@ -226,8 +228,9 @@ test('age and size discard the oldest messages, and count the unconsumed ones', 
   const groups = await SeparateGroups.start(A)
   const aged = await Topic.create(groups, 'Aged')
   const sized = await Topic.create(groups, 'Sized', {}, 2)
-  for (let n = 0; n < 10; n++)
+  for (let n = 0; n < 10; n++) {
     await Promise.all([aged.send(`m${n}`), sized.send(`m${n}`, { queueId: n < 6 ? n % 2 : 0 })])
+  }
   await Promise.all([aged.commit('slow', 3), aged.commit('fast', 10), sized.commit('slow', 1)])
   const recordBytes = (await sized.storage()).bytes / 10
   await Topic.create(groups, 'Sized', { maxBytes: 11 * recordBytes }, 2)

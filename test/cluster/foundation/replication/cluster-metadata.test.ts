@@ -265,8 +265,9 @@ describe('move-metadata', () => {
     load.isRunning = false
     await writes
     await until('both groups', async () => (await admin.describeCluster())?.groups.every(({ isCurrent }) => isCurrent))
-    for (const broker of [A, B])
+    for (const broker of [A, B]) {
       expect((await admin.quotas({ broker })).map(({ name }) => name)).toEqual(expect.arrayContaining(acknowledged))
+    }
   })
 
   test('--force takes the newest copy, and the old metadata group steps aside when it returns', async () => {

@@ -210,8 +210,9 @@ async function readAt({ address }: Node): Promise<{ readonly consumed: number; r
         { code: RequestCode.PULL_MESSAGE, header: { ...header, ...subVersion } },
         5_000,
       )
-      if (response.code === ResponseCode.SUCCESS)
+      if (response.code === ResponseCode.SUCCESS) {
         read.push(...decodeRecords(response.body).map(({ body }) => String(body)))
+      }
     }
     return { consumed, bodies: read.sort() }
   })

@@ -302,8 +302,9 @@ test('a heartbeat that is refused for its retry topics creates no group either',
       () => true,
       () => false,
     );
-  )
+  ) {
     at++
+  }
   const topics = await keys('topics')
   const consumers = Array.from({ length: 40 }, (_, at) => ({
     groupName: `many-${at}`,

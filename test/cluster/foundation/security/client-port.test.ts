@@ -87,8 +87,9 @@ test('long-polling pulls do not count against the in-flight limit', async () => 
       (await client.invoke(address, pull(4), 30_000)).code === ResponseCode.PULL_NOT_FOUND
     await until('the topic exists', topicExists)
     const responses: unknown[] = []
-    for (let at = 0; at < 40; at++)
+    for (let at = 0; at < 40; at++) {
       client.invokeCallback(address, pull(6), 60_000, (...response) => responses.push(response))
+    }
     expect((await client.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }, 30_000)).code).toBe(0)
     expect(responses).toEqual([])
   })

@@ -57,8 +57,9 @@ function impostor(cluster: Cluster, header: HeaderRecord, stateVersion: number) 
 
 test('without access control, name server administration needs no credentials', async () => {
   const { run } = await start()
-  for (const line of ['config kv set n k v', 'config set --name-servers orderMessageEnable=true'])
+  for (const line of ['config kv set n k v', 'config set --name-servers orderMessageEnable=true']) {
     expect((await run(line)).error).toBeUndefined()
+  }
 })
 
 test('with access control, the name server has the brokers verify administrators', async () => {

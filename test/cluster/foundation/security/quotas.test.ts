@@ -106,8 +106,9 @@ describe('with three nodes', () => {
     const [first, second, third] = cluster.nodes.map(({ address }) => address)
     await until('a node serves the message', async () => decodeRecords((await pull(first ?? '')).body).length > 0)
     // Each of these waits for a second, which gives the report time to reach the node that has not served the group.
-    for (const address of [first, first, second, third])
+    for (const address of [first, first, second, third]) {
       expect((await pull(address ?? '')).code).toBe(ResponseCode.SYSTEM_BUSY)
+    }
   })
 
   test('sends that wait for a quota survive a leader kill, and the next leader enforces it', async () => {

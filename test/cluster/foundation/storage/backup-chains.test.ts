@@ -414,8 +414,9 @@ test(
       ['create', file, '-n', namesrv],
       ['restore', file, '--dry-run'],
       ['verify', store],
-    ])
+    ]) {
       expect(await raftmq(['backup', ...args])).toMatchObject({ error: undefined, notes: dependency })
+    }
     const node = { brokerName: 'broker-a', storePathRootDir: temporaryDirectory() }
     expect(await restore(store, node, '--dry-run')).toMatchObject({ notes: dependency })
 
@@ -478,8 +479,9 @@ test('two groups that are restored from encrypted backups to one time form a clu
     vi.unstubAllEnvs()
     await s3?.stop()
   })
-  for (const [name, value] of Object.entries({ ...s3?.env, RAFTMQ_BACKUP_PASSPHRASE: 'correct horse' }))
+  for (const [name, value] of Object.entries({ ...s3?.env, RAFTMQ_BACKUP_PASSPHRASE: 'correct horse' })) {
     vi.stubEnv(name, value)
+  }
   const store = s3?.url('cluster') ?? temporaryDirectory()
   const { admin, send, backUp } = await source({ brokers: 2 })
   await vi.waitFor(async () => expect(await admin.topicStats('T')).toHaveLength(2), PATIENT)

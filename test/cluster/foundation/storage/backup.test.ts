@@ -270,8 +270,9 @@ test('refuses a damaged backup and overwrites nothing', async () => {
   const used = join(dir, 'used')
   mkdirSync(used)
   writeFileSync(join(used, 'file'), 'mine')
-  for (const key of ['storePathRootDir', 'storePathCommitLog'])
+  for (const key of ['storePathRootDir', 'storePathCommitLog']) {
     expect((await restore(path, { ...node, [key]: used })).error).toMatch('is not empty')
+  }
   expect(readdirSync(used)).toEqual(['file'])
 
   expect((await restore(path, node)).error).toBeUndefined()
@@ -295,8 +296,9 @@ test('restores an encrypted backup only with its passphrase, and only if it is u
   const bytes = readFileSync(path)
   expect([bytes, readFileSync(plain)].map((file) => file.includes('confidential'))).toEqual([false, true])
 
-  for (const file of [{ path }, { path, passphrase: 'wrong' }, { path: plain, passphrase }])
+  for (const file of [{ path }, { path, passphrase: 'wrong' }, { path: plain, passphrase }]) {
     await expect(verifyBackup(file)).rejects.toMatchObject({ code: 'BACKUP_PASSPHRASE' })
+  }
   const head = bytes.subarray(0, HEAD_BYTES)
   const chunk = (number: number): Buffer => bytes.subarray(HEAD_BYTES + number * SEALED_BYTES).subarray(0, SEALED_BYTES)
   const node = { brokerName: 'broker-a', storePathRootDir: join(dir, 'store') }

@@ -70,8 +70,9 @@ async function startCorrupt(corrupt: (segment: Buffer) => void): Promise<Growing
   await until('the node is ready', () => before.status.isReady)
   const producer = new Producer({ namesrv, group: 'test-producers' })
   await producer.start()
-  for (let at = 0; at < MESSAGES; at++)
+  for (let at = 0; at < MESSAGES; at++) {
     await producer.send({ topic: 'traffic', body: `${at} of many ${'x'.repeat(1_000)}` })
+  }
   await producer.close()
   await before.close()
   const segment = join(dir, 'n0', 'commitlog', '0'.repeat(20))

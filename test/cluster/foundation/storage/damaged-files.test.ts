@@ -260,8 +260,9 @@ test.each([
           async () => {
             if (victim.status?.isReady !== true) return false
             problem = await checkServing(client, cluster, victim, expected).catch(errorMessage)
-            if (problem !== undefined && isHelpful(problem) && damaged.some((name) => name.endsWith('.keys')))
+            if (problem !== undefined && isHelpful(problem) && damaged.some((name) => name.endsWith('.keys'))) {
               problem = undefined
+            }
             return problem === undefined
           },
           TIMEOUT_MS,

@@ -141,8 +141,9 @@ test('the keys of a compacted topic survive a repeatedly full disk, of which the
     // Two thirds of a quarter of the disk.
     expect(keys).toBeGreaterThan(40)
     expect(keys).toBeLessThan(60)
-    for (let i = 0; i < 280; i++)
+    for (let i = 0; i < 280; i++) {
       await until('a message is stored', () => send(client, address, { topic: 'demo' }).catch(() => false))
+    }
     expect(
       Number((await request(RequestCode.GET_MIN_OFFSET, { topic: 'demo', queueId: 0 })).fields.get('offset')),
     ).toBeGreaterThan(0)

@@ -120,8 +120,9 @@ test('paces the redelivery of popped messages with many properties', async () =>
   const harness = withTopic(1)
   const groups = ['A', 'B', 'C']
   for (const group of groups) harness.groups.apply('create', [subscriptionGroup(group)], { timestampMs: 1 })
-  for (let n = 0; n < 8; n++)
+  for (let n = 0; n < 8; n++) {
     await harness.sendRequest(RequestCode.SEND_MESSAGE, sendHeader('T', { properties: MANY_PROPERTIES }), 'x')
+  }
   const pop = { topic: 'T', queueId: 0, maxMsgNums: 8, initMode: 0, pollTime: 0, bornTime: 0, invisibleTime: 5_000 }
   for (const consumerGroup of groups) await harness.sendRequest(RequestCode.POP_MESSAGE, { ...pop, consumerGroup })
   const redelivered = (): number => groups.flatMap((group) => harness.log.messages(`%RETRY%${group}_T`, 0)).length

@@ -147,11 +147,13 @@ async function faultOf(fixture: Fixture, code: number, fields: Record<string, st
   const [reply] = replies
   const unexpected = fixture.errors.splice(0)
   if (unexpected.length > 0) return unexpected.join('\n').slice(0, 400)
-  if (fixture.log.encodingError !== undefined)
+  if (fixture.log.encodingError !== undefined) {
     return `the record cannot be encoded: ${fixture.log.encodingError.message}`
+  }
   const isRejected = reply !== undefined && reply.code !== 0 && (reply.header === undefined || reply.code === 1)
-  if (isRejected && stateOf(fixture) !== before)
+  if (isRejected && stateOf(fixture) !== before) {
     return `state changed although the request was rejected (${reply.code})`
+  }
   return undefined
 }
 

@@ -100,8 +100,9 @@ export class MemoryStore {
 
   pull(request: PullRequest): PullResult | Promise<PullResult> {
     const first = this.#log.queues.get(`${request.topic}@${request.queueId}`)?.[request.queueOffset]
-    if (first !== undefined && this.corruptOffsets.has(decodeRecord(first, 0).offset))
+    if (first !== undefined && this.corruptOffsets.has(decodeRecord(first, 0).offset)) {
       return Promise.reject(this.#corruptionError())
+    }
     const wait = this.#beforeRead()
     if (wait !== undefined) return wait.then(() => this.#pull(request))
     const result = this.#pull(request)
@@ -128,8 +129,9 @@ export class MemoryStore {
     const all = this.#log.all().filter((record) => {
       const message = decodeRecord(record, 0)
       if (message.offset < (query.fromOffset ?? 0) || query.accept?.(record) === false) return false
-      if (query.isTag === true)
+      if (query.isTag === true) {
         return message.topic === query.topic && findProperty(message.properties, 'TAGS') === query.key
+      }
       const keys = findProperty(message.properties, 'KEYS')?.split(' ') ?? []
       return (
         message.topic === query.topic && [...keys, findProperty(message.properties, 'UNIQ_KEY')].includes(query.key)

@@ -458,8 +458,9 @@ describe('a consumer that is paused while another member starts on the re-create
     const { harness: before, paused } = await takenOver(2)
     await before.turn(5)
     const harness = await withMessages(5)
-    for (const [name, table] of before.log.tables)
+    for (const [name, table] of before.log.tables) {
       harness.log.tables.get(name)?.load(structuredClone([...table.rows()]))
+    }
     const commit = { topic: 'T', group: 'CG', queueId: 0, queueOffset: 3 }
     expect(harness.positions.isStaleCommit(commit, new ForwardedSession('10.0.0.7', 1))).toBe(true)
     await commitAs(harness, paused, 3)
@@ -490,8 +491,9 @@ describe('a consumer that is paused while another member starts on the re-create
 
   test('does not disturb new connections at the offset of the group or beyond the old end', async () => {
     const { harness } = await takenOver()
-    for (const queueOffset of [1, 4])
+    for (const queueOffset of [1, 4]) {
       expect((await pull(harness, new FakeOrigin('10.0.0.9', queueOffset), queueOffset)).code).toBe(0)
+    }
   })
 })
 

@@ -46,8 +46,9 @@ test('a pop limits the response size across queues, because clients reject frame
   const harness = withTopic(4)
   harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
   const sizes = [1_500_000, 1_500_000, 1_500_000, 4_194_304]
-  for (const [queueId, size] of sizes.entries())
+  for (const [queueId, size] of sizes.entries()) {
     await harness.sendRequest(10, sendHeader('T', { queueId }), Buffer.alloc(size))
+  }
   const large: number[][] = []
   const popped: number[] = []
   for (let pops = 0; pops < 4; pops++) {

@@ -115,8 +115,9 @@ describe('a send', () => {
   test('with queue -1 goes to one of the topic’s queues', async () => {
     const harness = withTopic()
     const seen = new Set<unknown>()
-    for (let i = 0; i < 64; i++)
+    for (let i = 0; i < 64; i++) {
       seen.add((await harness.sendRequest(10, sendHeader('T', { queueId: -1 }), 'x')).fields['queueId'])
+    }
     expect(seen).toEqual(new Set([0, 1, 2, 3]))
   })
 
@@ -243,11 +244,13 @@ describe('a send', () => {
       const header = { a: 'PG', b: 'T', c: 'TBW102', d: 4, e: 0, f: 0, g: 5, h: 0, m: true }
       return (await harness.sendRequest(320, header, encodeBatch(members))).code
     }
-    for (const text of ['DELAY=3', 'TAGS=t;TIMER_DELAY_MS=9000;', 'TRAN_MSG=true;', 'INNER_NUM=2;'])
+    for (const text of ['DELAY=3', 'TAGS=t;TIMER_DELAY_MS=9000;', 'TRAN_MSG=true;', 'INNER_NUM=2;']) {
       expect([text, await send(text)]).toEqual([text, 13])
+    }
     expect(harness.log.messages('T', 0)).toEqual([])
-    for (const text of ['POP_CK=forged;TAGS=t;', 'DELAY=0;', 'TRAN_MSG=true;__transactionId__=ended;'])
+    for (const text of ['POP_CK=forged;TAGS=t;', 'DELAY=0;', 'TRAN_MSG=true;__transactionId__=ended;']) {
       expect([text, await send(text)]).toEqual([text, 0])
+    }
     expect(harness.log.messages('T', 0)[1]?.properties.toString()).toBe('TAGS\u0001t\u0002')
   })
 

@@ -122,8 +122,9 @@ export const consumers: readonly Row[] = [
       const polled = new Set<string>()
       const poll = async (least: number): Promise<void> => {
         for (let tries = 0; tries < 120 && polled.size < least; tries++) {
-          for (const body of bodiesOf(await one.call<Received[]>('poll', { id: 'lite', waitMs: 1_000 })))
+          for (const body of bodiesOf(await one.call<Received[]>('poll', { id: 'lite', waitMs: 1_000 }))) {
             polled.add(body)
+          }
         }
         assert.equal(polled.size, least)
       }

@@ -45,9 +45,9 @@ function bundle(tarball, lockFile, digest, cpu) {
   const manifest = JSON.parse(fs.readFileSync(join(directory, 'package.json'), 'utf8'))
   const archive = join(cache, `raftmq-${manifest.version}-${digest}-${cpu}.tar.gz`)
   if (fs.existsSync(archive)) return archive
-  if (lockFile === undefined)
+  if (lockFile === undefined) {
     fs.writeFileSync(join(directory, 'package.json'), JSON.stringify({ ...manifest, devDependencies: {} }))
-  else fs.copyFileSync(lockFile, join(directory, 'package-lock.json'))
+  } else fs.copyFileSync(lockFile, join(directory, 'package-lock.json'))
   const flags = ['--omit=dev', '--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund']
   const platform = ['--os=linux', '--libc=glibc', `--cpu=${cpu}`]
   run(directory, 'npm', lockFile === undefined ? 'install' : 'ci', ...flags, ...platform)
