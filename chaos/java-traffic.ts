@@ -45,10 +45,9 @@ export class JavaTraffic implements Traffic {
       properties: { 'rocketmq.client.logUseSlf4j': 'false' },
     })
     this.#child = child
-    child.stderr?.on(
-      'data',
-      (chunk: Buffer) => (this.#stderr = (this.#stderr + chunk.toString()).slice(-STDERR_TAIL_CHARS)),
-    )
+    child.stderr?.on('data', (chunk: Buffer) => {
+      this.#stderr = (this.#stderr + chunk.toString()).slice(-STDERR_TAIL_CHARS)
+    })
     child.stdin?.on('error', () => {})
     linesOf(child, (line) => {
       const event = parseJavaEvent(line, topic)

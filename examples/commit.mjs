@@ -14,7 +14,9 @@ let saved = 0
 let sum = 0
 let isDiskFull = true
 let finish
-const finished = new Promise((resolve) => (finish = resolve))
+const finished = new Promise((resolve) => {
+  finish = resolve
+})
 const options = { namesrv, group: 'example-ledger', from: 'first', ordered: true, autoCommit: false }
 const consumer = new PushConsumer({ ...options, retryPauseMs: 10 }).subscribe(topic)
 await consumer.run((message, context) => {

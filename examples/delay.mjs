@@ -16,7 +16,9 @@ await producer.recall({ topic, recallHandle })
 const consumer = new PushConsumer({ namesrv, group: 'example-readers', from: 'first' }).subscribe(topic)
 let count = 0
 let finish
-const finished = new Promise((resolve) => (finish = resolve))
+const finished = new Promise((resolve) => {
+  finish = resolve
+})
 await consumer.run((message) => {
   console.log(`delivered: ${message.body.toString()}`)
   if (++count === 2) finish()

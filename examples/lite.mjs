@@ -23,7 +23,9 @@ await producer.close()
 
 let handled = 0
 let finish
-const finished = new Promise((resolve) => (finish = resolve))
+const finished = new Promise((resolve) => {
+  finish = resolve
+})
 const consumer = new LiteConsumer({ namesrv, group, topic, pollMs: 500 })
 await consumer.run(({ liteTopic, body }, { deliveries }) => {
   if (liteTopic === 'order-1' && body.toString() === 'paid' && deliveries === 0) throw new Error('the bank is busy')

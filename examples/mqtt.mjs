@@ -14,7 +14,9 @@ const producer = new Producer({ namesrv, group: 'example-control' })
 await producer.start()
 const consumer = new PushConsumer({ namesrv, group: 'example-control', from: 'first' })
 let finish
-const handled = new Promise((resolve) => (finish = resolve))
+const handled = new Promise((resolve) => {
+  finish = resolve
+})
 // The tag is the first level of the MQTT topic.
 await consumer.subscribe('MQTT', 'sensors').run(async ({ body, properties }) => {
   console.log(`consumed: ${properties.get('MQTT_TOPIC')} ${body.toString()}`)

@@ -15,7 +15,9 @@ for (const step of ['opened', 'filled', 'emptied']) {
 const consumer = new PushConsumer({ namesrv, group: 'example-audit', from: 'first', ordered: true }).subscribe(topic)
 let count = 0
 let finish
-const finished = new Promise((resolve) => (finish = resolve))
+const finished = new Promise((resolve) => {
+  finish = resolve
+})
 await consumer.run((message) => {
   console.log(`${message.keys[0]}: ${message.body.toString()}`)
   if (++count === 6) finish()

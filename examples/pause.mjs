@@ -14,7 +14,9 @@ for (const body of ['1', '2', '3']) await producer.send({ topic, body })
 let isAvailable = false
 let saved = 0
 let finish
-const finished = new Promise((resolve) => (finish = resolve))
+const finished = new Promise((resolve) => {
+  finish = resolve
+})
 const consumer = new PushConsumer({ namesrv, group: 'example-stock', from: 'first' }).subscribe(topic)
 await consumer.run((message, context) => {
   if (!isAvailable) {

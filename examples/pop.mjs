@@ -12,7 +12,9 @@ for (const body of ['sweep', 'mop', 'dust']) await producer.send({ topic, body }
 
 let done = 0
 let finish
-const finished = new Promise((resolve) => (finish = resolve))
+const finished = new Promise((resolve) => {
+  finish = resolve
+})
 const workers = [1, 2].map(() => new PopConsumer({ namesrv, group: 'example-workers', from: 'first', pollMs: 500 }))
 for (const worker of workers) {
   worker.subscribe(topic)

@@ -20,7 +20,9 @@ await producer.close()
 
 let handled = 0
 let finish
-const finished = new Promise((resolve) => (finish = resolve))
+const finished = new Promise((resolve) => {
+  finish = resolve
+})
 const consumer = new PopConsumer({ namesrv, group: 'example-support', from: 'first', concurrency: 1, pollMs: 500 })
 await consumer.subscribe(topic).run((message) => {
   console.log(`priority ${message.priority}: ${message.body.toString()}`)

@@ -14,7 +14,9 @@ await producer.send({ topic, body: 'invoice 7' })
 let hasPaper = false
 const consumer = new PushConsumer({ namesrv, group, from: 'first', maxReconsumeTimes: 1 }).subscribe(topic)
 let finish
-const printed = new Promise((resolve) => (finish = resolve))
+const printed = new Promise((resolve) => {
+  finish = resolve
+})
 await consumer.run((message, context) => {
   if (hasPaper) return finish(message.body.toString())
   console.log(`no paper, after ${context.deliveries} deliveries`)

@@ -19,7 +19,9 @@ const consumer = new PushConsumer({ ...options, concurrency: 2, closeTimeoutMs: 
 const packed = new Set()
 let started = 0
 let stop
-const stopped = new Promise((resolve) => (stop = resolve))
+const stopped = new Promise((resolve) => {
+  stop = resolve
+})
 await consumer.run(async (message) => {
   started += 1
   if (started === 5) stop()

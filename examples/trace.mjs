@@ -12,7 +12,9 @@ const { messageId } = await producer.send({ topic, body: 'parcel 7', keys: 'parc
 
 const consumer = new PushConsumer({ namesrv, group: 'example-couriers', from: 'first', trace: true }).subscribe(topic)
 let finish
-const finished = new Promise((resolve) => (finish = resolve))
+const finished = new Promise((resolve) => {
+  finish = resolve
+})
 await consumer.run(() => finish())
 await finished
 await consumer.close()

@@ -23,7 +23,9 @@ await producer.send({ topic, body: 'order-2' }, () => 'rollback')
 
 const consumer = new PushConsumer({ namesrv, group: 'example-shipping', from: 'first' }).subscribe(topic)
 let finish
-const finished = new Promise((resolve) => (finish = resolve))
+const finished = new Promise((resolve) => {
+  finish = resolve
+})
 await consumer.run((message) => {
   console.log(`paid: ${message.body.toString()}`)
   finish()

@@ -17,7 +17,9 @@ await producer.send(payments.message({ amount: 12.5, currency: 'CHF' }, { keys: 
 
 const consumer = new PushConsumer({ namesrv, group: 'example-books', from: 'first' }).subscribe(payments.name)
 let finish
-const finished = new Promise((resolve) => (finish = resolve))
+const finished = new Promise((resolve) => {
+  finish = resolve
+})
 await consumer.run(
   payments.handler(({ amount, currency }) => {
     console.log(`booked: ${amount} ${currency}`)

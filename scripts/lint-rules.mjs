@@ -56,9 +56,21 @@ const oneVariable = {
   }),
 }
 
+/** An assignment whose value is used, as in `slice(from, (from = at + 1))`. `??=` stays: it means "get or create". */
+const assignmentAsStatement = {
+  create: (context) => ({
+    "AssignmentExpression[operator!='??=']"(node) {
+      const { parent } = node
+      if (parent.type === 'ExpressionStatement' || (parent.type === 'ForStatement' && parent.test !== node)) return
+      context.report({ node, message: 'Assign in a statement of its own.' })
+    },
+  }),
+}
+
 export default {
   meta: { name: 'raftmq' },
   rules: {
+    'assignment-as-statement': assignmentAsStatement,
     'comment-width': commentWidth,
     'one-variable': oneVariable,
     'portable-paths': forbid(

@@ -59,7 +59,9 @@ export class RawMqttClient {
       if (this.socket.closed) {
         throw new Error(`closed while waiting for ${cmd}; unread: ${JSON.stringify(this.#packets).slice(0, 500)}`)
       }
-      await new Promise<void>((resolve) => (this.#wake = resolve))
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve
+      })
     }
   }
 

@@ -44,7 +44,9 @@ export function spawnRaftmq(args: readonly string[], env: Readonly<Record<string
 
 function followStderr(child: ChildProcess): () => string {
   let text = ''
-  child.stderr?.on('data', (chunk: Buffer) => (text = (text + chunk.toString()).slice(-STDERR_CHARS)))
+  child.stderr?.on('data', (chunk: Buffer) => {
+    text = (text + chunk.toString()).slice(-STDERR_CHARS)
+  })
   return () => text
 }
 

@@ -46,7 +46,9 @@ export async function runLoad(run: LoadRun): Promise<ReadonlyMap<string, LoadRes
   const watch = (): NodeJS.Timeout => setTimeout(() => child.kill('SIGKILL'), HANG_TIMEOUT_MS + longestMs).unref()
   let timer = watch()
   let stderr = ''
-  child.stderr?.on('data', (chunk: Buffer) => (stderr = (stderr + chunk.toString()).slice(-STDERR_TAIL_CHARS)))
+  child.stderr?.on('data', (chunk: Buffer) => {
+    stderr = (stderr + chunk.toString()).slice(-STDERR_TAIL_CHARS)
+  })
   if (child.stdout === null) throw new Error('the load generator has no stdout')
   createInterface({ input: child.stdout }).on('line', (text) => {
     clearTimeout(timer)

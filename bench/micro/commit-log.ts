@@ -51,7 +51,10 @@ export async function benchAppend(bench: AppendCase): Promise<CommitLogResult> {
       flight.waiting--
       wake?.()
     })
-    while (flight.waiting >= bench.ahead) await new Promise<void>((resolve) => (wake = resolve))
+    while (flight.waiting >= bench.ahead)
+      await new Promise<void>((resolve) => {
+        wake = resolve
+      })
   }
   await log.stable()
   const elapsedMs = systemClock.monotonicMs() - startMs

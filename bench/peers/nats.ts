@@ -75,7 +75,9 @@ export async function startNats(
     ]
     writeFileSync(file, `${lines.join('\n')}\n`)
     const child = children.start(server, ['-c', file], { stdio: ['ignore', 'ignore', 'pipe'] })
-    child.stderr?.on('data', (chunk: Buffer) => (output = (output + chunk.toString()).slice(-OUTPUT_TAIL_CHARS)))
+    child.stderr?.on('data', (chunk: Buffer) => {
+      output = (output + chunk.toString()).slice(-OUTPUT_TAIL_CHARS)
+    })
     return child
   })
   const close = async (): Promise<void> => {

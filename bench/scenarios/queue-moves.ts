@@ -63,7 +63,9 @@ async function measure({ isQuick, rounds }: Bench, connection: AdminConnection, 
     for (let round = 0; round < rounds; round++) {
       let isMoving = true
       let longestMs = 0
-      const moved = move(TOPIC, 1, (home = home === A ? B : A)).finally(() => (isMoving = false))
+      const moved = move(TOPIC, 1, (home = home === A ? B : A)).finally(() => {
+        isMoving = false
+      })
       // oxlint-disable-next-line no-unmodified-loop-condition -- the move ends it
       while (isMoving) {
         const startMs = clock.monotonicMs()

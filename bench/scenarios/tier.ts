@@ -139,7 +139,9 @@ async function measure(
       const replays = (async () => {
         while (state.isSending) await replay()
       })()
-      const { p99 } = await send().finally(() => (state.isSending = false))
+      const { p99 } = await send().finally(() => {
+        state.isSending = false
+      })
       await replays
       samples.add(`${name}: send p99 during a replay`, 'ms', p99)
     }

@@ -21,7 +21,9 @@ let lastId = 0
 
 /** mqtt-packet reports an invalid packet by an event without a listener, which throws. */
 const encode = (packet: Packet): Buffer => mqttPacket.generate(packet, { protocolVersion: 5 })
-const nextId = (): number => (lastId = (lastId % 65_000) + 1)
+const nextId = (): number => {
+  lastId = (lastId % 65_000) + 1
+}
 
 /** The position after the variable byte integer at `at`, and its value. */
 function varint(bytes: Buffer, at: number): [end: number, value: number] {

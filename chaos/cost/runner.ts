@@ -85,7 +85,9 @@ export class Runner {
       let outcome: string | undefined
       const running = run()
         .catch(errorMessage)
-        .then((text) => (outcome = text))
+        .then((text) => {
+          outcome = text
+        })
       if (role === 'maintain') await running
       // A slow disk must not make the next step overtake a send.
       if (role === 'store') await Promise.race([running, delay(SEND_TIMEOUT_MS)])

@@ -143,7 +143,9 @@ class UpgradeRun {
   async #cli(release: Release, args: readonly string[], site = this.#primary): Promise<string> {
     this.#note(`the CLI of ${release.name} runs ${args.slice(0, 2).join(' ')}`)
     let output = ''
-    await repeat('the command succeeds', async () => (output = await runCli(release, this.#deps.sites, site, args)))
+    await repeat('the command succeeds', async () => {
+      output = await runCli(release, this.#deps.sites, site, args)
+    })
     return output
   }
 

@@ -35,7 +35,9 @@ await tracer.startActiveSpan('order', async (span) => {
 // Handlers run in the message's span, so spans started there become its children.
 const consumer = new PushConsumer({ namesrv, group: 'example-bakery', from: 'first' }).subscribe(topic)
 let finish
-const finished = new Promise((resolve) => (finish = resolve))
+const finished = new Promise((resolve) => {
+  finish = resolve
+})
 await consumer.run(() => {
   tracer.startActiveSpan('bake', (span) => span.end())
   finish()

@@ -31,15 +31,38 @@ interface LastingFault {
 const OUTSIDE = [CLIENT_HOST, ...NAMESRV_HOSTS]
 
 const faults: readonly LastingFault[] = [
-  { name: 'hung fsync', cause: 'disk-slow', forwards: true, inject: ({ disk }) => (disk.faults.hangs = 'syncs') },
-  { name: 'hung disk', cause: 'disk-slow', forwards: true, inject: ({ disk }) => (disk.faults.hangs = 'everything') },
+  {
+    name: 'hung fsync',
+    cause: 'disk-slow',
+    forwards: true,
+    inject: ({ disk }) => {
+      disk.faults.hangs = 'syncs'
+    },
+  },
+  {
+    name: 'hung disk',
+    cause: 'disk-slow',
+    forwards: true,
+    inject: ({ disk }) => {
+      disk.faults.hangs = 'everything'
+    },
+  },
   {
     name: 'slow disk',
     cause: 'disk-slow',
     forwards: true,
-    inject: ({ disk }) => (disk.faults = { ...disk.faults, slowSyncRate: 1, slowSyncMs: 4_000 }),
+    inject: ({ disk }) => {
+      disk.faults = { ...disk.faults, slowSyncRate: 1, slowSyncMs: 4_000 }
+    },
   },
-  { name: 'full disk', cause: 'disk-full', forwards: true, inject: ({ disk }) => (disk.faults.capacityBytes = 0) },
+  {
+    name: 'full disk',
+    cause: 'disk-full',
+    forwards: true,
+    inject: ({ disk }) => {
+      disk.faults.capacityBytes = 0
+    },
+  },
   {
     name: 'no peers',
     cause: 'peer-network',
@@ -168,7 +191,9 @@ export async function runLivenessSeed({
     violation = error
   }
   let isClosed = closeOwnClient === undefined
-  void closeOwnClient?.().then(() => (isClosed = true))
+  void closeOwnClient?.().then(() => {
+    isClosed = true
+  })
   await cluster.drain(() => isClosed)
   host.close()
   violation ??= await expectRecovery(harness).catch((error: unknown) => error)

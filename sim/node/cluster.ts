@@ -269,7 +269,9 @@ export class Cluster {
         ...(this.objectStoreOf && { openObjectStore: this.objectStoreOf(machine, clock) }),
         createSandbox: () => simulatedSandbox(clock),
         sockets: this.network.socketsOf(running),
-        onOwners: (owners) => (running.owners = owners),
+        onOwners: (owners) => {
+          running.owners = owners
+        },
         onStatus: ({ role, term, leader, isReady }) => {
           this.log(`${name} is ${role}${isReady ? ' (ready)' : ''} in term ${term}, leader ${leader ?? 'unknown'}`)
           if (role === 'leader') this.guard(() => this.#checkersOf(brokerName).elections.recordLeader(id, term))

@@ -87,7 +87,9 @@ export async function expectDrained(
 function scheduleUnsafeRecovery({ cluster, operator, victim }: Harness, written: Promise<void>): void {
   let isWaiting = true
   written.then(
-    () => (isWaiting = false),
+    () => {
+      isWaiting = false
+    },
     () => undefined,
   )
   cluster.scheduler.after(OPERATOR_MS, () => {

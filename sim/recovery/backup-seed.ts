@@ -153,7 +153,9 @@ const faults = {
   },
   failStore({ cluster, backups }, random) {
     backups.faultRate = 0.2
-    cluster.scheduler.after(random.next() * 2_000, () => (backups.faultRate = 0))
+    cluster.scheduler.after(random.next() * 2_000, () => {
+      backups.faultRate = 0
+    })
   },
 } satisfies Record<string, Fault<Harness>>
 

@@ -148,7 +148,9 @@ export class NodeProcess implements Backend {
     // Checks must not pile up once the channel of a paused node is full.
     if (this.#isCheckUnsent) return
     this.#isCheckUnsent = true
-    this.#send({ type: 'check' }, () => (this.#isCheckUnsent = false))
+    this.#send({ type: 'check' }, () => {
+      this.#isCheckUnsent = false
+    })
   }
 
   signal(signal: NodeJS.Signals): void {

@@ -49,7 +49,9 @@ export class InputWaits {
     this.clock.after(0, () => {
       this.#isArmed = false
       const nowMs = this.clock.monotonicMs()
-      this.clock.endOfTurn(() => (this.polledMs = nowMs))
+      this.clock.endOfTurn(() => {
+        this.polledMs = nowMs
+      })
     })
   }
 }

@@ -71,7 +71,9 @@ export const forkWorker: ForkWorker = (onMessage, onExit) => {
   let failure: string | undefined
   // A worker ends by itself when the primary has gone, but only if its event loop still turns.
   process.once('exit', kill)
-  worker.on('message', onMessage).on('error', (error) => (failure = describeError(error)))
+  worker.on('message', onMessage).on('error', (error) => {
+    failure = describeError(error)
+  })
   child.once('close', (code, signal) => {
     process.off('exit', kill)
     onExit(child.pid === undefined ? (failure ?? 'spawn failed') : (signal ?? `exit code ${code}`))

@@ -300,7 +300,9 @@ export class BrokerNode implements RunningBroker {
       leadership,
       applied: (entry, command) => this.#applied(entry, command),
       removed: () => this.#removed(),
-      diverged: (index) => (this.#divergedAfter = index),
+      diverged: (index) => {
+        this.#divergedAfter = index
+      },
       batchApplied: () => {
         for (const { topic, queueId, next } of state.store.takeTouched()) this.#services?.arrived(topic, queueId, next)
         for (const { name, next, topic } of state.store.logical.takeTouched()) {

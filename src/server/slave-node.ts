@@ -131,10 +131,14 @@ export class SlaveNode implements RunningBroker {
     if (this.#discovery !== undefined || this.#isClosed || this.#node?.hasMaster === true) return
     this.#discovery = this.#joinMaster()
       .then(
-        () => (this.#lastWarning = ''),
+        () => {
+          this.#lastWarning = ''
+        },
         (error: unknown) => this.#warnOnce(errorMessage(error)),
       )
-      .then(() => (this.#discovery = undefined))
+      .then(() => {
+        this.#discovery = undefined
+      })
   }
 
   async #joinMaster(): Promise<void> {

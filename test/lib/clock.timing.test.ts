@@ -31,7 +31,9 @@ test('repeated endOfTurn calls do not starve the event loop', async () => {
       else systemClock.endOfTurn(again)
     }
     again()
-    setImmediate(() => (isDone = true))
+    setImmediate(() => {
+      isDone = true
+    })
   })
   expect(calls).toBeLessThan(10)
 })

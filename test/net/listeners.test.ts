@@ -166,7 +166,9 @@ test('charges a connection for the promise callbacks that its input causes', asy
   })
   await nextTurn()
   let hasRun = false
-  socket.run(() => (hasRun = true))
+  socket.run(() => {
+    hasRun = true
+  })
   expect(hasRun).toBe(false)
   clock.advance(20)
   expect(hasRun).toBe(true)

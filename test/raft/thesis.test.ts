@@ -69,7 +69,9 @@ test('a leader serves a read once a majority has acknowledged a later heartbeat 
   const [heartbeat] = ofType(leader.drain(), 'heartbeat')
   expect(heartbeat).toMatchObject({ round: 1 })
   let done = false
-  void read.then(() => (done = true))
+  void read.then(() => {
+    done = true
+  })
   await Promise.resolve()
   expect(done).toBe(false)
   if (heartbeat !== undefined) leader.replyToHeartbeat('b', heartbeat)

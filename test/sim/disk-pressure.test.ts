@@ -17,7 +17,9 @@ const DISK_BYTES = 10_000_000_000
 async function groupWith(properties: Record<string, string> = {}) {
   const trace: string[] = []
   const deps = { nodes: 3, tracesLogs: true, trace: (line: string) => void trace.push(line) }
-  const group = await idleGroup(deps, (cluster) => (cluster.propertiesOf = () => properties))
+  const group = await idleGroup(deps, (cluster) => {
+    cluster.propertiesOf = () => properties
+  })
   const { cluster, host, sendRequest, send, wait } = group
   const queue = { topic: 'Full', queueId: 0 }
   for (let sent = 0; sent < SENT; sent++) expect((await send('Full', BODY)).code).toBe(0)

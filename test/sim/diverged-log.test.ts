@@ -43,7 +43,9 @@ test('a returning node whose log diverged during an unsafe recovery resyncs from
   // The process is not restarted, so runtime configuration changes are kept.
   const response = host.invoke(addressOf(victim), { code: RequestCode.GET_BROKER_CONFIG })
   let text = ''
-  void response.then(({ body }) => (text = String(body)))
+  void response.then(({ body }) => {
+    text = String(body)
+  })
   await cluster.run(cluster.scheduler.nowMs + 5_000, () => text !== '')
   expect(text).toContain('maxMessageSize=12345')
   await tearDown(harness)

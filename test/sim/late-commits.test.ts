@@ -7,10 +7,9 @@ import { RequestCode } from '../../src/remoting/codes.ts'
 import { idleGroup } from './scripted-requests.ts'
 
 test('a commit that its client has given up on does not undo a later one when its node returns', async () => {
-  const group = await idleGroup(
-    { nodes: 3 },
-    (cluster) => (cluster.propertiesOf = () => ({ proposalTimeoutMs: 15_000 })),
-  )
+  const group = await idleGroup({ nodes: 3 }, (cluster) => {
+    cluster.propertiesOf = () => ({ proposalTimeoutMs: 15_000 })
+  })
   const { cluster, host, send, sendRequest, wait } = group
   for (const body of ['a', 'b']) await send('T', body)
   await runWithTimeout(cluster, 10_000, 'a response', host.admin.createGroup('g'))

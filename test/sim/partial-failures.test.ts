@@ -18,7 +18,9 @@ const TOPIC = 'orders'
 const apiOf = ({ process }: Machine) => present(process?.broker, 'a running node').api
 
 async function group(properties = {}) {
-  const harness = await idleGroup({ nodes: 3 }, (cluster) => (cluster.propertiesOf = () => properties))
+  const harness = await idleGroup({ nodes: 3 }, (cluster) => {
+    cluster.propertiesOf = () => properties
+  })
   const { cluster, host, wait } = harness
   const run = <T>(work: Promise<T>): Promise<T> => runWithTimeout(cluster, 30_000, 'the call ends', work)
   await run(host.admin.createTopic({ topic: TOPIC, queues: 1 }))

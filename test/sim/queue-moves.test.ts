@@ -32,7 +32,9 @@ test('with async flush, a power loss on either side of a move loses nothing that
     await retry(() => commit('readers', sent.length))
     await cluster.run(cluster.scheduler.nowMs + 1_000)
     let isMoved = false
-    onMoved = () => (isMoved = true)
+    onMoved = () => {
+      isMoved = true
+    }
     host.admin.moveQueue(topic, 0, target).catch(() => undefined)
     await cluster.run(cluster.scheduler.nowMs + 5_000, () => isMoved)
     const committed = sent.length
@@ -73,7 +75,14 @@ test('the pause of a move does not grow with the consumer groups, whose offsets 
       offsets.set(`readers${n}`, 10_000 + n)
     }
   }
-  await run(Promise.all([keepCommitting(), move(other).then(() => (isMoving = false))]))
+  await run(
+    Promise.all([
+      keepCommitting(),
+      move(other).then(() => {
+        isMoving = false
+      }),
+    ]),
+  )
   const checked = [...offsets].filter(([, queueOffset], n) => queueOffset >= 10_000 || n % 50 === 0)
   expect(await run(Promise.all(checked.map(([group]) => offsetOf(group))))).toEqual(checked.map(([, one]) => one))
   const [first = 0, second = 0, withGroups] = pausesMs

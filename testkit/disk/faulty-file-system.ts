@@ -43,7 +43,9 @@ export class FaultyFileSystem extends MemoryFileSystem {
 
   constructor(volume = new Volume()) {
     super(volume)
-    this.whenDown = new Promise((resolve) => (this.#onDown = resolve))
+    this.whenDown = new Promise((resolve) => {
+      this.#onDown = resolve
+    })
   }
 
   get isDown(): boolean {

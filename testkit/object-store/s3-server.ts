@@ -60,7 +60,9 @@ export async function startS3(): Promise<S3Server> {
     stdio: ['ignore', 'ignore', 'pipe'],
   })
   let output = ''
-  child.stderr.on('data', (chunk: Buffer) => (output = (output + chunk.toString()).slice(-2_000)))
+  child.stderr.on('data', (chunk: Buffer) => {
+    output = (output + chunk.toString()).slice(-2_000)
+  })
   const closed = once(child, 'close')
   const kill = (): void => void child.kill('SIGKILL')
   process.once('exit', kill)

@@ -124,8 +124,12 @@ export const compaction: Workload = {
         ) {
           finalCompaction = 'running'
           driver.retry(compactAll).then(
-            () => (finalCompaction = 'done'),
-            () => (finalCompaction = undefined),
+            () => {
+              finalCompaction = 'done'
+            },
+            () => {
+              finalCompaction = undefined
+            },
           )
         }
         return finalCompaction !== 'done'

@@ -149,7 +149,9 @@ export class WorkloadRun {
   /** The id of a delivered message. Undefined, with a violation recorded, if the body was changed. */
   idOf(body: Buffer): string | undefined {
     let id: string | undefined
-    this.driver.guard(() => (id = idOf(body)))
+    this.driver.guard(() => {
+      id = idOf(body)
+    })
     return id
   }
 

@@ -70,7 +70,9 @@ const impairPeerLinks =
 /** The clients keep their DNS, because we cannot change how a stock client looks up names. */
 function silenceDns({ dns }: Site, onRepair: OnRepair, ignores: (query: Query) => boolean): void {
   dns.ignores = (query) => query.from !== CLIENT_HOST && ignores(query)
-  onRepair(() => (dns.ignores = () => false))
+  onRepair(() => {
+    dns.ignores = () => false
+  })
 }
 
 async function stallFlushes({ nodes }: Site): Promise<void> {

@@ -106,7 +106,9 @@ export class QueueLocks {
   #renewSoon(): void {
     if (this.#isRenewing) return
     this.#isRenewing = true
-    void this.renew().finally(() => (this.#isRenewing = false))
+    void this.renew().finally(() => {
+      this.#isRenewing = false
+    })
   }
 
   async #acquire(queue: MessageQueue): Promise<boolean> {

@@ -107,7 +107,9 @@ export class OutgoingLink implements Link {
         () => this.resume(),
         (error: unknown) => this.#port.fail(error),
       )
-      .finally(() => (this.#extending = undefined))
+      .finally(() => {
+        this.#extending = undefined
+      })
   }
 
   async close(ending: Ending): Promise<void> {

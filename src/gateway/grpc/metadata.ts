@@ -55,7 +55,9 @@ class Lookups<Value> {
     entry.refreshAtMs = nowMs + REFRESH_MS
     this.#entries.set(key, entry)
     value.then(
-      () => (entry.value = value),
+      () => {
+        entry.value = value
+      },
       (error: unknown) => (known === undefined || !isUnavailable(error)) && this.#entries.delete(key),
     )
     return freshness === 'fresh' ? value : entry.value

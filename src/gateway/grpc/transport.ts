@@ -154,7 +154,9 @@ class Connection extends Session {
     if (this.#awaitsKeepalive) return this.socket.disconnect()
     this.#keepaliveMs = nowMs
     this.#awaitsKeepalive = true
-    void this.ping().then((isAnswered) => (this.#awaitsKeepalive = !isAnswered))
+    void this.ping().then((isAnswered) => {
+      this.#awaitsKeepalive = !isAnswered
+    })
   }
 
   /**

@@ -103,7 +103,9 @@ export class RouteDirectory {
         this.#groups = groups
         for (const group of groups.values()) this.#deps.onGroup(group)
       })
-      .finally(() => (this.#groupsQuery = undefined)))
+      .finally(() => {
+        this.#groupsQuery = undefined
+      }))
   }
 
   close(): void {

@@ -68,7 +68,9 @@ class Poll<T> {
             if (this.value === undefined || !isSlowness(error)) Object.assign(this, { value: undefined, error })
           },
         )
-        .finally(() => (this.#pending = undefined))
+        .finally(() => {
+          this.#pending = undefined
+        })
     }
     // Do not wait for a target that failed last time. Wait longer for the first response, because that request also has
     // to connect.
@@ -188,7 +190,9 @@ export class ClusterMonitor {
   #refresh(): Promise<void> {
     this.#round ??= this.#read()
       .catch((error: unknown) => this.#deps.log.warn({ reason: errorMessage(error) }, 'failed to read the cluster'))
-      .finally(() => (this.#round = undefined))
+      .finally(() => {
+        this.#round = undefined
+      })
     return this.#round
   }
 

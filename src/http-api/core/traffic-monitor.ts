@@ -94,7 +94,9 @@ export class TrafficMonitor {
 
   #sampleIfDue(watch: Watch): void {
     if (this.#clock.monotonicMs() >= watch.dueAtMs) {
-      watch.pending ??= this.#sample(watch).finally(() => (watch.pending = undefined))
+      watch.pending ??= this.#sample(watch).finally(() => {
+        watch.pending = undefined
+      })
     }
   }
 

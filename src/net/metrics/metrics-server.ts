@@ -146,7 +146,9 @@ export class MetricsServer {
       this.#scrape ??= sources
         .metrics()
         .then((text) => Buffer.from(text))
-        .finally(() => (this.#scrape = undefined))
+        .finally(() => {
+          this.#scrape = undefined
+        })
       return { status: 200, text: await this.#scrape }
     } catch (error) {
       this.#deps.log.warn({ reason: errorMessage(error) }, 'failed to collect metrics')

@@ -152,7 +152,9 @@ class IncomingSnapshot implements AsyncIterable<Uint8Array> {
       } else if (this.#isComplete) {
         return
       } else {
-        await new Promise<void>((resolve) => (this.#wake = resolve))
+        await new Promise<void>((resolve) => {
+          this.#wake = resolve
+        })
       }
     }
   }

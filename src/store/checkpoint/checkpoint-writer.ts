@@ -288,7 +288,9 @@ export class CheckpointWriter {
       .catch(() => undefined)
       .then(() => {
         this.#next = undefined
-        this.#running = traced('checkpoint', () => this.#run()).finally(() => (this.#running = undefined))
+        this.#running = traced('checkpoint', () => this.#run()).finally(() => {
+          this.#running = undefined
+        })
         return this.#running
       })
     return this.#next

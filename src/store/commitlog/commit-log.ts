@@ -160,7 +160,9 @@ export class CommitLog {
     const length = entryLength(draft)
     const position = this.#nextPosition(id, length)
     let offsets: readonly number[] = []
-    this.#add(length, (frame) => (offsets = writeEntry(draft, frame, 0, length, position)))
+    this.#add(length, (frame) => {
+      offsets = writeEntry(draft, frame, 0, length, position)
+    })
     return { offsets, timestampMs: position.timestampMs }
   }
 

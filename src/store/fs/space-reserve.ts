@@ -57,7 +57,9 @@ export class SpaceReserve {
   /** Keeps the log from consuming the space that `work` needs to delete segments. */
   async whileReclaiming(work: () => Promise<void>): Promise<void> {
     this.#isReclaiming = true
-    await work().finally(() => (this.#isReclaiming = false))
+    await work().finally(() => {
+      this.#isReclaiming = false
+    })
   }
 
   /** Call at startup before any write. Loads the reserve, and releases it if there is too little space to start. */

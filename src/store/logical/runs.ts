@@ -247,7 +247,9 @@ export class Runs {
         const isHandled = error instanceof ReplacedRun || EXHAUSTION_CODES.has(code) || code === 'STORE_UNREADABLE'
         if (!isHandled && !this.#isClosed) this.#deps.fatal(toError(error))
       })
-      .finally(() => (this.#merging = undefined))
+      .finally(() => {
+        this.#merging = undefined
+      })
   }
 
   async #merge(inputs: readonly Run[], number: number): Promise<void> {

@@ -208,7 +208,9 @@ class LevelDatabase implements Database {
     try {
       await this.#withSnapshot(async (snapshot) => {
         const sums = { gte: PARTITION_PREFIX + gte, lt: PARTITION_PREFIX + lt, snapshot }
-        await this.#scan(sums, (_, value) => (difference = (difference - sumIn(value)) % 2 ** 32))
+        await this.#scan(sums, (_, value) => {
+          difference = (difference - sumIn(value)) % 2 ** 32
+        })
         await this.#scan({ gte, lt, snapshot }, (key, value) => {
           difference = (difference + rowChecksum(key, value)) % 2 ** 32
         })

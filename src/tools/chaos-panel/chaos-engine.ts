@@ -69,7 +69,9 @@ export class ChaosEngine implements ChaosController {
     if (this.#starting !== undefined || (this.#load !== undefined && this.#load.phase !== 'done')) {
       throw conflict('a load is already running or being verified; stop it and wait for the result')
     }
-    this.#starting = this.#start(load).finally(() => (this.#starting = undefined))
+    this.#starting = this.#start(load).finally(() => {
+      this.#starting = undefined
+    })
     await this.#starting
   }
 

@@ -150,7 +150,9 @@ async function planSupported(deps: Omit<PlanDeps, 'faults'>): Promise<SupportedF
     // Leave a fault out only if the target refuses it. Other errors, such as a degraded group, still end the command.
     let refusal: string | undefined
     const describe: FaultTarget['describe'] = (action, node) =>
-      deps.target.describe(action, node).catch((error: unknown) => (refusal = errorMessage(error)))
+      deps.target.describe(action, node).catch((error: unknown) => {
+        refusal = errorMessage(error)
+      })
     await planOf([fault], { ...deps.target, describe })
     if (refusal === undefined) faults.push(fault)
     else refusals.push(`Not tested: ${FAULT_NAMES[fault]}, because ${refusal}.`)
@@ -323,7 +325,9 @@ class RunningGroup implements Group {
       // A renewal without a response proves nothing. `confirmMode` learns whether the mode has lasted.
       void this.#ask('renewTemporaryMode', hold)
         .catch(() => undefined)
-        .finally(() => (isRenewing = false))
+        .finally(() => {
+          isRenewing = false
+        })
     })
   }
 

@@ -49,7 +49,9 @@ export class GroupWatcher {
 
   /** Sends a request to the name server and to each node that has none pending. Resolves when all have ended. */
   async poll(): Promise<void> {
-    this.#listing ??= this.#list().finally(() => (this.#listing = undefined))
+    this.#listing ??= this.#list().finally(() => {
+      this.#listing = undefined
+    })
     await Promise.all([this.#listing, ...Array.from(this.#nodes, ([address, node]) => this.#ask(address, node))])
   }
 

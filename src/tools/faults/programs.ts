@@ -49,7 +49,9 @@ export function runProgram(clock: Clock, argv: Argv, { input, allowedCodes = [] 
     child.stdout.setEncoding('utf8').on('data', (text: string) => {
       if (stdout.length < MAX_OUTPUT_CHARS) stdout += text
     })
-    child.stderr.setEncoding('utf8').on('data', (text: string) => (stderr = (stderr + text).slice(-MAX_ERROR_CHARS)))
+    child.stderr.setEncoding('utf8').on('data', (text: string) => {
+      stderr = (stderr + text).slice(-MAX_ERROR_CHARS)
+    })
     child.on('error', (error) =>
       end(`cannot run: ${errorCode(error) === 'ENOENT' ? `${argv[0]} is not installed` : error.message}`),
     )

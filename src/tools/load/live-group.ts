@@ -59,7 +59,9 @@ export class LiveGroup {
           // Forget what was handled: during an outage, a queue may be revoked before its offset is committed.
           this.#first.handled.clear()
         })
-        .finally(() => (this.#ticking = undefined))
+        .finally(() => {
+          this.#ticking = undefined
+        })
     })
   }
 

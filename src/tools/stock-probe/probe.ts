@@ -94,7 +94,9 @@ export class StockProbe {
       ...client,
       queues: watched,
       onDelivery: (name) => this.#mark(this.#deliveries.get(name)),
-      onError: (error) => (this.#error = errorMessage(error)),
+      onError: (error) => {
+        this.#error = errorMessage(error)
+      },
     })
     setMaxListeners(0, this.#closed.signal)
     void this.#watchMasters()

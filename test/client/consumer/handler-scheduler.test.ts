@@ -84,7 +84,10 @@ test.each([
   let handled = 0
   let inFirstTurn = 0
   await consumer.subscribe('T').run(() => {
-    if (handled++ === 0) setImmediate(() => (inFirstTurn = handled))
+    if (handled++ === 0)
+      setImmediate(() => {
+        inFirstTurn = handled
+      })
     nowMs += handlerMs
     return Promise.resolve()
   })

@@ -35,7 +35,9 @@ test('a consumer paused before starting yields its first message after resume', 
   await until('queues are assigned', () => consumer.assigned.length === 5)
   for (let turns = 0; turns < 50; turns++) await turn()
   let isDelivered = false
-  void next.then(() => (isDelivered = true))
+  void next.then(() => {
+    isDelivered = true
+  })
   await turn()
   expect(isDelivered).toBe(false)
   consumer.resume()

@@ -35,7 +35,9 @@ test('a producer avoids an unresponsive broker group', async () => {
     'ten consecutive successful sends',
     () => {
       const at = succeeded.push(false) - 1
-      producer.sendCallback({ topic: 'T', body: `${at}` }, (error) => (succeeded[at] = error === undefined))
+      producer.sendCallback({ topic: 'T', body: `${at}` }, (error) => {
+        succeeded[at] = error === undefined
+      })
       return succeeded.length > 10 && succeeded.slice(-11, -1).every(Boolean)
     },
     10_000,

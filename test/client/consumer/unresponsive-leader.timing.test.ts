@@ -74,7 +74,9 @@ describe('a producer fails over', () => {
       return atFirst.push(call) === 1 ? 'silence' : { code: ResponseCode.SYSTEM_BUSY, remark: 'log is busy' }
     }
     let isDone = false
-    const waiting = producer.send({ topic: 'T', body: 'waits' }).finally(() => (isDone = true))
+    const waiting = producer.send({ topic: 'T', body: 'waits' }).finally(() => {
+      isDone = true
+    })
     await until('the send is in flight', () => atFirst.length > 0)
     fake.leader = second
     const rejected: Promise<unknown>[] = []

@@ -63,10 +63,16 @@ function telemetry(): { api: OpenTelemetry; spans: Span[]; active: () => Span | 
           }
           spans.push(span)
           return Object.assign(span, {
-            setAttribute: (key: string, value: unknown) => (span.attributes[key] = value),
+            setAttribute: (key: string, value: unknown) => {
+              span.attributes[key] = value
+            },
             setStatus: () => undefined,
-            recordException: (error: Error) => (span.error = error.message),
-            end: () => (span.isEnded = true),
+            recordException: (error: Error) => {
+              span.error = error.message
+            },
+            end: () => {
+              span.isEnded = true
+            },
           })
         },
       }),

@@ -59,7 +59,11 @@ export class RawClient {
 
   constructor(port: number, preamble: Buffer = PREAMBLE) {
     this.socket = connect({ port, host: '127.0.0.1', noDelay: true })
-    this.socket.on('error', () => {}).on('close', () => (this.isClosed = true))
+    this.socket
+      .on('error', () => {})
+      .on('close', () => {
+        this.isClosed = true
+      })
     this.socket.on('data', (chunk: Buffer) => this.#read(chunk)).write(preamble)
     opened(this)
   }

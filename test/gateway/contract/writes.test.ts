@@ -115,7 +115,9 @@ describe('without a slave', () => {
   test.each(cases)('$name reports no success for a message that has one copy', async ({ topic, send }) => {
     const body = randomUUID()
     let isSuccess: boolean | undefined
-    const sent = send(endpoints, body, body).then((outcome) => (isSuccess = outcome))
+    const sent = send(endpoints, body, body).then((outcome) => {
+      isSuccess = outcome
+    })
     await until('the master has the message', async () => (await copies(topic, body)) > 0)
     // MQTT has no such response, so its acknowledgement waits. A later round trip shows that it was not on its way.
     await (topic === MQTT_TOPIC ? mqttClient(endpoints).connect() : sent)

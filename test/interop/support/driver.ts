@@ -114,7 +114,9 @@ export class Driver {
 
   async #ready(): Promise<void> {
     const child = this.#child
-    child.stderr?.on('data', (chunk: Buffer) => (this.#stderr = (this.#stderr + chunk.toString()).slice(-8_192)))
+    child.stderr?.on('data', (chunk: Buffer) => {
+      this.#stderr = (this.#stderr + chunk.toString()).slice(-8_192)
+    })
     child.stdin?.on('error', () => {})
     await new Promise<void>((resolve, reject) => {
       linesOf(child, (line) => {

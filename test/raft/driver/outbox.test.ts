@@ -40,7 +40,9 @@ function busyOutbox(): Fixture {
 test('close waits for in-flight operations and resolves even if they fail', async () => {
   const { outbox, save, sync, fatal } = busyOutbox()
   let isClosed = false
-  const closed = outbox.close().then(() => (isClosed = true))
+  const closed = outbox.close().then(() => {
+    isClosed = true
+  })
   save.reject(new Error('save failed'))
   await Promise.resolve()
   await Promise.resolve()

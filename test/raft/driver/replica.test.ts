@@ -195,7 +195,9 @@ test('stop waits for in-flight disk operations', async () => {
   replica.propose(1)
   replica.flush()
   let stopped = false
-  const stop = replica.stop().then(() => (stopped = true))
+  const stop = replica.stop().then(() => {
+    stopped = true
+  })
   await Promise.resolve()
   await Promise.resolve()
   expect(stopped).toBe(false)

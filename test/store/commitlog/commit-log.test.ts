@@ -217,7 +217,12 @@ describe('reading', () => {
     const node = await openNode(disk)
     await fill(node, 60)
     let release = noop
-    disk.before = (operation) => (operation === 'pread' ? new Promise((resolve) => (release = resolve)) : undefined)
+    disk.before = (operation) =>
+      operation === 'pread'
+        ? new Promise((resolve) => {
+            release = resolve
+          })
+        : undefined
     const reading = node.log.read(20, 60, 1e6)
     await turns()
     node.log.truncateAfter(10)

@@ -231,7 +231,11 @@ describe('group commit', () => {
     disk.before = (operation, path) => {
       if (operation !== 'fdatasync' || !/\d{20}$/.test(path)) return undefined
       syncs++
-      return syncs === 1 ? new Promise((resolve) => (release = resolve)) : undefined
+      return syncs === 1
+        ? new Promise((resolve) => {
+            release = resolve
+          })
+        : undefined
     }
     append(node)
     const first = node.log.stable()

@@ -207,7 +207,12 @@ describe('installing a snapshot', () => {
       disk.crashAfter(at)
       const reset = node.log.installSnapshot({ start, membership, install: async () => void (installed = true) })
       let isDone = false
-      await Promise.race([reset.then(() => (isDone = true)), disk.whenDown])
+      await Promise.race([
+        reset.then(() => {
+          isDone = true
+        }),
+        disk.whenDown,
+      ])
       disk.crash(seededRandom(at))
       let installedAgain = false
       const again = await openNode(disk, { installSnapshot: async () => void (installedAgain = true) })

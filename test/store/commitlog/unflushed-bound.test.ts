@@ -143,7 +143,9 @@ test.prop([fc.array(step, { maxLength: 60 })], {
   // Once the disk recovers, everything becomes stable.
   const last = harness.commit.flush()
   const state = { isDone: false }
-  void last.then(() => (state.isDone = true))
+  void last.then(() => {
+    state.isDone = true
+  })
   for (let round = 0; round < 200 && !state.isDone; round++) {
     harness.finishSync()
     harness.clock.advance(5)

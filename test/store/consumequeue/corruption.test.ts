@@ -160,7 +160,9 @@ describe('disk errors', () => {
     harness.disk.fail('writev', 'ENOSPC', { times: Infinity })
     fill(harness, 100)
     let isUnblocked = false
-    const unblocked = harness.store.waitIfSaturated()?.then(() => (isUnblocked = true))
+    const unblocked = harness.store.waitIfSaturated()?.then(() => {
+      isUnblocked = true
+    })
     for (let i = 0; i < 100; i++) {
       await Promise.resolve()
       harness.clock.advance(100)

@@ -9,7 +9,9 @@ import { StoreHarness } from './store-harness.ts'
 /** Ends turns until `work` has settled, and returns how much `counter` grew in each. */
 async function byTurn(harness: StoreHarness, work: unknown, counter: () => number): Promise<number[]> {
   const state = { isSettled: false }
-  void Promise.resolve(work).finally(() => (state.isSettled = true))
+  void Promise.resolve(work).finally(() => {
+    state.isSettled = true
+  })
   const counts: number[] = []
   for (let before = 0; !state.isSettled; harness.clock.turn()) {
     await setImmediate()

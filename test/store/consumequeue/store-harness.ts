@@ -136,7 +136,9 @@ export class StoreHarness {
         if (isCurrent) this.fatals.push(error)
       },
     })
-    this.#retire = () => (isCurrent = false)
+    this.#retire = () => {
+      isCurrent = false
+    }
     this.#store = store
     // The tables may lag the queues, so replay some applied entries; that must change nothing.
     const replayFrom = Math.max(this.log.startIndex, store.appliedIndex - this.random.integer(0, 30))

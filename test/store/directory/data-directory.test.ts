@@ -188,7 +188,9 @@ describe('term and vote', () => {
         await file.save({ term: 1, vote: 'n1' })
         disk.crashAfter(at)
         let isSaved = false
-        const saving = file.save({ term: 2, vote: 'n2' }).then(() => (isSaved = true))
+        const saving = file.save({ term: 2, vote: 'n2' }).then(() => {
+          isSaved = true
+        })
         await Promise.race([saving, disk.whenDown])
         disk.crash(seededRandom(seed))
         const { value } = await openHardState(disk)

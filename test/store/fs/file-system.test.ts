@@ -150,7 +150,9 @@ describe('the fault-injecting file system', () => {
     fileSystem.crashAfter(1)
     await file.writev([Buffer.from('a')], 0)
     let isDone = false
-    void Promise.resolve(file.writev([Buffer.from('b')], 1)).then(() => (isDone = true))
+    void Promise.resolve(file.writev([Buffer.from('b')], 1)).then(() => {
+      isDone = true
+    })
     await fileSystem.whenDown
     await Promise.resolve()
     expect(isDone).toBe(false)

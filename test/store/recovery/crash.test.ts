@@ -131,7 +131,9 @@ const stableStep: Step = async (node, model) => {
 /** Starts a flush without waiting for it. */
 const unawaitedFlushStep: Step = (node, model) => {
   const state = model.states.length - 1
-  void Promise.resolve(node.log.stable()).then(() => (model.stable = Math.max(model.stable, state)))
+  void Promise.resolve(node.log.stable()).then(() => {
+    model.stable = Math.max(model.stable, state)
+  })
   return node
 }
 

@@ -129,7 +129,9 @@ async function startProbe(fault?: Fault) {
   const heldMs = async (): Promise<number> => {
     const startMs = clock.monotonicMs()
     let isDone = false
-    void probe.beforeHealing(signal).then(() => (isDone = true))
+    void probe.beforeHealing(signal).then(() => {
+      isDone = true
+    })
     await advanceUntil(() => isDone)
     return clock.monotonicMs() - startMs
   }

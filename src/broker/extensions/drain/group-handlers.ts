@@ -43,7 +43,9 @@ export function groupHandlers(deps: GroupHandlersDeps) {
   let counting: Promise<Remainder[]> | undefined
   return {
     async describeDrain() {
-      const remains = await (counting ??= currentRemains().finally(() => (counting = undefined)))
+      const remains = await (counting ??= currentRemains().finally(() => {
+        counting = undefined
+      }))
       const notes = deps.clients
         .consumerGroups()
         .filter((group) => isBroadcasting(deps, group))

@@ -248,7 +248,9 @@ export class Dispatcher implements Binding {
     if (this.#scanning !== undefined || !this.#shouldScan()) return this.#scanning
     return (this.#scanning = this.#scan(owner)
       .then(
-        () => (this.scanError = undefined),
+        () => {
+          this.scanError = undefined
+        },
         (error: unknown) => {
           if (errorCode(error) === 'RMQ_ASSERTION') throw error
           // The budget refused the rows. Scan for a quarter as many keys, which may still fit.

@@ -57,7 +57,9 @@ export class Expiration implements Lifecycle {
     const { tasks, clock, options } = deps
     const isDue = (): boolean => clock.monotonicMs() - this.#checkedMs >= options.liteTtlCheckInterval
     tasks.every({ name: 'lite-expiration', periodMs: PERIOD_MS, isLeaderOnly: true, isDue }, () =>
-      this.#check().finally(() => (this.#checkedMs = clock.monotonicMs())),
+      this.#check().finally(() => {
+        this.#checkedMs = clock.monotonicMs()
+      }),
     )
   }
 

@@ -91,7 +91,9 @@ export class MirrorSession {
   }
 
   nextBatch(): Promise<void> {
-    return (this.#batch ??= this.sleep(BATCH_MS).then(() => (this.#batch = undefined)))
+    return (this.#batch ??= this.sleep(BATCH_MS).then(() => {
+      this.#batch = undefined
+    }))
   }
 
   /** Resolves early if the session ends. */

@@ -207,9 +207,9 @@ export class Mover implements Lifecycle {
         return change({ state: 'held', epoch: epoch + 1, target: brokerName })
       }
       if (progress.completedEpoch === epoch) return undefined
-      return otherGroups
-        .call(target, stateMoveOperations.completePlacementMove, { name, epoch })
-        .then(() => (progress.completedEpoch = epoch))
+      return otherGroups.call(target, stateMoveOperations.completePlacementMove, { name, epoch }).then(() => {
+        progress.completedEpoch = epoch
+      })
     }
 
     const isStalled = clock.monotonicMs() - (progress.stalledSinceMs ?? Infinity) > STALL_MS

@@ -131,7 +131,9 @@ export class Remote {
     const isDue = state === 'unchecked' || ageMs >= (state === 'ok' ? CHECK_PERIOD_MS : RECHECK_MS)
     if (options.tierUrl === undefined || this.#isChecking || !isDue) return
     this.#isChecking = true
-    void this.check().finally(() => (this.#isChecking = false))
+    void this.check().finally(() => {
+      this.#isChecking = false
+    })
   }
 
   /** Never rejects. */

@@ -57,7 +57,9 @@ export class Verifier {
     if (!manifest.roots.some(({ from, to }) => from < end && to > logStart.offset)) return end
     const isFresh = (): boolean => clock.monotonicMs() - (this.#result?.atMs ?? -Infinity) < RESULT_VALID_MS
     if (!isFresh()) {
-      this.#running ??= this.#verify(end).finally(() => (this.#running = undefined))
+      this.#running ??= this.#verify(end).finally(() => {
+        this.#running = undefined
+      })
       await this.#waitFor(this.#running, WAIT_MS)
     }
     const offset = isFresh() ? (this.#result?.offset ?? 0) : 0
@@ -140,7 +142,9 @@ export class Verifier {
 
   async #verify(end: number): Promise<void> {
     const { remote, clock, onMissing } = this.#deps
-    this.#scanning ??= this.#scan(end).finally(() => (this.#scanning = undefined))
+    this.#scanning ??= this.#scan(end).finally(() => {
+      this.#scanning = undefined
+    })
     await this.#waitFor(this.#scanning, WAIT_MS / 2)
     try {
       let unread = end

@@ -235,7 +235,9 @@ export class PendingCounts implements Lifecycle {
   }
 
   #count(): Promise<void> {
-    return (this.#counting ??= this.#read().finally(() => (this.#counting = undefined)))
+    return (this.#counting ??= this.#read().finally(() => {
+      this.#counting = undefined
+    }))
   }
 
   async #read(): Promise<void> {

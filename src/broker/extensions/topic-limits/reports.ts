@@ -77,7 +77,9 @@ export class Reports {
   }
 
   report(): Promise<RetentionReport> {
-    return (this.#report ??= this.#build().finally(() => (this.#report = undefined)))
+    return (this.#report ??= this.#build().finally(() => {
+      this.#report = undefined
+    }))
   }
 
   async #build(): Promise<RetentionReport> {

@@ -143,7 +143,9 @@ export class LeaseWatcher<Lease extends object> {
     // If this fails, the records stay shorter than the silences, which is safe.
     void this.#recordAll(watch, elapsedMs)
       .catch(rethrowBug)
-      .finally(() => (watch.isRecording = false))
+      .finally(() => {
+        watch.isRecording = false
+      })
   }
 
   /**

@@ -158,7 +158,11 @@ export class Backups {
       }
       this.#restartExpiry(id, backup)
       backup.isReading = true
-      return { bytes: await source.read(position, READ_BYTES).finally(() => (backup.isReading = false)) }
+      return {
+        bytes: await source.read(position, READ_BYTES).finally(() => {
+          backup.isReading = false
+        }),
+      }
     },
 
     closeBackup: ({ id }, { principal }) => {

@@ -98,7 +98,9 @@ export class ReplicaProgress {
     void proposals
       .commandWithRecords(silenceCommands.record(KIND, ended, 0, longer), [])
       .catch(rethrowBug)
-      .finally(() => (this.#isRecording = false))
+      .finally(() => {
+        this.#isRecording = false
+      })
   }
 
   /** The highest index stored by all members that are waited for. `isUrgent` selects the short grace period. */

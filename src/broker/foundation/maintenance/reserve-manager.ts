@@ -32,7 +32,9 @@ export class ReserveManager {
 
   /** Called every second. Checks do not overlap. */
   check(): void {
-    this.#checking ??= this.#check().finally(() => (this.#checking = undefined))
+    this.#checking ??= this.#check().finally(() => {
+      this.#checking = undefined
+    })
   }
 
   /** Resolves when no check is in progress. */

@@ -213,7 +213,9 @@ export class RetentionService {
       // The decision in progress is not a manual one, so wait for it and then run another.
       await this.#deciding
     }
-    this.#deciding = this.#decideWhileCarrying(isManual).finally(() => (this.#deciding = undefined))
+    this.#deciding = this.#decideWhileCarrying(isManual).finally(() => {
+      this.#deciding = undefined
+    })
     await this.#deciding
   }
 

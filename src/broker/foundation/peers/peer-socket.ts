@@ -124,7 +124,9 @@ type WrapDeps = Pick<PeerNetworkDeps, 'limits' | 'clock'> & { readonly blocks: B
  */
 function timeSlice(socket: StreamSocket, clock: Clock, inputWait: InputWait | undefined): (ms: number) => void {
   let spentMs = 0
-  const turnEnded = oncePerTurn(clock, () => (spentMs = 0))
+  const turnEnded = oncePerTurn(clock, () => {
+    spentMs = 0
+  })
   return (ms) => {
     if (ms === 0) return
     turnEnded()

@@ -116,7 +116,9 @@ export class SubscriptionMatches implements Lifecycle {
     try {
       if (filter === undefined) {
         const units = await store.units(data.topic, queueId, { from, count: verdicts.length })
-        units.forEach(({ tagsCode }, at) => (verdicts[at] = tagsCodes?.has(tagsCode) === false ? REJECTED : MATCHED))
+        units.forEach(({ tagsCode }, at) => {
+          verdicts[at] = tagsCodes?.has(tagsCode) === false ? REJECTED : MATCHED
+        })
         return cost
       }
       const accept = (record: Buffer): boolean => {

@@ -52,7 +52,9 @@ export function nodeAdminHandlers(deps: NodeAdminDeps) {
       runtimeInfo ??= deps
         .nodeRuntime()
         .then((runtime) => [...runtimeTable(deps, runtime)])
-        .finally(() => (runtimeInfo = undefined))
+        .finally(() => {
+          runtimeInfo = undefined
+        })
       return runtimeInfo
     },
 

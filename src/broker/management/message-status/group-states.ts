@@ -92,7 +92,9 @@ const positionOf = (group: string, { topic, queueId, queueOffset }: Found): Posi
 async function mayShareId(search: Search, message: Found): Promise<boolean> {
   const key = idOf(message) ?? ''
   let isShared = false
-  const visit = (other: Found): boolean => (isShared = idOf(other) === key && other.bodyCrc !== message.bodyCrc)
+  const visit = (other: Found): boolean => {
+    isShared = idOf(other) === key && other.bodyCrc !== message.bodyCrc
+  }
   return !(await search.each({ topic: message.topic, key, visit })) || isShared
 }
 

@@ -102,7 +102,9 @@ class Node {
               this.leadership.isReady ? peers.ids.map((peer) => [peer, nodeOf(peer).progress]) : [],
             ),
           }),
-        setHealth: (health) => (this.isSuspect = Object.values(health).includes(true)),
+        setHealth: (health) => {
+          this.isSuspect = Object.values(health).includes(true)
+        },
         transferLeadership: (to) => (this.transfers.push(to), never()),
       },
     })
@@ -226,12 +228,36 @@ describe('links that carry only heartbeats', () => {
 
 describe.each<[string, string, (node: Node, nowMs: number) => unknown]>([
   ['a hung fsync', 'disk-slow', (node, nowMs) => node.slowDisk.syncStarted(nowMs)],
-  ['a hung write', 'disk-slow', (node) => (node.unwrittenEntries = 1)],
+  [
+    'a hung write',
+    'disk-slow',
+    (node) => {
+      node.unwrittenEntries = 1
+    },
+  ],
   ['a hung write of the vote', 'disk-slow', (node) => node.hardStateSaves.started++],
-  ['a lack of descriptors', 'descriptors', (node) => (node.hasDescriptors = false)],
+  [
+    'a lack of descriptors',
+    'descriptors',
+    (node) => {
+      node.hasDescriptors = false
+    },
+  ],
   ['a stuck state machine', 'apply-lag', (node) => node.machine.committedIndex++],
-  ['reaching only the name server on its own host', 'client-network', (node) => (node.nameServers = [node.id])],
-  ['reaching no name server', 'client-network', (node) => (node.nameServers = [])],
+  [
+    'reaching only the name server on its own host',
+    'client-network',
+    (node) => {
+      node.nameServers = [node.id]
+    },
+  ],
+  [
+    'reaching no name server',
+    'client-network',
+    (node) => {
+      node.nameServers = []
+    },
+  ],
 ])('%s', (_name, cause, inject) => {
   test('makes the leader transfer leadership once, to a member without the fault', async () => {
     const { leader, follower, clock, wait } = await group()
@@ -319,7 +345,9 @@ describe('a follower', () => {
   })
 
   test('is not ready after a start until it has applied the log, nor without its data or its leader', async () => {
-    const { follower } = await group((node) => (node.machine.appliedIndex = node.id === 'n1' ? 0 : 1))
+    const { follower } = await group((node) => {
+      node.machine.appliedIndex = node.id === 'n1' ? 0 : 1
+    })
     expect([await follower.fitness.notReadyReason(), follower.isSuspect]).toEqual([
       'this node is still applying committed entries',
       true,
@@ -365,7 +393,9 @@ describe('a follower', () => {
   })
 
   test('is fit beside members of an earlier release, which send no reports', async () => {
-    const { follower, wait } = await group((node) => (node.level = node.id === 'n1' ? 3 : 2))
+    const { follower, wait } = await group((node) => {
+      node.level = node.id === 'n1' ? 3 : 2
+    })
     await wait(20_000)
     expect([follower.isSuspect, follower.fitness.isInService, await follower.fitness.notReadyReason()]).toEqual([
       false,

@@ -149,7 +149,9 @@ test('the renewal of a lock is not confirmed while the log still says that its h
   await wait(50_000)
   harness.log.isHolding = true
   let isRenewed: boolean | undefined
-  const renewing = lock('holder').then((isHeld) => (isRenewed = isHeld))
+  const renewing = lock('holder').then((isHeld) => {
+    isRenewed = isHeld
+  })
   await harness.turn(40)
   expect(isRenewed).toBeUndefined()
   harness.log.release()

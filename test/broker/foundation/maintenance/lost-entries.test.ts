@@ -72,11 +72,28 @@ test('a single node rereads corrupt entries but does not replace them until a ne
 test.each<[string, (leader: CorruptLeader) => void]>([
   [
     'a member that may have a copy has not responded',
-    (leader) => (leader.members = { ...leader.members, learners: ['n1', 'n2'] }),
+    (leader) => {
+      leader.members = { ...leader.members, learners: ['n1', 'n2'] }
+    },
   ],
-  ['an outgoing voter has not responded', (leader) => (leader.members = { ...leader.members, outgoing: ['n0', 'n2'] })],
-  ['this node is not the leader', (leader) => (leader.status.role = 'follower')],
-  ['this node has not applied the entry', (leader) => (leader.status.appliedIndex = 2)],
+  [
+    'an outgoing voter has not responded',
+    (leader) => {
+      leader.members = { ...leader.members, outgoing: ['n0', 'n2'] }
+    },
+  ],
+  [
+    'this node is not the leader',
+    (leader) => {
+      leader.status.role = 'follower'
+    },
+  ],
+  [
+    'this node has not applied the entry',
+    (leader) => {
+      leader.status.appliedIndex = 2
+    },
+  ],
 ])('does not mark an entry as lost while %s', async (_name, change) => {
   const leader = new CorruptLeader()
   change(leader)

@@ -251,7 +251,9 @@ describe('retention', () => {
   test('does not modify the log if a snapshot installation starts while the queues are being trimmed', async () => {
     const { state, table, advance } = setup()
     table.offset = 200
-    state.duringMove = () => (state.isInstallingSnapshot = true)
+    state.duringMove = () => {
+      state.isInstallingSnapshot = true
+    }
     await advance()
     expect([state.store, state.log]).toEqual([200, 0])
   })

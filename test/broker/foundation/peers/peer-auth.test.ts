@@ -118,7 +118,11 @@ describe('an attacker connecting to a node', () => {
     let recorded = empty
     const proofs = (acceptor: Buffer, signed = hello): PeerProofs =>
       new PeerProofs(secret, signed, { dialler, acceptor })
-    expect(await attempt((acceptor) => (recorded = proofs(acceptor).ofDialler()))).toBe(PeerFrameKind.welcome)
+    expect(
+      await attempt((acceptor) => {
+        recorded = proofs(acceptor).ofDialler()
+      }),
+    ).toBe(PeerFrameKind.welcome)
     expect(await attempt(() => recorded)).toBe(PeerFrameKind.rejection)
     expect(await attempt((acceptor) => proofs(acceptor).ofAcceptor(hello))).toBe(PeerFrameKind.rejection)
     for (const change of [
@@ -151,7 +155,9 @@ test.each([
     })
     const node = await fixture.start(0, required(OLD))
     let isRemoved = false
-    node.onRemoved(() => (isRemoved = true))
+    node.onRemoved(() => {
+      isRemoved = true
+    })
     await fixture.settle()
     expect([node.isReachable('n1'), isRemoved]).toEqual([false, false])
   }

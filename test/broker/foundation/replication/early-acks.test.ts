@@ -236,7 +236,9 @@ describe('early acknowledgements', () => {
     const fixture = new Fixture()
     fixture.mode = 'async'
     let isDone = false
-    const done = fixture.proposals.command(modeCommands.set({ replication: 'sync' })).then(() => (isDone = true))
+    const done = fixture.proposals.command(modeCommands.set({ replication: 'sync' })).then(() => {
+      isDone = true
+    })
     fixture.clock.turn()
     fixture.sync(1)
     await Promise.resolve()

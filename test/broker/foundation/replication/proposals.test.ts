@@ -450,7 +450,9 @@ describe('LocalProposals', () => {
     created.mode = 'async'
     const command = proposals.command({ table: 't', op: 'o', args: [] })
     let isResolved = false
-    void command.then(() => (isResolved = true))
+    void command.then(() => {
+      isResolved = true
+    })
     send('a')
     clock.turn()
     proposals.stable(2)

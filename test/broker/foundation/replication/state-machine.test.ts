@@ -87,7 +87,9 @@ describe('StateMachine', () => {
   test('yields to the event loop between batches and wakes callers waiting for an index', async () => {
     const { subject, events, clock } = machine([entry(1), entry(2), entry(3)])
     let woken = false
-    const waiting = subject.whenApplied(3).then(() => (woken = true))
+    const waiting = subject.whenApplied(3).then(() => {
+      woken = true
+    })
     subject.committed(3)
     clock.turn()
     expect(subject.appliedIndex).toBe(2)

@@ -18,7 +18,13 @@ beforeEach(() => {
   clock = new ManualClock()
   proposed = []
   events = []
-  leadership = { isReady: true, term: 1, onChange: (listener) => (roleChanged = listener) }
+  leadership = {
+    isReady: true,
+    term: 1,
+    onChange: (listener) => {
+      roleChanged = listener
+    },
+  }
   commits = new OffsetCommits({
     offsets: { get: () => -1 },
     proposals: {

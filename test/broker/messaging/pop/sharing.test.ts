@@ -14,9 +14,9 @@ async function burst(ports: readonly number[], perQueue: readonly number[], over
   const request = { topic: 'T', group: 'G', queueId: -1, maxCount: 32, invisibleMs: 60_000, ...overrides }
   const counts = ports.map(() => 0)
   for (const [at, port] of ports.entries()) {
-    void callAsync(harness.broker, 'pop', contextOf(port), { waitMs: 1_000, ...request }).then(
-      ({ queues }) => (counts[at] = queues.flatMap(({ offsets }) => offsets).length),
-    )
+    void callAsync(harness.broker, 'pop', contextOf(port), { waitMs: 1_000, ...request }).then(({ queues }) => {
+      counts[at] = queues.flatMap(({ offsets }) => offsets).length
+    })
     await harness.turn(10)
   }
   // The store announces the messages of an entry after it has indexed all of them.

@@ -58,7 +58,9 @@ function start(id: number): Promise<RunningBroker> {
     random: systemRandom,
     pid: process.pid,
     clusterSecret: new ClusterSecret('0123456789abcdef0123456789abcdef', 'the test'),
-    onOwners: (owners) => (ledgers[id] = owners),
+    onOwners: (owners) => {
+      ledgers[id] = owners
+    },
   })
 }
 

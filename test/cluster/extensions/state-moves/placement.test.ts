@@ -247,7 +247,9 @@ test('moves JMS client ids and live temporary queues there and back', async () =
     [B, A],
   ] as const) {
     const move = { isDone: false }
-    const moved = cli('place', 'jms', '--to-broker', to).finally(() => (move.isDone = true))
+    const moved = cli('place', 'jms', '--to-broker', to).finally(() => {
+      move.isDone = true
+    })
     const first = sent
     for (let round = 0; !move.isDone && round < 300; round++) {
       const outcomes = await Promise.all(range(3).map(() => peer.transfer(sender, { body: String(sent++) })))
@@ -303,7 +305,9 @@ test('a drain moves both placements, and JMS applications continue in the remain
   )
   let sent = 0
   await producer.transfer(orders, { body: String(sent++) })
-  const drained = cli('drain', A, '--create-topics', '--yes').finally(() => (drain.isDone = true))
+  const drained = cli('drain', A, '--create-topics', '--yes').finally(() => {
+    drain.isDone = true
+  })
   const send = async (): Promise<void> => {
     const outcomes = await Promise.all(range(5).map(() => producer.transfer(orders, { body: String(sent++) })))
     expect(new Set(outcomes)).toEqual(new Set(['accepted']))

@@ -68,7 +68,9 @@ async function startGroup(): Promise<void> {
       random: systemRandom,
       pid: process.pid,
       clusterSecret: new ClusterSecret('0123456789abcdef0123456789abcdef', 'the test'),
-      onOwners: (owners) => (ledgers[id] = owners),
+      onOwners: (owners) => {
+        ledgers[id] = owners
+      },
     })
   }
   nodes = await Promise.all(ids.map(start))

@@ -68,7 +68,9 @@ test('a group restored at other addresses has the messages, offsets, timers, tra
   await vi.waitFor(() => expect(state.sent).toBeGreaterThan(5), PATIENT)
   const acknowledged = state.sent - 1
   const onPlainPasswords = vi.fn<() => void>()
-  await takeBackup({ connection, group, path, onPlainPasswords }).finally(() => (state.isRunning = false))
+  await takeBackup({ connection, group, path, onPlainPasswords }).finally(() => {
+    state.isRunning = false
+  })
   expect(onPlainPasswords).toHaveBeenCalledOnce()
   await load
   await producer.send({ topic: 'T', body: 'after the backup' })

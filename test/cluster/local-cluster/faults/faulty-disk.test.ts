@@ -34,7 +34,9 @@ describe('FaultyDisk', () => {
   /** Advances the clock until `work` completes and returns the time. */
   async function doneAtMs(work: Promise<unknown> | undefined): Promise<number> {
     const seen = { isDone: false }
-    void Promise.resolve(work).then(() => (seen.isDone = true))
+    void Promise.resolve(work).then(() => {
+      seen.isDone = true
+    })
     for (let turn = 0; !seen.isDone; turn++) {
       expect(turn).toBeLessThan(10_000)
       await new Promise((resolve) => setImmediate(resolve))
