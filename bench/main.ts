@@ -1,4 +1,4 @@
-/** Entry point of `npm run bench` and, with `peers` as first argument, `npm run bench:peers`. See `method.md`. */
+/** Entry point of `npm run bench` and, with `peers` as first argument, `npm run bench -- peers`. See `method.md`. */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { integer, positive, stringList } from '../src/lib/value-types.ts'
 import { argument, harnessCommand, readFlags, repeated } from '../testkit/command-line.ts'
-/** Command-line options of `npm run bench` and `npm run bench:peers`. */
+/** Command-line options of `npm run bench` and `npm run bench -- peers`. */
 
 /** The options that scenarios read. */
 export interface Settings {
@@ -78,7 +78,7 @@ const list = (text: string): string[] => text.split(',')
 export function command(names: readonly string[]): Command {
   const scenarios = stringList(`a list of ${names.join(', ')}`, (name) => names.includes(name))
   const sizes = (text: string): number[] => text.split(',').map((size) => Math.round(atLeast(8)(size)))
-  return harnessCommand('bench', 'Measures RaftMQ. `npm run bench:peers` compares it with Kafka, RocketMQ and NATS.')
+  return harnessCommand('bench', 'Measures RaftMQ. `npm run bench -- peers` compares it with Kafka, RocketMQ and NATS.')
     .option(
       '--only <names>',
       'scenarios to run, comma-separated or repeated (default: all; for bench:peers, workloads)',

@@ -8,7 +8,7 @@ import { command, type Options, readOptions } from './options.ts'
 import { page } from './report.ts'
 import { runScenario, type Result, type RunRequest } from './run-scenario.ts'
 import { runIsolated } from './run-isolated.ts'
-import type { Scenario } from './scenario.ts'
+import { type Scenario, untimed } from './scenario.ts'
 import { scenarios } from './scenarios/index.ts'
 import { addToTally, tableOf } from './tally.ts'
 
@@ -53,7 +53,8 @@ async function run(options: Options): Promise<readonly Result[]> {
   const results: Result[] = []
   for (const one of chosen(options)) {
     const mode = one.mode ?? options.mode
-    const scenario = options.features ? withFeatures(one, mode) : one
+    const timed = options.features ? withFeatures(one, mode) : one
+    const scenario = options.untimed ? untimed(timed) : timed
     const request: RunRequest = {
       scenario,
       workload,

@@ -20,6 +20,8 @@ export interface Options {
   readonly workload: WorkloadName
   /** Run all feature workloads, also in scenarios that have none. */
   readonly features: boolean
+  /** Judge only safety and eventual recovery, so that a slow or busy machine cannot fail the run. */
+  readonly untimed: boolean
   readonly seed: number | undefined
   readonly ratePerSecond: number
   readonly acks: number
@@ -34,7 +36,7 @@ export interface Options {
 
 type Flags = Pick<Options, 'rounds' | 'workload' | 'acks' | 'out'> &
   Partial<
-    Pick<Options, 'long' | 'list' | 'minutes' | 'features' | 'seed' | 'keep' | 'record' | 'diskHook' | 'sealed'>
+    Pick<Options, 'long' | 'list' | 'minutes' | 'features' | 'untimed' | 'seed' | 'keep' | 'record' | 'diskHook' | 'sealed'>
   > &
   Mode & { scenario?: string[]; family?: string[]; smoke?: true; rate: number }
 
@@ -50,7 +52,7 @@ export const command = (): Command =>
   harnessCommand('chaos')
     .option('--scenario <name>', 'run this scenario; repeatable (default: all)', repeated(scenarioName))
     .option('--family <name>', 'run the scenarios of this family; repeatable', repeated(familyName))
-    .option('--smoke', 'run a few scenarios of each family, as `.ci/run` does')
+    .option('--smoke', 'run a few scenarios of each family, as `.ci/run chaos` does')
     .option('--long', 'include scenarios that take ten minutes or more')
     .option('--list', 'list the selected scenarios and their hypotheses')
     .option('--rounds <n>', 'rounds of each scenario', argument(integer(1)), 1)
@@ -62,6 +64,7 @@ export const command = (): Command =>
       '--features',
       'also run the scheduled, transactional, POP, retry, ordered, filter, quota and limit workloads',
     )
+    .option('--untimed', 'judge only safety and eventual recovery, and not the length of an outage')
     .option('--seed <n>', 'random seed (default: generated, and shown in the report)', argument(integer(0)))
     .option('--rate <n>', 'sends per second', argument(integer(1)), 2_000)
     .option('--acks <n>', 'acknowledgements before and after each fault', argument(integer(0)), 500)
@@ -86,6 +89,7 @@ export function readOptions(args: readonly string[]): Options | 'help' {
     long: false,
     list: false,
     features: false,
+    untimed: false,
     keep: false,
     record: false,
     sealed: false,

@@ -33,6 +33,7 @@ export async function runIsolated({
     ...load,
     ...(keep ? ['--keep'] : []),
     ...(scenario.features === undefined ? [] : ['--features']),
+    ...(scenario.maxGapMs === Infinity ? ['--untimed'] : []),
   ]
   const inside = ['sh', '-c', 'ip link set lo up && exec "$@"', 'sh', process.execPath, process.argv[1] ?? '', ...own]
   const child = spawn('unshare', ['-n', '-m', '--propagation', 'private', ...inside], {

@@ -112,3 +112,11 @@ export interface Scenario {
   /** Returns the reason why the scenario cannot run on this machine, or undefined. */
   readonly skipReason?: () => string | undefined
 }
+
+/** Only a hang exceeds this. */
+const EVENTUALLY_MS = 300_000
+
+/** The same faults and checks of safety, without the limits on the outage and on the time to recover. */
+export function untimed(scenario: Scenario): Scenario {
+  return { ...scenario, maxGapMs: Infinity, recoverWithinMs: Math.max(scenario.recoverWithinMs, EVENTUALLY_MS) }
+}

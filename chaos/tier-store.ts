@@ -15,7 +15,7 @@ export interface TierStore {
 }
 
 export const tierStoreSkipReason = (): string | undefined =>
-  toxiproxySkipReason() ?? (hasS3() ? undefined : 'SeaweedFS is not installed: run node scripts/seaweedfs.mjs')
+  toxiproxySkipReason() ?? (hasS3() ? undefined : 'SeaweedFS is not installed: run npm run tools -- seaweedfs')
 
 export async function startTierStore(): Promise<TierStore> {
   const s3 = await startS3()

@@ -1,4 +1,4 @@
-/** Starts the Toxiproxy server that `scripts/toxiproxy.mjs` installs. */
+/** Starts the Toxiproxy server that `npm run tools -- toxiproxy` installs. */
 import { spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { createServer } from 'node:net'
@@ -11,7 +11,7 @@ export interface ToxiproxyServer {
 }
 
 const SERVER = `node_modules/.toxiproxy/server${process.platform === 'win32' ? '.exe' : ''}`
-const NOT_INSTALLED = 'Toxiproxy is not installed: install Go, then run node scripts/toxiproxy.mjs'
+const NOT_INSTALLED = 'Toxiproxy is not installed: install Go, then run npm run tools -- toxiproxy'
 const START_WITHIN_MS = 30_000
 
 /** This module runs both from the sources and from `dist-dev/`. */

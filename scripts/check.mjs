@@ -1,4 +1,5 @@
 import { join } from 'node:path'
+import { checkLicenses } from './licenses.mjs'
 import { setUp } from './setup.mjs'
 import { main, pack, root, runNode, summary, tool } from './steps.mjs'
 
@@ -8,7 +9,6 @@ const checks = [
   { name: 'types (tsc)', command: () => [tool('typescript', 'tsc'), ['-p', '.']] },
   { name: 'types of the web console (tsc)', command: () => [tool('typescript', 'tsc'), ['-p', 'console']] },
   { name: 'unused files and exports (knip)', command: () => [tool('knip'), []] },
-  { name: 'licenses of dependencies', command: () => [join(root, 'scripts/check-licenses.mjs'), []] },
   { name: 'version', command: () => [join(root, 'scripts/version.mjs'), ['--check']] },
 ]
 
@@ -29,6 +29,7 @@ const USAGE =
 
 await main(async () => {
   await setUp('tools', 'release')
+  checkLicenses(join(root, 'dist'))
   const tarballs = await pack(join(root, 'node_modules/.cache/raftmq/release'))
   const counts = { passed: 0, failed: 0, skipped: 0 }
   for (const { name, command } of [...checks, ...Object.entries(tarballs).flatMap(packageChecks)]) {

@@ -1,185 +1,132 @@
-// Implements .ci/run: runs every check, or the named steps, and prints the totals on the last line.
+// Implements .ci/run: runs the gate or the named suites of suites.mjs, and prints the totals on the last line.
+import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { stripVTControlCharacters } from 'node:util'
-import { failuresIn } from './failures.mjs'
+import { parseArgs, stripVTControlCharacters } from 'node:util'
+import { affectedSuites, changesSince } from './affected.mjs'
+import { judge, printTotals } from './results.mjs'
 import { main, npm, root, runNode, summary } from './steps.mjs'
-import { countStep, printTotals } from './totals.mjs'
-
-const MINUTE_MS = 60_000
-/** Timeouts only catch hangs. The overall one leaves time to print the failures before CI's own limit of 90 minutes. */
-const TOTAL_MINUTES = 88
-const script = (name, ...args) => [join(root, 'scripts', `${name}.mjs`), args]
-
-/** One scenario for each stock SDK, the proxy and batches. The nightly run has all of them. */
-const INTEROP = ['gRPC', 'headers: sync', 'raftmq proxy', 'of a batch'].flatMap((name) => ['--only', name])
-
-// Step timeouts are generous because machine speed varies threefold.
-const install = {
-  name: 'install',
-  minutes: 10,
-  command: () => [npm(), ['ci', '--no-audit', '--no-fund', '--loglevel=error']],
-}
+import { CAMPAIGNS, GATE, SUITES } from './suites.mjs'
+import { mergeTimes, recordTime, startStopwatch } from './times.mjs'
 
 /**
- * Steps that run concurrently must find their dependencies and builds complete, or one would replace the files that
- * another uses.
+ * The timeout of the gate and of each suite. It only catches hangs, because machine speed varies threefold, and it
+ * leaves time to print the failures before CI's own limit of 90 minutes.
  */
-const build = { name: 'build', minutes: 10, command: () => script('build', 'tools', 'release', 'harnesses') }
+const TIMEOUT_MS = 85 * 60_000
+const LAST_TIMES = join(root, '.ci/last-times.tsv')
+const RECORDED_TIMES = join(root, '.ci/times.tsv')
 
-/** Each is installed first if a selected step needs it. */
-const tools = [
-  { name: 'Toxiproxy', neededBy: ['integration', 'chaos'], minutes: 10, command: () => script('toxiproxy') },
-  {
-    name: 'HAProxy',
-    neededBy: ['integration', 'timing', 'interop', 'failover'],
-    minutes: 10,
-    command: () => script('haproxy'),
-  },
-  { name: 'Mosquitto', neededBy: ['integration'], minutes: 10, command: () => script('mosquitto') },
-  { name: 'SeaweedFS', neededBy: ['integration', 'chaos'], minutes: 10, command: () => script('seaweedfs') },
-]
+const EVERYTHING = { gate: GATE, ...SUITES, ...CAMPAIGNS }
+const stepNames = (suite) => Object.keys(EVERYTHING[suite].steps).map((step) => `${suite}/${step}`)
+const ALL_STEPS = Object.keys(EVERYTHING).flatMap(stepNames)
 
-/** Every scope runs this many seeds in the quick steps. The wider steps continue after them. */
-const QUICK_SEEDS = 2
-const seedsUpTo = (scope, last) =>
-  script('sim', '--scope', scope, '--from', `${QUICK_SEEDS + 1}`, '--seeds', `${last - QUICK_SEEDS}`)
+const USAGE = `.ci/run [NAME...] [options]: runs the gate, or the named suites, campaigns and steps
 
-/** What a contributor runs before submitting. None of these judges a duration. */
-const quick = [
-  { name: 'check', minutes: 10, command: () => script('check') },
-  { name: 'test', minutes: 20, command: () => script('test') },
-  { name: 'sim-core', minutes: 15, command: () => script('sim', '--seeds', '1000') },
-  {
-    name: 'sim-scopes',
-    minutes: 15,
-    command: () => script('sim', '--scope', 'all', '--seeds', `${QUICK_SEEDS}`, '--self-test'),
-  },
-  { name: 'first-steps', minutes: 20, command: () => script('test', '--project=first-steps') },
-]
+  NAME            gate, all (the gate and every suite), a suite, a campaign, or one step such as gate/check
+  --since COMMIT  also run the suites that the changes since COMMIT affect, including uncommitted ones
+  --exclude NAME  leave out a suite or a step, or accept the skipped tests of a file or scenario; repeatable.
+                  Anything else that cannot run fails.
+  --list          print the selected steps and their commands instead of running them
+  --record        keep the wall and CPU times in .ci/times.tsv, and not only in .ci/last-times.tsv
 
-/**
- * These run one at a time. Beside each other they starve, and a send then times out in a test that is about something
- * else.
- */
-const systemTests = [
-  { name: 'integration', minutes: 55, command: () => script('test', '--project=integration') },
-  { name: 'interop', minutes: 45, command: () => script('test-interop', '--quick', ...INTEROP) },
-  { name: 'deploy', minutes: 15, command: () => script('test-deploy', 'files') },
-  { name: 'console', minutes: 20, command: () => script('test-console', '--install-chromium') },
-  { name: 'failover', minutes: 15, command: () => script('chaos-failover', '--smoke') },
-]
-
-/** These fail on a pause of a second or on an unexpected election, so they run alone. */
-const timedTests = [
-  { name: 'timing', minutes: 15, command: () => script('test', '--project=timing') },
-  { name: 'chaos', minutes: 20, command: () => script('chaos', '--smoke', '--seed', '1') },
-  { name: 'fuzz', minutes: 10, command: () => script('fuzz', '--seconds', '30', '--seed', '1') },
-  {
-    name: 'fuzz-cost',
-    minutes: 10,
-    command: () => script('fuzz-cost', '--brief', '--seed', '1', '--seconds', '45', '--turn-ms', '400'),
-  },
-  { name: 'abuse', minutes: 20, command: () => script('abuse', '--brief', '--seed', '1') },
-]
-
-/**
- * These steps are CPU-bound and independent of real time, so they use what the quick steps and system tests leave. The
- * nightly run tries far more seeds, and all mutants.
- */
-const background = [
-  { name: 'workflows', minutes: 10, command: () => script('check-workflows') },
-  { name: 'docs', minutes: 15, command: () => script('docs') },
-  { name: 'sim-node', minutes: 30, command: () => seedsUpTo('node', 8) },
-  { name: 'sim-cluster', minutes: 15, command: () => seedsUpTo('cluster', 4) },
-  { name: 'sim-mirror', minutes: 15, command: () => seedsUpTo('mirror', 4) },
-  { name: 'sim-deletion', minutes: 15, command: () => seedsUpTo('deletion', 6) },
-  { name: 'mutants', minutes: 20, command: () => script('sim-mutants', '--scope', 'core') },
-]
-
-const namesOf = (...lanes) => lanes.flat().map(({ name }) => name)
-const names = namesOf(quick, systemTests, background, timedTests)
-
-const USAGE = `.ci/run [quick] [STEP...]: runs the named steps until one fails, and prints the totals
-quick stands for ${namesOf(quick).join(', ')}.
-Without a step, it reinstalls the dependencies and runs every step. --list prints their names.`
-
-/** Aborted by the first step that fails. That ends the steps that run beside it. */
-const pipeline = new AbortController()
+Suites: ${Object.keys(SUITES).join(', ')}
+Campaigns: ${Object.keys(CAMPAIGNS).join(', ')}`
 
 await main(async (args) => {
-  if (args.includes('--help')) return console.log(USAGE)
-  if (args.includes('--list')) return console.log(names.join('\n'))
-  const chosen = args.length === 0 ? names : args.flatMap((name) => (name === 'quick' ? namesOf(quick) : name))
-  const unknown = chosen.find((name) => !names.includes(name))
-  if (unknown !== undefined) throw new Error(`unknown step ${unknown}; choose from quick, ${names.join(', ')}`)
-  const selected = (steps) => steps.filter(({ name }) => chosen.includes(name))
-  const neededTools = tools.filter(({ neededBy }) => neededBy.some((name) => chosen.includes(name)))
+  const { values, positionals } = parseArgs({
+    args,
+    allowPositionals: true,
+    options: {
+      since: { type: 'string' },
+      exclude: { type: 'string', multiple: true, default: [] },
+      list: { type: 'boolean' },
+      record: { type: 'boolean' },
+      help: { type: 'boolean' },
+    },
+  })
+  if (values.help) return console.log(USAGE)
+  const affected = values.since === undefined ? [] : affectedSuites(changesSince(values.since))
+  const names = values.since === undefined && positionals.length === 0 ? ['gate'] : [...positionals, ...affected]
+  const steps = [...new Set(names.flatMap(expand))].map(stepOf)
+  if (steps.length === 0) console.log(`The changes since ${values.since} affect no suite. Run the gate: .ci/run`)
+  if (values.list) {
+    for (const { name, npmArgs, env } of steps) console.log(`${name}: ${commandText(npmArgs, env)}`)
+    return 0
+  }
 
-  const results = [
-    ...(await runSequentially([...(args.length === 0 ? [install] : []), build])),
-    ...(await runWithBackground([...selected(quick), ...neededTools, ...selected(systemTests)], selected(background))),
-    ...(await runSequentially(selected(timedTests))),
-  ]
-  const lines = results.map(({ name, counts, seconds }) => `${name}: ${summary(counts.tests)} in ${seconds} s`)
-  const unfinished = chosen.filter((name) => !namesOf(results).includes(name))
-  if (unfinished.length > 0) lines.push(`not completed because a step failed: ${unfinished.join(', ')}`)
-  const minutes = (performance.now() / MINUTE_MS).toFixed(1)
-  console.log(`\n${[...lines, `${minutes} minutes in all`, ...results.flatMap(({ failures }) => failures)].join('\n')}`)
-  return printTotals(results.map(({ counts }) => counts))
+  writeFileSync(LAST_TIMES, '')
+  process.env.TIMES_FILE = LAST_TIMES
+  const results = []
+  for (const suite of new Set(steps.map((step) => step.suite))) {
+    const own = steps.filter((step) => step.suite === suite)
+    results.push(...(await runSuite(own, values.exclude)))
+  }
+  if (values.record) {
+    mergeTimes(LAST_TIMES, RECORDED_TIMES, (name) => ALL_STEPS.includes(name) || existsSync(join(root, name)))
+  }
+  const minutes = (performance.now() / 60_000).toFixed(1)
+  const failures = results.flatMap(({ name, failures }) => failures.map((line) => `${name}: ${line}`))
+  if (failures.some((line) => line.includes(': did not run: '))) {
+    failures.push('Install what the skipped tests need, or accept them with --exclude FILE or --exclude SCENARIO.')
+  }
+  console.log(['', ...results.map(({ line }) => line), `${minutes} minutes in all`, ...failures].join('\n'))
+  return printTotals(results)
 })
 
-/** `steps` show their output as they run, and `lowPriority` when all have ended. */
-async function runWithBackground(steps, lowPriority) {
-  const running = runSequentially(steps)
-  const isQuiet = steps.length > 0
-  const later = await runSequentially(lowPriority, isQuiet ? { isQuiet, yieldsTo: running } : {})
-  const results = await running
-  if (isQuiet) printOutput(later)
-  return [...results, ...later]
+function expand(name) {
+  if (name === 'all') return ['gate', ...Object.keys(SUITES)].flatMap(stepNames)
+  if (Object.hasOwn(EVERYTHING, name)) return stepNames(name)
+  if (ALL_STEPS.includes(name)) return name
+  throw new Error(`unknown suite or step ${name}; choose from all, ${Object.keys(EVERYTHING).join(', ')}`)
 }
 
-async function runSequentially(steps, options) {
+function stepOf(name) {
+  const [suite, step] = name.split('/')
+  const words = EVERYTHING[suite].steps[step].split(' ')
+  const start = words.indexOf('npm')
+  const env = Object.fromEntries(words.slice(0, start).map((variable) => variable.split('=')))
+  return { name, suite, env, npmArgs: words.slice(start + 1) }
+}
+
+function commandText(npmArgs, env) {
+  return [...Object.entries(env).map((variable) => variable.join('=')), 'npm', ...npmArgs].join(' ')
+}
+
+/** Runs steps one at a time, since they would starve each other. The first failure ends the gate, but not a suite. */
+async function runSuite(steps, excluded) {
+  const [{ suite }] = steps
+  const abortSignal = suite in CAMPAIGNS ? new AbortController().signal : AbortSignal.timeout(TIMEOUT_MS)
   const results = []
   for (const step of steps) {
-    if (pipeline.signal.aborted) break
-    const result = await run(step, options)
-    // A step that runs beside this one has failed and ended this step, so its result means nothing.
-    if (pipeline.signal.aborted) break
-    results.push(result)
-    if (result.counts.tests.failed > 0) pipeline.abort()
+    const { name } = step
+    const hasFailed = results.some(({ tests }) => tests.failed > 0)
+    if (excluded.includes(name) || excluded.includes(suite)) {
+      results.push({ ...notRun(name, 'excluded'), tests: { passed: 0, failed: 0, skipped: 1 } })
+    } else if (hasFailed && (suite === 'gate' || abortSignal.aborted)) {
+      results.push(notRun(name, 'not run, because an earlier step failed'))
+    } else {
+      results.push(await runStep(step, excluded, abortSignal))
+    }
   }
   return results
 }
 
-function printOutput(results) {
-  for (const { name, text } of results) console.log(`\n== ${name}\n${text.trimEnd()}`)
+function notRun(name, reason) {
+  return { name, line: `${name}: ${reason}`, ...judge(0, summary({ passed: 0, failed: 0, skipped: 0 })) }
 }
 
-/**
- * Runs one step. With `yieldsTo`, a promise for the end of the other steps, it runs at low priority, and its timeout
- * starts when that promise resolves.
- */
-async function run({ name, command, minutes }, { isQuiet = false, yieldsTo } = {}) {
-  if (!isQuiet) console.log(`\n== ${name}`)
-  const startedMs = performance.now()
-  const time = new AbortController()
-  const endIn = (ms) => setTimeout(() => time.abort(), Math.max(1, ms)).unref()
-  endIn(TOTAL_MINUTES * MINUTE_MS - startedMs)
-  void Promise.resolve(yieldsTo).then(() => endIn(minutes * MINUTE_MS))
-  const end = () => time.abort()
-  pipeline.signal.addEventListener('abort', end)
-  const output = []
-  const [file, args] = command()
-  const code = await runNode(file, args, {
-    capture: output,
-    abortSignal: time.signal,
-    quiet: isQuiet,
-    lowPriority: yieldsTo !== undefined,
-  })
-  pipeline.signal.removeEventListener('abort', end)
-  const text = stripVTControlCharacters(Buffer.concat(output).toString())
-  const late = time.signal.aborted ? ['killed after its timeout'] : []
-  const failures = [...failuresIn(text), ...late].map((line) => `${name}: ${line}`)
-  const seconds = Math.round((performance.now() - startedMs) / 1000)
-  return { name, text, counts: countStep(code, text), failures, seconds }
+async function runStep({ name, npmArgs, env }, excluded, abortSignal) {
+  console.log(`\n== ${name}: ${commandText(npmArgs, env)}`)
+  const elapsed = startStopwatch()
+  const capture = []
+  const code = await runNode(npm(), npmArgs, { env, capture, abortSignal })
+  const time = elapsed()
+  recordTime(name, time)
+  const output = stripVTControlCharacters(Buffer.concat(capture).toString())
+  const result = judge(code, output, excluded)
+  if (abortSignal.aborted) result.failures.push('killed after its timeout')
+  // A step that could not start has printed only the reason.
+  if (code !== 0 && result.failures.length === 0) result.failures.push(...output.trimEnd().split('\n').slice(-3))
+  const cpu = Number.isNaN(time.cpuSeconds) ? '' : `, with ${Math.round(time.cpuSeconds)} s of CPU time`
+  return { name, line: `${name}: ${summary(result.tests)} in ${Math.round(time.wallSeconds)} s${cpu}`, ...result }
 }

@@ -1,4 +1,4 @@
-// Fills the cache of npm run test:deploy from the packages of Debian, conda-forge and Go. Nothing is installed on the
+// Fills the cache of npm test -- deploy from the packages of Debian, conda-forge and Go. Nothing is installed on the
 // host.
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -103,7 +103,7 @@ function debianPackages(packages) {
 const clients = () => conda('clients', 'kubernetes-helm=4.2.0', 'docker-compose')
 const promtool = () => join(debianPackages(['prometheus']), 'usr')
 
-/** The directories of Helm, Compose and promtool. A test whose tool is missing is skipped. */
+/** The directories of Helm, Compose and promtool. A test whose tool is missing is skipped, which fails `.ci/run`. */
 export function checkers() {
   return [clients, ...(has('promtool') ? [] : [promtool])].flatMap((download) => {
     try {

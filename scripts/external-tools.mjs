@@ -1,5 +1,4 @@
-// Optional development tools that npm cannot install. They are kept under node_modules; without them, their checks are
-// skipped.
+// The development tools that npm cannot install. Debian's packages need root; the others are kept under node_modules.
 import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
@@ -10,64 +9,80 @@ const ACTIONLINT_VERSION = '1.7.12'
 const SEAWEEDFS_VERSION = '4.18'
 const EXE = process.platform === 'win32' ? '.exe' : ''
 
-/**
- * Returns the path of the Toxiproxy server, or undefined if it cannot be installed (it needs Go and network access).
- */
-export function installToxiproxy() {
-  const directory = join(root, 'node_modules/.toxiproxy')
-  return install(join(directory, `server${EXE}`), [['go', 'install', TOXIPROXY_MODULE]], { GOBIN: directory })
-}
+const inModules = (...names) => join(root, 'node_modules', ...names)
+const firstExisting = (...paths) => paths.find((path) => path !== undefined && existsSync(path))
+const onPath = (...names) =>
+  firstExisting(...names.flatMap((name) => (process.env.PATH ?? '').split(delimiter).map((one) => join(one, name + EXE))))
+const hasPackages = (...packages) => spawnSync('dpkg', ['-s', ...packages], { stdio: 'ignore' }).status === 0
 
-/**
- * Returns the command that runs actionlint, or undefined if it is not on the PATH and neither micromamba nor Go can
- * install it.
- */
-export function installActionlint() {
-  if (spawnSync('actionlint', ['-version']).status === 0) return 'actionlint'
-  const prefix = join(root, 'node_modules/.actionlint')
-  const installers = [
-    ['micromamba', 'create', '-y', '-p', prefix, '-c', 'conda-forge', `actionlint=${ACTIONLINT_VERSION}`],
-    ['go', 'install', `github.com/rhysd/actionlint/cmd/actionlint@v${ACTIONLINT_VERSION}`],
-  ]
-  return install(join(prefix, 'bin', `actionlint${EXE}`), installers, { GOBIN: join(prefix, 'bin') })
-}
-
-/** Returns the path of SeaweedFS, or undefined if neither micromamba nor conda can install it. */
-export function installSeaweedfs() {
-  const prefix = join(root, 'node_modules/.seaweedfs')
-  const args = [
+const apt = (...packages) => ({
+  needs: `the Debian packages ${packages.join(', ')}, which only root can install`,
+  installers: [
+    ['apt-get', 'update'],
+    ['apt-get', 'install', '-y', '--no-install-recommends', ...packages],
+  ],
+  env: { DEBIAN_FRONTEND: 'noninteractive' },
+})
+const debian = (...packages) => ({ find: () => hasPackages(...packages), ...apt(...packages) })
+const conda = (prefix, name) =>
+  ['micromamba', 'conda'].map((program) => [
+    program,
     'create',
     '-y',
     '-p',
-    prefix,
+    inModules(prefix),
     '--override-channels',
     '-c',
     'conda-forge',
-    `seaweedfs=${SEAWEEDFS_VERSION}`,
-  ]
-  return install(join(prefix, 'bin', `weed${EXE}`), [
-    ['micromamba', ...args],
-    ['conda', ...args],
+    name,
   ])
+
+/** `find` returns the path of a tool, or whether it is present. Its `installers` run in order until it is. */
+const TOOLS = {
+  actionlint: {
+    find: () => firstExisting(onPath('actionlint'), inModules('.actionlint/bin', `actionlint${EXE}`)),
+    needs: 'micromamba, conda or Go',
+    installers: [
+      ...conda('.actionlint', `actionlint=${ACTIONLINT_VERSION}`),
+      ['go', 'install', `github.com/rhysd/actionlint/cmd/actionlint@v${ACTIONLINT_VERSION}`],
+    ],
+    env: { GOBIN: inModules('.actionlint/bin') },
+  },
+  chromium: {
+    find: () => firstExisting(process.env.CHROMIUM_PATH, onPath('chromium', 'google-chrome', 'chromium-browser')),
+    ...apt('chromium', 'fonts-dejavu-core'),
+    needs: 'Chromium or Chrome on the PATH or in CHROMIUM_PATH, or root to install the Debian package',
+  },
+  faults: debian('libfaketime', 'nftables', 'iproute2'),
+  haproxy: { find: () => onPath('haproxy') && onPath('ip'), ...apt('haproxy', 'iproute2') },
+  mosquitto: debian('mosquitto', 'mosquitto-clients', 'python3-paho-mqtt'),
+  seaweedfs: {
+    find: () => firstExisting(inModules('.seaweedfs/bin', `weed${EXE}`)),
+    needs: 'micromamba or conda',
+    installers: conda('.seaweedfs', `seaweedfs=${SEAWEEDFS_VERSION}`),
+  },
+  toxiproxy: {
+    find: () => firstExisting(inModules('.toxiproxy', `server${EXE}`)),
+    needs: 'Go',
+    installers: [['go', 'install', TOXIPROXY_MODULE]],
+    env: { GOBIN: inModules('.toxiproxy') },
+  },
+  wine: debian('wine', 'wine64', 'binutils-mingw-w64-x86-64'),
 }
 
-/** Returns the path of Chromium or Chrome on the PATH. With `install`, root first gets a missing one from apt. */
-export function findChromium({ install = false } = {}) {
-  const names = ['chromium', 'google-chrome', 'chromium-browser']
-  const paths = names.flatMap((name) => (process.env.PATH ?? '').split(delimiter).map((one) => join(one, name + EXE)))
-  const find = () => [process.env.CHROMIUM_PATH, ...paths].find((path) => path !== undefined && existsSync(path))
-  if (find() === undefined && install && process.getuid?.() === 0) {
-    const options = { env: { ...process.env, DEBIAN_FRONTEND: 'noninteractive' }, stdio: 'ignore' }
-    spawnSync('apt-get', ['update'], options)
-    spawnSync('apt-get', ['install', '-y', '--no-install-recommends', 'chromium', 'fonts-dejavu-core'], options)
-  }
-  return find()
-}
+export const toolNames = Object.keys(TOOLS)
 
-/** Runs the installers in order until `program` exists. */
-function install(program, installers, env) {
+/** Installs a tool unless it is present, and returns what its `find` does. Throws if it cannot be installed. */
+export function installTool(name) {
+  if (!toolNames.includes(name)) throw new Error(`unknown tool ${name}; choose from ${toolNames.join(', ')}`)
+  const { find, needs, installers, env } = TOOLS[name]
+  let lastError = ''
   for (const [command, ...args] of installers) {
-    if (!existsSync(program)) spawnSync(command, args, { env: { ...process.env, ...env }, stdio: 'ignore' })
+    if (find()) break
+    const options = { env: { ...process.env, ...env }, stdio: ['ignore', 'ignore', 'pipe'], encoding: 'utf8' }
+    lastError = spawnSync(command, args, options).stderr?.trim().slice(-500) || lastError
   }
-  return existsSync(program) ? program : undefined
+  const found = find()
+  if (!found) throw new Error(`cannot install ${name}; it needs ${needs}\n${lastError}`.trim())
+  return found
 }

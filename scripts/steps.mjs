@@ -1,7 +1,6 @@
 // Helpers shared by the scripts: run a program, pack and report counts. They need only Node.js.
 import { spawn } from 'node:child_process'
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { constants, setPriority } from 'node:os'
+import { existsSync, mkdirSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { PACKAGES } from './client-packages.mjs'
@@ -17,7 +16,6 @@ export const KILLED = 128
  * - `rewriteErrors` transforms each chunk of standard error.
  * - Aborting `abortSignal` kills the program and its children.
  * - `killOnSignal` kills the program on Ctrl-C or SIGTERM, instead of letting it decide when to exit.
- * - `lowPriority`, together with `abortSignal`, runs it at the lowest CPU priority.
  */
 export function runNode(
   script,
@@ -27,7 +25,6 @@ export function runNode(
     capture,
     quiet = false,
     abortSignal,
-    lowPriority,
     killOnSignal = false,
     rewriteErrors,
     stdio = ['inherit', 'inherit', rewriteErrors ? 'pipe' : 'inherit'],
@@ -40,7 +37,6 @@ export function runNode(
     stdio: capture !== undefined ? ['ignore', 'pipe', 'pipe'] : stdio,
     detached: isGroup,
   })
-  if (isGroup && lowPriority) lowerPriority(child.pid)
   if (capture !== undefined) {
     for (const [stream, show] of [
       [child.stdout, process.stdout],
@@ -69,18 +65,6 @@ export function runNode(
       resolve(signal === null ? (code ?? 1) : KILLED)
     })
   })
-}
-
-/** Lowers the priority of a new session leader. Its future children inherit the priority. */
-function lowerPriority(pid) {
-  const { PRIORITY_LOW } = constants.priority
-  setPriority(pid, PRIORITY_LOW)
-  try {
-    // Linux may divide CPU time between sessions before it applies process priorities (sched(7), autogroup).
-    writeFileSync(`/proc/${pid}/autogroup`, String(PRIORITY_LOW))
-  } catch {
-    // Autogroups are not available.
-  }
 }
 
 function killGroup(pid, signal) {

@@ -1,28 +1,23 @@
-// npm run test:console: drives the web console in Chromium against real clusters. Arguments are passed to Playwright
-// (npm run test:console -- --grep login). --install-chromium installs Debian's package if no browser is on the PATH.
+// npm test -- console: drives the web console in Chromium against real clusters. Arguments are passed to Playwright
+// (npm test -- console --grep login).
 import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
-import { findChromium } from './external-tools.mjs'
+import { installTool } from './external-tools.mjs'
 import { setUp } from './setup.mjs'
-import { main, readJson, root, runNode, summary, tool } from './steps.mjs'
+import { readJson, root, runNode, summary, tool } from './steps.mjs'
+import { recordTime } from './times.mjs'
 
-const INSTALL = '--install-chromium'
 const results = join(root, 'node_modules/.cache/raftmq/playwright.json')
 
 const specsOf = ({ specs = [], suites = [] }) => [...specs, ...suites.flatMap(specsOf)]
 
-await main(async (args) => {
-  const chromium = findChromium({ install: args.includes(INSTALL) })
-  if (chromium === undefined) {
-    console.log('Chromium was not found: install it, or set CHROMIUM_PATH')
-    console.log(summary({ passed: 0, failed: 0, skipped: 1 }))
-    return 0
-  }
+export async function testConsole(args) {
+  const chromium = installTool('chromium')
   await setUp('tools', 'server', 'console')
   rmSync(results, { force: true })
   const project = args.some((arg) => arg.startsWith('--project')) ? [] : ['--project=tests']
-  const options = ['--config=console', '--reporter=list,json', ...args.filter((arg) => arg !== INSTALL), ...project]
+  const options = ['--config=console', '--reporter=list,json', ...args, ...project]
   const code = await runNode(tool('@playwright/test', 'playwright'), ['test', ...options], {
     // The sample data's consumers fail on purpose.
     env: {
@@ -37,8 +32,12 @@ await main(async (args) => {
     const reason = stripVTControlCharacters(tests[0].results[0]?.error?.message ?? '')
     console.log(`✗ console/test/${file} ${title}\n${reason.replaceAll(/^/gm, '    ')}`)
   }
+  for (const suite of report.suites) {
+    const durationsMs = specsOf(suite).flatMap(({ tests }) => tests[0].results.map(({ duration }) => duration))
+    recordTime(`console/test/${suite.file}`, { wallSeconds: durationsMs.reduce((sum, ms) => sum + ms, 0) / 1000 })
+  }
   console.log(
     summary({ passed: report.stats.expected, failed: report.stats.unexpected, skipped: report.stats.skipped }),
   )
   return code
-})
+}

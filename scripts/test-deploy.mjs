@@ -1,12 +1,11 @@
-// npm run test:deploy: runs deploy/ on Docker, Compose, Kubernetes and systemd (docs/operations/containers.md).
+// npm test -- deploy: runs deploy/ on Docker, Compose, Kubernetes and systemd (docs/operations/containers.md).
 import { delimiter, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { checkers, downloadEngines } from './deploy-downloads.mjs'
 import { CANNOT_START, describeHost, inSandbox, whyNoSandbox } from './deploy-sandbox.mjs'
 import { buildPreviousRelease, buildRevision } from './previous-release.mjs'
 import { setUp } from './setup.mjs'
-import { main, root, runNode, summary } from './steps.mjs'
-import { countStep } from './totals.mjs'
+import { readSummary, root, runNode, summary } from './steps.mjs'
 
 /** The engine of each file in test/deploy. Each file gets a new sandbox, so that no engine idles beside another. */
 const SUITES = {
@@ -20,11 +19,11 @@ const SUITES = {
 }
 const ENGINES = ['docker', 'kubernetes', 'systemd']
 
-await main(async (args) => {
+export async function testDeploy(args) {
   await setUp('tools')
   // Imported lazily because the scripts load before dependencies are installed.
   const { Command, Option } = await import('commander')
-  const commandLine = new Command('npm run test:deploy --')
+  const commandLine = new Command('npm test -- deploy')
     .description(
       'The engines need root on Linux, apt-get and micromamba, and Kubernetes needs Go. They are downloaded to ~/.cache/raftmq-deploy.',
     )
@@ -47,7 +46,7 @@ await main(async (args) => {
   if (!dist) await setUp('release')
   const command = commandLine.args.length > 0 ? commandLine.args : ['bash']
   return inSandbox(shell, downloadEngines(shell), command)
-})
+}
 
 async function runSuites(names, previous) {
   const unknown = names.find((name) => !(name in SUITES))
@@ -65,23 +64,26 @@ async function runSuites(names, previous) {
 
 async function runSuite(name, previous) {
   const engine = SUITES[name]
-  const script = join(root, 'scripts/test.mjs')
-  const args = ['--config=test/deploy/vitest.config.ts', `test/deploy/${name}.deploy.ts`]
+  const script = join(root, 'scripts/run.mjs')
+  const args = ['test', '--config=test/deploy/vitest.config.ts', `test/deploy/${name}.deploy.ts`]
   const capture = []
-  const count = (code) => countStep(code, Buffer.concat(capture).toString()).tests
-  const skip = (reason) => {
-    console.log(`Skipped ${name}: ${reason}`)
-    return { skipped: 1 }
+  const count = (code) => {
+    const counts = readSummary(Buffer.concat(capture).toString())
+    return { ...counts, failed: Math.max(counts?.failed ?? 0, code === 0 ? 0 : 1) }
+  }
+  const fail = (reason) => {
+    console.log(`✗ ${name} cannot run: ${reason}`)
+    return { failed: 1 }
   }
   if (engine === undefined) return count(await runNode(script, args, { capture }))
 
   const reason = whyNoSandbox() ?? (engine === 'systemd' ? await resolveJavaClients() : undefined)
-  if (reason !== undefined) return skip(reason)
+  if (reason !== undefined) return fail(reason)
   let variables
   try {
     variables = downloadEngines(engine)
   } catch (error) {
-    return skip(`${engine} could not be downloaded: ${error.message}`)
+    return fail(`${engine} could not be downloaded: ${error.message}`)
   }
   if (name === 'systemd' || name === 'helm-upgrade') {
     variables.DEPLOY_PREVIOUS = previous === undefined ? buildPreviousRelease() : buildRevision(previous)
@@ -91,10 +93,10 @@ async function runSuite(name, previous) {
   const after = describeHost()
   const changes = [...before.filter((line) => !after.includes(line)), ...after.filter((line) => !before.includes(line))]
   const counts =
-    code === CANNOT_START ? skip(`${engine} cannot start on this machine; its error is above`) : count(code)
+    code === CANNOT_START ? fail(`${engine} cannot start on this machine; its error is above`) : count(code)
   if (changes.length === 0) return counts
   console.log(`✗ the host changed while ${engine} ran:\n${changes.join('\n')}`)
-  return { ...counts, failed: (counts.failed ?? 0) + 1 }
+  return { ...counts, failed: counts.failed + 1 }
 }
 
 /** Maven needs the network, which a sandbox does not have. Resolves with the reason if there is no JDK or Maven. */

@@ -1,7 +1,8 @@
 // Finds the tests of a subject: a layer or feature of the broker, a gateway, or another module of src/.
 import { readdirSync } from 'node:fs'
-import { join, sep } from 'node:path'
+import { join } from 'node:path'
 import { root } from './steps.mjs'
+import { testFiles } from './suites.mjs'
 
 /** The words in the paths of a subject's other tests, which are named after a protocol, a command or a behavior. */
 const RELATED = {
@@ -70,11 +71,9 @@ function testsOf(subject) {
   const isInDirectory = (path) =>
     path.includes(`/${subject}/`) && ownLayer === (layers.has(subject) ? subject : undefined)
 
-  const files = readdirSync(join(root, 'test'), { recursive: true })
-    .map((path) => `test/${path.replaceAll(sep, '/')}`)
-    .filter((path) => path.endsWith('.test.ts') && (isInDirectory(path) || isRelated(path)))
+  const files = testFiles().filter((path) => isInDirectory(path) || isRelated(path))
   if (files.length === 0) {
     throw new Error(`${subject} has no tests of its own; run npm test -- ${ownLayer ?? 'gateway'}`)
   }
-  return files.sort()
+  return files
 }

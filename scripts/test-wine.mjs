@@ -3,21 +3,20 @@ import { spawnSync } from 'node:child_process'
 import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { main, readJson, root } from './steps.mjs'
+import { installTool } from './external-tools.mjs'
+import { readJson, root } from './steps.mjs'
 
-const USAGE =
-  'npm run test:wine: runs npm test and the first steps of the last commit under Wine; needs micromamba, and root or the installed packages'
-const PACKAGES = ['wine', 'wine64', 'binutils-mingw-w64-x86-64']
 const TIMEOUT_MS = 60 * 60_000
 
 const onDriveZ = (path) => `Z:${path.replaceAll('/', '\\')}`
 
-await main(() => {
+/** Needs micromamba, and root or the installed packages of Wine. */
+export function testWine() {
+  installTool('wine')
   const cwd = mkdtempSync(join(tmpdir(), 'raftmq-wine-'))
   const env = {
     // The variables of `npm run` have paths of Linux.
     ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(npm_|NODE$|INIT_CWD$)/.test(name))),
-    DEBIAN_FRONTEND: 'noninteractive',
     LANG: 'C.UTF-8',
     WINEDEBUG: '-all',
     WINEDLLOVERRIDES: 'mscoree,mshtml=',
@@ -29,10 +28,6 @@ await main(() => {
     if (status !== 0) throw new Error(`${command.join(' ')} failed: ${error?.message ?? `exit code ${status}`}`)
   }
   try {
-    if (['wine', 'x86_64-w64-mingw32-ld'].some((program) => spawnSync(program, ['--version']).status !== 0)) {
-      run('apt-get', 'update')
-      run('apt-get', 'install', '-y', '--no-install-recommends', ...PACKAGES)
-    }
     run('micromamba', 'create', '-y', '-p', join(cwd, 'node'), '-c', 'conda-forge', '--platform', 'win-64', 'nodejs=22')
     run('wine', 'winecfg', '-v', 'win10')
     // The build tools need one function that Wine 8 lacks.
@@ -68,4 +63,4 @@ await main(() => {
     spawnSync('wineserver', ['--kill'], { env })
     rmSync(cwd, { recursive: true, force: true, maxRetries: 5 })
   }
-}, USAGE)
+}

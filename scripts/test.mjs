@@ -1,15 +1,16 @@
 // npm test: installs and builds if necessary, then runs the fast suite. Leading names select the tests of a layer,
-// feature or module from both suites (npm test -- mqtt). Other arguments are passed to Vitest (npm test --
+// feature or module from every suite (npm test -- mqtt). Other arguments are passed to Vitest (npm test --
 // test/cluster, npm test -- --coverage).
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join, relative } from 'node:path'
+import { join, relative, sep } from 'node:path'
 import { setUp } from './setup.mjs'
-import { main, readJson, root, runNode, summary, tool } from './steps.mjs'
+import { readJson, root, runNode, summary, tool } from './steps.mjs'
 import { expandSubjects } from './test-subjects.mjs'
 
 const SLOWEST_FILES = 10
 
+const nameOf = (path) => relative(root, path).replaceAll(sep, '/')
 const hasFailed = ({ status }) => status === 'failed'
 
 /** A file that failed to load or whose hooks failed. It counts as one failed test. */
@@ -17,7 +18,7 @@ const isBroken = (file) => hasFailed(file) && !file.assertionResults.some(hasFai
 
 let hasUsageError = false
 
-await main(async (given) => {
+export async function runVitest(given) {
   const args = expandSubjects(given)
   // The unit tests import the sources, and the first steps build a copy of their own.
   const needsBuild = projectFor(args).length === 0 && !args.some((arg) => /^--project=(unit|first-steps)$/.test(arg))
@@ -32,13 +33,15 @@ await main(async (given) => {
     // Vitest ran nothing: it printed its usage or an argument error.
     if (!existsSync(results)) return code
     const report = readJson(results)
-    for (const line of [...slowestFiles(report), ...failures(report)]) console.log(line)
+    // Vitest reports the tests that a name filter has left out as skipped.
+    const isFiltered = args.some((arg) => /^(-t|--testNamePattern)/.test(arg))
+    for (const line of [...slowestFiles(report), ...(isFiltered ? [] : skips(report)), ...failures(report)]) console.log(line)
     console.log(summary(counts(report)))
     return code
   } finally {
     rmSync(directory, { recursive: true, force: true })
   }
-})
+}
 
 /** Without a file filter, a project or coverage, only the fast suite runs. */
 function projectFor(args) {
@@ -66,14 +69,23 @@ function slowestFiles({ testResults }) {
     .map(({ name, startTime, endTime }) => ({ name, seconds: (endTime - startTime) / 1000 }))
     .sort((a, b) => b.seconds - a.seconds)
     .slice(0, SLOWEST_FILES)
-    .map(({ name, seconds }) => `${seconds.toFixed(1).padStart(7)} s  ${relative(root, name)}`)
+    .map(({ name, seconds }) => `${seconds.toFixed(1).padStart(7)} s  ${nameOf(name)}`)
   return lines.length > 1 ? ['Slowest files:', ...lines] : []
+}
+
+/** One line per skipped test, for `.ci/run`, which fails on them. */
+function skips({ testResults }) {
+  return testResults.flatMap(({ name, assertionResults }) =>
+    assertionResults
+      .filter(({ status }) => status !== 'passed' && status !== 'failed')
+      .map(({ fullName }) => `skipped: ${nameOf(name)}: ${fullName}`),
+  )
 }
 
 /** One line per failure, repeated at the end of the output. */
 function failures({ testResults }) {
   return testResults.flatMap((file) => {
-    const line = (name, text = '') => `✗ ${relative(root, file.name)} ${name}: ${text.split('\n')[0]}`
+    const line = (name, text = '') => `✗ ${nameOf(file.name)} ${name}: ${text.split('\n')[0]}`
     if (isBroken(file)) return [line('failed to run', file.message)]
     return file.assertionResults.filter(hasFailed).map((test) => line(test.fullName, test.failureMessages[0]))
   })

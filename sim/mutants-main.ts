@@ -1,4 +1,4 @@
-/** `npm run sim:mutants`: checks that the simulator detects every mutant of the compiled code within its seed limit. */
+/** `npm run sim -- mutants`: checks that the simulator detects every mutant of the compiled code within its seed limit. */
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
@@ -15,7 +15,7 @@ import { mutants, seedsMax } from './mutants/table.ts'
 type Flags = { readonly only?: string; readonly scope?: string; readonly survey?: number; readonly writeSeeds?: true }
 
 const command = harnessCommand(
-  'sim:mutants',
+  'sim mutants',
   'Each mutant first runs with the seed in its definition. If that seed no longer detects it, seeds are tried in order, which can take minutes.',
 )
   .option('--only <text>', 'run only mutants whose name contains the text')

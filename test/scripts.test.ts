@@ -1,22 +1,63 @@
 import { spawnSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
-import { fileURLToPath, pathToFileURL } from 'node:url'
-import { expect, test } from 'vitest'
+import { readdirSync, readFileSync } from 'node:fs'
+import { dirname, join, relative, sep } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
+import { parseJson } from '../testkit/json.ts'
+import { checkout } from '../testkit/paths.ts'
 import { readOptions } from './interop/options.ts'
+import { temporaryDirectory } from './support/temporary-directory.ts'
 
-const scripts = fileURLToPath(new URL('../scripts/', import.meta.url))
+const scripts = join(checkout, 'scripts')
+const read = (path: string): string => readFileSync(join(checkout, path), 'utf8')
 
-function run(name: string, arg: string): { readonly code: number | null; readonly out: string; readonly err: string } {
-  const { status, stdout, stderr } = spawnSync(process.execPath, [`${scripts}${name}.mjs`, arg], { encoding: 'utf8' })
+interface Outcome {
+  readonly code: number | null
+  readonly out: string
+  readonly err: string
+}
+
+function node(args: readonly string[], env?: NodeJS.ProcessEnv): Outcome {
+  const options = { cwd: checkout, encoding: 'utf8', env: { ...process.env, ...env }, maxBuffer: 16 << 20 } as const
+  const { status, stdout, stderr } = spawnSync(process.execPath, args, options)
   return { code: status, out: stdout, err: stderr }
 }
 
-test.each(['check', 'check-workflows', 'docs', 'nightly', 'seaweedfs', 'toxiproxy'])(
+/** Runs a script, given as its name and its arguments with spaces between them. */
+function run(line: string, env?: NodeJS.ProcessEnv): Outcome {
+  const [name, ...args] = line.split(' ')
+  return node([join(scripts, `${name}.mjs`), ...args], env)
+}
+
+/** The value of an expression over the exports of a script, which it knows as `script`. The scripts have no types. */
+// oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- The caller states the type.
+function evaluate<T>(name: string, expression: string): T {
+  const program = `import * as script from '${pathToFileURL(join(scripts, `${name}.mjs`)).href}'
+    console.log(JSON.stringify(${expression}))`
+  const { out, err } = node(['--input-type=module', '-e', program])
+  expect(err).toBe('')
+  return parseJson<T>(out)
+}
+
+interface Suite {
+  readonly steps: Readonly<Record<string, string>>
+  readonly tests?: readonly string[]
+  readonly covers?: readonly string[]
+}
+
+const suites = evaluate<Record<string, Suite>>('suites', '{ gate: script.GATE, ...script.SUITES }')
+const filesIn = (directory: string): string[] => evaluate('suites', `script.filesIn('${directory}')`)
+const affectedBy = (...paths: string[]): string[] =>
+  evaluate('affected', `script.affectedSuites(${JSON.stringify(paths)})`)
+const expandSubjects = (...args: string[]): string[] =>
+  evaluate('test-subjects', `script.expandSubjects(${JSON.stringify(args)})`)
+
+test.each(['check', 'run docs', 'run test workflows', 'run test wine'])(
   '%s prints its usage for --help and rejects other options',
-  (name) => {
-    expect(run(name, '--help')).toMatchObject({ code: 0, out: expect.stringMatching(/^.+: .+\n$/), err: '' })
-    expect(run(name, '--nope')).toEqual({
+  (line) => {
+    expect(run(`${line} --help`)).toMatchObject({ code: 0, out: expect.stringMatching(/^.+: .+\n$/), err: '' })
+    expect(run(`${line} --nope`)).toEqual({
       code: 1,
       out: '',
       err: 'unexpected argument --nope: this script takes no options\n',
@@ -24,27 +65,109 @@ test.each(['check', 'check-workflows', 'docs', 'nightly', 'seaweedfs', 'toxiprox
   },
 )
 
-test('the CI pipeline prints its usage, and rejects an unknown step before it runs any', () => {
-  expect(run('ci', '--help')).toMatchObject({ code: 0, out: expect.stringContaining('--list') })
-  expect(run('ci', 'nope')).toEqual({
-    code: 1,
-    out: '',
-    err: expect.stringMatching(/^unknown step nope; .* fuzz, .*\n$/),
+describe('the gate and the suites', () => {
+  const commands = Object.values(suites).flatMap(({ steps }) => Object.values(steps))
+  const timesRun = (command: string): number => commands.filter((one) => one === command).length
+
+  test('run every test file once', () => {
+    const listed = node(['node_modules/vitest/vitest.mjs', 'list', '--filesOnly', '--json']).out
+    const projects = parseJson<{ file: string; projectName: string }[]>(listed)
+    const commandsOf = (path: string): string[] => {
+      if (/^console\/test\/[^/]+\.spec\.ts$/.test(path)) return ['npm test -- console']
+      const [, engine] = /^test\/deploy\/([^/]+)\.deploy\.ts$/.exec(path) ?? []
+      if (engine !== undefined) return [`npm test -- deploy ${engine}`]
+      return projects
+        .filter(({ file }) => relative(checkout, file).replaceAll(sep, '/') === path)
+        .map(({ projectName }) => (projectName === 'unit' ? 'npm test' : `npm test -- --project=${projectName}`))
+    }
+    const files = ['bench', 'chaos', 'console/src', 'console/test', 'scripts', 'sim', 'src', 'test', 'testkit']
+      .flatMap(filesIn)
+      .filter((path) => /\.(test|spec|deploy)\.[cm]?[jt]sx?$/.test(path))
+    expect(files.length).toBeGreaterThan(600)
+    expect(files.filter((path) => commandsOf(path).map(timesRun).join() !== '1')).toEqual([])
+  })
+
+  test('run every shard of the interop scenarios once', () => {
+    const shards = commands.flatMap((command) => /^npm test -- interop --shard (\S+)$/.exec(command)?.[1] ?? [])
+    expect(shards).not.toEqual([])
+    expect(shards).toEqual(shards.map((_, at) => `${at + 1}/${shards.length}`))
+  })
+
+  test('name only paths that exist', () => {
+    const prefixes = Object.values(suites).flatMap(({ tests = [], covers = [] }) => [...tests, ...covers])
+    const exists = (prefix: string): boolean =>
+      readdirSync(join(checkout, dirname(prefix))).some((name) =>
+        `${join(dirname(prefix), name).replaceAll(sep, '/')}/`.startsWith(prefix),
+      )
+    expect(prefixes.filter((prefix) => !exists(prefix))).toEqual([])
+  })
+
+  test('leave no part of the sources to the tests of the documentation alone', () => {
+    const covered = Object.entries(suites).flatMap(([name, { covers = [] }]) => (name === 'docs' ? [] : covers))
+    const sources = filesIn('src').filter((path) => path.endsWith('.ts'))
+    expect(sources.filter((path) => !covered.some((prefix) => path.startsWith(prefix)))).toEqual([])
+  })
+
+  test.each(readdirSync(join(checkout, 'src/broker/extensions')))('have a test of %s in the gate', (extension) => {
+    const projects = evaluate('suites', `${JSON.stringify(expandSubjects(extension))}.map(script.projectOf)`)
+    expect(projects).toContain('gate')
+  })
+
+  test('run once each in the GitHub workflow, and the campaigns in the nightly one', () => {
+    const { strategy, steps } = parse(read('.github/workflows/ci.yml')).jobs.suites
+    expect(steps).toContainEqual({ run: expect.stringMatching(/ \.ci\/run \$\{\{ matrix\.suite \}\}$/) })
+    expect(strategy.matrix.suite).toEqual(Object.keys(suites))
+    const nightly = parse(read('.github/workflows/nightly.yml')).jobs.campaigns
+    expect(nightly.strategy.matrix.campaign).toEqual(evaluate('suites', 'Object.keys(script.CAMPAIGNS)'))
   })
 })
 
-test('the jobs of the GitHub workflow run each step of the CI pipeline once', () => {
-  const { strategy, steps } = parse(readFileSync(`${scripts}../.github/workflows/ci.yml`, 'utf8')).jobs.pipeline
-  expect(steps.at(-1).run).toMatch(/^\.ci\/run \$\{\{ matrix\.steps \}\}$/)
-  const listed = run('ci', '--list').out.trim().split('\n')
-  expect(strategy.matrix.steps.join(' ').split(' ').sort()).toEqual(listed.sort())
+describe('a change', () => {
+  test.each([
+    ['README.md', ['docs']],
+    ['test/raft/core/new.test.ts', []],
+    ['test/cli/program.test.ts', ['cli']],
+    ['test/lib/clock.timing.test.ts', ['timing']],
+    ['test/deploy/helm.deploy.ts', ['helm']],
+    ['console/src/main.tsx', ['docs', 'console']],
+  ])('of %s affects %j', (path, expected) => {
+    expect(affectedBy(path)).toEqual(expected)
+  })
+
+  test('of a helper affects the suites whose tests import it, also indirectly', () => {
+    const affected = affectedBy('test/support/tolerate-stalls.ts')
+    expect(affected).toEqual(expect.arrayContaining(['cluster', 'messaging', 'cli']))
+    expect(affected).not.toContain('seeds')
+  })
+
+  test.each(['package-lock.json', 'test/support/stall-free-clock.ts', 'new/file'])('of %s affects every suite', (path) => {
+    expect(['gate', ...affectedBy(path)]).toEqual(Object.keys(suites))
+  })
 })
 
-function expandSubjects(...args: string[]): string[] {
-  const program = `import { expandSubjects } from '${pathToFileURL(scripts).href}test-subjects.mjs'
-    console.log(JSON.stringify(expandSubjects(${JSON.stringify(args)})))`
-  return JSON.parse(spawnSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8' }).stdout)
-}
+describe('.ci/run', () => {
+  const listed = (args: string): string[] => run(`ci --list${args}`).out.match(/^\S+(?=: )/gm) ?? []
+
+  test('selects the gate, or what its arguments name', () => {
+    expect(listed('')).toEqual(Object.keys(suites['gate']?.steps ?? {}).map((step) => `gate/${step}`))
+    expect(listed(' console gate/check')).toEqual(['console/tests', 'gate/check'])
+    expect([...new Set(listed(' all').map((name) => dirname(name)))]).toEqual(Object.keys(suites))
+  })
+
+  test('rejects an unknown suite or commit before it runs anything', () => {
+    expect(run('ci --help')).toMatchObject({ code: 0, out: expect.stringContaining('--since') })
+    expect(run('ci gate nope')).toEqual({ code: 1, out: '', err: expect.stringMatching(/^unknown suite .* nope; /) })
+    expect(run('ci --since nope')).toEqual({ code: 1, out: '', err: expect.stringMatching(/^cannot list .* nope: /) })
+  })
+})
+
+test.each([
+  ['run test console', 'cannot install chromium'],
+  ['run tools haproxy', 'cannot install haproxy'],
+])('%s fails if its tool is missing and cannot be installed', (line, error) => {
+  const env = { PATH: temporaryDirectory(), CHROMIUM_PATH: '' }
+  expect(run(line, env)).toMatchObject({ code: 1, err: expect.stringContaining(error) })
+})
 
 test.each([
   ['mqtt', ['broker/extensions/mqtt/', 'gateway/mqtt/', 'cluster/proxy/proxy-protocols'], 'gateway/amqp/'],
@@ -63,7 +186,7 @@ test.each([
 test('npm test passes paths and options to Vitest, and rejects an unknown subject', () => {
   const args = ['test/raft', 'pops.test', '-t', 'mqtt']
   expect(expandSubjects(...args)).toEqual(args)
-  expect(run('test', 'mqt')).toEqual({
+  expect(run('run test mqt')).toEqual({
     code: 1,
     out: '',
     err: expect.stringMatching(/^unknown test subject mqt; .* mqtt, /s),
@@ -71,16 +194,15 @@ test('npm test passes paths and options to Vitest, and rejects an unknown subjec
 })
 
 test('the prepare script builds the package, so installing from Git works', () => {
-  const { scripts: named } = JSON.parse(readFileSync(`${scripts}../package.json`, 'utf8'))
-  expect(named.prepare).toBe('node scripts/prepare.mjs')
-  expect(run('prepare', '--help')).toMatchObject({ code: 0, out: expect.stringContaining('dist/ from src/') })
+  const { scripts: named } = JSON.parse(read('package.json'))
+  expect(named.prepare).toBe('node scripts/build.mjs --prepare')
 })
 
 test.skipIf(process.platform === 'win32')('a step timeout also kills the processes that the step started', () => {
   // The worker holds the step's output open for longer than the test waits.
   const worker = 'console.log("up"); setTimeout(() => undefined, 30_000)'
   const step = `child_process.spawn(process.execPath, ['-e', '${worker}'], { stdio: 'inherit' })`
-  const program = `import { runNode } from '${scripts}steps.mjs'
+  const program = `import { runNode } from '${scripts}/steps.mjs'
     const time = new AbortController()
     const capture = { push: () => time.abort() }
     console.log('ended with ' + (await runNode('-e', [${JSON.stringify(step)}], { capture, abortSignal: time.signal })))`
@@ -92,28 +214,38 @@ test.skipIf(process.platform === 'win32')('a step timeout also kills the process
 test('the license check allows only expressions that permissive licenses satisfy', () => {
   const allowed = ['MIT', '(MIT OR GPL-2.0-only)', 'MIT AND (ISC OR GPL-2.0-only)']
   const refused = ['', 'GPL-3.0-only', 'MIT AND LGPL-2.1-only', '(MIT OR ISC) AND SSPL-1.0', 'SEE LICENSE IN LICENSE']
-  const program = `import { isAllowed } from '${pathToFileURL(scripts).href}licenses.mjs'
-    console.log(JSON.stringify(${JSON.stringify([...allowed, ...refused])}.filter((one) => isAllowed(one))))`
-  const { stdout } = spawnSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8' })
-  expect(JSON.parse(stdout)).toEqual(allowed)
+  expect(evaluate('licenses', `${JSON.stringify([...allowed, ...refused])}.filter((one) => script.isAllowed(one))`)).toEqual(allowed)
 })
 
-function failuresIn(lines: readonly string[]): string[] {
-  const program = `import { failuresIn } from '${pathToFileURL(scripts).href}failures.mjs'
-    console.log(JSON.stringify(failuresIn(${JSON.stringify(lines.join('\n'))})))`
-  return JSON.parse(spawnSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8' }).stdout)
+interface Judgement {
+  readonly tests: Readonly<Record<'passed' | 'failed' | 'skipped', number>>
+  readonly failures: readonly string[]
 }
+
+const judge = (code: number, lines: readonly string[], excluded: readonly string[] = []): Judgement =>
+  evaluate('results', `script.judge(...${JSON.stringify([code, lines.join('\n'), excluded])})`)
+const failuresIn = (lines: readonly string[]): readonly string[] => judge(1, lines).failures
+
+test('a skipped test fails its step, unless its file or scenario is excluded by name', () => {
+  const output = ['skipped: test/a.test.ts: needs S3', 'skipped: full-tmpfs: needs root', '7 passed, 0 failed, 2 skipped']
+  expect(judge(0, output, ['full-tmpfs', 'test/a'])).toMatchObject({
+    tests: { passed: 7, failed: 1, skipped: 1 },
+    failures: ['did not run: test/a.test.ts: needs S3'],
+  })
+  expect(judge(0, output, ['full-tmpfs', 'test/a.test.ts']).tests).toEqual({ passed: 7, failed: 0, skipped: 2 })
+  expect(judge(0, ['7 passed, 0 failed, 1 skipped']).tests).toEqual({ passed: 7, failed: 1, skipped: 0 })
+})
 
 test('the totals count a campaign as one test and report its seeds and mutants separately', () => {
   const steps = [
-    [0, '7 passed, 0 failed, 1 skipped'],
+    [0, 'skipped: a: why\n7 passed, 0 failed, 1 skipped', ['a']],
     [0, 'simulator seeds: 10000 run, 0 failed'],
     [1, 'simulator seeds: 500 run, 2 failed'],
     [0, 'mutants: 40 run, 0 survived'],
     [1, '3 passed, 0 failed, 0 skipped'],
   ]
-  const program = `import { countStep, printTotals } from '${pathToFileURL(scripts).href}totals.mjs'
-    process.exitCode = printTotals(${JSON.stringify(steps)}.map((step) => countStep(...step)))`
+  const program = `import { judge, printTotals } from '${pathToFileURL(scripts).href}/results.mjs'
+    process.exitCode = printTotals(${JSON.stringify(steps)}.map((step) => judge(...step)))`
   expect(spawnSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8' })).toMatchObject({
     status: 1,
     stdout: 'simulator seeds: 10500 run, 2 failed\nmutants: 40 run, 0 survived\n12 passed, 2 failed, 1 skipped\n',
@@ -150,6 +282,7 @@ test.each([
   [['nope'], 'too many arguments'],
   [['--only', 'nope'], "'nope' is invalid. It must be part of a scenario's name."],
   [['--target', 'nope'], "'nope' is invalid. It must be raftmq, stock, mixed or dledger."],
+  [['--shard', '4/3'], "'4/3' is invalid. It must be a number and the count of shards"],
   [['--lanes', '0'], "'0' is invalid. It must be an integer from 1 to 1000."],
   [['--fill', 'abc'], "'abc' is invalid. It must be a number from 0 to 999."],
   [['serve', 'abc'], 'It must be an integer from 1 to 65535.'],

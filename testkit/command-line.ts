@@ -6,9 +6,13 @@ import type { TextType } from '../src/lib/value-types.ts'
 
 export { argument }
 
-/** The command of `npm run SCRIPT`. It prints nothing and throws a one-line error instead of exiting. */
-export function harnessCommand(script: string, description = ''): Command {
-  return new Command(`npm run ${script} --`)
+/**
+ * The command of an npm script, such as `chaos`, or of one of its subcommands, such as `chaos fuzz`. It prints nothing
+ * and throws a one-line error instead of exiting.
+ */
+export function harnessCommand(name: string, description = ''): Command {
+  const [script, ...subcommand] = name.split(' ')
+  return new Command(['npm run', script, '--', ...subcommand].join(' '))
     .description(description)
     .helpOption('--help', 'show this text')
     .showSuggestionAfterError(false)

@@ -31,7 +31,6 @@ jobs:
           cache: npm
       - run: npm ci
       - run: npm test
-      - run: npm run test:integration
 
   platforms:
     name: First steps on ${{ matrix.os }}
@@ -52,60 +51,51 @@ jobs:
         with:
           node-version: "22"
       - run: npm test
-      - run: node scripts/test.mjs --project=first-steps
+      - run: npm test -- --project=first-steps
 
-  pipeline:
-    name: ${{ matrix.steps }}
+  suites:
+    name: ${{ matrix.suite }}
     runs-on: ubuntu-latest
     timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
-        # test/scripts.test.ts checks that each step of `.ci/run --list` is here once.
-        steps:
-          - check test first-steps workflows docs
-          - integration timing
+        # test/scripts.test.ts checks that the gate and each suite of scripts/suites.mjs are here once.
+        suite:
+          - gate
+          - cluster
+          - messaging
+          - cli
+          - docs
+          - packages
+          - simulation
+          - seeds
           - console
-          - interop deploy
-          - chaos failover
-          - fuzz fuzz-cost abuse
-          - sim-core sim-scopes sim-node sim-cluster sim-mirror sim-deletion mutants
+          - timing
+          - chaos
+          - abuse
+          - interop-1
+          - interop-2
+          - interop-3
+          - compose
+          - helm
+          - helm-upgrade
+          - systemd
+          - virtual-ip
+          - scaling
     steps:
       - uses: actions/checkout@v6
+        with:
+          # Two suites build the previous release from the history.
+          fetch-depth: 0
       - uses: ./.github/actions/setup
-      - run: .ci/run ${{ matrix.steps }}
-
-  docs:
-    name: Documentation site
-    runs-on: ubuntu-latest
-    timeout-minutes: 15
-    steps:
-      - uses: actions/checkout@v6
-      - uses: actions/setup-node@v6
-        with:
-          node-version: "24"
-          cache: npm
-      - run: npm run docs
-      - uses: actions/upload-artifact@v6
-        with:
-          name: docs
-          path: docs/.vitepress/dist/
-          include-hidden-files: true
-
-  coverage:
-    name: Coverage
-    runs-on: ubuntu-latest
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v6
-      - uses: actions/setup-node@v6
-        with:
-          node-version: "24"
-          cache: npm
-      - run: npm ci
-      - run: npm run test:coverage
+      # Debian's packages and network namespaces need root. Without it, the steps that use them fail.
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run ${{ matrix.suite }}
       - uses: actions/upload-artifact@v6
         if: ${{ !cancelled() }}
         with:
-          name: coverage
-          path: coverage/
+          name: ${{ matrix.suite }}
+          path: |
+            .ci/last-times.tsv
+            docs/.vitepress/dist/
+          include-hidden-files: true

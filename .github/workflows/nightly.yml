@@ -9,38 +9,47 @@ permissions:
   contents: read
 
 jobs:
-  nightly:
-    name: ${{ matrix.suite }}
+  campaigns:
+    name: ${{ matrix.campaign }}
     runs-on: ubuntu-latest
-    # GitHub stops a job after six hours, so each suite has its own job.
+    # GitHub stops a job after six hours, so each campaign has its own job.
     timeout-minutes: 355
     strategy:
       fail-fast: false
       matrix:
-        suite: [tests, deploy, wine, simulation, chaos, chaos-modes, endurance, upgrade, fuzz]
+        campaign: [long-tests, long-simulation, long-chaos, chaos-modes, endurance, upgrade, long-abuse, wine]
     steps:
       - uses: actions/checkout@v6
         with:
-          # The deploy and upgrade suites build the previous release from the history.
+          # The upgrade builds the previous release from the history.
           fetch-depth: 0
       - uses: ./.github/actions/setup
-      - run: npm ci
-      - if: matrix.suite == 'wine'
-        run: sudo apt-get update && sudo apt-get install -y --no-install-recommends wine wine64 binutils-mingw-w64-x86-64
-      # Network namespaces need root.
-      - if: matrix.suite == 'deploy'
-        run: sudo env "PATH=$PATH" NIGHTLY_SUITE=deploy npm run nightly
-      - if: matrix.suite != 'deploy'
-        run: npm run nightly
-        env:
-          NIGHTLY_SUITE: ${{ matrix.suite }}
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run ${{ matrix.campaign }}
       - uses: actions/upload-artifact@v6
         if: ${{ !cancelled() }}
         with:
-          name: nightly-${{ matrix.suite }}
+          name: nightly-${{ matrix.campaign }}
           path: |
             chaos/report.*
             chaos/tally.json
             coverage/
             sim/seeds.txt
             sim/tally.json
+
+  versions:
+    name: Suites on Node.js ${{ matrix.node }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        # ci.yml runs these suites on Node.js 24.
+        node: ["20.19.0", "22", "26"]
+    steps:
+      - uses: actions/checkout@v6
+      - uses: ./.github/actions/setup
+        with:
+          node-version: ${{ matrix.node }}
+      - run: >-
+          sudo --preserve-env env "PATH=$PATH"
+          .ci/run gate/integration cluster messaging cli docs/tests packages/tests simulation timing/tests

@@ -144,6 +144,6 @@ export function sizingTableOf(cells: readonly Cell[]): string {
   const heads = layouts.map(([, title]) => `${title}: sent / delivered per second`)
   return [
     markdownTable([['Workload', ...heads, "Leader's CPU per send (µs)", 'Plan for sends/s per group'], ...lines]),
-    `Measured once with \`npm run bench:peers\`. As deployed means with TLS, ACLs, the stable address, a ${ROUND_TRIP_MS} ms round trip and a ${FLUSH_MS} ms fsync.`,
+    `Measured once with \`npm run bench -- peers\`. As deployed means with TLS, ACLs, the stable address, a ${ROUND_TRIP_MS} ms round trip and a ${FLUSH_MS} ms fsync.`,
   ].join('\n\n')
 }

@@ -25,7 +25,7 @@ export function missingForDeployed(): string | undefined {
   if (spawnSync('unshare', ['--net', 'sh', '-c', probe]).status !== 0) {
     return 'it needs root on Linux, iproute2, TUN devices and a C compiler'
   }
-  return hasHaproxy() ? undefined : 'it needs HAProxy; run node scripts/haproxy.mjs'
+  return hasHaproxy() ? undefined : 'it needs HAProxy; run npm run tools -- haproxy'
 }
 
 /** Delays every packet to 127.0.0.1 by half of the round trip. This process must have a private network namespace. */

@@ -1,5 +1,5 @@
 /**
- * `npm run abuse`: attacks a secured group as an anonymous client, as a user without an ACL and as a hostile tenant,
+ * `npm run chaos -- abuse`: attacks a secured group as an anonymous client, as a user without an ACL and as a hostile tenant,
  * beside an honest tenant, and then restarts the group. Fails on an election, a lost message, access outside an ACL,
  * excessive memory use, a missing route, or an honest client that is not served.
  */
@@ -50,7 +50,7 @@ const RSS_MB_MAX = 500
 const FULL_RSS_MB_MAX = 650
 
 const flags = flagsOrExit<{ brief?: true; only?: string[]; seconds?: number; seed?: number; keep?: true }>(
-  harnessCommand('abuse')
+  harnessCommand('chaos abuse')
     .option('--brief', 'for CI: small budgets, a sample of the floods, and long timeouts for busy machines')
     .option('--only <text>', 'only the attacks whose names contain the text; repeatable', repeated(string))
     .option('--seconds <n>', 'of each flood (default: 10, or 1 with --brief)', argument(positive))

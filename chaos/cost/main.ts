@@ -1,5 +1,5 @@
 /**
- * `npm run fuzz:cost`: searches for the requests and sequences of an ordinary user that cost the most CPU time and
+ * `npm run chaos -- cost`: searches for the requests and sequences of an ordinary user that cost the most CPU time and
  * memory. Fails on a long event loop turn, excessive memory use, a crash, an error in a log, an election, or a reader
  * that fails on stored content.
  */
@@ -42,7 +42,7 @@ type Flags = {
 }
 
 const flags = flagsOrExit<Flags>(
-  harnessCommand('fuzz:cost')
+  harnessCommand('chaos cost')
     .option('--seconds <n>', 'of the search', argument(positive), 600)
     .option('--seed <n>', 'of the generated input (default: random)', argument(integer(1)))
     .option(

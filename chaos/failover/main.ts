@@ -1,4 +1,4 @@
-/** Entry point of `npm run chaos:failover`: measures the matrix in docs/reference/failover.md. */
+/** Entry point of `npm run chaos -- failover`: measures the matrix in docs/reference/failover.md. */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -48,7 +48,7 @@ const faultName = oneOf(keysOf(FAULTS))
 const cellName = oneOf(CELL_NAMES)
 
 const commandLine = harnessCommand(
-  'chaos:failover',
+  'chaos failover',
   'Measures clients × faults, and fails if a message is lost or reordered. RAFTMQ_PROGRAM selects another build.',
 )
   .option('--rounds <n>', 'rounds per cell (default: 10)', argument(integer(1)))
@@ -87,7 +87,7 @@ async function runLane<Item>(
 
 function record(section: string, update: (recorded: string, description: string) => string): void {
   const machine = `${availableParallelism()} cores (${cpus()[0]?.model}), Node.js ${process.versions.node}`
-  const description = `\`${['npm run chaos:failover --', ...process.argv.slice(2)].join(' ')}\` on ${machine}.`
+  const description = `\`${['npm run chaos -- failover', ...process.argv.slice(2)].join(' ')}\` on ${machine}.`
   const pattern = new RegExp(`(?<=<!-- ${section} -->\\n)[^]*?(?=<!-- /${section} -->)`)
   writeFileSync(
     PAGE,

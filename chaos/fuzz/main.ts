@@ -1,5 +1,5 @@
 /**
- * `npm run fuzz`: attacks the ports of a live cluster under traffic. Fails if a process exits, an anonymous attack
+ * `npm run chaos -- fuzz`: attacks the ports of a live cluster under traffic. Fails if a process exits, an anonymous attack
  * causes an election or exceeds the memory bound, honest clients are not served, or an acknowledged message is lost.
  */
 import { withKeepAlive, systemClock } from '../../src/lib/clock.ts'
@@ -26,7 +26,7 @@ type Flags = {
 
 const attackName = oneOf(attacks.map(({ name }) => name))
 const flags = flagsOrExit<Flags>(
-  harnessCommand('fuzz')
+  harnessCommand('chaos fuzz')
     .option('--seconds <n>', 'total time of all attacks', argument(positive), 30)
     .option('--seed <n>', 'of the generated input (default: random)', argument(integer(1)))
     .option('--attack <name>', `only this one; repeatable: ${attackName.allowed}`, repeated(attackName))

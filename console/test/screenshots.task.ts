@@ -1,5 +1,5 @@
 /**
- * npm run test:console -- --project=screenshots: saves every page in both themes for review, and the README's picture.
+ * npm test -- console --project=screenshots: saves every page in both themes for review, and the README's picture.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'

@@ -7,7 +7,7 @@ import { sleep, systemClock } from '../../src/lib/clock.ts'
 /** A directory that the sandbox provides. */
 export function sandbox(name: 'SCRATCH' | 'LOGS' | 'PREVIOUS' | 'MACHINE'): string {
   const path = process.env[`DEPLOY_${name}`]
-  if (path === undefined) throw new Error('run this with "npm run test:deploy", which starts the engines')
+  if (path === undefined) throw new Error('run this with "npm test -- deploy", which starts the engines')
   return path
 }
 

@@ -1,6 +1,6 @@
 import { defineConfig } from 'vitest/config'
 
-/** Used by `npm run test:deploy`, which starts the engines. */
+/** Used by `npm test -- deploy`, which starts the engines. */
 export default defineConfig({
   test: {
     include: ['test/deploy/*.deploy.ts'],

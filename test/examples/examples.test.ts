@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import type { Cluster } from '../../src/index.ts'
 import { startCluster } from '../support/cluster.ts'
 
-/** The expected output of each example, sorted. vitest.config.ts maps `@raftmq/client` to the sources. */
+/** The expected output of each example, sorted. vitest.config.mjs maps `@raftmq/client` to the sources. */
 const printed: Readonly<Record<string, readonly string[]>> = {
   'batch.mjs': ['booked: bread, milk, salt', 'relative offsets: 0, 1, 2'],
   'broadcast.mjs': ['kitchen: language=de', 'office: language=de'],

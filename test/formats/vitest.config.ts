@@ -1,6 +1,6 @@
 import { defineConfig } from 'vitest/config'
 
-/** Used by `npm run fixtures`. */
+/** Used by `npm test -- fixtures`. */
 export default defineConfig({
   test: {
     include: ['test/formats/generate.ts'],

@@ -25,15 +25,16 @@ const targets: Readonly<Record<TargetName, (fillBytes: number) => Promise<Target
 }
 
 /** True when no scenario failed. */
-async function run({ target: name, only, quick, lanes, repeat, fillGigabytes }: RunOptions): Promise<boolean> {
+async function run({ target: name, only, quick, shard, lanes, repeat, fillGigabytes }: RunOptions): Promise<boolean> {
   const missing = await missingTool()
-  const chosen = ({ name: text, isLong = false }: Scenario): boolean =>
-    !(quick && isLong) && (only.length === 0 || only.some((part) => text.includes(part)))
   if (missing !== undefined) {
-    console.log(`interop is skipped: ${missing} is not installed`)
-    console.log(`0 passed, 0 failed, ${all.filter(chosen).length} skipped`)
-    return true
+    throw new Error(`the stock clients need a JDK and Maven, but ${missing} is not installed`)
   }
+  const inShard = all.filter((_, at) => at % shard.count === shard.number - 1)
+  const chosen = (scenario: Scenario): boolean =>
+    inShard.includes(scenario) &&
+    !(quick && scenario.isLong === true) &&
+    (only.length === 0 || only.some((part) => scenario.name.includes(part)))
   const pick = (scenarios: readonly Scenario[]): Scenario[] => scenarios.filter(chosen)
   // Two clusters let two exclusive scenarios run at the same time.
   const clusters = Math.min(2, lanes, Math.max(1, pick(exclusive).length))

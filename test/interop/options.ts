@@ -11,6 +11,8 @@ export interface RunOptions {
   readonly target: TargetName
   readonly only: readonly string[]
   readonly quick: boolean
+  /** The run has every `count`th scenario, from the `number`th on. */
+  readonly shard: { readonly number: number; readonly count: number }
   readonly lanes: number
   readonly repeat: number
   readonly fillGigabytes: number
@@ -24,7 +26,7 @@ export interface ServeOptions {
 
 export type Options = RunOptions | ServeOptions | { readonly verb: 'record' | 'record-stores' } | 'help'
 
-type RunFlags = Pick<RunOptions, 'target' | 'lanes' | 'repeat'> & { only?: string[]; quick?: true; fill: number }
+type RunFlags = Pick<RunOptions, 'target' | 'shard' | 'lanes' | 'repeat'> & { only?: string[]; quick?: true; fill: number }
 
 function command(names: readonly string[], onParsed: (options: Options) => void): Command {
   const count = argument(integer(1, 1_000))
@@ -32,7 +34,14 @@ function command(names: readonly string[], onParsed: (options: Options) => void)
     allowed: "part of a scenario's name",
     fromText: (text: string) => (names.some((name) => name.includes(text)) ? text : undefined),
   }
-  const program = harnessCommand('test:interop').helpCommand(false)
+  const shard = {
+    allowed: 'a number and the count of shards, such as 1/3',
+    fromText(text: string) {
+      const [number = 0, shards = 0] = /^\d+\/\d+$/.test(text) ? text.split('/').map(Number) : []
+      return number >= 1 && number <= shards ? { number, count: shards } : undefined
+    },
+  }
+  const program = harnessCommand('test interop').helpCommand(false)
   program
     .command('run', { isDefault: true })
     .description('run the scenarios (default)')
@@ -43,6 +52,7 @@ function command(names: readonly string[], onParsed: (options: Options) => void)
       repeated(partOfName),
     )
     .option('--quick', 'skip the long scenarios')
+    .option('--shard <i/n>', 'run only the i-th of n equal parts', argument(shard), { number: 1, count: 1 })
     .option('--lanes <n>', 'concurrent scenarios; at most two that stop nodes, in separate clusters', count, 3)
     .option('--repeat <n>', 'repetitions on the same cluster', count, 1)
     .option('--fill <n>', 'gigabytes to write to every node first', argument(decimal(0, 999)), 0)

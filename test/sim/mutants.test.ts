@@ -17,7 +17,7 @@ test.each(mutants)('$name: the replaced text occurs exactly once in the source',
   }
 })
 
-// scripts.test.ts runs these scripts against the unmodified code. `npm run sim:mutants` checks detection by seeds.
+// scripts.test.ts runs these scripts against the unmodified code. `npm run sim -- mutants` checks detection by seeds.
 describe('each Raft mutant is detected by its script', () => {
   for (const mutant of mutants) {
     const { script } = mutant

@@ -1,4 +1,4 @@
-/** Runs a real S3 server, SeaweedFS, which `scripts/seaweedfs.mjs` installs. */
+/** Runs a real S3 server, SeaweedFS, which `npm run tools -- seaweedfs` installs. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, writeFileSync } from 'node:fs'
@@ -30,7 +30,7 @@ export interface S3Server {
 
 /** Resolves when the server's bucket accepts writes, after about 15 s. Start it once for a test file. */
 export async function startS3(): Promise<S3Server> {
-  if (!hasS3()) throw new Error('SeaweedFS is not installed: run node scripts/seaweedfs.mjs')
+  if (!hasS3()) throw new Error('SeaweedFS is not installed: run npm run tools -- seaweedfs')
   const directory = temporaryDirectory('s3')
   const keys = [{ accessKey: credentials.accessKeyId, secretKey: credentials.secretAccessKey }]
   const identities = [{ name: 'test', credentials: keys, actions: ['Admin', 'Read', 'Write', 'List'] }]

@@ -1,7 +1,7 @@
 # sandbox.sh ENGINE COMMAND...: the first process in the namespaces of scripts/deploy-sandbox.mjs. It hides the parts of the host
 # that engines change, starts one, and runs the command.
 set -euo pipefail
-[ $$ = 1 ] || { echo 'run this with "npm run test:deploy", which provides private namespaces' >&2 && exit 1; }
+[ $$ = 1 ] || { echo 'run this with "npm test -- deploy", which provides private namespaces' >&2 && exit 1; }
 engines=$(dirname "$0")
 engine=$1
 shift

@@ -280,7 +280,7 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
     })
 
     // Mosquitto takes several seconds to notice.
-    test.skipIf(!isOurs)('answers pings, and closes a silent connection', async ({ expect }) => {
+    if (isOurs) test('answers pings, and closes a silent connection', async ({ expect }) => {
       await (await clients.connect()).send({ cmd: 'pingreq' }).next('pingresp')
       const watcher = await subscriber('silent')
       const client = await clients.connect({ keepalive: 1, will: willOf('silent') })

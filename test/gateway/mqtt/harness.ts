@@ -52,7 +52,7 @@ export class Clients {
   }
 }
 
-/** `node scripts/mosquitto.mjs` installs these tools. */
+/** `npm run tools -- mosquitto` installs these tools. */
 export const MOSQUITTO = ['mosquitto', '/usr/sbin/mosquitto'].find(
   (path) => spawnSync(path, ['-h']).error === undefined,
 )

@@ -8,7 +8,7 @@ import { type Context, longestGap, pause, type Scenario, until } from '../suppor
 import type { Target } from '../support/target.ts'
 import { retry } from './kill/row.ts'
 
-/** These show that clients do not wait 30 s for a route refresh. `npm run chaos:failover` measures the real gaps. */
+/** These show that clients do not wait 30 s for a route refresh. `npm run chaos -- failover` measures the real gaps. */
 const limits = { sendMs: 12_000, deliveryMs: 20_000 }
 
 interface FaultOptions {

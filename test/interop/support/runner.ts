@@ -54,13 +54,11 @@ async function runOne(scenario: Scenario, target: Target, run: string): Promise<
   }
 }
 
-const marks = { passed: '✓', failed: '✗', skipped: '-' } as const
-
 function print(result: Result): void {
-  const notes = [...result.notes, ...(result.outcome === 'skipped' ? [result.reason ?? ''] : [])].join('; ')
-  console.log(
-    `${marks[result.outcome]} ${result.name} (${result.seconds.toFixed(1)} s)${notes === '' ? '' : `  ${notes}`}`,
-  )
+  if (result.outcome === 'skipped') return console.log(`skipped: ${result.name}: ${result.reason}`)
+  const mark = result.outcome === 'passed' ? '✓' : '✗'
+  const notes = result.notes.join('; ')
+  console.log(`${mark} ${result.name} (${result.seconds.toFixed(1)} s)${notes === '' ? '' : `  ${notes}`}`)
   if (result.outcome === 'failed') console.log((result.reason ?? '').replaceAll(/^/gm, '    '))
 }
 

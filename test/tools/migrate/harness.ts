@@ -1,5 +1,5 @@
 /**
- * The stores of real RocketMQ brokers (`npm run test:interop -- record-stores`), and the nodes that they are migrated
+ * The stores of real RocketMQ brokers (`npm test -- interop record-stores`), and the nodes that they are migrated
  * to.
  */
 import { execFileSync } from 'node:child_process'

@@ -1,0 +1,265 @@
+// What .ci/run runs (docs/internals/testing.md). A step is an npm command, whose words are separated by single spaces.
+//
+// - `tests` has the prefixes of the paths of Vitest files. They form the Vitest project that has the suite's name. The
+//   longest prefix decides where a file belongs, and `npm test` runs the files that match none.
+// - `covers` has the prefixes of the other files whose changes select a suite for `.ci/run --since`.
+import { readdirSync } from 'node:fs'
+import { join, sep } from 'node:path'
+import { root } from './steps.mjs'
+
+const under = (directory, ...names) => names.map((name) => `${directory}/${name}`)
+
+/** Each simulator scope runs this many seeds in the gate. The suite `seeds` continues after them. */
+const GATE_SEEDS = 1
+const seedsUpTo = (scopes, last) =>
+  `npm run sim -- --scope ${scopes} --from ${GATE_SEEDS + 1} --seeds ${last - GATE_SEEDS}`
+
+/** It judges safety and eventual recovery, and never a duration, so it passes on a slow or busy machine. */
+export const GATE = {
+  steps: {
+    install: 'npm ci --no-audit --no-fund --loglevel=error',
+    check: 'npm run check',
+    unit: 'npm test',
+    'core-seeds': 'npm run sim -- --seeds 1000',
+    seeds: `npm run sim -- --scope all --seeds ${GATE_SEEDS} --self-test`,
+    integration: 'npm test -- --project=gate',
+    'first-steps': 'npm test -- --project=first-steps',
+    faults:
+      'npm run chaos -- --untimed --rate 200 --seed 1 --scenario kill-leader --scenario power-all --scenario partition-leader',
+  },
+  tests: [
+    'test/scripts.test.ts',
+    'test/formats/',
+    'test/store/recovery/crash.',
+    'test/store/recovery/truncate-and-crash.',
+    'test/store/recovery/corrupt-tail.',
+    'test/gateway/contract/',
+    'test/cluster/foundation/replication/replication.',
+  ],
+}
+
+const CONSENSUS = ['src/raft/', 'src/store/', 'src/broker/foundation/']
+const BROKER = [...CONSENSUS, 'src/broker/', 'src/domain/', 'src/message/', 'src/lib/']
+const PROTOCOLS = ['src/gateway/', 'src/remoting/', 'src/net/', 'src/namesrv/']
+const SERVER = ['src/server/', 'src/process/', 'src/local-cluster/', 'src/index.ts']
+/** What every engine of test/deploy runs. */
+const DEPLOYMENT = ['test/deploy/engines/', 'test/deploy/java/', 'src/server/', 'src/tools/faults/', 'bin/', 'conf/']
+const MACHINES = [...DEPLOYMENT, 'src/tools/init/', ...under('deploy', 'systemd/', 'haproxy/')]
+
+const deploy = (name, covers) => ({
+  steps: { tests: `npm test -- deploy ${name}` },
+  covers: [`test/deploy/${name}.deploy.ts`, ...covers],
+})
+
+const INTEROP_SHARDS = 3
+const interop = (shard) => ({
+  steps: { tools: 'npm run tools -- haproxy', scenarios: `npm test -- interop --shard ${shard}/${INTEROP_SHARDS}` },
+  covers: ['test/interop/', ...PROTOCOLS, 'src/broker/messaging/', 'src/message/', 'src/tools/migrate/'],
+})
+
+/** Each takes at most 20 minutes on two cores. A release needs all of them. */
+export const SUITES = {
+  cluster: {
+    steps: { tools: 'npm run tools -- haproxy', tests: 'npm test -- --project=cluster' },
+    tests: [
+      'test/cluster/',
+      ...under('test/store/commitlog', 'corruption.'),
+      ...under('test/store/consumequeue', 'batch-records.', 'corruption.', 'many-queues.'),
+      ...under('test/store', 'indexes/timer-index.', 'logical/', 'metadata/level-database.'),
+      'test/broker/foundation/auth/two-tenants.',
+      'test/broker/management/metrics/metrics.',
+      'test/namesrv/access.',
+      'test/server/cluster-access.',
+    ],
+    covers: [
+      ...CONSENSUS,
+      ...SERVER,
+      ...under('src', 'broker/management/', 'http-api/', 'lib/', 'namesrv/', 'net/', 'tools/backup/', 'tools/doctor/'),
+    ],
+  },
+  messaging: {
+    steps: { tools: 'npm run tools -- mosquitto toxiproxy seaweedfs', tests: 'npm test -- --project=messaging' },
+    tests: [
+      ...under('test/cluster', 'extensions/', 'messaging/', 'proxy/'),
+      ...under('test/gateway', 'amqp/', 'grpc/', 'mqtt/', 'remoting/bindings/forged-requests.'),
+      ...under('test/broker', 'messaging/failover/', 'extensions/tier/objects.'),
+      ...under('test/client/consumer', 'batch-handling.', 'moved-offset.', 'two-groups.'),
+      ...under('test/client/core', 'client-core.', 'failure-reporter.'),
+      ...under('test/client', 'producer/congestion.', 'transaction-types.'),
+      'test/object-store/',
+    ],
+    covers: [...BROKER, ...PROTOCOLS, ...under('src', 'client/', 'filter/', 'object-store/')],
+  },
+  cli: {
+    steps: { tools: 'npm run tools -- toxiproxy', tests: 'npm test -- --project=cli' },
+    tests: under('test', 'cli/', 'tools/', 'bench/', 'chaos/'),
+    covers: [...SERVER, ...under('src', 'cli/', 'tools/', 'client/admin/', 'broker/management/'), 'bench/', 'bin/', 'conf/'],
+  },
+  docs: {
+    steps: { tests: 'npm test -- --project=docs', site: 'npm run docs' },
+    tests: ['test/docs/'],
+    covers: ['docs/', 'deploy/', 'conf/', 'console/src/', 'src/'],
+  },
+  packages: {
+    steps: {
+      tests: 'npm test -- --project=packages',
+      'deployment-files': 'npm test -- deploy files',
+      workflows: 'npm test -- workflows',
+    },
+    tests: under('test', 'packages/', 'nestjs/', 'examples/'),
+    covers: [
+      ...under('src', 'client/', 'nestjs/', 'index.ts'),
+      ...['examples/', 'deploy/', 'test/deploy/files.deploy.ts', '.github/', 'bin/', 'LICENSE'],
+    ],
+  },
+  simulation: {
+    steps: { tests: 'npm test -- --project=simulation' },
+    tests: ['test/sim/'],
+    covers: ['sim/', ...BROKER, 'src/client/', 'src/tools/history/'],
+  },
+  seeds: {
+    steps: {
+      node: seedsUpTo('node', 8),
+      deletion: seedsUpTo('deletion', 6),
+      groups: seedsUpTo('cluster,mirror', 4),
+      others: seedsUpTo('tier,limits,mqtt,starvation,liveness,space,backup,slaves', 2),
+      mutants: 'npm run sim -- mutants --scope core',
+    },
+    covers: ['sim/', ...BROKER, 'src/client/', 'src/tools/history/'],
+  },
+  console: {
+    steps: { tests: 'npm test -- console' },
+    covers: ['console/', 'src/http-api/', 'src/tools/chaos-panel/'],
+  },
+  // The next three judge real durations, so they need an idle machine.
+  timing: {
+    steps: {
+      tools: 'npm run tools -- haproxy',
+      tests: 'npm test -- --project=timing',
+      failover: 'npm run chaos -- failover --smoke',
+    },
+    covers: [
+      ...under('src', 'raft/', 'broker/foundation/group/', 'client/core/', 'lib/clock.ts', 'net/', 'namesrv/'),
+      ...['chaos/failover/', 'chaos/java/', 'deploy/haproxy/', 'testkit/hanging-disk.c'],
+    ],
+  },
+  chaos: {
+    steps: { tools: 'npm run tools -- toxiproxy seaweedfs', scenarios: 'npm run chaos -- --smoke --seed 1' },
+    covers: ['chaos/main.ts', 'chaos/java/', ...BROKER, ...under('src', 'client/', 'local-cluster/', 'tools/history/')],
+  },
+  abuse: {
+    steps: {
+      fuzz: 'npm run chaos -- fuzz --seconds 30 --seed 1',
+      cost: 'npm run chaos -- cost --brief --seed 1 --seconds 45 --turn-ms 400',
+      abuse: 'npm run chaos -- abuse --brief --seed 1',
+    },
+    covers: [...under('chaos', 'abuse/', 'cost/', 'fuzz/'), ...PROTOCOLS, ...under('src', 'broker/', 'filter/', 'http-api/')],
+  },
+  'interop-1': interop(1),
+  'interop-2': interop(2),
+  'interop-3': interop(3),
+  compose: deploy('compose', [...DEPLOYMENT, ...under('deploy', 'Dockerfile', 'compose/', 'grafana/', 'prometheus/')]),
+  helm: deploy('helm', [...DEPLOYMENT, ...under('deploy', 'Dockerfile', 'helm/')]),
+  'helm-upgrade': deploy('helm-upgrade', [...DEPLOYMENT, 'deploy/helm/', 'src/broker/foundation/upgrade/']),
+  systemd: deploy('systemd', [...MACHINES, 'deploy/ansible/', 'src/broker/foundation/upgrade/']),
+  'virtual-ip': deploy('failover', [...MACHINES, 'deploy/ansible/']),
+  scaling: deploy('scaling', [...MACHINES, ...under('src/broker/extensions', 'drain/', 'static-topics/')]),
+}
+
+/** The prefixes of files, other than tests, on which no suite depends. */
+export const ONLY_THE_GATE = [
+  ...['.editorconfig', '.gitignore', '.oxlintrc.json', 'biome.json', 'knip.json', 'scripts/lint-rules.mjs'],
+  ...['.ci/times', 'chaos/tally.json'],
+  ...under('test', 'formats/', 'http-api/', 'raft/', 'remoting/'),
+]
+
+const chaos = (options) => `npm run chaos -- ${options} --record`
+const newSeeds = (seedsByScope) =>
+  Object.entries(seedsByScope).map(([scope, seeds]) => [
+    scope,
+    `npm run sim -- --campaign --scope ${scope} --seeds ${seeds}`,
+  ])
+const inModes = (flush, replication) =>
+  `npm run sim -- --scope cluster --flush ${flush} --replication ${replication} --seeds 100`
+const CHAOS_TOOLS = 'npm run tools -- toxiproxy seaweedfs haproxy faults'
+
+/** Runs that take hours, with new seeds and far more rounds than the suites. GitHub Actions starts them every night. */
+export const CAMPAIGNS = {
+  'long-tests': {
+    steps: {
+      tools: 'npm run tools -- toxiproxy seaweedfs haproxy mosquitto',
+      coverage: 'PROPERTY_SEED=random npm test -- --coverage',
+      'ten-minutes': 'TEN_MINUTES_SEEDS=1000 npm test -- test/sim/ten-minutes',
+      'damaged-files': 'DAMAGE_ROUNDS=16 npm test -- test/cluster/foundation/storage/damaged-files',
+      // It checks every survivor of a million keys.
+      compaction: 'npm run bench -- --only compaction',
+    },
+  },
+  'long-simulation': {
+    steps: {
+      ...Object.fromEntries(newSeeds({ core: 100_000, node: 2_000, cluster: 2_000, tier: 1_000, mirror: 1_000 })),
+      ...Object.fromEntries(newSeeds({ deletion: 500, limits: 300, mqtt: 300, backup: 300, slaves: 300 })),
+      ...Object.fromEntries(newSeeds({ starvation: 100, liveness: 100, space: 100 })),
+      'sync-sync': inModes('sync', 'sync'),
+      'sync-async': inModes('sync', 'async'),
+      'async-sync': inModes('async', 'sync'),
+      'async-async': inModes('async', 'async'),
+      'tier-objects': 'TIER_OBJECTS=100000 npm test -- test/sim/tier-objects',
+      'regression-seeds': 'REGRESSION_SEEDS=all npm test -- test/sim/regression-seeds',
+      mutants: 'npm run sim -- mutants',
+    },
+  },
+  'long-chaos': {
+    steps: {
+      tools: CHAOS_TOOLS,
+      scenarios: chaos('--rounds 20'),
+      partitions: chaos('--scenario partition-follower-10min --scenario flapping-10min'),
+      failover: 'npm run chaos -- failover',
+      'partial-failures': 'npm run chaos -- failover --partial',
+    },
+  },
+  'chaos-modes': {
+    steps: {
+      tools: CHAOS_TOOLS,
+      'async-flush': chaos('--family kill --family power --flush async --rounds 20'),
+      'async-replication': chaos('--family kill --family network --replication async --rounds 10'),
+      async: chaos('--family kill --family power --flush async --replication async --rounds 10'),
+      java: chaos('--family kill --family network --workload java --rounds 10'),
+      'java-from-follower': chaos('--scenario kill-leader --workload java-from-follower --rounds 20'),
+    },
+  },
+  endurance: { steps: { tools: CHAOS_TOOLS, everything: chaos('--scenario everything --minutes 90') } },
+  upgrade: { steps: { scenario: chaos('--scenario upgrade-from-previous-release') } },
+  'long-abuse': {
+    steps: {
+      fuzz: 'npm run chaos -- fuzz --seconds 1800',
+      'fuzz-tls': 'npm run chaos -- fuzz --seconds 600 --tls',
+      'fuzz-open': 'npm run chaos -- fuzz --seconds 600 --open',
+      cost: 'npm run chaos -- cost --seconds 3600 --turn-ms 250',
+      'cost-of-three-nodes': 'npm run chaos -- cost --seconds 600 --nodes 3 --turn-ms 500',
+      abuse: 'npm run chaos -- abuse',
+      'two-tenants': 'PROPERTY_SEED=random TENANT_RUNS=10000 npm test -- test/broker/foundation/auth/two-tenants',
+    },
+  },
+  wine: { steps: { tests: 'npm test -- wine' } },
+}
+
+const PREFIXES = Object.entries({ gate: GATE, ...SUITES })
+  .flatMap(([project, { tests = [] }]) => tests.map((prefix) => ({ project, prefix })))
+  .sort((a, b) => b.prefix.length - a.prefix.length)
+
+/** The Vitest project of a test file, or of a file that lies among the tests of one. */
+export function projectOf(path) {
+  if (path === 'test/first-steps.test.ts') return 'first-steps'
+  if (path.endsWith('.timing.test.ts')) return 'timing'
+  return PREFIXES.find(({ prefix }) => path.startsWith(prefix))?.project ?? 'unit'
+}
+
+/** The paths below a directory of the repository, relative to its root and with slashes. */
+export const filesIn = (directory) =>
+  readdirSync(join(root, directory), { recursive: true }).map((path) => `${directory}/${path.replaceAll(sep, '/')}`)
+
+export const testFiles = () =>
+  filesIn('test')
+    .filter((path) => path.endsWith('.test.ts'))
+    .sort()
