@@ -10,7 +10,7 @@ import { root } from './steps.mjs'
 const under = (directory, ...names) => names.map((name) => `${directory}/${name}`)
 
 /** Each simulator scope runs this many seeds in the gate. The suite `seeds` continues after them. */
-const GATE_SEEDS = 1
+const GATE_SEEDS = 2
 const seedsUpTo = (scopes, last) =>
   `npm run sim -- --scope ${scopes} --from ${GATE_SEEDS + 1} --seeds ${last - GATE_SEEDS}`
 
@@ -21,7 +21,7 @@ export const GATE = {
     check: 'npm run check',
     unit: 'npm test',
     'core-seeds': 'npm run sim -- --seeds 1000',
-    seeds: `npm run sim -- --scope all --seeds ${GATE_SEEDS} --self-test`,
+    seeds: `npm run sim -- --scope all --seeds ${GATE_SEEDS}`,
     integration: 'npm test -- --project=gate',
     'first-steps': 'npm test -- --project=first-steps',
     faults:
@@ -122,7 +122,7 @@ export const SUITES = {
       node: seedsUpTo('node', 8),
       deletion: seedsUpTo('deletion', 6),
       groups: seedsUpTo('cluster,mirror', 4),
-      others: seedsUpTo('tier,limits,mqtt,starvation,liveness,space,backup,slaves', 2),
+      determinism: 'npm run sim -- --scope all --seeds 2 --self-test',
       mutants: 'npm run sim -- mutants --scope core',
     },
     covers: ['sim/', ...BROKER, 'src/client/', 'src/tools/history/'],
