@@ -23,6 +23,7 @@ let lastId = 0
 const encode = (packet: Packet): Buffer => mqttPacket.generate(packet, { protocolVersion: 5 })
 const nextId = (): number => {
   lastId = (lastId % 65_000) + 1
+  return lastId
 }
 
 /** The position after the variable byte integer at `at`, and its value. */

@@ -160,7 +160,7 @@ async function merge(
   const read = isBackward ? backward : forward
   const sources = nonEmpty.map((range) => ({ rest: read(range), head: undefined as Message | undefined }))
   type Source = (typeof sources)[number]
-  const advance = async (source: Source): Promise<unknown> => {
+  const advance = async (source: Source): Promise<void> => {
     source.head = (await source.rest.next()).value
   }
   for (let at = 0; at < sources.length; at += READ_CONCURRENCY) {

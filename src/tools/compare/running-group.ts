@@ -152,6 +152,7 @@ async function planSupported(deps: Omit<PlanDeps, 'faults'>): Promise<SupportedF
     const describe: FaultTarget['describe'] = (action, node) =>
       deps.target.describe(action, node).catch((error: unknown) => {
         refusal = errorMessage(error)
+        return refusal
       })
     await planOf([fault], { ...deps.target, describe })
     if (refusal === undefined) faults.push(fault)

@@ -94,6 +94,7 @@ async function mayShareId(search: Search, message: Found): Promise<boolean> {
   let isShared = false
   const visit = (other: Found): boolean => {
     isShared = idOf(other) === key && other.bodyCrc !== message.bodyCrc
+    return isShared
   }
   return !(await search.each({ topic: message.topic, key, visit })) || isShared
 }

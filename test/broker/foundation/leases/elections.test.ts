@@ -151,6 +151,7 @@ test('the renewal of a lock is not confirmed while the log still says that its h
   let isRenewed: boolean | undefined
   const renewing = lock('holder').then((isHeld) => {
     isRenewed = isHeld
+    return isHeld
   })
   await harness.turn(40)
   expect(isRenewed).toBeUndefined()

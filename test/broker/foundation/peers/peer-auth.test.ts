@@ -121,6 +121,7 @@ describe('an attacker connecting to a node', () => {
     expect(
       await attempt((acceptor) => {
         recorded = proofs(acceptor).ofDialler()
+        return recorded
       }),
     ).toBe(PeerFrameKind.welcome)
     expect(await attempt(() => recorded)).toBe(PeerFrameKind.rejection)
