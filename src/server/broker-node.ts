@@ -89,13 +89,15 @@ export class BrokerNode implements RunningBroker {
     this.#configuration = configuration
     const { options } = configuration
     this.#options = options
-    const groupClock = (this.#groupClock = new GroupClock({
+    const groupClock = new GroupClock({
       local: hostParts.clock,
       ownId: options.nodeId,
       isLeader: () => this.#core !== undefined && this.#leadership.isReady,
       log: hostParts.log,
-    }))
-    const parts = (this.#parts = { ...hostParts, clock: groupClock.clock })
+    })
+    this.#groupClock = groupClock
+    const parts = { ...hostParts, clock: groupClock.clock }
+    this.#parts = parts
     const incarnation = `${parts.clock.nowMs().toString(36)}-${parts.random.integer(0, 2 ** 31).toString(36)}`
     this.#leadership = new Leadership({
       readIndex: () => this.#openCore().replica.readIndex(),
@@ -104,10 +106,13 @@ export class BrokerNode implements RunningBroker {
       clock: parts.clock,
       electionTimeoutMaxMs: options.raftElectionTimeoutMaxMs,
     })
-    const replicated = (this.#replicated = this.#newTables())
+    const replicated = this.#newTables()
+    this.#replicated = replicated
     const { quotas, featureLevel } = replicated.tables
-    const operations = (this.#operations = operationsOf(featuresOf(parts)))
-    const budgets = (this.#budgets = registryBudgets(replicated.ledger, options))
+    const operations = operationsOf(featuresOf(parts))
+    this.#operations = operations
+    const budgets = registryBudgets(replicated.ledger, options)
+    this.#budgets = budgets
     // Administrators are exempt from connection quotas, so that they can always connect to lift one.
     const connectionLimitOf = (username: string): number =>
       this.#core === undefined || replicated.isAdministrator(username)

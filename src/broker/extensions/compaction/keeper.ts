@@ -63,7 +63,7 @@ export class Keeper implements RewrittenMessages, CompactedCopies {
     const spend = workMeter(this.#deps.clock)
     let oldest = Infinity
     const work = async (): Promise<void> => {
-      for (let queue; (queue = queues.pop()) !== undefined; ) {
+      for (let queue = queues.pop(); queue !== undefined; queue = queues.pop()) {
         const remaining = await this.#rewriteQueue(queue, offset)
         oldest = Math.min(oldest, remaining)
         await spend(QUEUE_UNITS)
@@ -116,7 +116,9 @@ export class Keeper implements RewrittenMessages, CompactedCopies {
     const oldest = await this.#oldestOffset(queue)
     if (oldest >= before) return oldest
     const subject = `queue ${queue.queueId} of ${queue.topic}`
-    const onWritten = (bytes: number): void => void (this.rewrittenBytes += bytes)
+    const onWritten = (bytes: number): void => {
+      this.rewrittenBytes += bytes
+    }
     try {
       const { epoch } = await rewriter.open(queue)
       for (let from = 0; ; ) {

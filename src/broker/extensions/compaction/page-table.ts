@@ -95,7 +95,10 @@ export abstract class PageTable<QueueRow extends object, PageRow extends Page> e
 
   #pagesOf(key: string): PageRow[] {
     let pages = this.#pages.get(key)
-    if (pages === undefined) this.#pages.set(key, (pages = []))
+    if (pages === undefined) {
+      pages = []
+      this.#pages.set(key, pages)
+    }
     return pages
   }
 }
@@ -112,9 +115,10 @@ export function pageIn(frame: Buffer): Page | undefined {
   let count = 0
   let last = 0
   let latestMs = -Infinity
-  for (let at = start; at < frame.length; at += recordSize(frame, at), count++) {
+  for (let at = start; at < frame.length; at += recordSize(frame, at)) {
     last = recordQueueOffset(frame, at)
     latestMs = Math.max(latestMs, recordStoreTimestampMs(frame, at))
+    count++
   }
   const first = recordQueueOffset(frame, start)
   return { first, last, offset: frameOffset(frame, 0), count, bytes: frame.length - start, latestMs }

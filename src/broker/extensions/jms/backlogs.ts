@@ -364,7 +364,8 @@ export class Backlogs {
 
   #countDead(backlog: Backlog, { holder }: Pending, change: number): void {
     if (holder !== DEAD) return
-    if ((backlog.deadCount += change) > 0) this.withDead.add(backlog)
+    backlog.deadCount += change
+    if (backlog.deadCount > 0) this.withDead.add(backlog)
     else this.withDead.delete(backlog)
   }
 

@@ -124,7 +124,8 @@ export class Competition {
   #competitorOf(consumer: Consumer): Competitor {
     let competitor = this.#competitors.get(consumer)
     if (competitor === undefined) {
-      this.#competitors.set(consumer, (competitor = { served: 0, capacity: TAKE_MAX, expectedUntilMs: 0 }))
+      competitor = { served: 0, capacity: TAKE_MAX, expectedUntilMs: 0 }
+      this.#competitors.set(consumer, competitor)
     }
     return competitor
   }

@@ -87,7 +87,9 @@ class TakeLimits {
     this.#bytes += taken?.length ?? 0
     if (this.#clock.monotonicMs() - this.#sliceStartMs < SLICE_MS) return undefined
     this.#slices++
-    return nextTurn(this.#clock).then(() => void (this.#sliceStartMs = this.#clock.monotonicMs()))
+    return nextTurn(this.#clock).then(() => {
+      this.#sliceStartMs = this.#clock.monotonicMs()
+    })
   }
 }
 
@@ -245,7 +247,8 @@ export class Deliveries {
       }))
       const hasMore = limits.isSpent && !left
       this.#competitionOf(consumer).served(consumer, { share, left, hasMore })
-      return (result = { messages, hasMore })
+      result = { messages, hasMore }
+      return result
     } finally {
       // The take has failed, so the scan positions are reset. Its matches would otherwise be skipped next time.
       if (result === undefined) for (const queue of all) table.backlogs.get(queue)?.scanned.delete(id)
@@ -323,7 +326,9 @@ export class Deliveries {
     let competition = this.#competitions.get(consumer)
     if (competition !== undefined) return competition
     for (const other of table.consumersOfGroup(group)) {
-      if (other.selector === selector && (competition = this.#competitions.get(other)) !== undefined) break
+      if (other.selector !== selector) continue
+      competition = this.#competitions.get(other)
+      if (competition !== undefined) break
     }
     competition ??= new Competition({
       clock,
@@ -345,7 +350,9 @@ export class Deliveries {
     // Set the scan position to Infinity for the duration of the scan. Releasing a message lowers the position, which is
     // how `wasReleased` detects a release during the scan.
     scanned?.set(consumer, Infinity)
-    for (let run; !limits.isSpent && (run = this.#availableRun(queue, at, limits.readCount)) !== undefined; ) {
+    while (!limits.isSpent) {
+      const run = this.#availableRun(queue, at, limits.readCount)
+      if (run === undefined) break
       const [first, count] = run
       const kept = new Set<number>()
       const reached =
@@ -401,7 +408,9 @@ export class Deliveries {
     })
     for (const slice of read.slices) {
       for (let at = 0; at < slice.length; ) {
-        const record = slice.subarray(at, (at += recordSize(slice, at)))
+        const size = recordSize(slice, at)
+        const record = slice.subarray(at, at + size)
+        at += size
         const queueOffset = recordQueueOffset(record, 0)
         if (limits.isSpent || queueOffset >= from + count) return queueOffset
         const pause = limits.examined(takes(queueOffset, record) ? record : undefined)

@@ -52,14 +52,17 @@ export class OffsetSet {
 
   /** The lowest member that is at least `from`. */
   first(from = 0): number | undefined {
-    for (let at = this.#indexOf(from), page; (page = this.#pages[at]) !== undefined; at++) {
+    for (let at = this.#indexOf(from); ; at++) {
+      const page = this.#pages[at]
+      if (page === undefined) return undefined
       const start = Math.max(from, page.start)
-      for (let index = wordOf(start), mask = -bitOf(start); index < WORDS; index++, mask = -1) {
+      let mask = -bitOf(start)
+      for (let index = wordOf(start); index < WORDS; index++) {
         const word = (page.words[index] ?? 0) & mask
         if (word !== 0) return page.start + 32 * index + 31 - Math.clz32(word & -word)
+        mask = -1
       }
     }
-    return undefined
   }
 
   *[Symbol.iterator](): Generator<number> {

@@ -58,7 +58,11 @@ class Turns {
 
   next(): string | undefined {
     if (this.ids.size === 0) return undefined
-    const id = this.#iterator.next().value ?? (this.#iterator = this.ids.values()).next().value
+    let id = this.#iterator.next().value
+    if (id === undefined) {
+      this.#iterator = this.ids.values()
+      id = this.#iterator.next().value
+    }
     if (id !== undefined) this.ids.delete(id)
     return id
   }
@@ -246,7 +250,7 @@ export class Dispatcher implements Binding {
   /** Starts scanning for keys if a wildcard group needs more. Their rows are charged to `owner`. Never rejects. */
   scanAhead(owner: string): Promise<void> | undefined {
     if (this.#scanning !== undefined || !this.#shouldScan()) return this.#scanning
-    return (this.#scanning = this.#scan(owner)
+    this.#scanning = this.#scan(owner)
       .then(
         () => {
           this.scanError = undefined
@@ -255,16 +259,19 @@ export class Dispatcher implements Binding {
           if (errorCode(error) === 'RMQ_ASSERTION') throw error
           // The budget refused the rows. Scan for a quarter as many keys, which may still fit.
           const mayShrink = errorCode(error) === 'BROKER_LIMIT_EXCEEDED' && this.#scanKeys > 1
-          if (mayShrink) return void (this.#scanKeys = Math.ceil(this.#scanKeys / 4))
+          if (mayShrink) {
+            this.#scanKeys = Math.ceil(this.#scanKeys / 4)
+            return
+          }
           this.scanError = toError(error)
           this.#scanAfterMs = this.#deps.clock.monotonicMs() + PAUSE_MS
-          return undefined
         },
       )
       .then(() => {
         this.#scanning = undefined
         void this.scanAhead(owner)
-      }))
+      })
+    return this.#scanning
   }
 
   /** When a pop should try again although nothing has arrived. */
@@ -305,7 +312,10 @@ export class Dispatcher implements Binding {
       isNew: (key) => liteKeys.get(this.prefix + key) === undefined,
       copiedBytes: Math.min(COPIED_BYTES_MAX, this.#shared.copyableBytes),
     })
-    if (String(to) === String(cursor.next)) return void (this.#scanAfterMs = clock.monotonicMs() + PAUSE_MS)
+    if (String(to) === String(cursor.next)) {
+      this.#scanAfterMs = clock.monotonicMs() + PAUSE_MS
+      return
+    }
     if (this.#isClosed || (await liteProposer.propose(liteChanges.scan(this, cursor, to, found), owner)) !== true) {
       return
     }
@@ -370,7 +380,10 @@ export class Dispatcher implements Binding {
 
   #offer(subscriberId: string, id: string): void {
     let ready = this.#ready.get(subscriberId)
-    if (ready === undefined) this.#ready.set(subscriberId, (ready = new Turns()))
+    if (ready === undefined) {
+      ready = new Turns()
+      this.#ready.set(subscriberId, ready)
+    }
     ready.ids.add(id)
     this.#gained.add(subscriberId)
   }

@@ -150,7 +150,10 @@ export class KeyHomes implements Lifecycle, WriteGuard {
       claim.hasYielded = false
       const found = await this.#survey(topic, name, Math.max(POLL_MS, endMs - clock.monotonicMs()))
       if (typeof found === 'object') return found
-      if (found === undefined && !claim.hasYielded) return (claim.search = undefined)
+      if (found === undefined && !claim.hasYielded) {
+        claim.search = undefined
+        return undefined
+      }
       if (clock.monotonicMs() >= endMs) throw unknownHome(name, found ?? 'another group is claiming it')
     }
   }

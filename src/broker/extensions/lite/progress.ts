@@ -279,7 +279,8 @@ export class LiteProgress {
       if (next <= to) break
       to = next
       if (first !== undefined) break
-      if ((passed += read.count) >= PASSED_MAX) {
+      passed += read.count
+      if (passed >= PASSED_MAX) {
         this.changed(topic)
         break
       }

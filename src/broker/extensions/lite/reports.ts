@@ -56,9 +56,15 @@ export function liteReports(deps: LiteReportsDeps) {
       await leadership.readBarrier()
       const parents = await collectPaced(clock, topics.all(), (topic) => (isLiteTopic(topic) ? topic : undefined))
       const counts = { subscriptionCount: 0, inFlightCount: 0, readyCount: 0 }
-      await forEachPaced(clock, liteSubscriptions.all(), ({ keys }) => (counts.subscriptionCount += keys.size))
-      await forEachPaced(clock, liteKeys.all(), ({ flight }) => (counts.inFlightCount += Number(flight !== undefined)))
-      await forEachPaced(clock, litePops.dispatchers, ({ readyCount }) => (counts.readyCount += readyCount))
+      await forEachPaced(clock, liteSubscriptions.all(), ({ keys }) => {
+        counts.subscriptionCount += keys.size
+      })
+      await forEachPaced(clock, liteKeys.all(), ({ flight }) => {
+        counts.inFlightCount += Number(flight !== undefined)
+      })
+      await forEachPaced(clock, litePops.dispatchers, ({ readyCount }) => {
+        counts.readyCount += readyCount
+      })
       return {
         ...counts,
         liteTopicCount: store.logical.count(),

@@ -68,7 +68,8 @@ export async function scan(deps: ScanDeps, topic: string, cursor: readonly numbe
   const queues = store.queueIds(topic).flatMap((queueId) => {
     const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
     while (to.length <= queueId) to.push(0)
-    const next = (to[queueId] = Math.max(to[queueId] ?? 0, min))
+    const next = Math.max(to[queueId] ?? 0, min)
+    to[queueId] = next
     return next < max ? { queueId, next, max, lastOffset: -1 } : []
   })
   const maxCount = Math.ceil(READ_MESSAGES / queues.length)
@@ -91,10 +92,12 @@ export async function scan(deps: ScanDeps, topic: string, cursor: readonly numbe
       let own = found.get(key)
       if (own === undefined) {
         if (limits.isNew(key) && ++newKeys > limits.newKeys) return false
-        found.set(key, (own = { key, first: queueOffset, end: queueOffset, messages: [] }))
+        own = { key, first: queueOffset, end: queueOffset, messages: [] }
+        found.set(key, own)
       }
       const isNext = own.first + own.messages.length === queueOffset && own.messages.length < PER_KEY_MAX
-      if (isNext && (copiedBytes += record.length) <= limits.copiedBytes) {
+      if (isNext) copiedBytes += record.length
+      if (isNext && copiedBytes <= limits.copiedBytes) {
         own.messages.push({ queueOffset, record: Buffer.from(record) })
       }
       own.end = Math.max(own.end, queueOffset + 1)

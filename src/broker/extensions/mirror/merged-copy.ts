@@ -59,7 +59,10 @@ export class MergedCopy {
     let hasRestarted = false
     const fetch = async (follower: QueueFollower): Promise<void> => {
       const page = await follower.fetch(1 + Math.ceil(READ_MESSAGES / followers.length))
-      if (typeof page === 'boolean') return void (hasRestarted ||= page)
+      if (typeof page === 'boolean') {
+        hasRestarted ||= page
+        return
+      }
       if (page.messages.length === 0) return follower.copied(page)
       pages.set(follower, page)
       for (heldBytes += bytesOf(page); heldBytes > HELD_BYTES_MAX && pages.size > 1; ) {
@@ -99,7 +102,8 @@ export class MergedCopy {
     let bytes = 0
     for (const message of merged) {
       entry.push(message)
-      if ((bytes += message.size) < ENTRY_BYTES && message !== merged.at(-1)) continue
+      bytes += message.size
+      if (bytes < ENTRY_BYTES && message !== merged.at(-1)) continue
       for (const follower of followers) follower.checkRunning()
       const queue = { topic: message.topic, queueId: 0 }
       const messages = entry

@@ -158,7 +158,8 @@ export class Stager {
 
   async #add(draft: RecordDraft): Promise<void> {
     this.#drafts.push({ ...draft, ...stagingQueue(this.#session.mirror) })
-    if ((this.#bytes += draft.body.length) >= PAGE.maxBytes || this.#drafts.length >= PAGE.maxCount) await this.flush()
+    this.#bytes += draft.body.length
+    if (this.#bytes >= PAGE.maxBytes || this.#drafts.length >= PAGE.maxCount) await this.flush()
   }
 }
 

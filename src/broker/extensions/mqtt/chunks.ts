@@ -110,11 +110,16 @@ export class Chunks {
    */
   *from(queueOffset: number): Generator<Buffer, void, void> {
     let next = queueOffset
-    for (let at = Math.max(0, this.#indexOf(next)), chunk; (chunk = this.#chunks[at]) !== undefined; ) {
+    let at = Math.max(0, this.#indexOf(next))
+    for (let chunk = this.#chunks[at]; chunk !== undefined; chunk = this.#chunks[at]) {
       const items = [...itemsOf(chunk)].filter((item) => queueOffsetOf(item) >= next)
       const last = items.at(-1)
       yield* items
-      at = last === undefined ? at + 1 : Math.max(0, this.#indexOf((next = queueOffsetOf(last) + 1)))
+      if (last === undefined) at++
+      else {
+        next = queueOffsetOf(last) + 1
+        at = Math.max(0, this.#indexOf(next))
+      }
     }
   }
 
@@ -134,7 +139,8 @@ export class Chunks {
     let chunk = this.#chunks.at(-1)
     if (chunk === undefined || chunk.size + item.length > CHUNK_BYTES) {
       if (chunk !== undefined && chunk.bytes.length > 1.05 * chunk.size) reallocate(chunk, chunk.size)
-      this.#chunks.push((chunk = emptyChunk(queueOffsetOf(item))))
+      chunk = emptyChunk(queueOffsetOf(item))
+      this.#chunks.push(chunk)
     }
     this.#append(chunk, item)
     // The item has started a new chunk. The previous one was allowed more dead bytes while it was the last, so it may

@@ -81,8 +81,10 @@ export class MqttServices implements Lifecycle {
   constructor(deps: MqttServicesDeps) {
     this.#deps = deps
     this.#task = deps.tasks.define({ name: 'mqtt-session-expiry', isLeaderOnly: true })
-    const queue = (this.#queue = new MqttQueue(deps))
-    const sequencer = (this.#sequencer = new Sequencer(deps))
+    const queue = new MqttQueue(deps)
+    this.#queue = queue
+    const sequencer = new Sequencer(deps)
+    this.#sequencer = sequencer
     this.#gateways = new GatewayRegistry({ ...deps, checked: (dead) => this.#sweep(dead) })
     const isActive = (): boolean => this.#isLeading
     this.#rules = new SessionRules({ ...deps, queue })
@@ -262,7 +264,9 @@ export class MqttServices implements Lifecycle {
         await forEachPaced(
           clock,
           filters,
-          (filter) => (isAllowed &&= rules.maySubscribe(context, filter)),
+          (filter) => {
+            isAllowed &&= rules.maySubscribe(context, filter)
+          },
           FILTER_UNITS,
         )
         return isAllowed

@@ -137,7 +137,10 @@ export class Sequencer {
     const rejections = new Map<Job, Error>()
     for (const job of jobs) {
       owner = job.owner ?? BROKER_OWNER
-      if (owner !== payer) entry.changes.push(['charge', (payer = owner)])
+      if (owner !== payer) {
+        payer = owner
+        entry.changes.push(['charge', owner])
+      }
       try {
         job.plan(entry)
       } catch (error) {

@@ -92,7 +92,10 @@ export class ShareDispatcher {
     const { table, isActive, clock } = this.#deps
     if (table.members.size === 0) return this.#clearCache()
     if (!isActive()) return
-    if (this.#dispatch !== 'idle') return void (this.#dispatch = 'repeat')
+    if (this.#dispatch !== 'idle') {
+      this.#dispatch = 'repeat'
+      return
+    }
     this.#dispatch = 'running'
     void forEachPaced(clock, table.members, ([key, members]) => this.#start(key, members), START_UNITS).finally(() => {
       const isRepeated = this.#dispatch === 'repeat'
@@ -211,7 +214,9 @@ export class ShareDispatcher {
 
   async #readTopics(from: number): Promise<Topics> {
     const topics: Heading[] = []
-    for (let next; topics.length < SCAN_COUNT && (next = this.#topics.get(from + topics.length)) !== undefined; ) {
+    while (topics.length < SCAN_COUNT) {
+      const next = this.#topics.get(from + topics.length)
+      if (next === undefined) break
       topics.push(next)
     }
     if (topics.length > 0) return { topics, next: from + topics.length }

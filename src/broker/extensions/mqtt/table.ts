@@ -174,16 +174,18 @@ const NO_DELIVERIES: ReadonlyMap<number, MqttDelivery> = new Map()
 
 function unreleasedOf(session: Session): Set<number> {
   const { unreleased } = session
-  return unreleased !== NO_PACKET_IDS && unreleased instanceof Set
-    ? unreleased
-    : (session.unreleased = new Set<number>())
+  if (unreleased !== NO_PACKET_IDS && unreleased instanceof Set) return unreleased
+  const created = new Set<number>()
+  session.unreleased = created
+  return created
 }
 
 function inflightOf(session: Session): Map<number, MqttDelivery> {
   const { inflight } = session
-  return inflight !== NO_DELIVERIES && inflight instanceof Map
-    ? inflight
-    : (session.inflight = new Map<number, MqttDelivery>())
+  if (inflight !== NO_DELIVERIES && inflight instanceof Map) return inflight
+  const created = new Map<number, MqttDelivery>()
+  session.inflight = created
+  return created
 }
 
 function advance(session: Session, position: number): void {

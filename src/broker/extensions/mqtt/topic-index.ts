@@ -77,7 +77,9 @@ export class LevelIndex {
 }
 
 function* listFrom(list: List, from: number): Generator<number, void, void> {
-  for (let at = blockOf(list, from), block; (block = list[at]) !== undefined; at++) {
+  for (let at = blockOf(list, from); ; at++) {
+    const block = list[at]
+    if (block === undefined) return
     yield* block.slice(positionOf(block, from))
   }
 }
@@ -123,7 +125,9 @@ export class ExactIndex {
     let free = code & mask
     while (hashes[free] !== code || queueOffsets[free] !== queueOffset) free = (free + 1) & mask
     // Move back the following entries that the gap would hide (Knuth, algorithm 6.4 R).
-    for (let slot = (free + 1) & mask, other; (other = hashes[slot] ?? 0) !== 0; slot = (slot + 1) & mask) {
+    for (let slot = (free + 1) & mask; ; slot = (slot + 1) & mask) {
+      const other = hashes[slot] ?? 0
+      if (other === 0) break
       if (((slot - other) & mask) < ((slot - free) & mask)) continue
       hashes[free] = other
       queueOffsets[free] = queueOffsets[slot] ?? 0

@@ -93,7 +93,10 @@ export class Mover implements Lifecycle {
   }
 
   roleChanged(): void {
-    for (const progress of this.#progress.values()) progress.problem = progress.stalledSinceMs = undefined
+    for (const progress of this.#progress.values()) {
+      progress.problem = undefined
+      progress.stalledSinceMs = undefined
+    }
     this.#wake()
   }
 
@@ -118,7 +121,9 @@ export class Mover implements Lifecycle {
     if (progress.isRunning) return
     progress.isRunning = true
     try {
-      for (let step; this.#isActive && (step = this.#decide(name) ?? this.#step(name, progress)) !== undefined; ) {
+      while (this.#isActive) {
+        const step = this.#decide(name) ?? this.#step(name, progress)
+        if (step === undefined) break
         await step
       }
       progress.problem = undefined
@@ -221,7 +226,8 @@ export class Mover implements Lifecycle {
       { name, epoch, target, attempt: [term, ++this.#attempts] },
       () => {
         this.#deps.log.debug({ placement: name, state }, 'copied a page of a placement')
-        progress.problem = progress.stalledSinceMs = undefined
+        progress.problem = undefined
+        progress.stalledSinceMs = undefined
         const isCurrent = this.#isActive && this.#deps.leadership.term === term && holdings.get(name)?.epoch === epoch
         return isCurrent && placementTable.get(name)?.target === target
       },
@@ -268,7 +274,9 @@ export class Mover implements Lifecycle {
     let keys: string[] = []
     let bytes = 0
     for (const key of holdings.movable(name).leftovers?.keys() ?? []) {
-      if (keys.push(key) < DISCARDED_ROWS_MAX && (bytes += key.length) < DISCARDED_KEY_BYTES_MAX) continue
+      keys.push(key)
+      bytes += key.length
+      if (keys.length < DISCARDED_ROWS_MAX && bytes < DISCARDED_KEY_BYTES_MAX) continue
       await proposals.command(holdingCommands.discard({ name, keys }))
       keys = []
       bytes = 0

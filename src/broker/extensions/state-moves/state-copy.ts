@@ -124,7 +124,8 @@ export class StateCopy {
       const text = JSON.stringify(row)
       texts.push(text)
       last = row[0]
-      if ((length += text.length) < PAGE_BYTES) continue
+      length += text.length
+      if (length < PAGE_BYTES) continue
       await this.#sendPage(after, texts)
       after = last
       texts = []

@@ -208,7 +208,8 @@ export class QueueMove {
     for (const part of [slim, others]) {
       for (const row of part) {
         rows.push(row)
-        if ((bytes += dataBytes(row)) < PAGE_BYTES && rows.length < ROWS_PER_PAGE) continue
+        bytes += dataBytes(row)
+        if (bytes < PAGE_BYTES && rows.length < ROWS_PER_PAGE) continue
         await this.#call(operations.copyQueueState, { page: staged.pages++, rows, ...request })
         rows = []
         bytes = 0

@@ -147,11 +147,12 @@ export function sealPage(key: string, buffer: Buffer, length: number, page: numb
 /** Verifies the stored pages from `firstPage` on, and removes their checksums in place. Undefined if one is corrupt. */
 export function unsealPages(key: string, stored: Buffer, firstPage: number): Buffer | undefined {
   let length = 0
-  for (let at = 0, page = firstPage; at < stored.length; at += PAGE_BYTES + CRC_BYTES, page++) {
+  for (let at = 0, page = firstPage; at < stored.length; at += PAGE_BYTES + CRC_BYTES) {
     const end = Math.min(stored.length - CRC_BYTES, at + PAGE_BYTES)
     if (checksum(key, page, stored.subarray(at, end)) !== stored.readUInt32BE(end)) return undefined
     stored.copyWithin(length, at, end)
     length += end - at
+    page++
   }
   return stored.subarray(0, length)
 }

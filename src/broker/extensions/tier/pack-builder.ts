@@ -197,7 +197,8 @@ export class PackBuilder {
     const key = seriesKey(series)
     let queue = this.#queues.get(key)
     if (queue === undefined) {
-      this.#queues.set(key, (queue = { series, records: [] }))
+      queue = { series, records: [] }
+      this.#queues.set(key, queue)
       this.cost += QUEUE_COST
     }
     return queue.records

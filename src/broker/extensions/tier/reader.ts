@@ -385,7 +385,8 @@ export class TierReader implements OlderMessages {
     if (known !== undefined) return known
     const extent = await locate(view.read, view.roots, view.series, queueOffset)
     if (extent === undefined) return undefined
-    if ((this.#locatedBlocks += extent.blocks.length) > LOCATED_BLOCKS_MAX) {
+    this.#locatedBlocks += extent.blocks.length
+    if (this.#locatedBlocks > LOCATED_BLOCKS_MAX) {
       for (const other of this.#streams.values()) other.extents = []
       this.#locatedBlocks = extent.blocks.length
     }

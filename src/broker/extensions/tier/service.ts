@@ -197,9 +197,11 @@ export class TierService implements Lifecycle {
 
   roleChanged(): void {
     // The last leader may have left objects behind.
-    this.#sweep.isNeeded = this.#collection.isNeeded = true
+    this.#sweep.isNeeded = true
+    this.#collection.isNeeded = true
     this.otherWriters = []
-    this.missingObjects = this.#suspectOffset = 0
+    this.missingObjects = 0
+    this.#suspectOffset = 0
     this.#selectedForMs = undefined
     this.#retryAtMs = 0
   }
@@ -263,7 +265,8 @@ export class TierService implements Lifecycle {
     const { leadership, remote } = this.#deps
     this.#session = undefined
     if (!leadership.isReady || remote.signal.aborted) throw brokerError('BROKER_NOT_LEADER', 'this node stepped down')
-    return (this.#session = await Session.begin(this.#deps))
+    this.#session = await Session.begin(this.#deps)
+    return this.#session
   }
 
   #oldestOffset(topic: string): number {

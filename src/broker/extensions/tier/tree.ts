@@ -111,7 +111,8 @@ export async function locate(
       break
     }
     if (probe !== undefined && endOf(probe.entries) <= queueOffset) {
-      const passed = (low = probe.at + 1)
+      const passed = probe.at + 1
+      low = passed
       damage = damage.filter(({ at }) => at >= passed)
     } else {
       found = probe ?? found

@@ -180,7 +180,8 @@ export class Contents implements Lifecycle {
       const offset = Math.min(low + step, Math.floor((low + high) / 2))
       let found = 0
       for (const queue of open) {
-        const probe = (queue.probe = await store.queueOffsetAt(topic, queue.queueId, offset, queue))
+        const probe = await store.queueOffsetAt(topic, queue.queueId, offset, queue)
+        queue.probe = probe
         queue.probeBytes = probe === queue.min ? queue.minBytes : await store.bytesBefore(topic, queue.queueId, probe)
         found += queue.probeBytes - queue.minBytes
         await spend(READ_UNITS)

@@ -170,10 +170,8 @@ export class Gates implements Lifecycle, RoomGuard {
       const arrived = nothing()
       const held = nothing()
       const rejected = { age: 0, bytes: 0, backlog: 0 }
-      this.#gates.set(
-        topic,
-        (gate = { ends: new Map(), arrived, held, rejected, measured: undefined, measuring: undefined }),
-      )
+      gate = { ends: new Map(), arrived, held, rejected, measured: undefined, measuring: undefined }
+      this.#gates.set(topic, gate)
     }
     return gate
   }
@@ -219,8 +217,11 @@ export class Gates implements Lifecycle, RoomGuard {
     const isCurrent = measured?.topic === topic && !mayHaveRoom
     const age = isCurrent ? (clock.monotonicMs() - measured.atMs) / measured.freshMs : Infinity
     if (age <= 1) return undefined
-    const claim = measuring ?? (gate.measuring = new Claim([], []))
-    if (measuring === undefined) void this.#run(gate, topic, claim)
+    const claim = measuring ?? new Claim([], [])
+    if (measuring === undefined) {
+      gate.measuring = claim
+      void this.#run(gate, topic, claim)
+    }
     return isRefused || age > ADMITTING_FACTOR ? claim : undefined
   }
 

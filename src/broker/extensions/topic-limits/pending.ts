@@ -132,7 +132,10 @@ class Tally {
   #end(source: number, key: number): void {
     const messages = this.#messages.get(source)
     const message = messages?.get(key)
-    if (message === undefined) return void (this.isOverstated ||= this.#hasOverflowed)
+    if (message === undefined) {
+      this.isOverstated ||= this.#hasOverflowed
+      return
+    }
     messages?.delete(key)
     message.account.messages--
     message.account.bytes -= message.bytes
@@ -243,7 +246,8 @@ export class PendingCounts implements Lifecycle {
   async #read(): Promise<void> {
     const { machine, floors, store, timerIndex, halfMessages, delayOffsets, clock } = this.#deps
     if (machine.epoch === undefined) return
-    const tally = (this.#next = new Tally(machine.epoch, floors.topicsThat('rejects'), delayOffsets.all()))
+    const tally = new Tally(machine.epoch, floors.topicsThat('rejects'), delayOffsets.all())
+    this.#next = tally
     const isWanted = (): boolean => this.#task.isActive && this.#valid(this.#next) === tally
     const startMs = clock.monotonicMs()
     const removed = timerIndex.watch()

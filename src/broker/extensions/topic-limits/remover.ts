@@ -195,7 +195,9 @@ export class Remover implements Lifecycle {
           queues += spans.length
           const { steps, delayMs } = await this.#examine(schedule.topic, spans)
           const raise = await this.#raiseOf(topic, version, steps)
-          const done = (): void => void (schedule.dueMs = clock.monotonicMs() + delayMs)
+          const done = (): void => {
+            schedule.dueMs = clock.monotonicMs() + delayMs
+          }
           if (raise === undefined) done()
           else planned.push({ raise, done })
           rows += raise === undefined ? 0 : raise.counts.reduce((sum, [, all]) => sum + all.length, raise.floors.length)

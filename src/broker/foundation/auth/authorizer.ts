@@ -290,7 +290,10 @@ export class Authorizer {
 
   #compiled(policies: readonly Policy[]): AclPolicy {
     let policy = this.#policies.get(policies)
-    if (policy === undefined) this.#policies.set(policies, (policy = new AclPolicy(policies)))
+    if (policy === undefined) {
+      policy = new AclPolicy(policies)
+      this.#policies.set(policies, policy)
+    }
     return policy
   }
 }

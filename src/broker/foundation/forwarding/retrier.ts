@@ -235,7 +235,10 @@ export class Retrier {
 
   #lineOf(session: ClientSession): Line {
     let line = this.#lines.get(session)
-    if (line === undefined) this.#lines.set(session, (line = newLine()))
+    if (line === undefined) {
+      line = newLine()
+      this.#lines.set(session, line)
+    }
     return line
   }
 

@@ -255,7 +255,8 @@ export class Fitness {
 
   #measure({ term, leader, lastIndex, stableIndex, commitIndex }: ReplicaStatus): void {
     const { clock, state, machine, leadership, hardStateSaves } = this.#deps
-    const nowMs = (this.#nowMs += PERIOD_MS)
+    this.#nowMs += PERIOD_MS
+    const nowMs = this.#nowMs
     const { checkedAtMs } = this.#pauses
     this.#pauses.check(clock.monotonicMs())
     if (this.#pauses.isStarved) {

@@ -79,7 +79,8 @@ export class GroupServices implements Lifecycle {
     const { options, state, losses, replica, members, peers, clock } = deps
     const common = { ...deps, ownId: options.nodeId }
     this.#replica = withOffsetFlush(replica, deps.declared.transfers)
-    const fitness = (this.fitness = new Fitness(common))
+    const fitness = new Fitness(common)
+    this.fitness = fitness
     members.fitness = fitness
     this.promotions = new PromotionCheck(deps)
     const preferred = (options.preferredLeaderId ?? '').split(';').filter((id) => id !== '')

@@ -36,7 +36,10 @@ export class BudgetedMap<Value> {
   /** A row of the same size keeps its owner and age. The value is dropped if no room can be made for it. */
   set(key: string, value: Value, owner: string, bytes: number): void {
     const known = this.#rows.get(key)
-    if (known?.bytes === bytes) return void (known.value = value)
+    if (known?.bytes === bytes) {
+      known.value = value
+      return
+    }
     this.delete(key)
     if (!this.#budget.fits(owner, bytes) && !this.#makeRoom(owner, bytes)) return
     this.#rows.set(key, { value, owner, bytes })

@@ -184,7 +184,10 @@ export class Budget {
 
   #add(owner: string, bytes: number, rows: number, reservedBytes: number): void {
     let account = this.#accounts.get(owner)
-    if (account === undefined) this.#accounts.set(owner, (account = { bytes: 0, rows: 0, reservedBytes: 0 }))
+    if (account === undefined) {
+      account = { bytes: 0, rows: 0, reservedBytes: 0 }
+      this.#accounts.set(owner, account)
+    }
     account.bytes += bytes
     account.rows += rows
     account.reservedBytes += reservedBytes

@@ -134,8 +134,9 @@ export class RowOwners implements ReplicatedTable {
 
   /** Called during apply. Charges the changes made so far to the previous owner, and the following ones to `owner`. */
   chargeTo(owner: string): void {
-    for (let meter; (meter = this.#unsettled.pop()) !== undefined; meter.unsettled.clear()) {
+    for (let meter = this.#unsettled.pop(); meter !== undefined; meter = this.#unsettled.pop()) {
       for (const key of meter.unsettled) this.#measure(meter, key)
+      meter.unsettled.clear()
     }
     this.#payer = owner
   }

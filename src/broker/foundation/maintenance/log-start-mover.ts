@@ -116,7 +116,9 @@ export class LogStartMover {
         await state.log.dropBefore(offset, this.#deps.hasTime)
         startMoved()
       })
-      .then(() => void (this.#lastErrorCode = undefined))
+      .then(() => {
+        this.#lastErrorCode = undefined
+      })
       .catch((error: unknown) => {
         const code = errorCode(error) ?? ''
         // Finding a queue's new minimum may read the log. Corruption there is repaired from a peer.

@@ -75,7 +75,8 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
   #isVersionChanged = false
 
   constructor(deps: ConfigTableDeps<Row>) {
-    const commands = (this.commands = deps.commands)
+    const { commands } = deps
+    this.commands = commands
     this.name = commands.create.table
     this.#deps = deps
     this.#rows = new TableRows<Row>({

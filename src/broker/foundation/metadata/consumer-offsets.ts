@@ -213,7 +213,8 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
     // every replica omits the same ones.
     let room = QUEUES_KEPT
     const note = (group: string, queueIds: readonly number[]): void => {
-      if ((room -= queueIds.length) >= 0) moved.add(keyOf(topic, group), queueIds)
+      room -= queueIds.length
+      if (room >= 0) moved.add(keyOf(topic, group), queueIds)
     }
     const allQueues = Array.from({ length: queues }, (_, queueId) => queueId)
     for (const group of readers) note(group, allQueues)
@@ -246,7 +247,8 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
     let queues = this.stored.get(key)
     if (queues === undefined) {
       if (!this.#deps.isKnown(topic, group)) return
-      this.stored.set(key, (queues = new Map()))
+      queues = new Map()
+      this.stored.set(key, queues)
     } else this.stored.touch(key)
     setPairs(queues, commit, 2)
     if (this.#deps.moved.isEmpty) return

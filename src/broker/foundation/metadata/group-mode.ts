@@ -123,7 +123,8 @@ export class GroupMode implements ReplicatedTable {
   takeChanges(): ReadonlyMap<string, unknown> {
     const changes = new Map<string, unknown>(this.#isChanged ? this.rows() : [])
     if (this.#isTemporaryChanged) changes.set(TEMPORARY_KEY, this.#temporary)
-    this.#isChanged = this.#isTemporaryChanged = false
+    this.#isChanged = false
+    this.#isTemporaryChanged = false
     return changes
   }
 
@@ -140,7 +141,8 @@ export class GroupMode implements ReplicatedTable {
     const temporary = values.get(TEMPORARY_KEY)
     assert(temporary === undefined || isTemporaryMode(temporary), 'the row of a temporary mode must be valid')
     this.#temporary = temporary
-    this.#isChanged = this.#isTemporaryChanged = false
+    this.#isChanged = false
+    this.#isTemporaryChanged = false
   }
 }
 

@@ -78,7 +78,8 @@ export class MovedOffsets extends RowTable<Row> implements ReplicatedTable {
     const rows = [...this.stored.entries()].sort(([aKey, a], [bKey, b]) => a.index - b.index || (aKey < bKey ? -1 : 1))
     for (const [key, { queueIds }] of rows) {
       this.stored.delete(key)
-      if ((this.#queues -= queueIds.size) <= QUEUES_KEPT) return
+      this.#queues -= queueIds.size
+      if (this.#queues <= QUEUES_KEPT) return
     }
   }
 

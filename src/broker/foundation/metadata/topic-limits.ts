@@ -34,7 +34,10 @@ const parsed = new WeakMap<Attributes, TopicLimits>()
 
 export function limitsOf({ attributes }: Pick<LimitedTopic, 'attributes'>): TopicLimits {
   let limits = parsed.get(attributes)
-  if (limits === undefined && (limits = parse(attributes)) !== NO_LIMITS) parsed.set(attributes, limits)
+  if (limits === undefined) {
+    limits = parse(attributes)
+    if (limits !== NO_LIMITS) parsed.set(attributes, limits)
+  }
   return limits
 }
 

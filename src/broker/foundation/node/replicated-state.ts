@@ -64,7 +64,8 @@ export class ReplicatedState<Tables = unknown> {
     this.#deps = deps
     this.isAdministrator = deps.isAdministrator
     const { owners } = this
-    const ledger = (this.ledger = new Ledger(deps))
+    const ledger = new Ledger(deps)
+    this.ledger = ledger
     const supportedLevel = supportedLevelOf(features)
     const shared: TableDeps = {
       cascades: this.#cascades(),

@@ -79,7 +79,10 @@ export class GroupClock {
     this.#localOffsetMs = local.nowMs() - local.monotonicMs()
     this.clock = {
       nowMs: () => this.#nowMs(),
-      isProvisional: () => !(this.#isSettled ||= this.#confirmedOffsetMs !== undefined || deps.isLeader()),
+      isProvisional: () => {
+        this.#isSettled ||= this.#confirmedOffsetMs !== undefined || deps.isLeader()
+        return !this.#isSettled
+      },
       monotonicMs: () => local.monotonicMs(),
       after: (delayMs, run) => local.after(delayMs, run),
       every: (periodMs, run) => local.every(periodMs, run),

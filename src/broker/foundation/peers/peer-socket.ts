@@ -130,7 +130,8 @@ function timeSlice(socket: StreamSocket, clock: Clock, inputWait: InputWait | un
   return (ms) => {
     if (ms === 0) return
     turnEnded()
-    if ((spentMs += ms) < SLICE_MS || socket.isPaused()) return
+    spentMs += ms
+    if (spentMs < SLICE_MS || socket.isPaused()) return
     socket.pause()
     inputWait?.paused()
     clock.after(0, () => {

@@ -387,7 +387,10 @@ export class ConsumerProgress {
     const isCounted = left.length > 0 && basis !== 'replicated'
     const counted = await (isCounted ? this.#ask((kind) => kind.countOf?.(reader)) : undefined)
     let remaining = counted ?? Infinity
-    for (const span of left) remaining -= span.messages = Math.min(span.messages, remaining)
+    for (const span of left) {
+      span.messages = Math.min(span.messages, remaining)
+      remaining -= span.messages
+    }
     return { group, messages: sumOf(left, ({ messages }) => messages), spans: left, isLocated: counted === undefined }
   }
 

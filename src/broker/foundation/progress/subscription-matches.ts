@@ -94,7 +94,10 @@ export class SubscriptionMatches implements Lifecycle {
     if (!this.#ids.has(subscription)) this.#ids.set(subscription, ++this.#lastId)
     const key = `${this.#ids.get(subscription)}@${queueId}@${start}`
     let block = this.#blocks.get(key)
-    if (block === undefined) this.#blocks.set(key, (block = new Uint8Array(BLOCK_MESSAGES)))
+    if (block === undefined) {
+      block = new Uint8Array(BLOCK_MESSAGES)
+      this.#blocks.set(key, block)
+    }
     if (this.#blocks.size > BLOCKS_MAX) evictOldest(this.#blocks, BLOCKS_MAX / 2)
     return block
   }

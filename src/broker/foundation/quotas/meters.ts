@@ -102,7 +102,8 @@ export class Meters {
     let meter = meters.get(name)
     if (meter === undefined) {
       dropIdle(meters, nowMs)
-      meters.set(name, (meter = new Meter(type, name)))
+      meter = new Meter(type, name)
+      meters.set(name, meter)
     }
     meter.usedMs = nowMs
     meter.messages.refill(messages, nowMs)
@@ -122,7 +123,8 @@ export class Meters {
     if (debt === undefined) {
       if (!isNeeded) return undefined
       dropIdle(this.#debts, usedMs)
-      this.#debts.set(key, (debt = new Meter('topic', name)))
+      debt = new Meter('topic', name)
+      this.#debts.set(key, debt)
     }
     debt.usedMs = usedMs
     debt.messages.refill(messages.perSecond, usedMs)

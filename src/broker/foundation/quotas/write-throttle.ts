@@ -309,7 +309,8 @@ export class WriteThrottle {
   #lineOf(key: string): WaitingLine {
     let line = this.#lines.get(key)
     if (line === undefined) {
-      this.#lines.set(key, (line = { key, waiting: 0, dueMs: 0, closedUntilMs: 0, cause: undefined, parked: [] }))
+      line = { key, waiting: 0, dueMs: 0, closedUntilMs: 0, cause: undefined, parked: [] }
+      this.#lines.set(key, line)
     }
     return line
   }

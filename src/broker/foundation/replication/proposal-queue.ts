@@ -90,7 +90,10 @@ export class ProposalQueue {
 
   push(item: ProposalItem): void {
     let queue = item.command === undefined ? this.#records.get(item.owner) : this.#commands
-    if (queue === undefined) this.#records.set(item.owner, (queue = new OwnerQueue()))
+    if (queue === undefined) {
+      queue = new OwnerQueue()
+      this.#records.set(item.owner, queue)
+    }
     queue.items.push(item)
     this.#bytes += item.bytes
   }

@@ -35,7 +35,10 @@ export class QueueCounters {
       }
       const { topic, queueId } = draft
       let queues = this.#next.get(topic)
-      if (queues === undefined) this.#next.set(topic, (queues = []))
+      if (queues === undefined) {
+        queues = []
+        this.#next.set(topic, queues)
+      }
       let next = queues[queueId] ?? this.#applied.nextQueueOffset(topic, queueId)
       for (const end = next + draftMessages(draft); next < end; next++) queueOffsets.push(next)
       queues[queueId] = next

@@ -233,7 +233,10 @@ export class Clients {
     const reportOf = (member: Member): { producerGroups: string[]; consumers: ConsumerInfo[] } => {
       const key = JSON.stringify([keyOf(member.location), member.clientId, member.registrant.principal.username])
       let report = reports.get(key)
-      if (report === undefined) reports.set(key, (report = { member, producerGroups: [], consumers: [] }))
+      if (report === undefined) {
+        report = { member, producerGroups: [], consumers: [] }
+        reports.set(key, report)
+      }
       return report
     }
     for (const group of this.#producers.groups()) {
@@ -290,7 +293,8 @@ export class Clients {
     const { budget } = this.#deps
     budget.release(group.owner, group.bytes, 0)
     if (bytes > group.bytes) group.owner = owner
-    budget.charge(group.owner, (group.bytes = bytes), 0)
+    group.bytes = bytes
+    budget.charge(group.owner, bytes, 0)
   }
 
   #joinConsumer(data: ConsumerInfo, member: Member, withoutSubscriptions: boolean): void {

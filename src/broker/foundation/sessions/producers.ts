@@ -46,11 +46,17 @@ export class Producers {
     const key = this.#keyOf(member)
     this.#drop(group, key)
     let members = this.#groups.get(group)
-    if (members === undefined) this.#groups.set(group, (members = new Map()))
+    if (members === undefined) {
+      members = new Map()
+      this.#groups.set(group, members)
+    }
     members.set(key, member)
     this.#groupsByConnection.add(key, group)
     let memberships = this.#byClient.get(member.clientId)
-    if (memberships === undefined) this.#byClient.set(member.clientId, (memberships = new Map()))
+    if (memberships === undefined) {
+      memberships = new Map()
+      this.#byClient.set(member.clientId, memberships)
+    }
     memberships.set(`${key} ${group}`, member)
     this.#account(group, member, 1)
   }

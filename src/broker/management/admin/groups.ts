@@ -159,7 +159,8 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
         const names = consumedTopics(deps, groupName).filter(
           (name) => orderedOnly !== true || topics.get(name)?.order === true,
         )
-        checkQueueCountOfReport((queues += queueCountOf(deps, names)))
+        queues += queueCountOf(deps, names)
+        checkQueueCountOfReport(queues)
         const byTopic: GroupProgress[] = []
         for (const name of names) byTopic.push(await progressOf(groupName, [name], spend))
         for (const [, queue] of byTopic.flatMap(({ offsetTable }) => offsetTable)) {

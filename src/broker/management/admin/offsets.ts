@@ -57,7 +57,8 @@ function partsOf(topics: readonly string[], offsetsOf: (topic: string) => number
   const parts: Set<string>[] = []
   let count = Infinity
   for (const topic of topics) {
-    if ((count += offsetsOf(topic)) > OFFSETS_PER_ENTRY) {
+    count += offsetsOf(topic)
+    if (count > OFFSETS_PER_ENTRY) {
       parts.push(new Set())
       count = offsetsOf(topic)
     }

@@ -82,9 +82,11 @@ export function pendingMessageHandlers(deps: PendingMessagesDeps) {
 /** Sorts `messages` and cuts it to the limits. Returns whether any were dropped. */
 function keepEarliest(messages: Pending[], limit: number): boolean {
   let bytes = 0
-  const end = messages
-    .sort((a, b) => a.atMs - b.atMs)
-    .findIndex(({ record }, at) => at >= limit || ((bytes += record.length) > RESULT_BYTES_MAX && at > 0))
+  messages.sort((a, b) => a.atMs - b.atMs)
+  const end = messages.findIndex(({ record }, at) => {
+    bytes += record.length
+    return at >= limit || (bytes > RESULT_BYTES_MAX && at > 0)
+  })
   return end >= 0 && messages.splice(end).length > 0
 }
 

@@ -63,7 +63,10 @@ export function usageAdminHandlers({ ledger, owners, declared, broker, leadershi
       let length = 0
       // A row that is replaced during the scan is visited twice.
       const unique = found.filter(({ key }, at) => key !== found[at + 1]?.key)
-      const rows = unique.filter(({ key }) => (length += key.length) <= PAGE_LENGTH)
+      const rows = unique.filter(({ key }) => {
+        length += key.length
+        return length <= PAGE_LENGTH
+      })
       return { rows, hasMore: last !== undefined || rows.length < unique.length }
     },
 

@@ -122,7 +122,10 @@ export class TrafficHistory {
         const sample = series?.at(round.id)
         // The group has never read this topic here, so it may have all of its messages left. The lag is unknown unless
         // the topic is empty.
-        if (series === undefined && byGroup?.get(NO_GROUP)?.at(round.id)?.lag !== 0) sum.lag = sum.oldestMs = NaN
+        if (series === undefined && byGroup?.get(NO_GROUP)?.at(round.id)?.lag !== 0) {
+          sum.lag = NaN
+          sum.oldestMs = NaN
+        }
         if (series !== undefined && sample !== undefined) {
           const rates = ratesOf(series, before, round)
           isRecorded = true
@@ -200,7 +203,9 @@ export class TrafficHistory {
     if (series === undefined) {
       if (this.#size >= SERIES_MAX) return 0
       this.#size++
-      this.#series.set(topic, byGroup.set(group, (series = new Series())))
+      series = new Series()
+      byGroup.set(group, series)
+      this.#series.set(topic, byGroup)
     }
     if (series.lastRound === round.id) return 0
     const stored = storedIn(this.#deps, topic)

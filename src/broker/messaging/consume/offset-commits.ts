@@ -110,7 +110,10 @@ export class OffsetCommits {
       throw busy(`too many pending offset commits (${this.#shares.total}); retry later`, 'pendingRequests')
     }
     if (done !== undefined) this.#wait(done, { topic, group, queueId }, owner)
-    if (row === undefined) this.#pending.set(key, (row = { topic, group, offsets: new Map(), owner }))
+    if (row === undefined) {
+      row = { topic, group, offsets: new Map(), owner }
+      this.#pending.set(key, row)
+    }
     if (isNew) this.#shares.add(row.owner ?? BROKER_OWNER, 1)
     row.offsets.set(queueId, queueOffset)
     this.#schedule()
@@ -304,7 +307,8 @@ export class OffsetCommits {
       if (row.offsets.size === 0) return
       let batch = open.get(owner)
       if (batch === undefined || batch.size >= OFFSETS_PER_COMMAND) {
-        open.set(owner, (batch = { owner, rows: [], size: 0 }))
+        batch = { owner, rows: [], size: 0 }
+        open.set(owner, batch)
         batches.push(batch)
       }
       batch.rows.push(row)
@@ -327,7 +331,10 @@ export class OffsetCommits {
   #restore(rows: ReadonlyMap<string, Pending>): void {
     for (const [key, row] of rows) {
       let pending = this.#pending.get(key)
-      if (pending === undefined) this.#pending.set(key, (pending = { ...row, offsets: new Map() }))
+      if (pending === undefined) {
+        pending = { ...row, offsets: new Map() }
+        this.#pending.set(key, pending)
+      }
       for (const [queueId, queueOffset] of row.offsets) {
         if (pending.offsets.has(queueId) || !this.#hasRoom(pending.owner)) continue
         pending.offsets.set(queueId, queueOffset)

@@ -107,10 +107,11 @@ export class StaleRanges {
 
   /** On the leader. One command is in flight at a time, because a merge must see the result of the previous one. */
   async record(): Promise<void> {
-    while (this.#isDue)
+    while (this.#isDue) {
       await (this.#proposal ??= this.#propose().finally(() => {
         this.#proposal = undefined
       }))
+    }
   }
 
   get #isDue(): boolean {

@@ -257,7 +257,10 @@ export class Deduplicator {
     const claim = new Claim(runs, keys)
     for (const run of runs) {
       let pending = this.#byProducer.get(run[1])
-      if (pending === undefined) this.#byProducer.set(run[1], (pending = { end: 0, claims: new Set() }))
+      if (pending === undefined) {
+        pending = { end: 0, claims: new Set() }
+        this.#byProducer.set(run[1], pending)
+      }
       pending.end = Math.max(pending.end, endOf(run))
       pending.claims.add(claim)
     }
@@ -305,7 +308,8 @@ class PlanBuilder {
       const { producerId, sequence, firstPending } = this.id
       let run = this.runs.at(-1)
       if (run === undefined || endOf(run) !== sequence + part) {
-        this.runs.push((run = [this.records, producerId, sequence + part, firstPending, []]))
+        run = [this.records, producerId, sequence + part, firstPending, []]
+        this.runs.push(run)
         this.bytes += RUN_BYTES
       }
       run[4].push(messages, queueId, timerMs)

@@ -113,10 +113,12 @@ export class ProducerSessions {
     let left = max
     for (const [producerId, { runs }] of [...this.rows.entries()].toReversed()) {
       for (const { first, end, results } of runs.toReversed()) {
-        for (let sequence = first, at = 0; sequence < end; sequence++, at = nextSend(results, at)) {
-          if (results[at] !== queueId) continue
-          if (left-- === 0) return
-          yield { producerId, sequence, ...sendAt(results, at) }
+        for (let sequence = first, at = 0; sequence < end; sequence++) {
+          if (results[at] === queueId) {
+            if (left-- === 0) return
+            yield { producerId, sequence, ...sendAt(results, at) }
+          }
+          at = nextSend(results, at)
         }
       }
     }

@@ -89,7 +89,10 @@ export class SendsTable implements ReplicatedTable {
     const placed = new EntryMessages(frame)
     let payer: string | undefined
     for (const [first, [runs, keys = [], maxKeys = Infinity], owner = BROKER_OWNER] of receipts) {
-      if (owner !== payer) this.#owners?.chargeTo((payer = owner))
+      if (owner !== payer) {
+        payer = owner
+        this.#owners?.chargeTo(owner)
+      }
       for (const [from, producerId, sequence, firstPending, sends] of runs) {
         const results: number[] = []
         for (let send = 0, record = first + from; send < sends.length; send += 3) {

@@ -150,7 +150,10 @@ export class TopicWindows {
 
   #windowOf(topic: string): TopicWindow {
     let window = this.#windows.get(topic)
-    if (window === undefined) this.#windows.set(topic, (window = { topic, byDigest: new Map(), chunks: [] }))
+    if (window === undefined) {
+      window = { topic, byDigest: new Map(), chunks: [] }
+      this.#windows.set(topic, window)
+    }
     return window
   }
 

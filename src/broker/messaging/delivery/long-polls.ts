@@ -189,7 +189,10 @@ export class LongPolls implements Lifecycle {
     if (poll.group === undefined) this.#readerCount++
     for (const topic of poll.topics) {
       let polls = this.#byTopic.get(topic)
-      if (polls === undefined) this.#byTopic.set(topic, (polls = { readers: new Map(), competitors: new Map() }))
+      if (polls === undefined) {
+        polls = { readers: new Map(), competitors: new Map() }
+        this.#byTopic.set(topic, polls)
+      }
       if (poll.group === undefined) addTo(polls.readers, poll.queueId, held)
       else addTo(polls.competitors, poll.group, held)
     }

@@ -85,8 +85,10 @@ export class PopProposer {
       let from = 0
       let weight = 0
       for (const [at, pending] of batch.entries()) {
-        if ((weight += pending.weight) < changesPerEntry && at < batch.length - 1) continue
-        void this.#send(batch.slice(from, (from = at + 1)), owner)
+        weight += pending.weight
+        if (weight < changesPerEntry && at < batch.length - 1) continue
+        void this.#send(batch.slice(from, at + 1), owner)
+        from = at + 1
         weight = 0
       }
     }

@@ -405,7 +405,10 @@ export class PopCheckpoints implements ReplicatedTable {
   #index(row: Row): void {
     const key = queueKey(row)
     let inFlight = this.#queues.get(key)
-    if (inFlight === undefined) this.#queues.set(key, (inFlight = { rows: new Set(), popTimes: new Map(), pending: 0 }))
+    if (inFlight === undefined) {
+      inFlight = { rows: new Set(), popTimes: new Map(), pending: 0 }
+      this.#queues.set(key, inFlight)
+    }
     inFlight.rows.add(row)
     inFlight.popTimes.set(row.popTimeMs, (inFlight.popTimes.get(row.popTimeMs) ?? 0) + 1)
     inFlight.pending += row.pending.size

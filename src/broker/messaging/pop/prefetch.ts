@@ -83,7 +83,8 @@ export class PrefetchingConsumer {
     if (period === this.#period) return this.#current
     this.#previous = period === this.#period + 1 ? this.#current : { consumer: this, count: 0 }
     this.#period = period
-    return (this.#current = { consumer: this, count: 0 })
+    this.#current = { consumer: this, count: 0 }
+    return this.#current
   }
 
   settle(count: number, nowMs: number): void {

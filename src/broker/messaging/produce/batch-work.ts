@@ -48,7 +48,8 @@ export function batchWork(topic: string, batch: Buffer, { start, end }: BatchRan
     for (let byte = propertiesStartInBatch(batch, at); byte < next; byte++) {
       if (batch[byte] === 1 || batch[byte] === 2) work += 0.5
     }
-    checkBatchWork((work += topic === MQTT_TOPIC ? MQTT_MESSAGE_WORK : MESSAGE_WORK))
+    work += topic === MQTT_TOPIC ? MQTT_MESSAGE_WORK : MESSAGE_WORK
+    checkBatchWork(work)
     at = next
   }
   return work

@@ -91,7 +91,8 @@ export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMan
         }
         const names = prepared[before]?.names
         if (names !== undefined) listings = countListings(listings, names)
-        checkBatchWork((work += prepared[before]?.work ?? 0))
+        work += prepared[before]?.work ?? 0
+        checkBatchWork(work)
       }
       // If all parts fail together, the whole request fails and can be retried elsewhere like any send.
       store(requester, prepared, id, results, prepared.length === parts.length ? done : undefined)

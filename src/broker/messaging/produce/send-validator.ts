@@ -481,7 +481,10 @@ export class SendValidator {
     const checksMembers = isSpecial || this.#checksType(topic) || isLiteTopic(topic)
     const isExamined = checksMembers || isCompacted(topic) || windowMsOf(topic) > 0 || head.topic === MQTT_TOPIC
     if (head.topic === MQTT_TOPIC && isZlib(head.sysFlag)) checkZlibSize(request)
-    if (isExamined) checkBatchWork((work += batchWork(head.topic, body, draft.range)))
+    if (isExamined) {
+      work += batchWork(head.topic, body, draft.range)
+      checkBatchWork(work)
+    }
     if (checksMembers) [draft, names] = this.#checkMembers(draft, topic)
     if (isCompacted(topic)) for (const member of decodeBatch(body, range)) requireKey(member.properties)
     const uniqueKey = lastProperty(properties, PropertyName.UNIQ_KEY)
@@ -674,7 +677,10 @@ const bornHosts = new WeakMap<ClientSession, Host>()
 /** The client's address as records store it, parsed once per session. */
 export function bornHost(session: ClientSession): Host {
   let host = bornHosts.get(session)
-  if (host === undefined) bornHosts.set(session, (host = { ip: ipBytes(session.remoteHost), port: session.remotePort }))
+  if (host === undefined) {
+    host = { ip: ipBytes(session.remoteHost), port: session.remotePort }
+    bornHosts.set(session, host)
+  }
   return host
 }
 

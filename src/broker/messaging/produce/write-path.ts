@@ -328,7 +328,10 @@ export class WritePath implements CopyWriter {
     const planner = this.#deps.deduplicator.begin(write.id, pending.admitted.owner)
     let claim: Claim | undefined
     try {
-      for (const send of sends) if ((claim = planner.add(send)) !== undefined) break
+      for (const send of sends) {
+        claim = planner.add(send)
+        if (claim !== undefined) break
+      }
     } catch (error) {
       return fail(pending.onFailure, error)
     }
@@ -471,7 +474,10 @@ function usageOf(sends: readonly PreparedSend[], bytesOf = plainBytesOf): TopicU
   for (const send of sends) {
     const topic = send.topic?.topicName
     let usage = byTopic.get(topic)
-    if (usage === undefined) byTopic.set(topic, (usage = { topic, messages: 0, bytes: 0 }))
+    if (usage === undefined) {
+      usage = { topic, messages: 0, bytes: 0 }
+      byTopic.set(topic, usage)
+    }
     usage.messages += draftMessages(send.draft)
     usage.bytes += bytesOf(send)
   }

@@ -46,7 +46,9 @@ async function* pendingOffsets(deps: PendingRecordsDeps, endOffset: number): Asy
   }
   for (let level = highestLevel(delayLevels, store); level >= 1; level--) {
     const { min, max } = store.queueBounds(SystemTopic.schedule, delayQueueId(level)) ?? { min: 0, max: 0 }
-    for (let from = min; (from = Math.max(from, delayOffsets.get(level))) < max; from += PAGE_MESSAGES) {
+    for (let from = min; ; from += PAGE_MESSAGES) {
+      from = Math.max(from, delayOffsets.get(level))
+      if (from >= max) break
       const units = await store.units(SystemTopic.schedule, delayQueueId(level), { from, count: PAGE_MESSAGES })
       yield units.map(({ offset }) => offset)
     }

@@ -80,7 +80,10 @@ export class GroupReader {
 
   statsOf(filter: ScriptFilter): FilterStats {
     let stats = this.#stats.get(filter)
-    if (stats === undefined) this.#stats.set(filter, (stats = new FilterStats()))
+    if (stats === undefined) {
+      stats = new FilterStats()
+      this.#stats.set(filter, stats)
+    }
     return stats
   }
 

@@ -102,8 +102,10 @@ export class PendingHalfMessages extends RowTable<Buffer | number> implements Re
   #mark(queueOffset: number): void {
     const key = keyOf(queueOffset)
     let row = this.stored.get(key)
-    if (!Buffer.isBuffer(row)) this.stored.set(key, (row = Buffer.alloc(MESSAGES_PER_ROW / 8)))
-    else this.stored.touch(key)
+    if (!Buffer.isBuffer(row)) {
+      row = Buffer.alloc(MESSAGES_PER_ROW / 8)
+      this.stored.set(key, row)
+    } else this.stored.touch(key)
     const bit = queueOffset % MESSAGES_PER_ROW
     row[bit >>> 3] = (row[bit >>> 3] ?? 0) | (1 << (bit & 7))
   }
