@@ -56,12 +56,18 @@ export function scanBatch(topic: string, batch: Buffer, { start, end }: BatchRan
     writeInt32(rows, row + 4, keys.tagsCode)
     rows[row + 8] = count >>> 8
     rows[row + 9] = count
-    for (let n = 0; n < count; n++, hashesEnd += INDEX_HASH_BYTES) writeInt32(hashes, hashesEnd, keys.hashes[n] ?? 0)
+    for (let n = 0; n < count; n++) {
+      writeInt32(hashes, hashesEnd, keys.hashes[n] ?? 0)
+      hashesEnd += INDEX_HASH_BYTES
+    }
     at = next
   }
   const index = Buffer.allocUnsafe(messages * INDEX_ROW_BYTES + hashesEnd)
   hashes.copy(index, rows.copy(index, 0, 0, messages * INDEX_ROW_BYTES), 0, hashesEnd)
-  if (index.length > SCRATCH_BYTES) rows = hashes = Buffer.alloc(0)
+  if (index.length > SCRATCH_BYTES) {
+    rows = Buffer.alloc(0)
+    hashes = rows
+  }
   checkBatchCount(messages)
   return { messages, hasProperty: isFound, index }
 }

@@ -43,7 +43,10 @@ function inTurn(
   convert: () => Buffer | Promise<Buffer>,
 ): Promise<Buffer | undefined> {
   let queue = queues.get(clock)
-  if (queue === undefined) queues.set(clock, (queue = new Semaphore(1)))
+  if (queue === undefined) {
+    queue = new Semaphore(1)
+    queues.set(clock, queue)
+  }
   return queue.run(async () => {
     if (isWanted()) await pace(clock, LARGE_UNITS, owner)
     return isWanted() ? convert() : undefined

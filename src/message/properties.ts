@@ -183,7 +183,9 @@ const UNDERSCORE_KEY_WORD = 0x5f4b4559
 
 /** Locates TAGS, KEYS and UNIQ_KEY in `bytes[start, end)` in one pass. Runs for every dispatched record. */
 export function locateIndexed(bytes: Buffer, start: number, end: number, ranges: IndexedRanges): void {
-  ranges.tags = ranges.keys = ranges.uniqueKey = -1
+  ranges.tags = -1
+  ranges.keys = -1
+  ranges.uniqueKey = -1
   ranges.hasOthers = false
   for (let name = start; name < end; ) {
     let valueEnd = name

@@ -24,7 +24,8 @@ export class BatchCache implements BatchOpener {
     let batch = this.#batches.get(record.offset)
     if (batch === undefined) {
       this.workBytes += Math.max(WORK_BYTES_MIN, record.plainBytes)
-      this.#batches.set(record.offset, (batch = record.open()))
+      batch = record.open()
+      this.#batches.set(record.offset, batch)
     }
     return batch
   }

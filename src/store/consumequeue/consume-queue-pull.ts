@@ -286,7 +286,8 @@ export class QueuePull {
       const from = record !== undefined && start >= record.at ? record.at : undefined
       const at = recordContaining(this.#frame, start, from)
       if (at === undefined || !isBatchRecord(this.#frame, at) || !this.#isOfQueue(at)) return undefined
-      record = this.#batch = new BatchRecord(this.#frame, at)
+      record = new BatchRecord(this.#frame, at)
+      this.#batch = record
       this.#opened = undefined
     }
     const n = this.#next - record.queueOffset
@@ -323,7 +324,8 @@ export class QueuePull {
     let packed = this.#packed
     if (packed?.record !== record || packed.from + packed.count !== n) {
       this.#beginSlice(0)
-      packed = this.#packed = { record, batch, from: n, count: 0 }
+      packed = { record, batch, from: n, count: 0 }
+      this.#packed = packed
     }
     packed.count++
     this.#countMessage(record.unpackedSize(n))

@@ -113,9 +113,10 @@ export class ConsumeQueueReader implements UnitReader {
     let total = 0
     let next = from
     const add = ({ bytes, at: first, end }: UnitRun): true => {
-      for (let at = first; at < end && next < to; at += UNIT_BYTES, next++) {
+      for (let at = first; at < end && next < to; at += UNIT_BYTES) {
         if (!isUnitValid(bytes, at, unitSalt(queue.number, next))) break
         total += unitSize(bytes, at)
+        next++
       }
       return true
     }

@@ -180,8 +180,9 @@ export class Dispatcher {
     for (let n = 0; n < batch.messages; n++) {
       const own = batch.offsetOf(n)
       onUnitAppended(queue, queue.append(own, batch.sizeOf(n), batch.tagsCodeOf(n), timestampMs, IN_BATCH))
-      for (let left = batch.hashCountOf(n); left > 0 && hashAt <= lastHashAt; left--, hashAt += INDEX_HASH_BYTES) {
+      for (let left = batch.hashCountOf(n); left > 0 && hashAt <= lastHashAt; left--) {
         keys.add(readInt32(bytes, hashAt), own, timestampMs)
+        hashAt += INDEX_HASH_BYTES
       }
     }
     touch(queue, touched, round)

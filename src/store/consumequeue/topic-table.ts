@@ -58,10 +58,11 @@ export class TopicTable<Row extends TopicRow> {
   #slotOf(bytes: Buffer, start: number, length: number, hash: number): number {
     const mask = this.#rows.length - 1
     let slot = spread(hash) & mask
-    for (let probes = 0; probes < PROBES_MAX && this.#rows[slot] !== undefined; probes++, slot = (slot + 1) & mask) {
+    for (let probes = 0; probes < PROBES_MAX && this.#rows[slot] !== undefined; probes++) {
       const key = slot * INTS_PER_SLOT
-      if (this.#keys[key] !== hash || this.#keys[key + 2] !== length) continue
-      if (bytesEqual(this.#names, this.#keys[key + 1] ?? 0, bytes, start, length)) return slot
+      const isCandidate = this.#keys[key] === hash && this.#keys[key + 2] === length
+      if (isCandidate && bytesEqual(this.#names, this.#keys[key + 1] ?? 0, bytes, start, length)) return slot
+      slot = (slot + 1) & mask
     }
     return -1
   }

@@ -112,7 +112,7 @@ export class StoreTimestamps {
    */
   async timeAt(queue: ConsumeQueue, queueOffset: number): Promise<number | undefined> {
     const { units, recordAt, clock } = this.#deps
-    for (let at = queueOffset, step = 1; ; at += step, step *= 2) {
+    for (let at = queueOffset, step = 1; ; step *= 2) {
       const unit = await units.unit(queue, at)
       if (unit === undefined) return at === queueOffset ? undefined : clock.nowMs()
       try {
@@ -121,6 +121,7 @@ export class StoreTimestamps {
       } catch (error) {
         if (!isCorruption(error)) throw error
       }
+      at += step
     }
   }
 }

@@ -53,7 +53,8 @@ export class IndexFiles {
   of(kind: FileKind): Promise<PageFiles> {
     let opened = this.#opened.get(kind)
     if (opened === undefined) {
-      this.#opened.set(kind, (opened = this.#open(kind)))
+      opened = this.#open(kind)
+      this.#opened.set(kind, opened)
       opened.catch(() => this.#opened.delete(kind))
     }
     return opened

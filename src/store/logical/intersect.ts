@@ -22,7 +22,10 @@ export async function intersect(
   const entries: Entries = []
   let offset = from
   let searches = 0
-  for (let turn = 0, cursor; entries.length < 2 * limit && (cursor = cursors[turn]) !== undefined; ) {
+  let turn = 0
+  while (entries.length < 2 * limit) {
+    const cursor = cursors[turn]
+    if (cursor === undefined) break
     while ((cursor.page[cursor.at + 1] ?? Infinity) < offset) cursor.at += 2
     if (cursor.at === cursor.page.length && !cursor.isLastPage) {
       cursor.page = await search(cursor.name, offset, count)

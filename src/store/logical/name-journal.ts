@@ -83,7 +83,13 @@ export class NameJournal {
       }
     }
     for (let at = 0; at < rows.length; at += ROWS_PER_PART) this.#append(rows.slice(at, at + ROWS_PER_PART))
-    return { journal: this.#journal, write: () => this.#write(), saved: () => void (this.#unsaved = []) }
+    return {
+      journal: this.#journal,
+      write: () => this.#write(),
+      saved: () => {
+        this.#unsaved = []
+      },
+    }
   }
 
   #append(rows: readonly number[]): void {

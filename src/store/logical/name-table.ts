@@ -193,7 +193,8 @@ export class NameTable {
   #parent(topic: string): Parent {
     let parent = this.parents.get(topic)
     if (parent === undefined) {
-      this.parents.set(topic, (parent = { topic, litePrefix: liteQueueName(topic, ''), count: 0, bytes: 0 }))
+      parent = { topic, litePrefix: liteQueueName(topic, ''), count: 0, bytes: 0 }
+      this.parents.set(topic, parent)
     }
     return parent
   }

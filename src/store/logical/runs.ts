@@ -261,7 +261,7 @@ export class Runs {
       if (!(await cursor.fill())) throw await this.#unreadable(run)
       sources.push({ run, cursor })
     }
-    for (let first; (first = sources[0]) !== undefined; ) {
+    for (let first = sources[0]; first !== undefined; first = sources[0]) {
       // Among equal keys the oldest run wins, which keeps the log order.
       for (const source of sources) if (compareKeys(source.cursor, first.cursor) < 0) first = source
       const { run, cursor } = first

@@ -197,7 +197,7 @@ class LevelDatabase implements Database {
   }
 
   async #verifyRanges(keys: KeyRange): Promise<void> {
-    for (let range; (range = this.#firstUnverified(keys)) !== undefined; ) {
+    for (let range = this.#firstUnverified(keys); range !== undefined; range = this.#firstUnverified(keys)) {
       await (range.verifying ??= this.#verifyRange(range))
     }
   }
@@ -248,7 +248,9 @@ class LevelDatabase implements Database {
   ): Promise<void> {
     const iterator = this.#level.iterator({ ...range, highWaterMarkBytes: 1 << 18 })
     try {
-      for (let rows; (rows = await inBackground(() => iterator.nextv(KEYS_PER_VERIFICATION_BATCH))).length > 0; ) {
+      for (;;) {
+        const rows = await inBackground(() => iterator.nextv(KEYS_PER_VERIFICATION_BATCH))
+        if (rows.length === 0) break
         // Also look up each row, because a scan alone would miss corruption in the indexes and filters of LevelDB's
         // files.
         const keys = rows.map(([key]) => key)
@@ -368,7 +370,10 @@ async function* rowsOf(iterator: { nextv(size: number): Promise<Row[]>; close():
   let size = 1
   const next = (): Promise<Row[]> => iterator.nextv(size)
   try {
-    for (let rows; (rows = await inBackground(next)).length > 0; size = KEYS_PER_VERIFICATION_BATCH) yield* rows
+    for (let rows = await inBackground(next); rows.length > 0; rows = await inBackground(next)) {
+      yield* rows
+      size = KEYS_PER_VERIFICATION_BATCH
+    }
   } finally {
     await iterator.close()
   }
