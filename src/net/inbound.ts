@@ -104,7 +104,8 @@ export class Inbound {
   openIntake(deps: Omit<IntakeDeps, 'socket' | 'owner' | 'pool' | 'clock'>): Intake {
     const { clock } = this.#deps
     const { socket, inputWait } = this
-    return (this.#intake = new Intake({ socket, inputWait, owner: this.#owner, pool: this.#pool, clock, ...deps }))
+    this.#intake = new Intake({ socket, inputWait, owner: this.#owner, pool: this.#pool, clock, ...deps })
+    return this.#intake
   }
 
   get #pool(): Pool {

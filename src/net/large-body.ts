@@ -37,10 +37,12 @@ export async function encodeLarge<Value, Member extends keyof Value & string, Ro
     let weight = 0
     let bytes = envelope.length
     for (const [position, row] of rows.entries()) {
-      if ((weight += weightOf(row)) < ROWS_PER_PIECE && position < rows.length - 1) continue
+      weight += weightOf(row)
+      if (weight < ROWS_PER_PIECE && position < rows.length - 1) continue
       const items = toJson(body.members[member].write(valueOf(rows.slice(start, position + 1))[member])).slice(1, -1)
       const piece = Buffer.from(start === 0 ? items : `,${items}`)
-      if ((bytes += piece.length) > BODY_BYTES_MAX) {
+      bytes += piece.length
+      if (bytes > BODY_BYTES_MAX) {
         const message = `${rows.length} rows do not fit in a response of 16 MiB; request a page or a part of them`
         throw remotingErrors.create('REMOTING_FRAME_TOO_LARGE', message)
       }

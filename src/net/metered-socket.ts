@@ -135,7 +135,8 @@ export class MeteredSocket extends Duplex {
   #deliver(chunk: Buffer, mayContinue: () => boolean): number {
     let at = 0
     while (at < chunk.length && !this.destroyed && (at === 0 || mayContinue())) {
-      const part = chunk.subarray(at, (at += CHUNK_BYTES))
+      const part = chunk.subarray(at, at + CHUNK_BYTES)
+      at += CHUNK_BYTES
       // Emit directly if possible: `push` could defer the listeners, and their time would then not be charged.
       if (this.readableFlowing === true && this.readableLength === 0) this.emit('data', part)
       else this.push(part)

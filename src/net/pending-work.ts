@@ -22,7 +22,10 @@ export class PendingWork {
   change(owner: string, fromBytes: number, toBytes: number): void {
     if (fromBytes === toBytes) return
     let share = this.#shares.get(owner)
-    if (share === undefined) this.#shares.set(owner, (share = { bytes: 0, connections: 0 }))
+    if (share === undefined) {
+      share = { bytes: 0, connections: 0 }
+      this.#shares.set(owner, share)
+    }
     share.bytes += toBytes - fromBytes
     share.connections += Math.sign(toBytes) - Math.sign(fromBytes)
     if (share.connections === 0) this.#shares.delete(owner)

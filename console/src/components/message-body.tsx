@@ -49,8 +49,14 @@ function highlightJson(json: string, search = ''): ReactNode[] {
   let depth = 0
   const newline = (): string => `\n${'  '.repeat(Math.min(depth, MAX_INDENT_LEVELS))}`
   return tokens.map((token, index) => {
-    if (token === '{' || token === '[') return ((depth += 1), token + newline())
-    if (token === '}' || token === ']') return ((depth -= 1), newline() + token)
+    if (token === '{' || token === '[') {
+      depth += 1
+      return token + newline()
+    }
+    if (token === '}' || token === ']') {
+      depth -= 1
+      return newline() + token
+    }
     if (token === ',') return token + newline()
     if (token === ':') return ': '
     const kind = tokens[index + 1] === ':' ? 'key' : token.startsWith('"') ? 'string' : 'literal'

@@ -240,7 +240,8 @@ export class BrokerClient {
         atHolder: broker === HOLDER,
         ...identity,
       })
-      this.#leases.set(broker, (opening = opened.then(() => this.#keepRenewing(broker))))
+      opening = opened.then(() => this.#keepRenewing(broker))
+      this.#leases.set(broker, opening)
       opening.catch(() => this.#leases.delete(broker))
     }
     await opening
@@ -261,7 +262,8 @@ export class BrokerClient {
           )
         }),
       }
-      this.#batches.set(broker, (batch = next))
+      batch = next
+      this.#batches.set(broker, batch)
     }
     batch.settlements.push(settlement)
     return batch.stored

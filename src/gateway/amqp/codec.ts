@@ -164,7 +164,8 @@ export function kindOf({ type }: Value): string {
   let kind = KINDS.get(type)
   if (kind === undefined) {
     const name = type.name.toLowerCase().replace(/^small|\d+$/g, '')
-    KINDS.set(type, (kind = ALIASES[name] ?? name))
+    kind = ALIASES[name] ?? name
+    KINDS.set(type, kind)
   }
   return kind
 }

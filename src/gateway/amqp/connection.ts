@@ -437,7 +437,8 @@ export class Connection implements Peer {
     const principal = (this.#principal ??= this.#admit(await cluster.authenticate(undefined, session, AMQP_REQUEST)))
     this.origin = hash('sha256', scopedName(principal.username, containerId), 'base64url').slice(0, 16)
     const leaseMs = this.#deps.options.amqpLeaseMs
-    const client = (this.#client = new BrokerClient({ cluster, clock, principal, session, leaseMs, identity, abort }))
+    const client = new BrokerClient({ cluster, clock, principal, session, leaseMs, identity, abort })
+    this.#client = client
     if (isSole && !identity.replaces) {
       await client.openLease(HOLDER).catch((error: unknown) => {
         if (errorCode(error) !== 'BROKER_ILLEGAL_OPERATION') throw error

@@ -73,7 +73,8 @@ export class IncomingLink implements Link {
     if (state?.name === 'transactional-state') partial.transactionId = Buffer.from(state.bytes(0) ?? [])
     partial.isSettled ||= transfer.flag(4)
     // The rest of an oversized message is discarded, so that the link stays usable.
-    if ((partial.bytes += payload.length) <= peer.maxMessageBytes) {
+    partial.bytes += payload.length
+    if (partial.bytes <= peer.maxMessageBytes) {
       partial.parts.push(Buffer.from(payload))
       partial.heldBytes += payload.length + PART_OVERHEAD
       peer.hold(payload.length + PART_OVERHEAD)

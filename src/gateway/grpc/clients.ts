@@ -185,10 +185,11 @@ export class Clients {
   announce(context: CallContext, client: Client): Promise<void> {
     if (client.isAnnouncementQueued) return client.announcing
     client.isAnnouncementQueued = true
-    return (client.announcing = client.announcing.then(() => {
+    client.announcing = client.announcing.then(() => {
       client.isAnnouncementQueued = false
       return this.#announce(context, client)
-    }))
+    })
+    return client.announcing
   }
 
   /**

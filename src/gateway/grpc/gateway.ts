@@ -183,7 +183,10 @@ export class GrpcGateway {
 
   #count(method: string, status: string): void {
     let counts = this.#requests.get(method)
-    if (counts === undefined) this.#requests.set(method, (counts = new Map()))
+    if (counts === undefined) {
+      counts = new Map()
+      this.#requests.set(method, counts)
+    }
     counts.set(status, (counts.get(status) ?? 0) + 1)
   }
 }

@@ -352,7 +352,10 @@ export function responseBodies(
     const body = await transcoded(stored, options.maxMessageSize, converterOf(deps, context), plainBytesMax)
     grownBytes += body.bytes.length - stored.body.length
     isFull = context.call.closed || (bytes > 0 && grownBytes > 0 && bytes + body.bytes.length > RESPONSE_BYTES_MAX)
-    isFull ||= (inflatedBytes += body.plainBytes ?? 0) > RESPONSE_PLAIN_BYTES_MAX
+    if (!isFull) {
+      inflatedBytes += body.plainBytes ?? 0
+      isFull = inflatedBytes > RESPONSE_PLAIN_BYTES_MAX
+    }
     bytes += body.bytes.length
     return isFull ? undefined : body
   }

@@ -264,7 +264,9 @@ function poppedOf(brokerName: string, pop: PopRequest, { popTimeMs, queues, slic
   return queues.flatMap(({ topic: source, queueId, start, offsets, counts }) => {
     const receipt = { start, popTimeMs, ordered }
     const retry = source === topic ? '0' : retryFlag(source)
-    return records.slice(next, (next += offsets.length)).map((stored, at) => {
+    const first = next
+    next += offsets.length
+    return records.slice(first, next).map((stored, at) => {
       const { queueOffset, offset } = stored
       const handle = { brokerName, receipt, invisibleMs, retry, queueId, queueOffset, offset }
       return { topic, group, handle, stored, deliveries: counts?.[at] || stored.reconsumeTimes }

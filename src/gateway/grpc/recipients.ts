@@ -71,7 +71,10 @@ export class Recipients {
     await sleep(clock, CONFIRM_AFTER_MS)
     // Report the response once more anyway. If this gateway has stalled and the leader has released the response
     // meanwhile, that report tells the leader to wait longer next time.
-    if (isSettled()) return void (response.untilMs = 0)
+    if (isSettled()) {
+      response.untilMs = 0
+      return
+    }
     if (!(await call.isReceived())) return void this.#responses.delete(response)
     response.isReceived = true
     response.untilMs = clock.monotonicMs() + options.defaultInvisibleTimeMills

@@ -143,7 +143,8 @@ class Connection extends Session {
       else resolve(false)
     }
     this.#nextPing ??= this.#lastPing.then(() => new Promise(send))
-    return (this.#lastPing = this.#nextPing)
+    this.#lastPing = this.#nextPing
+    return this.#nextPing
   }
 
   /** Enforces the time limits of the calls, and closes a connection that is idle or does not answer pings. */
@@ -403,11 +404,14 @@ export class Call extends Session {
       }
       this.#expected += length
       if (bytes.length - at < this.#expected) break
-      this.#onMessage(bytes.subarray(at + PREFIX_BYTES, (at += this.#expected)))
+      const message = bytes.subarray(at + PREFIX_BYTES, at + this.#expected)
+      at += this.#expected
+      this.#onMessage(message)
       if (this.closed) return
     }
     this.#chunks = at === bytes.length ? [] : [Buffer.from(bytes.subarray(at))]
-    this.#received = this.#pinned = bytes.length - at
+    this.#pinned = bytes.length - at
+    this.#received = this.#pinned
     this.#lastBuffer = undefined
   }
 

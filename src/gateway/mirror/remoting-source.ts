@@ -248,7 +248,10 @@ export class RemotingSource implements MirrorSource, StockBroker {
   async wait(queue: Queue, queueOffset: number): Promise<number | undefined> {
     let waiter = this.#waiters.find((one) => one.count < WAITS_PER_CONNECTION)
     if (waiter === undefined && (this.#isClosed || this.#waiters.length === WAIT_CONNECTIONS_MAX)) return undefined
-    if (waiter === undefined) this.#waiters.push((waiter = { client: this.#newClient(), count: 0 }))
+    if (waiter === undefined) {
+      waiter = { client: this.#newClient(), count: 0 }
+      this.#waiters.push(waiter)
+    }
     waiter.count++
     try {
       const startMs = this.#clock.monotonicMs()
@@ -436,7 +439,10 @@ export class RemotingSource implements MirrorSource, StockBroker {
     let bytes = 0
     const units = (body.length === 0 ? [] : QueryConsumeQueueResponseBody.decode(body).queueData)
       .slice(0, VIEWS_MAX)
-      .filter(({ physicSize }, at) => (bytes += physicSize) <= PAGE.maxBytes || at === 0)
+      .filter(({ physicSize }, at) => {
+        bytes += physicSize
+        return bytes <= PAGE.maxBytes || at === 0
+      })
     const records = await Promise.all(
       units.map(
         async ({ physicOffset: offset }) =>

@@ -125,7 +125,8 @@ export class Updates {
     } catch (error) {
       this.#hasFailed = true
       this.#steps = []
-      this.bytes = this.count = 0
+      this.bytes = 0
+      this.count = 0
       this.#listener.onError(toError(error))
     }
     this.#isRunning = false

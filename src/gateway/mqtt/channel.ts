@@ -116,7 +116,9 @@ export class Channel {
     socket.pause().unshift(head)
     const opened = (webSocket: WebSocket): void => {
       this.#webSocket = webSocket
-      socket.prependListener('data', (chunk: Buffer) => (this.#messageBytes += chunk.length))
+      socket.prependListener('data', (chunk: Buffer) => {
+        this.#messageBytes += chunk.length
+      })
       webSocket.on('error', () => socket.destroy()).on('ping', () => this.isBackedUp && socket.destroy())
       webSocket.on('message', (data, isBinary) => {
         this.#messageBytes = 0

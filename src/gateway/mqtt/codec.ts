@@ -21,10 +21,11 @@ export class FrameReader {
   *read(chunk: Buffer, check: (first: number, size: number) => void): Generator<Buffer, void, void> {
     const data = this.#length === 0 ? chunk : this.#append(chunk)
     let at = 0
-    for (let size; (size = frameSize(data, at)) !== undefined; at += size) {
+    for (let size = frameSize(data, at); size !== undefined; size = frameSize(data, at)) {
       check(data[at] ?? 0, size)
       if (at + size > data.length) break
       yield Buffer.from(data.subarray(at, at + size))
+      at += size
     }
     if (at === 0 && data !== chunk) return
     this.clear()

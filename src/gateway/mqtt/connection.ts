@@ -282,7 +282,10 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     this.#chargedBytes = inputBytes
     if (this.#state === 'releasing' && this.#updates.isIdle) void this.#releaseSession()
     const isPaused = !this.#isEnding && this.#hasInput
-    if (isPaused !== this.#isPaused) this.#channel.setPaused((this.#isPaused = isPaused))
+    if (isPaused !== this.#isPaused) {
+      this.#isPaused = isPaused
+      this.#channel.setPaused(isPaused)
+    }
     this.#socket.account()
     if (this.#hasInput) this.#processSoon()
     // Do not end while connecting: a client may send packets, and even disconnect, without waiting for CONNACK.
@@ -493,7 +496,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
         this.#state = 'connected'
         this.#release = {}
         this.#isPersistent = state.expirySeconds > 0
-        this.establishedAtMs = this.#activeAtMs = this.#authorizedAtMs = clock.monotonicMs()
+        this.establishedAtMs = clock.monotonicMs()
+        this.#activeAtMs = this.establishedAtMs
+        this.#authorizedAtMs = this.establishedAtMs
         this.#channel.write(connack)
         this.outbox = this.#newOutbox(state, packet.properties?.receiveMaximum)
         for (const assignments of this.#early.splice(0)) this.outbox?.assign(assignments)

@@ -98,7 +98,10 @@ export class Feed {
   /** Serves the subscriber from its position on. */
   follow(subscriber: Subscriber): void {
     if (subscriber.isLive || !subscriber.hasCapacity || this.#reading.has(subscriber)) return
-    if (subscriber.position >= this.#position) return void (subscriber.isLive = true)
+    if (subscriber.position >= this.#position) {
+      subscriber.isLive = true
+      return
+    }
     this.#waiting.add(subscriber)
     this.#startReaders()
   }

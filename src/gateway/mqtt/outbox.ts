@@ -109,7 +109,8 @@ export class OutgoingMessages implements Subscriber {
     this.#username = state.username
     this.#connectedAt = state.end
     const starts = state.subscriptions.filter(({ filter }) => !isShared(filter)).map(({ from }) => from)
-    this.position = this.storedCursor = Math.max(state.cursor, Math.min(state.end, ...starts))
+    this.storedCursor = Math.max(state.cursor, Math.min(state.end, ...starts))
+    this.position = this.storedCursor
     for (const subscription of state.subscriptions) this.#route(subscription, state.end)
     for (const delivery of state.inflight) {
       this.#inflight.set(delivery.packetId, delivery)
@@ -304,7 +305,8 @@ export class OutgoingMessages implements Subscriber {
       this.#write(header, message.payload, qos)
       return true
     }
-    const cursor = source === 'feed' && isStored ? (this.storedCursor = queueOffset + 1) : undefined
+    const cursor = source === 'feed' && isStored ? queueOffset + 1 : undefined
+    if (cursor !== undefined) this.storedCursor = cursor
     this.#stagedBytes += ITEM_BYTES + bytes
     updates.add(isStored ? { kind: 'deliver', delivery, cursor, serial } : undefined, deliveryBytes(delivery), () => {
       this.#stagedBytes -= ITEM_BYTES + bytes

@@ -184,7 +184,10 @@ export class AccessCheck {
 
   #keyOf(user: User): SigningKey {
     let key = this.#keys.get(user)
-    if (key === undefined) this.#keys.set(user, (key = new SigningKey(user.password)))
+    if (key === undefined) {
+      key = new SigningKey(user.password)
+      this.#keys.set(user, key)
+    }
     return key
   }
 }

@@ -160,7 +160,8 @@ export class StaleRequestFilter {
     }
     this.#pauseMs = pauseMs
     clock.after(SOCKET_DRAIN_MS, () => clock.endOfTurn(() => this.#release()))
-    return (this.#waiting = [])
+    this.#waiting = []
+    return this.#waiting
   }
 
   #takeWaiting(): readonly Call[] {

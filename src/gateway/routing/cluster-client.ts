@@ -182,7 +182,10 @@ export class ClusterClient implements ClusterApi {
     protocolRequest?: ProtocolRequest,
   ): Promise<Principal> {
     let verifications = this.#verifications.get(session)
-    if (verifications === undefined) this.#verifications.set(session, (verifications = new Map<string, Verification>()))
+    if (verifications === undefined) {
+      verifications = new Map<string, Verification>()
+      this.#verifications.set(session, verifications)
+    }
     const key = `${protocolRequest?.code} ${credentials?.username} ${credentials?.signature}`
     const known = verifications.get(key)
     const nowMs = this.#deps.clock.monotonicMs()

@@ -89,7 +89,8 @@ export class RouteDirectory {
     if (this.#queries.size >= QUERIES_MAX) {
       return Promise.reject(busy('too many route queries are in flight', 'pendingRequests'))
     }
-    this.#queries.set(topic, (query = this.#query(topic).finally(() => this.#queries.delete(topic))))
+    query = this.#query(topic).finally(() => this.#queries.delete(topic))
+    this.#queries.set(topic, query)
     return query
   }
 

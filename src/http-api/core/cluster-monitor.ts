@@ -236,7 +236,9 @@ export class ClusterMonitor {
     const leaderless = [...this.#groups].flatMap(([name, { view }]) => (isRecent && view?.leader === null ? name : []))
     this.#survey = clusterHealth(connection, leaderless)
       .then(
-        (health) => void (this.#health = withKnownGroups(health, this.#health)),
+        (health) => {
+          this.#health = withKnownGroups(health, this.#health)
+        },
         (error: unknown) => log.warn({ reason: errorMessage(error) }, 'failed to read the cluster'),
       )
       .finally(() => {

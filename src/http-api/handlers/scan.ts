@@ -221,7 +221,8 @@ function searchFor(text: string): Search {
   for (let at = 1; at < text.length; at++) borders[at] = extend(borders[at - 1] ?? 0, text.charCodeAt(at))
   return (within) => {
     for (let at = 0, matched = 0; at < within.length; at++) {
-      if ((matched = extend(matched, within.charCodeAt(at))) === text.length) return at + 1 - matched
+      matched = extend(matched, within.charCodeAt(at))
+      if (matched === text.length) return at + 1 - matched
     }
     return -1
   }

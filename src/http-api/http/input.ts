@@ -28,7 +28,8 @@ export async function readBody(incoming: IncomingMessage, maxBytes: number): Pro
   let body: unknown
   try {
     for await (const chunk of incoming.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
-      if ((bytes += chunk.length) > maxBytes) break
+      bytes += chunk.length
+      if (bytes > maxBytes) break
       chunks.push(chunk)
       chargeBody(incoming, bytes)
     }

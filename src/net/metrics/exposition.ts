@@ -66,7 +66,8 @@ export function histogramSamples({ counts, sumMs }: Pick<Histogram, 'counts' | '
   const buckets = Array.from(counts, (count, at) => {
     const boundMs = BOUNDS_MS[at]
     const le = boundMs === undefined ? '+Inf' : String(Math.round(boundMs * 1_000) / 1e6)
-    return { suffix: '_bucket', labels: { le }, value: (total += count) }
+    total += count
+    return { suffix: '_bucket', labels: { le }, value: total }
   })
   return [...buckets, { suffix: '_sum', value: sumMs / 1_000 }, { suffix: '_count', value: total }]
 }

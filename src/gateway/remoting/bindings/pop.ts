@@ -71,7 +71,8 @@ function decodeAckBatch(_header: unknown, { body }: RequestFrame): RequestOf<typ
           if (((byte >> bit) & 1) !== 0) queueOffsets.push(start + 8 * at + bit)
         }
       }
-      checkAckCount((messages += queueOffsets.length))
+      messages += queueOffsets.length
+      checkAckCount(messages)
       return {
         topic: topicOfFlag(flag, topic, group),
         group,

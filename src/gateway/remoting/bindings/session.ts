@@ -22,7 +22,10 @@ const sessions = new WeakMap<Origin, ClientSession>()
 export function sessionOf(connection: Origin): ClientSession {
   if (connection instanceof ForwardedOrigin) return connection
   let session = sessions.get(connection)
-  if (session === undefined) sessions.set(connection, (session = new RemotingSession(connection)))
+  if (session === undefined) {
+    session = new RemotingSession(connection)
+    sessions.set(connection, session)
+  }
   return session
 }
 
