@@ -183,7 +183,8 @@ function isLike(text: string, pattern: readonly number[]): boolean {
       next++
     } else if (retryNext < 0) return false
     else {
-      at = retryAt += widthAt(retryAt)
+      retryAt += widthAt(retryAt)
+      at = retryAt
       next = retryNext
     }
   }
@@ -299,7 +300,8 @@ class Parser {
 
   #like(): (text: string) => boolean {
     const source = this.#expect('string')
-    if ((this.#patternsLength += source.length + 1) > PATTERNS_LENGTH_MAX) {
+    this.#patternsLength += source.length + 1
+    if (this.#patternsLength > PATTERNS_LENGTH_MAX) {
       throw this.#error(`the LIKE patterns exceed ${PATTERNS_LENGTH_MAX} characters`)
     }
     const escape = this.#accept('ESCAPE') === undefined ? undefined : this.#expect('string')
@@ -323,7 +325,7 @@ class Parser {
   #arithmetic(operators: readonly string[], operand: () => Node): Node {
     const first = operand()
     const rest: (readonly [operator: string, Evaluate])[] = []
-    for (let operator; (operator = this.#accept(...operators)) !== undefined; ) {
+    for (let operator = this.#accept(...operators); operator !== undefined; operator = this.#accept(...operators)) {
       rest.push([operator, this.#as('number', operand())])
     }
     if (rest.length === 0) return first

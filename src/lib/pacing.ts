@@ -50,7 +50,9 @@ class Pacer {
 
   #startTurn(): void {
     this.#spent = Math.max(0, Math.min(this.#spent - UNITS_PER_TURN, DEBT_MAX))
-    for (let waiter; this.#spent < UNITS_PER_TURN && (waiter = this.#waiting.shift()) !== undefined; ) {
+    while (this.#spent < UNITS_PER_TURN) {
+      const waiter = this.#waiting.shift()
+      if (waiter === undefined) break
       this.#spent += waiter.units
       waiter.resume()
     }
@@ -62,7 +64,10 @@ const pacers = new WeakMap<TurnClock, Pacer>()
 
 function pacerOf(clock: TurnClock): Pacer {
   let pacer = pacers.get(clock)
-  if (pacer === undefined) pacers.set(clock, (pacer = new Pacer(clock)))
+  if (pacer === undefined) {
+    pacer = new Pacer(clock)
+    pacers.set(clock, pacer)
+  }
   return pacer
 }
 
@@ -82,7 +87,8 @@ export const tryPace = (clock: TurnClock, units: number): boolean => pacerOf(clo
 export function workMeter(clock: TurnClock, owner?: string): (units?: number) => Promise<void> | undefined {
   let spent = 0
   return (units = 1) => {
-    if ((spent += units) < UNITS_PER_SLICE) return undefined
+    spent += units
+    if (spent < UNITS_PER_SLICE) return undefined
     const slice = spent
     spent = 0
     return pace(clock, slice, owner)

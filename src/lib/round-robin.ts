@@ -12,7 +12,10 @@ export class RoundRobin<Item> {
     const link = { item, next: undefined }
     const list = this.#lists.get(owner)
     if (list === undefined) this.#lists.set(owner, { first: link, last: link })
-    else list.last = list.last.next = link
+    else {
+      list.last.next = link
+      list.last = link
+    }
     this.#size++
   }
 

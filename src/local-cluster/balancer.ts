@@ -96,10 +96,11 @@ export class Balancer {
       if (hasAlternative && isDown(target)) disconnect(target)
       target.unanswered++
       // A node that has not heard of the current leader is cut off from its group.
-      if ((target.backend.status?.term ?? -1) >= leaderTerm)
+      if ((target.backend.status?.term ?? -1) >= leaderTerm) {
         target.backend.check(() => {
           target.unanswered = 0
         })
+      }
     }
   }
 

@@ -52,6 +52,9 @@ export function heapGrowthAdjuster(
   return () => {
     const mebibytes = usedBytes() / 2 ** 20
     const percent = GROWTH_PERCENTS.find(([from]) => mebibytes > from)?.[1] ?? 100
-    if (percent !== current) setFlag(growthFlag((current = percent)))
+    if (percent !== current) {
+      current = percent
+      setFlag(growthFlag(percent))
+    }
   }
 }

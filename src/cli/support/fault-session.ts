@@ -259,9 +259,13 @@ async function serve(
   })
   const channel = new Channel('the pod', child.stdout, child.stdin, {
     credentials: async () => JSON.stringify({ accessKey, secretKey, securityToken }),
-    plan: method(shape({ lines: arrayOf(isString) }), ({ lines }) => void (plan = lines)),
+    plan: method(shape({ lines: arrayOf(isString) }), ({ lines }) => {
+      plan = lines
+    }),
     output: method(shape({ text: isString }), ({ text }) => print(io, text)),
-    end: method(shape({ error: maybe(isString) }), (request) => void (end = request)),
+    end: method(shape({ error: maybe(isString) }), (request) => {
+      end = request
+    }),
     // The plan that the operator saw stays the limit of what can be touched.
     ...(signal === undefined ? { describe } : { describe: describeAsBefore, file, ...changes }),
   })

@@ -41,7 +41,8 @@ export class IntrusiveList<Member extends Linked<Member>> {
     else previous.next = next
     if (next === undefined) this.#last = previous
     else next.previous = previous
-    member.previous = member.next = undefined
+    member.previous = undefined
+    member.next = undefined
   }
 
   #has(member: Member): boolean {

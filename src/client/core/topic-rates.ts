@@ -65,7 +65,10 @@ export class ConsumerRates {
 
   of(topic: string): TopicRates {
     let rates = this.#topics.get(topic)
-    if (rates === undefined) this.#topics.set(topic, (rates = new TopicRates()))
+    if (rates === undefined) {
+      rates = new TopicRates()
+      this.#topics.set(topic, rates)
+    }
     return rates
   }
 

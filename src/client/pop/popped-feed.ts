@@ -254,7 +254,8 @@ export class PoppedFeed implements Feed {
     // Brokers reject pops from unregistered groups.
     await core.heartbeatOnce(address)
     const { group, namespace, invisibleMs, pollMs, isFromFirst, ordered, clock, requestTimeoutMs } = options
-    const startMs = (this.lastPopMs = clock.monotonicMs())
+    const startMs = clock.monotonicMs()
+    this.lastPopMs = startMs
     const target = { group, namespace, topic, brokerName, queueId, subscription }
     const request = { maxMessages, invisibleMs, pollMs, ordered, isFromFirst, bornMs: clock.nowMs(), ...target }
     const limits = { timeoutMs: pollMs + requestTimeoutMs, signal: core.closing }

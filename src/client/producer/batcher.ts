@@ -123,7 +123,8 @@ export class Batcher<Result, Handle> {
       batch = undefined
     }
     if (batch === undefined) {
-      this.#pending.set(key, (batch = newBatch(message, prepared, limits.maxMessages, expectedBytes)))
+      batch = newBatch(message, prepared, limits.maxMessages, expectedBytes)
+      this.#pending.set(key, batch)
     } else if (batch.content instanceof EncodedBatch) batch.content.add(prepared)
     else {
       batch.content = EncodedBatch.of(

@@ -54,7 +54,8 @@ export class FailureDetector {
   requestStarted(address: string): void {
     let pending = this.#pending.get(address)
     if (pending === undefined) {
-      this.#pending.set(address, (pending = { requests: 0, sinceMs: 0, latencyMs: 0, latencyAtMs: 0 }))
+      pending = { requests: 0, sinceMs: 0, latencyMs: 0, latencyAtMs: 0 }
+      this.#pending.set(address, pending)
     }
     pending.requests += 1
     if (pending.requests > 1) return

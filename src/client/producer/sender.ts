@@ -258,7 +258,8 @@ export class Sender {
   #congestionAt(address: string): Congestion {
     let congestion = this.#congestions.get(address)
     if (congestion === undefined) {
-      this.#congestions.set(address, (congestion = new Congestion(this.#options.attemptTimeoutMs)))
+      congestion = new Congestion(this.#options.attemptTimeoutMs)
+      this.#congestions.set(address, congestion)
       evictOldest(this.#congestions, ADDRESSES_MAX)
     }
     return congestion

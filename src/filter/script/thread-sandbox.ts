@@ -59,7 +59,9 @@ export class ThreadSandbox implements Sandbox {
         if (this.#worker === worker) this.#idle = this.#clock.after(IDLE_TIMEOUT_MS, () => this.close())
         resolve({ verdicts: verdicts.slice(0, Atomics.load(progress, 0)), ...response })
       }
-      const onError = (error: unknown): void => void (failure = errorMessage(error))
+      const onError = (error: unknown): void => {
+        failure = errorMessage(error)
+      }
       const onExit = (): void => {
         end()
         if (!isStuck && Atomics.load(progress, 1) === 0) {

@@ -95,7 +95,10 @@ export class WriteBackDisk implements FileSystem {
   #wrap(file: OpenFile, path: string): OpenFile {
     const overlay = (): Overlay => {
       let found = this.#overlays.get(path)
-      if (found === undefined) this.#overlays.set(path, (found = { held: [], syncing: Promise.resolve() }))
+      if (found === undefined) {
+        found = { held: [], syncing: Promise.resolve() }
+        this.#overlays.set(path, found)
+      }
       return found
     }
     return {

@@ -75,7 +75,8 @@ export class Passphrase {
         error === null ? resolve(derived) : reject(error),
       )
     })
-    return (this.#last = { salt, key: bytes.subarray(0, KEY_BYTES), check: bytes.subarray(KEY_BYTES) })
+    this.#last = { salt, key: bytes.subarray(0, KEY_BYTES), check: bytes.subarray(KEY_BYTES) }
+    return this.#last
   }
 }
 

@@ -64,7 +64,10 @@ export class ChainReader {
     )
     const totalBytes = bytesOf(objects)
     let doneBytes = 0
-    this.#onRead = (bytes) => onProgress?.((doneBytes += bytes), totalBytes)
+    this.#onRead = (bytes) => {
+      doneBytes += bytes
+      onProgress?.(doneBytes, totalBytes)
+    }
   }
 
   /** Reads the whole object. Rejects with `BACKUP_*` or `OBJECT_*`. */

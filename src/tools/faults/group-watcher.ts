@@ -105,7 +105,9 @@ export class GroupWatcher {
     )
     if (isStock && node.error === undefined && askedMs >= (node.refreshMs ?? 0)) {
       this.#runtime(address, node).then(
-        (runtime) => void (node.runtime = runtime),
+        (runtime) => {
+          node.runtime = runtime
+        },
         () => undefined,
       )
     }

@@ -22,7 +22,10 @@ export class Column {
   set(at: number, value: number): void {
     const number = Math.floor(at / PAGE_LENGTH)
     let page = this.#pages.get(number)
-    if (page === undefined) this.#pages.set(number, (page = new this.#kind(PAGE_LENGTH)))
+    if (page === undefined) {
+      page = new this.#kind(PAGE_LENGTH)
+      this.#pages.set(number, page)
+    }
     page[at % PAGE_LENGTH] = value
   }
 
@@ -49,6 +52,9 @@ export class Column {
 /** Returns the value of `key`, which is created on first use. */
 export function entryOf<Key, Value>(map: Map<Key, Value>, key: Key, create: () => Value): Value {
   let value = map.get(key)
-  if (value === undefined) map.set(key, (value = create()))
+  if (value === undefined) {
+    value = create()
+    map.set(key, value)
+  }
   return value
 }

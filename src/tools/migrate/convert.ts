@@ -77,7 +77,10 @@ export class Tally {
   add(message: StoredMessage, queueOffset = message.queueOffset, properties = message.properties): void {
     const key = queueKey(message.topic, message.queueId)
     let queue = this.queues.get(key)
-    if (queue === undefined) this.queues.set(key, (queue = { messages: 0, checksum: 0 }))
+    if (queue === undefined) {
+      queue = { messages: 0, checksum: 0 }
+      this.queues.set(key, queue)
+    }
     const { bodyCrc, flag, sysFlag, bornTimestampMs, bornHost, storeTimestampMs, reconsumeTimes } = message
     let { checksum } = queue
     for (const field of [

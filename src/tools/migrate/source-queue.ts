@@ -35,7 +35,8 @@ export class SourceQueue {
     if (this.messages > 0 && (queueOffset === 0 || queueOffset < this.min)) {
       if (queueOffset === 0) this.deleted += this.messages
       else this.misplaced += this.messages
-      this.messages = this.bytes = 0
+      this.messages = 0
+      this.bytes = 0
     }
     if (this.messages === 0) {
       this.firstOffset = offset

@@ -175,7 +175,8 @@ export class StockLog {
       // RocketMQ does not erase what it truncates, so older records can follow the end of the log.
       if (storeMs < this.#lastStoreMs) return size
       this.#onDamage({ ...this.#gap, end: start + at })
-      this.#gap = this.tail = undefined
+      this.#gap = undefined
+      this.tail = undefined
     }
     this.#lastStoreMs = storeMs
     this.entry = entry

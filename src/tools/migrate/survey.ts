@@ -134,7 +134,8 @@ export class Survey {
         this.#add(record)
         if (log.end - reportedOffset < PROGRESS_BYTES) continue
       }
-      await progress((reportedOffset = log.end))
+      reportedOffset = log.end
+      await progress(reportedOffset)
     }
     const queues = this.#planQueues(startOffset)
     await this.#planSurvivors(queues)
@@ -166,7 +167,10 @@ export class Survey {
     const queueId = recordQueueId(record, 0)
     const key = queueKey(topic, queueId)
     let queue = this.#queues.get(key)
-    if (queue === undefined) this.#queues.set(key, (queue = new SourceQueue(topic, queueId, undefined)))
+    if (queue === undefined) {
+      queue = new SourceQueue(topic, queueId, undefined)
+      this.#queues.set(key, queue)
+    }
     queue.lastStoreMs = recordStoreTimestampMs(record, 0)
     const isExpired = nowMs - queue.lastStoreMs > options.fileReservedTime * HOUR_MS
     try {

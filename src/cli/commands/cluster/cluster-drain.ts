@@ -193,7 +193,8 @@ async function waitUntilEmpty(admin: Admin, group: string, io: ClientIo): Promis
       }
     }
     const line = typeof status === 'string' ? status : `remaining: ${totals(status.remains)}`
-    if (line !== last) printStatus(io, (last = line))
+    if (line !== last) printStatus(io, line)
+    last = line
     for (const { kind, name, remedy } of typeof status === 'string' ? [] : status.remains) {
       if (remedy !== undefined && !advised.has(kind + name)) printStatus(io, `  ${kind}, ${name}: ${remedy}`)
       if (remedy !== undefined) advised.add(kind + name)

@@ -127,6 +127,7 @@ async function untilMoved(connection: AdminConnection, io: ClientIo, name: Place
       )
     }
     const status = problem === undefined ? line : `${line} (${problem})`
-    if (status !== shown) printStatus(io, (shown = status))
+    if (status !== shown) printStatus(io, status)
+    shown = status
   }
 }

@@ -160,7 +160,8 @@ function* batchesOf(messages: readonly StoredMessage[]): Generator<readonly Stor
   let start = 0
   let bytes = 0
   for (const [at, { size }] of messages.entries()) {
-    if (at + 1 - start < BATCH_MESSAGES && (bytes += size) < BATCH_BYTES && at + 1 < messages.length) continue
+    bytes += size
+    if (at + 1 - start < BATCH_MESSAGES && bytes < BATCH_BYTES && at + 1 < messages.length) continue
     yield messages.slice(start, at + 1)
     start = at + 1
     bytes = 0
