@@ -129,8 +129,11 @@ export class RawMqttClient {
   /** The payloads that arrive before the message `last`. */
   async receiveUntil(last: string): Promise<string[]> {
     const payloads: string[] = []
-    for (let text; (text = String((await this.receive()).payload)) !== last; ) payloads.push(text)
-    return payloads
+    for (;;) {
+      const text = String((await this.receive()).payload)
+      if (text === last) return payloads
+      payloads.push(text)
+    }
   }
 
   async disconnect(): Promise<void> {
@@ -139,6 +142,7 @@ export class RawMqttClient {
   }
 
   packetId(): number {
-    return (this.#lastPacketId = (this.#lastPacketId % 65_535) + 1)
+    this.#lastPacketId = (this.#lastPacketId % 65_535) + 1
+    return this.#lastPacketId
   }
 }

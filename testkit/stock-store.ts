@@ -46,7 +46,8 @@ export function writeStockStore(root: string, messages: Iterable<StockMessage>, 
     if (offset + size + BLANK_BYTES > start + fileBytes) {
       buffered = buffer.writeUInt32BE(BLANK_MAGIC, buffer.writeInt32BE(start + fileBytes - offset, buffered))
       flush(true)
-      offset = start += fileBytes
+      start += fileBytes
+      offset = start
     }
     const key = join(draft.topic, String(draft.queueId))
     const units = queues.get(key) ?? []

@@ -158,7 +158,9 @@ const http2Streams =
       const call = (id: number): Buffer[] => [http2Frame(1, END_HEADERS, id, id === 1 ? first : later), after(id)]
       let nextId = 1
       const next = (): void => {
-        const frames = Array.from({ length: 500 }, () => call((nextId += 2) - 2)).flat()
+        const ids = Array.from({ length: 500 }, (_, n) => nextId + 2 * n)
+        nextId += 2 * ids.length
+        const frames = ids.flatMap(call)
         if (socket.writable) socket.write(Buffer.concat(frames), () => setTimeout(next, 20))
       }
       socket.resume().write(HTTP2_PREFACE, next)

@@ -203,7 +203,8 @@ export async function receiveExpanding(address: string): Promise<void> {
   try {
     await retrying(async () => {
       const { code, messages } = await client.receive(EXPANDING_TOPIC, EXPANDING_TOPIC)
-      if ((received += messages.length) < EXPANDING_MESSAGES) throw new Error(`${code} after ${received} messages`)
+      received += messages.length
+      if (received < EXPANDING_MESSAGES) throw new Error(`${code} after ${received} messages`)
     })
   } finally {
     client.close()

@@ -59,7 +59,10 @@ export function action<Value>(
 
 export function pickWeighted<T>(random: Random, items: readonly T[], weightOf: (item: T) => number): T | undefined {
   let left = random.next() * items.reduce((sum, item) => sum + weightOf(item), 0)
-  return items.find((item) => (left -= weightOf(item)) < 0)
+  return items.find((item) => {
+    left -= weightOf(item)
+    return left < 0
+  })
 }
 
 export interface Closable {

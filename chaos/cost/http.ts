@@ -17,7 +17,9 @@ function exchange(client: Client, name: RouteName, input: object): Exchange {
       const call = request(`http://${client.target.addressOf('http')}${url}`, options, (response) => {
         const { statusCode = 0 } = response
         let start = ''
-        response.on('data', (chunk: Buffer) => (start ||= chunk.toString('latin1', 0, 8_192)))
+        response.on('data', (chunk: Buffer) => {
+          start ||= chunk.toString('latin1', 0, 8_192)
+        })
         response.on('close', () => {
           const receipt = /"receipt":"([^"]+)"/.exec(start)?.[1]
           if (receipt !== undefined) client.names.set('receipt', receipt)

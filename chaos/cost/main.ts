@@ -126,10 +126,11 @@ async function search(dir: string): Promise<void> {
   let isStopped = false
   let reportedMs = startMs
   let parserCpuMs = 0
-  for (const signal of ['SIGINT', 'SIGTERM'])
+  for (const signal of ['SIGINT', 'SIGTERM']) {
     process.once(signal, () => {
       isStopped = true
     })
+  }
   const next = (): Input | undefined => {
     if (isStopped || elapsedSeconds() >= flags.seconds) return undefined
     if (untried.length > 0) return breeder.generate(untried.shift())

@@ -60,7 +60,12 @@ export function realDriver({ namesrv, access, ...deps }: RealDriverDeps): RealDr
     producerOptions: () => options,
     consumerOptions: () => options,
     beginSend() {
-      const send = { isDurable: false, acknowledged: (): void => void (send.isDurable = true) }
+      const send = {
+        isDurable: false,
+        acknowledged: (): void => {
+          send.isDurable = true
+        },
+      }
       return send
     },
     start: () => retryUntilSuccess(systemClock, lookUpNodes),

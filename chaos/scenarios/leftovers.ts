@@ -73,7 +73,9 @@ export const leftoverScenarios: readonly Scenario[] = [
       const result = await withOwnGroup(
         context,
         { nodes: 3, properties: () => [['mappedFileSizeCommitLog', String(SEGMENT_BYTES)]] },
-        async (group) => void (measured = await carryWhileLeadersDie(group, { usedRatio: 0.9, powerLosses: 3 })),
+        async (group) => {
+          measured = await carryWhileLeadersDie(group, { usedRatio: 0.9, powerLosses: 3 })
+        },
       )
       return { ...result, ...measured }
     },

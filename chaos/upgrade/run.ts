@@ -196,7 +196,8 @@ class UpgradeRun {
   async #underLoad(work: () => Promise<void>): Promise<void> {
     const { dir, request, record, sites, proxy, previous } = this.#deps
     this.#note('the load starts')
-    const running = (this.#running = workloadsOf(this.#phases++, sites, proxy, previous))
+    const running = workloadsOf(this.#phases++, sites, proxy, previous)
+    this.#running = running
     this.workloads.push(...running)
     const load = new FeatureLoad({
       workloads: new Map(running.map((one) => [one.description, one])),

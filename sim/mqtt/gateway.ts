@@ -61,7 +61,9 @@ export class SimulatedGateway {
     const owner = { gateway: GATEWAY, token: ++this.#lastToken }
     const request = { ...owner, clientId, isClean: false, expirySeconds: NEVER }
     const state = await link.call(mqttOperations.mqttConnect, request)
-    const fail = (): void => void (connection.hasFailed = true)
+    const fail = (): void => {
+      connection.hasFailed = true
+    }
     const updates = new Updates(
       {
         send: (sequence, actions) => link.call(mqttOperations.mqttUpdate, { ...owner, sequence, actions }),
@@ -72,7 +74,10 @@ export class SimulatedGateway {
     )
     let header: Buffer | undefined
     const write = (bytes: Buffer): void => {
-      if (header === undefined) return void (header = bytes)
+      if (header === undefined) {
+        header = bytes
+        return
+      }
       const packetId = header.readUInt16BE(header.length - 2)
       onMessage?.(String(bytes), (header.readUInt8(0) & 8) !== 0)
       header = undefined

@@ -38,7 +38,9 @@ export class MqttWorkload {
     this.#isStopped = true
     await Promise.all(this.#publishers)
     for (const [name, received] of Object.entries(this.#received)) {
-      for (let missing; (missing = this.#acknowledged.find((id) => !received.has(id))) !== undefined; ) {
+      for (;;) {
+        const missing = this.#acknowledged.find((id) => !received.has(id))
+        if (missing === undefined) break
         cluster.log(`the ${name} subscriber waits for ${missing}`)
         await host.sleep(5 * POLL_MS)
       }

@@ -50,7 +50,10 @@ export class Disk extends Volume {
 
   database(directory: string): SimulatedDatabase {
     let database = this.#databases.get(directory)
-    if (database === undefined) this.#databases.set(directory, (database = new SimulatedDatabase()))
+    if (database === undefined) {
+      database = new SimulatedDatabase()
+      this.#databases.set(directory, database)
+    }
     this.directories.add(directory)
     return database
   }

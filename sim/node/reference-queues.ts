@@ -127,7 +127,7 @@ function* messagesOfBatch(record: ReferenceRecord, headBytes: number): Generator
   const batch = decompressBody(stored, body.readUInt32BE(16), body.readUInt32BE(12))
   const step = Math.floor(record.bytes / body.readUInt32BE(0))
   const topicBytes = Buffer.byteLength(topic) + (Buffer.byteLength(topic) > 127 ? 2 : 1)
-  for (let at = 0, n = 0; at < batch.length; at += batch.readUInt32BE(at), n++) {
+  for (let at = 0, n = 0; at < batch.length; n++) {
     yield {
       ...record,
       queueOffset: record.queueOffset + n,
@@ -135,6 +135,7 @@ function* messagesOfBatch(record: ReferenceRecord, headBytes: number): Generator
       body: batch.subarray(at + 20, at + 20 + batch.readUInt32BE(at + 16)),
       bytes: headBytes + batch.readUInt32BE(at) - 20 + topicBytes,
     }
+    at += batch.readUInt32BE(at)
   }
 }
 

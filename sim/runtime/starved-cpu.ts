@@ -57,9 +57,12 @@ export class StarvedCpu {
       this.#periodEndMs = nowMs + PERIOD_MS
       this.#usedMs = 0
     }
-    for (this.#usedMs += cpuMs, nowMs += cpuMs; this.#usedMs >= quotaMs; this.#periodEndMs += PERIOD_MS) {
+    this.#usedMs += cpuMs
+    nowMs += cpuMs
+    while (this.#usedMs >= quotaMs) {
       this.#usedMs -= quotaMs
       nowMs = Math.max(nowMs, this.#periodEndMs)
+      this.#periodEndMs += PERIOD_MS
     }
     this.#busyUntilMs = nowMs
   }

@@ -52,7 +52,10 @@ export class Steps<Name extends string> {
     const step = ++this.#last
     const random = stepRandom(seed, step)
     let at = random.next() * this.#total
-    const drawn = this.#weights.find(([, weight]) => (at -= weight) < 0)
+    const drawn = this.#weights.find(([, weight]) => {
+      at -= weight
+      return at < 0
+    })
     scheduler.after(random.next() * 2 * everyMs, () => this.#next())
     if (drawn !== undefined && !without.has(step)) act(drawn[0], step, random)
   }

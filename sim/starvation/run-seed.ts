@@ -40,7 +40,10 @@ export async function runStarvationSeed({ seed, nodes = 3, trace }: SeedRequest)
   cluster.propertiesOf = () => TIMEOUTS
   const host = new ClientHost(cluster)
   let target: Machine | undefined
-  const flood = new Flood(host, () => addressOf((target = cluster.leader ?? target ?? pick(cluster.machines, random))))
+  const flood = new Flood(host, () => {
+    target = cluster.leader ?? target ?? pick(cluster.machines, random)
+    return addressOf(target)
+  })
   const quotaMs = random.integer(8, 12)
   // With the work around them, these bursts cause gaps of up to about a second, as on real nodes.
   const limit = { quotaMs, burstMs: 5 * quotaMs, random }

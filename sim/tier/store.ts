@@ -48,10 +48,11 @@ export class SimulatedStore {
         let listed = 0
         store.onListed = () => {
           if (this.hasLatency) return
-          if (listed++ === 0)
+          if (listed++ === 0) {
             clock.endOfTurn(() => {
               listed = 0
             })
+          }
           this.listedPerTurn = Math.max(this.listedPerTurn, listed)
         }
         return Promise.resolve(store)

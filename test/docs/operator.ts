@@ -361,7 +361,9 @@ export class Operator {
     const child = spawn('bash', ['-c', `exec ${line}`])
     this.#processes.push(child)
     let log = ''
-    child.stderr.on('data', (chunk: Buffer) => (log += chunk.toString()))
+    child.stderr.on('data', (chunk: Buffer) => {
+      log += chunk.toString()
+    })
     return new Promise((resolve, reject) => {
       child.stdout.on('data', (chunk: Buffer) => resolve(chunk.toString()))
       child.once('close', () => reject(new Error(`${line} exited:\n${log}`)))

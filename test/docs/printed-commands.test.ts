@@ -70,7 +70,9 @@ async function actionProblem(line: string, command: Command, run: () => Promise<
   if (line.startsWith('raftmq config set')) return command.args.map(settingProblem).find(Boolean)
   if (NOT_RUN.test(line)) return undefined
   let hasStarted = false
-  command.hook('preAction', () => void (hasStarted = true))
+  command.hook('preAction', () => {
+    hasStarted = true
+  })
   const error: unknown = await run().catch((thrown: unknown) => thrown)
   // Only `withOneBroker` connects before the action starts.
   if (!hasStarted) return 'it needs --broker in a cluster of several groups'

@@ -28,7 +28,9 @@ export function setWallClock(startMs: number): void {
   const real = systemClock.nowMs.bind(systemClock)
   const shiftMs = startMs - real()
   systemClock.nowMs = () => real() + shiftMs
-  onTestFinished(() => void (systemClock.nowMs = real))
+  onTestFinished(() => {
+    systemClock.nowMs = real
+  })
 }
 
 /** Starts a name server, and returns the configuration of a node whose files are in `directory`. */

@@ -80,9 +80,10 @@ export const usage = (): string =>
 /** Throws a one-line error for invalid arguments. `names` are the scenario names. */
 export function readOptions(args: readonly string[], names: readonly string[]): Options {
   let options: Options = 'help'
-  if (!args.includes('--help'))
+  if (!args.includes('--help')) {
     command(names, (parsed) => {
       options = parsed
     }).parse(args, { from: 'user' })
+  }
   return options
 }

@@ -97,7 +97,9 @@ test('the system clock keeps running under global fake timers', async () => {
 test('oncePerTurn coalesces calls within a turn', () => {
   const clock = new ManualClock()
   let times = 0
-  const schedule = oncePerTurn(clock, () => (times += 1))
+  const schedule = oncePerTurn(clock, () => {
+    times += 1
+  })
   for (let calls = 0; calls < 3; calls++) schedule()
   expect(times).toBe(0)
   clock.turn()

@@ -10,7 +10,8 @@ class OneTimer {
     monotonicMs: () => this.nowMs,
     arm: (delayMs, run) => {
       expect(this.#armed).toBeUndefined()
-      const armed = (this.#armed = { atMs: this.nowMs + delayMs, run })
+      const armed = { atMs: this.nowMs + delayMs, run }
+      this.#armed = armed
       return () => {
         if (this.#armed === armed) this.#armed = undefined
       }

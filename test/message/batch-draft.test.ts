@@ -107,7 +107,10 @@ describe('batch record', () => {
       let at = record.hashesStart - 4
       const found = all.map((_, n) => [
         record.tagsCodeOf(n),
-        Array.from({ length: record.hashCountOf(n) }, () => frame.readInt32BE((at += 4))),
+        Array.from({ length: record.hashCountOf(n) }, () => {
+          at += 4
+          return frame.readInt32BE(at)
+        }),
       ])
       expect(found).toEqual(
         all.map(({ UNIQ_KEY, KEYS = [], TAGS }) => [

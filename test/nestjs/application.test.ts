@@ -221,7 +221,11 @@ describe('@MessagePattern', () => {
         empty: EMPTY,
         stream: of(1, 2, 3),
         live: concat(of(0), live),
-        endless: concat(of(0), NEVER).pipe(finalize(() => (endedStreams += 1))),
+        endless: concat(of(0), NEVER).pipe(
+          finalize(() => {
+            endedStreams += 1
+          }),
+        ),
         broken: concat(
           of(1),
           throwError(() => new RpcException('broken')),

@@ -50,7 +50,11 @@ async function open(settings: Record<string, string> = {}, alpnProtocols?: strin
 /** Empty if the server closes the connection. */
 function answerOf(socket: Socket): Promise<string> {
   let text = ''
-  socket.on('data', (chunk) => (text += String(chunk))).on('error', () => undefined)
+  socket
+    .on('data', (chunk) => {
+      text += String(chunk)
+    })
+    .on('error', () => undefined)
   socket.write('hello')
   return new Promise((resolve) => socket.once('close', () => resolve(text)))
 }

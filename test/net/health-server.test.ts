@@ -28,7 +28,9 @@ test('answers health checks despite garbage and idle connections', async () => {
       let text = ''
       const socket = connect(port, host)
         .on('error', () => undefined)
-        .on('data', (chunk) => (text += String(chunk)))
+        .on('data', (chunk) => {
+          text += String(chunk)
+        })
       socket.end(request).once('close', () => resolve(text.slice(9, 12)))
     })
   for (let idle = 0; idle < 100; idle++) {

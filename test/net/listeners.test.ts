@@ -176,7 +176,10 @@ test('charges a connection for the promise callbacks that its input causes', asy
 
 const fill = ({ inbound }: Client): number => {
   let bytes = 0
-  while (!inbound.isOverworked) inbound.setPendingBytes((bytes += 2_048))
+  while (!inbound.isOverworked) {
+    bytes += 2_048
+    inbound.setPendingBytes(bytes)
+  }
   return bytes
 }
 

@@ -103,7 +103,13 @@ test.each([0.5, 2])('an unauthenticated reader is served while 100 newer ones ke
   const clock = new ManualClock()
   const scheduler = new ReadScheduler(clock, true)
   let isServed = false
-  scheduler.enqueue({ owner: '10.0.0.7', stillQueued() {}, wake: () => void (isServed = true) })
+  scheduler.enqueue({
+    owner: '10.0.0.7',
+    stillQueued() {},
+    wake: () => {
+      isServed = true
+    },
+  })
   for (let at = 0; at < 100; at++) {
     const reader: Reader = {
       owner: '10.0.0.7',
@@ -132,7 +138,13 @@ test('overdue readers that each take a whole slice leave time for a new one', ()
   }
   clock.advance(2_000)
   let isServed = false
-  scheduler.enqueue({ owner: '10.0.0.7', stillQueued() {}, wake: () => void (isServed = true) })
+  scheduler.enqueue({
+    owner: '10.0.0.7',
+    stillQueued() {},
+    wake: () => {
+      isServed = true
+    },
+  })
   clock.advance(30)
   expect(isServed).toBe(true)
 })

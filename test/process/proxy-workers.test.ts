@@ -21,7 +21,13 @@ function primary() {
   const fork: ForkWorker = (say, exit) => {
     const worker: FakeWorker = { received: [], say, exit, isKilled: false }
     forked.push(worker)
-    return { pid: 1, send: (message) => void worker.received.push(message), kill: () => void (worker.isKilled = true) }
+    return {
+      pid: 1,
+      send: (message) => void worker.received.push(message),
+      kill: () => {
+        worker.isKilled = true
+      },
+    }
   }
   const properties = propertiesOf({ namesrvAddr: '127.0.0.1:1' }, 'test')
   const deps = { count: 2, properties, verbose: false, fork, clock, log: silentLog }

@@ -61,7 +61,10 @@ describe('quorums', () => {
 /** Non-decreasing terms, one per entry. */
 const terms = fc.array(fc.nat(3), { maxLength: 30 }).map((steps) => {
   let term = 1
-  return steps.map((step) => (term += step === 3 ? 1 : 0))
+  return steps.map((step) => {
+    if (step === 3) term += 1
+    return term
+  })
 })
 
 describe('LogRuns behaves like an array of terms', () => {

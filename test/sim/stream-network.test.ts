@@ -24,7 +24,9 @@ test.each(Array.from({ length: 30 }, (_, i) => i))(
       host: 'b',
       port: 1,
       accept(socket) {
-        socket.on('data', (chunk: Buffer) => (received += chunk.toString()))
+        socket.on('data', (chunk: Buffer) => {
+          received += chunk.toString()
+        })
       },
       failed(error) {
         throw error

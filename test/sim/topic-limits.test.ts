@@ -95,7 +95,11 @@ test('a size limit holds although a message grows on its way to the topic', asyn
   const topic = 'long'.padEnd(120, 'g')
   await limit(topic, { maxBytes: 5_000, bytesPolicy: 'reject' })
   const halves: RemotingCommand[] = []
-  for (let sent; (sent = await send(topic, 'x', { ...HALF, TIMER_DELAY_SEC: '1' })).code === 0; ) halves.push(sent)
+  for (;;) {
+    const sent = await send(topic, 'x', { ...HALF, TIMER_DELAY_SEC: '1' })
+    if (sent.code !== 0) break
+    halves.push(sent)
+  }
   for (const half of halves) await end(half, 8)
   await wait(2_000)
   const { bytes, messages } = present(await storage(topic), 'the topic')

@@ -21,7 +21,9 @@ export function fakePrograms(
   }
   const path = process.env['PATH']
   process.env['PATH'] = `${dir}${delimiter}${path}`
-  onTestFinished(() => void (process.env['PATH'] = path))
+  onTestFinished(() => {
+    process.env['PATH'] = path
+  })
   return { dir, calls: () => (existsSync(log) ? readFileSync(log, 'utf8').trimEnd().split('\n') : []) }
 }
 

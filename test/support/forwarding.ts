@@ -61,7 +61,9 @@ export function forwardingNode({
     timeoutMs: FORWARD_TIMEOUT_MS,
     limits,
     peers: {
-      handle: (_method, handler) => void (receive = handler),
+      handle: (_method, handler) => {
+        receive = handler
+      },
       request(peer, { payload = [] }, done) {
         const call = { peer, ...decodeCall(Buffer.concat(payload), find) }
         forwarded.push(call)

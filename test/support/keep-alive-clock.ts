@@ -15,7 +15,11 @@ export class KeepAliveClock {
     },
     keepAlive: () => {
       this.holds += 1
-      return { cancel: () => void (this.holds -= 1) }
+      return {
+        cancel: () => {
+          this.holds -= 1
+        },
+      }
     },
   }
 }

@@ -60,7 +60,11 @@ async function run(
   let usageError = ''
   for (const register of commands) register(program, at.io)
   const quiet = (command: Command): void => {
-    command.exitOverride().configureOutput({ writeErr: (text) => (usageError += text) })
+    command.exitOverride().configureOutput({
+      writeErr: (text) => {
+        usageError += text
+      },
+    })
     command.commands.forEach(quiet)
   }
   quiet(program)

@@ -62,10 +62,10 @@ export const compaction: Workload = {
       }
       for (let queueId = 0; queueId < QUEUES; queueId++) {
         const queue = { topic, brokerName: driver.brokerName, queueId }
-        for (
-          let page: ReceivedMessage[], from = 0;
-          (page = await pullStored(connection, address, queue, from, 32)).length > 0;
-        ) {
+        let from = 0
+        for (;;) {
+          const page = await pullStored(connection, address, queue, from, 32)
+          if (page.length === 0) break
           all.push(...page)
           from = (page.at(-1)?.queueOffset ?? 0) + 1
         }

@@ -150,7 +150,9 @@ export const limits: Workload = {
           )
         }
         for (const topic of [BOUNDED, TRIMMED, UNLIMITED]) {
-          for (let attempt = 0, problem; (problem = await driver.retry(() => unsettled(topic))); attempt++) {
+          for (let attempt = 0; ; attempt++) {
+            const problem = await driver.retry(() => unsettled(topic))
+            if (!problem) break
             if (attempt === SETTLE_ATTEMPTS) throw problem
             await driver.sleep(200)
           }

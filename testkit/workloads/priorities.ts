@@ -93,7 +93,9 @@ class PriorityChecker {
   beginSend(id: string, priority: number): () => void {
     const send = { priority, acknowledgedAt: Infinity }
     this.#sends.set(id, send)
-    return () => void (send.acknowledgedAt = ++this.#now)
+    return () => {
+      send.acknowledgedAt = ++this.#now
+    }
   }
 
   /** Returns the function that checks each message of its response. */

@@ -125,7 +125,8 @@ export class RecoveryLoad {
     await producer.start()
     const transactions = await this.#startClients()
     this.#isSending = true
-    this.#lastMs.sendsMs = this.#lastMs.deliveriesMs = driver.nowMs()
+    this.#lastMs.sendsMs = driver.nowMs()
+    this.#lastMs.deliveriesMs = this.#lastMs.sendsMs
     let offsets: Offsets | undefined
     this.#senders = [
       () => this.#send({}, (body) => producer.send({ topic, body })),

@@ -26,7 +26,11 @@ test('reports a topic as missing if no reachable name server has it', async () =
 test('keeps the process alive only while retrying a request', async () => {
   const awake = new KeepAliveClock()
   let nowMs = 0
-  const clock: Clock = { ...awake.clock, monotonicMs: () => (nowMs += 100) }
+  const monotonicMs = (): number => {
+    nowMs += 100
+    return nowMs
+  }
+  const clock: Clock = { ...awake.clock, monotonicMs }
   const admin = opened(new Admin({ namesrv: '127.0.0.1:1', clock }))
   expect(await admin.members('broker-a').catch(errorCode)).toBe('CLIENT_NO_NAMESRV')
   expect(Math.min(...awake.holdsAtWaits)).toBe(1)

@@ -85,7 +85,9 @@ test('warns once when a queue persistently fails to start', async () => {
     commitRevoked: () => Promise.resolve(),
     locks: undefined,
     newFeed: () => Promise.reject(new Error('the offsets cannot be read')),
-    rebalanceLater: () => (failed += 1),
+    rebalanceLater: () => {
+      failed += 1
+    },
   })
   for (let round = 1; round <= 10; round++) {
     await held.assign('T', { queues: [queue], isShared: false })

@@ -192,7 +192,15 @@ async function committingConsumer(fault?: Fault) {
     const before = commits()
     await until('more commits', () => commits() > before + times)
   }
-  return { fake, log, consumer, moreCommits, advanceClock: (ms: number) => (clockOffsetMs += ms) }
+  return {
+    fake,
+    log,
+    consumer,
+    moreCommits,
+    advanceClock: (ms: number) => {
+      clockOffsetMs += ms
+    },
+  }
 }
 
 const rejectCommits: Fault = ({ code }) => (isCommit(code) ? { code: 1, remark: 'no' } : undefined)

@@ -46,7 +46,12 @@ test('close logs the number of unfinished handlers', async () => {
   const log = new RecordedLog()
   const consumer = new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first', closeTimeoutMs: 30, log })
   let started = 0
-  await consumer.subscribe('T').run(() => new Promise(() => (started += 1)))
+  await consumer.subscribe('T').run(
+    () =>
+      new Promise(() => {
+        started += 1
+      }),
+  )
   await until('both messages', () => started === 2)
   await consumer.close()
   const message = 'handlers did not finish within closeTimeoutMs; their messages will be redelivered'
@@ -84,10 +89,11 @@ test.each([
   let handled = 0
   let inFirstTurn = 0
   await consumer.subscribe('T').run(() => {
-    if (handled++ === 0)
+    if (handled++ === 0) {
       setImmediate(() => {
         inFirstTurn = handled
       })
+    }
     nowMs += handlerMs
     return Promise.resolve()
   })

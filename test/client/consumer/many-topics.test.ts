@@ -16,7 +16,9 @@ test('a leader change restarts each pull once, not once per topic', async () => 
     consumer.subscribe(topic)
   }
   let handled = 0
-  await consumer.run(() => void (handled += 1))
+  await consumer.run(() => {
+    handled += 1
+  })
   await until('queues are assigned', () => consumer.assigned.length === TOPICS.length + 1)
   const ends = vi.spyOn(AbortController.prototype, 'abort')
   await fake.kill(first)

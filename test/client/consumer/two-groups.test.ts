@@ -63,7 +63,9 @@ test('close commits to a healthy broker group while the other is unresponsive', 
   const options = { namesrv, group: 'G', from: 'first', requestTimeoutMs: 10_000, closeTimeoutMs: 100 } as const
   const consumer = opened(new PushConsumer(options))
   let handled = 0
-  await consumer.subscribe('T').run(() => void (handled += 1))
+  await consumer.subscribe('T').run(() => {
+    handled += 1
+  })
   await until('both messages', () => handled === 2)
   second.fault = ({ code }) => (code === RequestCode.UPDATE_CONSUMER_OFFSET ? 'silence' : undefined)
   void consumer.commit().catch(() => undefined)

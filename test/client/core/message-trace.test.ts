@@ -231,7 +231,9 @@ test('signs trace messages with the consumer’s credentials', async () => {
     new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first', trace: true, ...credentials }),
   )
   let count = 0
-  await consumer.subscribe('T').run(() => (count += 1))
+  await consumer.subscribe('T').run(() => {
+    count += 1
+  })
   await until('the message is handled', () => count === 1)
   await consumer.close()
   expect(new Set(users)).toEqual(new Set(['billing']))

@@ -167,7 +167,11 @@ test('retries the parts of a busy request together, even on a slow machine', asy
   // While the response is processed, each clock read advances time by 20 ms.
   let aheadMs = 0
   let stepMs = 0
-  const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + (aheadMs += stepMs) }
+  const monotonicMs = (): number => {
+    aheadMs += stepMs
+    return systemClock.monotonicMs() + aheadMs
+  }
+  const clock = { ...systemClock, monotonicMs }
   const producer = await producerOf(fake, { random, clock, sendTimeoutMs: 60_000 })
   enableMultiQueue(fake, () => {
     stepMs = sends(fake).length === 1 ? 20 : 0

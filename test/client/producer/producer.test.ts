@@ -26,10 +26,11 @@ test('yields to the event loop while the responses to batches keep arriving', as
   let inTurn = 0
   let inTurnMax = 0
   const count = (): void => {
-    if (inTurn++ === 0)
+    if (inTurn++ === 0) {
       setImmediate(() => {
         inTurn = 0
       })
+    }
     inTurnMax = Math.max(inTurnMax, inTurn)
   }
   await Promise.all(Array.from({ length: 16_384 }, () => producer.send({ topic: 'T', body: 'x' }).then(count)))

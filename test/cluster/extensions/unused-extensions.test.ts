@@ -43,11 +43,13 @@ class MeasuringClock {
   async functionsRunBy(work: () => Promise<void>): Promise<string[]> {
     const session = new Session()
     session.connect()
-    let held = (this.#held = new Set<() => void>())
+    let held = new Set<() => void>()
+    this.#held = held
     try {
       // A first round looks up routes and connects. Meanwhile the tasks that are already running come to an end.
       await work()
-      held = this.#held = new Set(held)
+      held = new Set(held)
+      this.#held = held
       await session.post('Profiler.enable')
       await session.post('Profiler.startPreciseCoverage', { callCount: true })
       await session.post('Profiler.takePreciseCoverage')

@@ -54,7 +54,9 @@ export function raw(
   return new Promise((resolve, reject) => {
     const request = httpRequest(url, { ...options, agent: false }, (response) => {
       let text = ''
-      response.on('data', (chunk: Buffer) => (text += chunk.toString()))
+      response.on('data', (chunk: Buffer) => {
+        text += chunk.toString()
+      })
       response.on('end', () => resolve({ status: response.statusCode ?? 0, headers: response.headers, text }))
     })
     request.on('error', reject).end(body)

@@ -78,7 +78,7 @@ test('spares the messages in front of one that makes the client lose their ackno
   }
   for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
     const raw = await prefetching(queue)
-    for (let next; (next = await nextMessage(raw)).body !== 3; ) next.accept()
+    for (let next = await nextMessage(raw); next.body !== 3; next = await nextMessage(raw)) next.accept()
     raw.socket.end()
   }
   await expectOnlyDead(queue, 3, ALL.slice(4))

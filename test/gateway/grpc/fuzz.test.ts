@@ -113,7 +113,9 @@ test('every mutated request gets a status, without internal errors or harm to ot
     const headers = { ':method': 'POST', ':path': path, 'content-type': 'application/grpc', 'x-mq-client-id': 'fuzz' }
     const stream = session.request(headers).end(roll > 0.95 ? mutateBytes(random, frame) : frame)
     let status = 'none'
-    const read = (received: object): void => void (status = Reflect.get(received, 'grpc-status') ?? status)
+    const read = (received: object): void => {
+      status = Reflect.get(received, 'grpc-status') ?? status
+    }
     stream.on('error', (error) => problems.push(error))
     stream.on('response', read).on('trailers', read).resume()
     return new Promise((resolve) => stream.on('close', () => resolve(void statuses.add(status))))

@@ -34,7 +34,9 @@ test('answers a WebSocket message that holds 50,000 packets', async () => {
   const webSocket = new WebSocket(`ws://${addressesOf(cluster)[0]}`, 'mqtt').on('error', () => undefined)
   await once(webSocket, 'open')
   let receivedBytes = 0
-  webSocket.on('message', (data: Buffer) => (receivedBytes += data.length))
+  webSocket.on('message', (data: Buffer) => {
+    receivedBytes += data.length
+  })
   const pings = Buffer.alloc(100_000, encode({ cmd: 'pingreq' }))
   webSocket.send(
     Buffer.concat([

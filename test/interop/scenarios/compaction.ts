@@ -106,7 +106,10 @@ async function runAgainst(context: Context) {
   let first = await pull(0)
   await until(
     'the compaction',
-    async () => (first = await pull(0)).lines.length === 5,
+    async () => {
+      first = await pull(0)
+      return first.lines.length === 5
+    },
     () => first,
   )
   const { lines: survivors, extFields } = first

@@ -75,7 +75,9 @@ async function runChecks(cluster: UpCluster, isSecured: boolean): Promise<void> 
   const timer = setTimeout(() => void stop(app), TIMEOUT_MS)
   const results: string[] = []
   let stderr = ''
-  app.stderr?.on('data', (chunk: Buffer) => (stderr += chunk.toString()))
+  app.stderr?.on('data', (chunk: Buffer) => {
+    stderr += chunk.toString()
+  })
   linesOf(app, (line) => {
     results.push(line)
     if (line !== 'kill') return

@@ -28,7 +28,9 @@ export const programs: readonly Scenario[] = [
         assert.doesNotMatch(produced.stderr, /MQBrokerException/)
         const consumer = startJava({ classPath: jars, main: `${example}.quickstart.Consumer`, environment, home })
         let consumed = 0
-        linesOf(consumer, (line) => (consumed += line.includes('Receive New Messages') ? 1 : 0))
+        linesOf(consumer, (line) => {
+          consumed += line.includes('Receive New Messages') ? 1 : 0
+        })
         try {
           await until(
             'every acknowledged message',

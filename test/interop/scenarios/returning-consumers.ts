@@ -90,8 +90,10 @@ export const returningConsumers: readonly Scenario[] = [
         await driver.call('producer', { id: 'p', group: 'producers', namesrv })
         await driver.send('p', { topic, body: 'new', count: 16, shards: 16 })
         let progress = ''
-        const showsLag = async (): Promise<boolean> =>
-          /Diff Total: 16\b/.test((progress = await mqadmin(namesrv, 'consumerProgress', '-g', group)))
+        const showsLag = async (): Promise<boolean> => {
+          progress = await mqadmin(namesrv, 'consumerProgress', '-g', group)
+          return /Diff Total: 16\b/.test(progress)
+        }
         await until('a lag of 16', showsLag, () => progress)
         await driver.call('push', { id: 'second', topic, group, from: 'last', namesrv })
         const received = (): string[] => bodiesOf(driver.received('second'))

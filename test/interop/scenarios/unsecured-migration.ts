@@ -141,7 +141,10 @@ async function migrateThenSecure(context: Context): Promise<void> {
     const isPassed = (): Promise<boolean> =>
       hosts.run(rehearse).then(
         () => true,
-        (error: unknown) => ((refusal = String(error)), false),
+        (error: unknown) => {
+          refusal = String(error)
+          return false
+        },
       )
     await until('the dry run', isPassed, () => refusal)
     await hosts.run(`${promote}\nraftmq member transfer-leader --to-node n0`)

@@ -56,6 +56,9 @@ test('a leader waits up to twice as long for followers that have been slow', () 
 test('a follower that is paused in every turn still campaigns after it has lost its leader', () => {
   const node = followerAfter([])
   node.core.peerLost('b')
-  for (const gapMs of times(3, 300)) node.core.tick((node.nowMs += gapMs))
+  for (const gapMs of times(3, 300)) {
+    node.nowMs += gapMs
+    node.core.tick(node.nowMs)
+  }
   expect(node.core.role).toBe('preCandidate')
 })

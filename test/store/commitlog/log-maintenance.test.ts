@@ -185,11 +185,20 @@ describe('installing a snapshot', () => {
       const { to, kept } = snapshotWithin(node.log)
       let installed = false
       disk.crashAfter(at)
-      const reset = node.log.installSnapshot({ ...to, install: async () => void (installed = true) })
+      const reset = node.log.installSnapshot({
+        ...to,
+        install: async () => {
+          installed = true
+        },
+      })
       await Promise.race([reset, disk.whenDown])
       disk.crash(seededRandom(at))
       let installedAgain = false
-      const again = await openNode(disk, { installSnapshot: async () => void (installedAgain = true) })
+      const again = await openNode(disk, {
+        installSnapshot: async () => {
+          installedAgain = true
+        },
+      })
       const isNew = again.log.start.index > 0
       outcomes.add(`${isNew} ${installedAgain}`)
       expect(isNew).toBe(installed || installedAgain)
@@ -205,7 +214,13 @@ describe('installing a snapshot', () => {
       const node = await openNode(disk)
       let installed = false
       disk.crashAfter(at)
-      const reset = node.log.installSnapshot({ start, membership, install: async () => void (installed = true) })
+      const reset = node.log.installSnapshot({
+        start,
+        membership,
+        install: async () => {
+          installed = true
+        },
+      })
       let isDone = false
       await Promise.race([
         reset.then(() => {
@@ -215,7 +230,11 @@ describe('installing a snapshot', () => {
       ])
       disk.crash(seededRandom(at))
       let installedAgain = false
-      const again = await openNode(disk, { installSnapshot: async () => void (installedAgain = true) })
+      const again = await openNode(disk, {
+        installSnapshot: async () => {
+          installedAgain = true
+        },
+      })
       const { index } = again.log.start
       outcomes.add(`${index} ${installedAgain}`)
       if (index === 0) {

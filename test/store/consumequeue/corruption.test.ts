@@ -124,7 +124,9 @@ describe('disk errors', () => {
     const harness = await StoreHarness.create(1, { ...SMALL, dirtyBytes: 100 })
     let attempts = 0
     harness.disk.fail('writev', 'ENOSPC', { times: Infinity })
-    harness.disk.before = (operation) => void (attempts += operation === 'writev' ? 1 : 0)
+    harness.disk.before = (operation) => {
+      attempts += operation === 'writev' ? 1 : 0
+    }
     const sendBatch = async (): Promise<number> => {
       fill(harness, 20)
       for (let i = 0; i < 200; i++) await Promise.resolve()

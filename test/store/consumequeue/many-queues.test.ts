@@ -96,7 +96,9 @@ describe('a checkpoint', () => {
     const harness = await StoreHarness.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9, tailBytes: 0 })
     for (let n = 0; n < 5_000; n++) harness.send({ topic: 'T', queueId: n, bodyBytes: 0 })
     let syncs = 0
-    harness.disk.before = (operation) => void (syncs += operation === 'fdatasync' ? 1 : 0)
+    harness.disk.before = (operation) => {
+      syncs += operation === 'fdatasync' ? 1 : 0
+    }
     await harness.store.checkpoint()
     // 5,000 pages in three batches, then the keys and the checkpoint record.
     expect(syncs).toBeGreaterThanOrEqual(4)

@@ -30,7 +30,9 @@ function send(harness: StoreHarness, topic: string, length: number): void {
 /** Pulls the first message of each of `pages` and returns the number of disk reads. */
 async function readsFor(harness: StoreHarness, pages: readonly number[]): Promise<number> {
   let reads = 0
-  harness.disk.before = (operation) => void (reads += operation === 'pread' ? 1 : 0)
+  harness.disk.before = (operation) => {
+    reads += operation === 'pread' ? 1 : 0
+  }
   for (const page of pages) {
     const queueOffset = page * UNITS_PER_PAGE
     const { slices } = await harness.store.pull({ topic: 'a', queueId: 0, queueOffset, maxCount: 1, maxBytes: 1 })

@@ -184,7 +184,8 @@ export class StoreHarness {
 
   /** Appends one entry with a batch record for each list. The model expects the records of ordinary sends. */
   sendBatches(...batches: readonly (readonly MessageSpec[])[]): void {
-    const timestampMs = (this.log.timestampMs += this.random.integer(0, 3))
+    this.log.timestampMs += this.random.integer(0, 3)
+    const { timestampMs } = this.log
     const queueOffsets = batches.flat().map(({ topic, queueId }) => this.modelQueue(topic, queueId).next++)
     const compression = this.batchCompression
     const drafts = batches.map((batch) =>
@@ -244,9 +245,15 @@ export class StoreHarness {
 
   modelQueue(topic: string, queueId: number): ModelQueue {
     let queues = this.model.get(topic)
-    if (queues === undefined) this.model.set(topic, (queues = new Map()))
+    if (queues === undefined) {
+      queues = new Map()
+      this.model.set(topic, queues)
+    }
     let queue = queues.get(queueId)
-    if (queue === undefined) queues.set(queueId, (queue = { min: 0, next: 0, messages: [] }))
+    if (queue === undefined) {
+      queue = { min: 0, next: 0, messages: [] }
+      queues.set(queueId, queue)
+    }
     return queue
   }
 

@@ -48,7 +48,10 @@ describe('the key index', () => {
     let index = await open(disk)
     const wanted: number[] = []
     let offset = 0
-    const add = (key: string, timestampMs: number): void => index.add(javaHashCode(key), (offset += 100), timestampMs)
+    const add = (key: string, timestampMs: number): void => {
+      offset += 100
+      index.add(javaHashCode(key), offset, timestampMs)
+    }
     for (let i = 0; i < 3.5 * BLOCK_ENTRIES; i++) {
       add(i % 20_000 === 7 ? 'wanted' : `key${i}`, i)
       if (i % 20_000 === 7) wanted.unshift(offset)

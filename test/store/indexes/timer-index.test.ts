@@ -191,8 +191,11 @@ describe('the timer index', () => {
     for (let at = 0; at < 500; at++) index.add(sameDueTimer(at))
     await index.capture(1)()
     let removed = 0
-    for (let batch; (batch = await index[method](1e9, 10)).length > 0; removed += batch.length) {
+    for (;;) {
+      const batch = await index[method](1e9, 10)
+      if (batch.length === 0) break
       for (const timer of batch) index.remove(timer)
+      removed += batch.length
     }
     expect(removed).toBe(500)
     expect(rows).toBeLessThan(1_100)

@@ -74,7 +74,10 @@ function scriptOf(seed: number, length: number, disk: () => FaultyFileSystem, mo
   const total = weights.reduce((sum, weight) => sum + weight, 0)
   for (let i = 0; i < length; i++) {
     let at = random.next() * total
-    const kind = weights.findIndex((weight) => (at -= weight) < 0)
+    const kind = weights.findIndex((weight) => {
+      at -= weight
+      return at < 0
+    })
     const make = kinds[kind]
     if (make !== undefined) steps.push(make(random))
   }

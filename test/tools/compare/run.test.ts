@@ -49,7 +49,10 @@ function fakeGroups(
         broker: 'broker-a',
         topic: 'compare',
         signal,
-        bytesWritten: () => Promise.resolve({ bytes: (bytes += 1_000), from: 'system' }),
+        bytesWritten: () => {
+          bytes += 1_000
+          return Promise.resolve({ bytes, from: 'system' })
+        },
         async runRounds(fault, { monitor }) {
           const flow = monitor.watch('broker-a')
           await until('sends are acknowledged', () => flow.acknowledged > 20)

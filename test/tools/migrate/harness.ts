@@ -124,7 +124,8 @@ export class Node {
     await this.broker?.close()
     const configuration = nodeConfiguration(this.settings)
     const parts = { log: silentLog, clock: clockAt(nowMs), random: systemRandom, pid: process.pid }
-    const broker = (this.broker = opened(await startBroker(configuration, parts)))
+    const broker = opened(await startBroker(configuration, parts))
+    this.broker = broker
     await until('a ready node', () => broker.status.isReady)
   }
 

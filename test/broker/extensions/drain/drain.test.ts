@@ -173,7 +173,8 @@ describe('the handle of a moved message', () => {
     const { fields } = await sendTo(a, 0, 'stays', IN_A_MINUTE)
     setState('a', 'draining')
     await wait(a, 1_500)
-    b.link = c.link = 'down'
+    b.link = 'down'
+    c.link = 'down'
     expect(await recall(a, fields['recallHandle'])).toBe(1)
   })
 })

@@ -31,7 +31,9 @@ async function setUp() {
 
   /** The body of each message is its queueOffset. */
   async function send(count: number, propertiesOf: (offset: number) => string = () => ''): Promise<void> {
-    const messages = numbers(count, (sent += count) - count).map((at) => ({
+    const first = sent
+    sent += count
+    const messages = numbers(count, first).map((at) => ({
       flag: 0,
       body: Buffer.from(`${at}`),
       properties: propertiesOf(at),

@@ -17,7 +17,9 @@ export function recordOf(fields: Partial<MqttMessage> & { readonly topic: string
 
 export function pagesOf(retained: RetainedMessages, filter: string) {
   const pages = [retained.find(filter, 0, Infinity)]
-  for (let next; (next = pages.at(-1)?.next) !== undefined; ) pages.push(retained.find(filter, next, Infinity))
+  for (let next = pages.at(-1)?.next; next !== undefined; next = pages.at(-1)?.next) {
+    pages.push(retained.find(filter, next, Infinity))
+  }
   return pages
 }
 

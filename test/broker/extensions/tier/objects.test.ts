@@ -74,7 +74,8 @@ function group(store: MemoryStore, from?: { manifest: ManifestTable; tieredTopic
         properties,
       }
       const record = Buffer.alloc(recordLength(draft))
-      writeRecord(draft, record, 0, { queueOffset, offset: (offset += record.length), storeTimestampMs: time.nowMs })
+      offset += record.length
+      writeRecord(draft, record, 0, { queueOffset, offset, storeTimestampMs: time.nowMs })
       builder.add(series(queueId), record, 0)
     }
     return session.writePack(builder)

@@ -146,9 +146,9 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
         },
         moveLogStart(offset) {
           state.duringMove()
-          return state.failure === undefined
-            ? Promise.resolve(void (state.store = offset))
-            : Promise.reject(state.failure)
+          if (state.failure !== undefined) return Promise.reject(state.failure)
+          state.store = offset
+          return Promise.resolve()
         },
       },
       directory: { space: () => Promise.resolve(disks) },
@@ -156,11 +156,15 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
         get isReleased() {
           return state.reserve === 'released'
         },
-        grow: () =>
-          state.reserveFailure === undefined
-            ? Promise.resolve(void (state.reserve = 'reserved'))
-            : Promise.reject(state.reserveFailure),
-        release: () => Promise.resolve((state.reserve = 'released') === 'released'),
+        grow: () => {
+          if (state.reserveFailure !== undefined) return Promise.reject(state.reserveFailure)
+          state.reserve = 'reserved'
+          return Promise.resolve()
+        },
+        release: () => {
+          state.reserve = 'released'
+          return Promise.resolve(true)
+        },
         releaseHalf: () => Promise.resolve(false),
         whileReclaiming: (work) => work(),
       },

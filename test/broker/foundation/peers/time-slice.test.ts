@@ -22,10 +22,11 @@ test("a connection that carries clients' work lets timers run between its expens
   const frame = (): void => {
     nowMs += 20
     frames++
-    if (inTurn++ === 0)
+    if (inTurn++ === 0) {
       systemClock.after(0, () => {
         inTurn = 0
       })
+    }
     longestTurn = Math.max(longestTurn, inTurn)
   }
   const listener = await network.listen('127.0.0.1', 0, (socket) => {

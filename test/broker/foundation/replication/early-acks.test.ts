@@ -119,7 +119,8 @@ class Fixture {
   truncateAfter(lastIndex: number): void {
     this.leadership.isReady = false
     this.proposals.roleChanged()
-    this.lastIndex = this.stable = lastIndex
+    this.lastIndex = lastIndex
+    this.stable = lastIndex
     this.loseLeadership()
   }
 

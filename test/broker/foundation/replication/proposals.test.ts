@@ -71,7 +71,8 @@ describe('LocalProposals', () => {
     log.entries.length = 1
     proposals.applied({ index: 1, term: 3 }, undefined)
     leadership.isReady = true
-    leadership.term = log.term = 5
+    leadership.term = 5
+    log.term = 5
     proposals.roleChanged()
     expect(outcomes).toEqual(['stored 0', 'BROKER_OUTCOME_UNKNOWN', 'BROKER_OUTCOME_UNKNOWN'])
     send('d')
@@ -97,7 +98,8 @@ describe('LocalProposals', () => {
     leadership.isReady = false
     proposals.roleChanged()
     log.entries.length = 1
-    leadership.term = log.term = 6
+    leadership.term = 6
+    log.term = 6
     leadership.isReady = true
     proposals.roleChanged()
     clock.advance(400)

@@ -87,7 +87,8 @@ async function fixture(
     for (let next = 0; ; ) {
       const { messages, nextOffset, maxOffset } = await pullAt(address, next)
       all.push(...messages.map(shown))
-      if ((next = nextOffset) >= maxOffset) return all
+      next = nextOffset
+      if (next >= maxOffset) return all
     }
   }
   /** Sends `key=body` pairs in order. A key alone deletes it. */

@@ -160,7 +160,8 @@ test('keeps MQTT.js clients connected, and QoS 2 exactly once, while leaders die
     let pages = 0
     hooks.onState = (state) => {
       if (state !== step || killed !== undefined || (step === 'sealed page' && ++pages < (to === B ? 20 : 4))) return
-      cluster.kill((killed = present(cluster.leader(victim), 'a leader')))
+      killed = present(cluster.leader(victim), 'a leader')
+      cluster.kill(killed)
     }
     await cli('place', 'mqtt', '--to-broker', to, '--no-wait')
     await expect.poll(() => stateAt(from, 'mqtt').catch(String), POLL).toBe('vacant')

@@ -49,7 +49,9 @@ test('a producer refreshes its route as soon as its sends are forwarded', async 
   await producer.send({ topic: 'demo', body: 'before' })
   const to = cluster.nodes.find(({ id }) => id !== old.id)?.id ?? ''
   let events = ''
-  const onRoute = (event: unknown): void => void (events += JSON.stringify(event))
+  const onRoute = (event: unknown): void => {
+    events += JSON.stringify(event)
+  }
   channels.route.subscribe(onRoute)
   onTestFinished(() => channels.route.unsubscribe(onRoute))
   await withRemoting((client) =>

@@ -45,10 +45,14 @@ async function start(clock: Clock = systemClock): Promise<RunningBroker> {
     haListenPort: String(haPort),
     storePathRootDir: dir,
   }
-  const started = (running = await startBroker(
-    nodeConfiguration(properties, { ...thisMachine(), namesrvAddr: undefined }),
-    { log: silentLog, clock, random: systemRandom, pid: process.pid, fileSystem: disk },
-  ))
+  const started = await startBroker(nodeConfiguration(properties, { ...thisMachine(), namesrvAddr: undefined }), {
+    log: silentLog,
+    clock,
+    random: systemRandom,
+    pid: process.pid,
+    fileSystem: disk,
+  })
+  running = started
   await until('the broker is the leader', () => started.status.isReady)
   return started
 }
