@@ -12,7 +12,9 @@ const project = (name, test) => ({
   test: { name, include: files.filter((path) => projectOf(path) === name), exclude: withoutCoverage, ...test },
 })
 /** Their tests start clusters or child processes, run simulations, or need seconds of CPU time. */
-const integration = [...new Set(files.map(projectOf))].filter((name) => !['unit', 'timing', 'first-steps'].includes(name))
+const integration = [...new Set(files.map(projectOf))].filter(
+  (name) => !['unit', 'timing', 'first-steps'].includes(name),
+)
 /** A stall of the test process counts as at most `maxStallMs` towards the timeouts in that process. */
 const hideStalls = (maxStallMs) => ({
   setupFiles: ['test/stall-free-clock.setup.ts'],

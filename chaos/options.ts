@@ -36,7 +36,10 @@ export interface Options {
 
 type Flags = Pick<Options, 'rounds' | 'workload' | 'acks' | 'out'> &
   Partial<
-    Pick<Options, 'long' | 'list' | 'minutes' | 'features' | 'untimed' | 'seed' | 'keep' | 'record' | 'diskHook' | 'sealed'>
+    Pick<
+      Options,
+      'long' | 'list' | 'minutes' | 'features' | 'untimed' | 'seed' | 'keep' | 'record' | 'diskHook' | 'sealed'
+    >
   > &
   Mode & { scenario?: string[]; family?: string[]; smoke?: true; rate: number }
 

@@ -12,7 +12,9 @@ const EXE = process.platform === 'win32' ? '.exe' : ''
 const inModules = (...names) => join(root, 'node_modules', ...names)
 const firstExisting = (...paths) => paths.find((path) => path !== undefined && existsSync(path))
 const onPath = (...names) =>
-  firstExisting(...names.flatMap((name) => (process.env.PATH ?? '').split(delimiter).map((one) => join(one, name + EXE))))
+  firstExisting(
+    ...names.flatMap((name) => (process.env.PATH ?? '').split(delimiter).map((one) => join(one, name + EXE))),
+  )
 const hasPackages = (...packages) => spawnSync('dpkg', ['-s', ...packages], { stdio: 'ignore' }).status === 0
 
 const apt = (...packages) => ({

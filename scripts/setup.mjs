@@ -118,10 +118,10 @@ const runNpm = (...args) => run(npm(), [...args, '--loglevel=error'], { env: { R
 async function withProgress(label, work) {
   console.error(label)
   let elapsedMs = 0
-  const timer = setInterval(
-    () => console.error(`${label}: ${(elapsedMs += PROGRESS_PERIOD_MS) / 1000} s`),
-    PROGRESS_PERIOD_MS,
-  )
+  const timer = setInterval(() => {
+    elapsedMs += PROGRESS_PERIOD_MS
+    console.error(`${label}: ${elapsedMs / 1000} s`)
+  }, PROGRESS_PERIOD_MS)
   try {
     await work()
   } catch (error) {

@@ -93,7 +93,13 @@ export const SUITES = {
   cli: {
     steps: { tools: 'npm run tools -- toxiproxy', tests: 'npm test -- --project=cli' },
     tests: under('test', 'cli/', 'tools/', 'bench/', 'chaos/'),
-    covers: [...SERVER, ...under('src', 'cli/', 'tools/', 'client/admin/', 'broker/management/'), 'bench/', 'bin/', 'conf/'],
+    covers: [
+      ...SERVER,
+      ...under('src', 'cli/', 'tools/', 'client/admin/', 'broker/management/'),
+      'bench/',
+      'bin/',
+      'conf/',
+    ],
   },
   docs: {
     steps: { tests: 'npm test -- --project=docs', site: 'npm run docs' },
@@ -153,7 +159,11 @@ export const SUITES = {
       cost: 'npm run chaos -- cost --brief --seed 1 --seconds 45 --turn-ms 400',
       abuse: 'npm run chaos -- abuse --brief --seed 1',
     },
-    covers: [...under('chaos', 'abuse/', 'cost/', 'fuzz/'), ...PROTOCOLS, ...under('src', 'broker/', 'filter/', 'http-api/')],
+    covers: [
+      ...under('chaos', 'abuse/', 'cost/', 'fuzz/'),
+      ...PROTOCOLS,
+      ...under('src', 'broker/', 'filter/', 'http-api/'),
+    ],
   },
   'interop-1': interop(1),
   'interop-2': interop(2),

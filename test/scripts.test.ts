@@ -140,9 +140,12 @@ describe('a change', () => {
     expect(affected).not.toContain('seeds')
   })
 
-  test.each(['package-lock.json', 'test/support/stall-free-clock.ts', 'new/file'])('of %s affects every suite', (path) => {
-    expect(['gate', ...affectedBy(path)]).toEqual(Object.keys(suites))
-  })
+  test.each(['package-lock.json', 'test/support/stall-free-clock.ts', 'new/file'])(
+    'of %s affects every suite',
+    (path) => {
+      expect(['gate', ...affectedBy(path)]).toEqual(Object.keys(suites))
+    },
+  )
 })
 
 describe('.ci/run', () => {
@@ -214,7 +217,9 @@ test.skipIf(process.platform === 'win32')('a step timeout also kills the process
 test('the license check allows only expressions that permissive licenses satisfy', () => {
   const allowed = ['MIT', '(MIT OR GPL-2.0-only)', 'MIT AND (ISC OR GPL-2.0-only)']
   const refused = ['', 'GPL-3.0-only', 'MIT AND LGPL-2.1-only', '(MIT OR ISC) AND SSPL-1.0', 'SEE LICENSE IN LICENSE']
-  expect(evaluate('licenses', `${JSON.stringify([...allowed, ...refused])}.filter((one) => script.isAllowed(one))`)).toEqual(allowed)
+  expect(
+    evaluate('licenses', `${JSON.stringify([...allowed, ...refused])}.filter((one) => script.isAllowed(one))`),
+  ).toEqual(allowed)
 })
 
 interface Judgement {
@@ -227,7 +232,11 @@ const judge = (code: number, lines: readonly string[], excluded: readonly string
 const failuresIn = (lines: readonly string[]): readonly string[] => judge(1, lines).failures
 
 test('a skipped test fails its step, unless its file or scenario is excluded by name', () => {
-  const output = ['skipped: test/a.test.ts: needs S3', 'skipped: full-tmpfs: needs root', '7 passed, 0 failed, 2 skipped']
+  const output = [
+    'skipped: test/a.test.ts: needs S3',
+    'skipped: full-tmpfs: needs root',
+    '7 passed, 0 failed, 2 skipped',
+  ]
   expect(judge(0, output, ['full-tmpfs', 'test/a'])).toMatchObject({
     tests: { passed: 7, failed: 1, skipped: 1 },
     failures: ['did not run: test/a.test.ts: needs S3'],

@@ -48,7 +48,8 @@ export async function laneMain(run: (dir: string, planJson: string) => Promise<u
   // The parent holds standard input open, so this process does not outlive it.
   process.stdin.resume().on('end', () => process.exit(1))
   try {
-    if (process.pid !== 1) throw new Error('a lane changes mounts and networks; start it with npm run chaos -- failover')
+    if (process.pid !== 1)
+      throw new Error('a lane changes mounts and networks; start it with npm run chaos -- failover')
     const [dir = '', planJson = ''] = process.argv.slice(2)
     process.stdout.write(JSON.stringify(await run(dir, planJson)), () => process.exit(0))
   } catch (error) {

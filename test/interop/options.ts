@@ -26,7 +26,11 @@ export interface ServeOptions {
 
 export type Options = RunOptions | ServeOptions | { readonly verb: 'record' | 'record-stores' } | 'help'
 
-type RunFlags = Pick<RunOptions, 'target' | 'shard' | 'lanes' | 'repeat'> & { only?: string[]; quick?: true; fill: number }
+type RunFlags = Pick<RunOptions, 'target' | 'shard' | 'lanes' | 'repeat'> & {
+  only?: string[]
+  quick?: true
+  fill: number
+}
 
 function command(names: readonly string[], onParsed: (options: Options) => void): Command {
   const count = argument(integer(1, 1_000))

@@ -280,13 +280,14 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
     })
 
     // Mosquitto takes several seconds to notice.
-    if (isOurs) test('answers pings, and closes a silent connection', async ({ expect }) => {
-      await (await clients.connect()).send({ cmd: 'pingreq' }).next('pingresp')
-      const watcher = await subscriber('silent')
-      const client = await clients.connect({ keepalive: 1, will: willOf('silent') })
-      expect((await client.next('disconnect')).reasonCode).toBe(0x8d)
-      await watcher.receive()
-    })
+    if (isOurs)
+      test('answers pings, and closes a silent connection', async ({ expect }) => {
+        await (await clients.connect()).send({ cmd: 'pingreq' }).next('pingresp')
+        const watcher = await subscriber('silent')
+        const client = await clients.connect({ keepalive: 1, will: willOf('silent') })
+        expect((await client.next('disconnect')).reasonCode).toBe(0x8d)
+        await watcher.receive()
+      })
 
     test('respects the Receive Maximum and Maximum Packet Size of the client', async ({ expect }) => {
       const client = await clients.connect({ properties: { receiveMaximum: 2, maximumPacketSize: 100 } })
