@@ -35,6 +35,11 @@ export const GATE = {
     'test/store/recovery/corrupt-tail.',
     'test/gateway/contract/',
     'test/cluster/foundation/replication/replication.',
+    // One test of each extension.
+    ...under('test/cluster/extensions', 'carry/carry.', 'compaction/compaction.', 'drain/drain.', 'lite/lite-groups.'),
+    ...under('test/cluster/extensions', 'logical-queues/logical-queues.', 'mirror/mirror.', 'state-moves/placement.'),
+    ...under('test/cluster/extensions', 'static-topics/static-topics.', 'topic-limits/topic-limits.'),
+    ...under('test', 'gateway/amqp/messaging.', 'gateway/mqtt/cluster.', 'sim/tier.'),
   ],
 }
 
