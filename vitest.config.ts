@@ -32,11 +32,6 @@ const project = (name: string, test: NonNullable<UserWorkspaceConfig['test']>) =
   extends: true as const,
   test: { name, ...test },
 })
-/** A stall of the test process counts as at most `maxStallMs` towards the timeouts in that process. */
-const hideStalls = (maxStallMs: number) => ({
-  setupFiles: ['test/stall-free-clock.setup.ts'],
-  env: { MAX_STALL_MS: String(maxStallMs) },
-})
 
 export default defineConfig({
   // The examples import the packages by name; resolve them to the sources.
@@ -48,12 +43,15 @@ export default defineConfig({
   },
   test: {
     projects: [
-      project('unit', { include: ['test/**/*.test.ts'], exclude: [...integration, ...separate], ...hideStalls(50) }),
+      project('unit', {
+        include: ['test/**/*.test.ts'],
+        exclude: [...integration, ...separate],
+        setupFiles: ['test/idle-clock.setup.ts'],
+      }),
       project('integration', {
         include: integration,
         exclude: [...separate, ...withoutCoverage],
-        // To a broker, a hidden stall looks like a jump of its wall clock, and these clusters tolerate short stalls.
-        ...hideStalls(500),
+        setupFiles: ['test/stall-free-clock.setup.ts'],
         // The longest of these needs two minutes beside the other steps of `.ci/run`.
         testTimeout: 600_000,
         // These tests spend a third of their time waiting for elections, delays and retries.

@@ -15,6 +15,10 @@ const uses = (modules, names) =>
     `MemberExpression[object.property.name='promises'][property.name=/^(${names})$/]`,
   ].join(', ')
 
+/** Selects the calls of the `methods` of `systemClock`, a pattern. */
+const systemCall = (methods) =>
+  `CallExpression[callee.object.name='systemClock'][callee.property.name=/^(${methods})$/]`
+
 const PROC_PATH = String.raw`/^\x2fproc\x2f/`
 
 /** The `lineWidth` in biome.json. The formatter does not wrap comments. */
@@ -96,7 +100,22 @@ export default {
         "CallExpression[callee.name=/^(test|describe)$/] > ObjectExpression > Property[key.name='retry']",
         'A flaky test is a bug. Fix it instead of retrying it.',
       ],
+      [
+        [
+          `:matches(Property, MethodDefinition)[key.name=/^(after|every)$/] ${systemCall('after|every')}[arguments.0.type!='Identifier']`,
+          `BinaryExpression[operator='*'] > ${systemCall('monotonicMs')}`,
+        ].join(', '),
+        'A sped-up clock races with real work. Use ManualClock, or FrozenClock with real sockets.',
+      ],
     ),
+    'no-real-time': forbid([
+      [
+        'CallExpression[callee.name=/^set(Timeout|Interval)$/]',
+        uses('timers|globalThis', 'setTimeout|setInterval|scheduler'),
+        uses('Date|performance|process|AbortSignal', 'now|hrtime|cpuUsage|uptime|timeout'),
+      ].join(', '),
+      'Real time depends on the load of the machine. Use a manual clock or systemClock, or name the file *.timing.test.ts.',
+    ]),
     'platform-module': forbid(
       [uses('process|os', 'platform'), 'Add the difference between platforms to src/lib/platform.ts.'],
       [uses('fs', 'rename|renameSync'), 'A rename can fail briefly on Windows. Use the one in src/lib/platform.ts.'],

@@ -1,9 +1,11 @@
 import { spawnSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { readOptions } from './interop/options.ts'
+import { temporaryDirectory } from './support/temporary-directory.ts'
 
 const scripts = fileURLToPath(new URL('../scripts/', import.meta.url))
 
@@ -158,4 +160,29 @@ test.each([
   const rejected = (): unknown => readOptions(args, ['a'])
   expect(rejected).toThrow(line)
   expect(rejected).not.toThrow('\n')
+})
+
+test('the linter rejects sped-up clocks and real time in tests', () => {
+  const allowed = [
+    'const a = { after: (ms, run) => systemClock.after(ms, run) }',
+    'const b = { monotonicMs: () => systemClock.monotonicMs() + aheadMs }',
+    "import { setImmediate } from 'node:timers/promises'",
+  ]
+  const rejected = [
+    'const c = { monotonicMs: () => systemClock.monotonicMs() * SPEED }',
+    'const d = { after: (ms, run) => systemClock.after(ms / SPEED, run) }',
+    'const e = { every: (ms, run) => systemClock.every(ms === 1_000 ? 10 : ms, run) }',
+    "import { setTimeout as sleep } from 'node:timers/promises'",
+    'setTimeout(run, 50)',
+    'expect(Date.now() - startMs).toBeLessThan(50)',
+    'send(message, AbortSignal.timeout(50))',
+  ]
+  const lines = [...allowed, ...rejected]
+  const cwd = temporaryDirectory()
+  const rules = { 'raftmq/tolerate-stalls': 'error', 'raftmq/no-real-time': 'error' }
+  writeFileSync(join(cwd, '.oxlintrc.json'), JSON.stringify({ jsPlugins: [`${scripts}lint-rules.mjs`], rules }))
+  writeFileSync(join(cwd, 'sample.ts'), lines.join('\n'))
+  const oxlint = [`${scripts}../node_modules/oxlint/bin/oxlint`, '--format=unix', '--quiet', 'sample.ts']
+  const { stdout } = spawnSync(process.execPath, oxlint, { cwd, encoding: 'utf8' })
+  expect(lines.filter((_line, index) => stdout.includes(`sample.ts:${index + 1}:`))).toEqual(rejected)
 })

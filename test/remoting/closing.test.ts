@@ -9,16 +9,16 @@ import { until } from '../support/until.ts'
 const host = '127.0.0.1'
 
 test('close keeps the process alive even if all clients disconnect first', async () => {
-  const tracker = new KeepAliveClock()
+  const clock = new KeepAliveClock()
   const router = new Router({ routes: [], log: silentLog })
-  const server = new RemotingServer({ host, port: 0, router, clock: tracker.clock, log: silentLog })
+  const server = new RemotingServer({ host, port: 0, router, clock, log: silentLog })
   await server.listen()
   const socket = connect({ host, port: server.port })
   await until('the client is connected', () => server.connections.size === 1)
-  tracker.holdsAtWaits.length = 0
+  clock.holdsAtWaits.length = 0
   const closed = server.close(1_000)
   socket.destroy()
-  await closed
-  expect(Math.min(...tracker.holdsAtWaits)).toBe(1)
-  expect(tracker.holds).toBe(0)
+  await clock.advanceThrough(closed)
+  expect(Math.min(...clock.holdsAtWaits)).toBe(1)
+  expect(clock.holds).toBe(0)
 })

@@ -4,6 +4,7 @@ import { connect } from 'node:net'
 import { deflateSync } from 'node:zlib'
 import { expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../src/lib/clock.ts'
+import { deferred } from '../../src/lib/deferred.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { HeartbeatData } from '../../src/remoting/bodies/client.ts'
 import { decodeCompressed, encodeCompressed, RegisterBrokerBody } from '../../src/remoting/bodies/register-broker.ts'
@@ -86,23 +87,29 @@ test('handles all pipelined requests in order and in time slices, even after the
   // Each request takes one millisecond of this clock.
   const handled: number[] = []
   const clock = { ...systemClock, monotonicMs: () => handled.length }
-  const handle = (_: unknown, { body }: { body: Buffer }): undefined => void handled.push(Number(body.toString()))
+  const numbers = Array.from({ length: 3_000 }, (_, at) => at)
+  const allHandled = deferred<void>()
+  let inTurn = 0
+  let maxPerTurn = 0
+  const endTurn = (): void => {
+    inTurn = 0
+  }
+  const handle = (_: unknown, { body }: { body: Buffer }): undefined => {
+    handled.push(Number(body.toString()))
+    if (inTurn++ === 0) setImmediate(endTurn)
+    maxPerTurn = Math.max(maxPerTurn, inTurn)
+    if (handled.length === numbers.length) allHandled.resolve()
+  }
   const router = new Router({ routes: [route({ code: 1, request: EmptyHeader, handle })], log: silentLog })
   const server = new RemotingServer({ host: '127.0.0.1', port: 0, router, clock, log: silentLog })
   await server.listen()
   onTestFinished(() => server.close())
-  const numbers = Array.from({ length: 3_000 }, (_, at) => at)
   const socket = connect(server.port, '127.0.0.1')
   await once(socket, 'connect')
   socket.end(
     Buffer.concat(numbers.map((at) => encodeFrame({ ...head, flag: Flag.ONEWAY }, { body: Buffer.from(`${at}`) }))),
   )
-  let maxPerTurn = 0
-  while (handled.length < numbers.length) {
-    const before = handled.length
-    await new Promise((resolve) => setImmediate(resolve))
-    maxPerTurn = Math.max(maxPerTurn, handled.length - before)
-  }
+  await allHandled.promise
   expect(handled).toEqual(numbers)
   expect(maxPerTurn).toBeLessThanOrEqual(100)
 })

@@ -1,21 +1,22 @@
-import { type Clock, systemClock } from '../../src/lib/clock.ts'
+import type { Timer } from '../../src/lib/clock.ts'
+import { FrozenClock } from './frozen-clock.ts'
 
-/**
- * The system clock with delays capped at 10 ms. Counts keep-alive handles, both currently and at the start of each
- * wait.
- */
-export class KeepAliveClock {
+/** Counts keep-alive handles, both currently and at the start of each wait. */
+export class KeepAliveClock extends FrozenClock {
   holds = 0
   readonly holdsAtWaits: number[] = []
-  readonly clock: Clock = {
-    ...systemClock,
-    after: (delayMs, run) => {
-      this.holdsAtWaits.push(this.holds)
-      return systemClock.after(Math.min(delayMs, 10), run)
-    },
-    keepAlive: () => {
-      this.holds += 1
-      return { cancel: () => void (this.holds -= 1) }
-    },
+
+  override after(delayMs: number, run: () => void): Timer {
+    this.holdsAtWaits.push(this.holds)
+    return super.after(delayMs, run)
+  }
+
+  override keepAlive(): Timer {
+    this.holds += 1
+    return {
+      cancel: () => {
+        this.holds -= 1
+      },
+    }
   }
 }

@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks'
 import type { Clock } from '../../src/lib/clock.ts'
 
 /**
@@ -26,6 +27,38 @@ export function stallFreeClock(real: Clock, maxGapMs: number): Pick<Clock, 'mono
         else run()
       }
       let timer = real.after(delayMs, runIfDue)
+      return { cancel: () => timer.cancel() }
+    },
+  }
+}
+
+/**
+ * Time that passes only while the process has nothing to do, as on an infinitely fast machine. The event loop is not
+ * idle while code runs or a loopback socket has input, and a long wait for the file system is left out. A
+ * timeout therefore cannot overtake such work. Other threads and child processes still race with it. A test that
+ * polls with `setImmediate` stops this clock; use `until`.
+ */
+export function idleClock(real: Clock): Pick<Clock, 'monotonicMs' | 'after' | 'every'> {
+  let lastIdleMs = 0
+  let countedMs = 0
+  function idleMs(): number {
+    const { idleTime } = performance.nodeTiming
+    if (idleTime > lastIdleMs && !process.getActiveResourcesInfo().some((kind) => kind.startsWith('FSReq'))) {
+      countedMs += idleTime - lastIdleMs
+    }
+    lastIdleMs = idleTime
+    return countedMs
+  }
+  // A process can also be stalled while it is idle.
+  const clock = stallFreeClock({ ...real, monotonicMs: idleMs }, 50)
+  return {
+    ...clock,
+    every(periodMs, run) {
+      const tick = (): void => {
+        timer = clock.after(periodMs, tick)
+        run()
+      }
+      let timer = clock.after(periodMs, tick)
       return { cancel: () => timer.cancel() }
     },
   }

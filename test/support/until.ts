@@ -13,6 +13,7 @@ export async function until<T>(
     if (systemClock.monotonicMs() > deadlineMs) throw new Error(`timed out waiting for: ${description}`)
     // The condition depends on real I/O, so a fake clock cannot be used.
     await sleep(
+      // oxlint-disable-next-line raftmq/no-real-time -- only the pause between probes is real
       { ...systemClock, after: (ms, run) => ({ cancel: clearTimeout.bind(undefined, setTimeout(run, ms)) }) },
       20,
     )

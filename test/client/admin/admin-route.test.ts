@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { Admin } from '../../../src/client/admin/admin.ts'
-import type { Clock } from '../../../src/lib/clock.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { KeepAliveClock } from '../../support/keep-alive-clock.ts'
@@ -24,11 +23,9 @@ test('reports a topic as missing if no reachable name server has it', async () =
 })
 
 test('keeps the process alive only while retrying a request', async () => {
-  const awake = new KeepAliveClock()
-  let nowMs = 0
-  const clock: Clock = { ...awake.clock, monotonicMs: () => (nowMs += 100) }
+  const clock = new KeepAliveClock()
   const admin = opened(new Admin({ namesrv: '127.0.0.1:1', clock }))
-  expect(await admin.members('broker-a').catch(errorCode)).toBe('CLIENT_NO_NAMESRV')
-  expect(Math.min(...awake.holdsAtWaits)).toBe(1)
-  expect(awake.holds).toBe(0)
+  expect(await clock.advanceThrough(admin.members('broker-a')).catch(errorCode)).toBe('CLIENT_NO_NAMESRV')
+  expect(Math.min(...clock.holdsAtWaits)).toBe(1)
+  expect(clock.holds).toBe(0)
 })

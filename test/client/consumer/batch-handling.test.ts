@@ -19,6 +19,7 @@ import { errorCode } from '../../../src/lib/errors.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
+import { FrozenClock } from '../../support/frozen-clock.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
 import { startCluster } from '../../support/cluster.ts'
@@ -124,10 +125,7 @@ describe('without order', () => {
   })
 
   test('a handler that times out fails the messages that it has not acknowledged by then', async () => {
-    const clock: typeof systemClock = {
-      ...systemClock,
-      every: (periodMs, run) => systemClock.every(periodMs === 1_000 ? 10 : periodMs, run),
-    }
+    const clock = new FrozenClock()
     const { returned, committed } = await consume(
       async (messages, { ack, signal }) => {
         for (const body of 'abc') ack(named(messages, body))
@@ -135,7 +133,8 @@ describe('without order', () => {
       },
       { clock, handlerTimeoutMs: 1 },
     )
-    await committed()
+    await clock.advanceUntil('the returns', () => returned.length >= 2)
+    await clock.advanceThrough(committed())
     expect(returned.toSorted()).toEqual(['d 0', 'e 0'])
   })
 

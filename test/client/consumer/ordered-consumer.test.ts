@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
 import { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
 import type { PushConsumerOptions } from '../../../src/client/consumer/consumer-options.ts'
-import { LOCK_RENEWAL_MS } from '../../../src/client/consumer/queue-locks.ts'
 import { systemClock, type Clock } from '../../../src/lib/clock.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
+import { FrozenClock } from '../../support/frozen-clock.ts'
 import { until } from '../../support/until.ts'
 import { opened } from '../../support/open.ts'
 
@@ -18,12 +18,6 @@ async function clusterWith(...bodies: string[]): Promise<FakeCluster> {
   return fake
 }
 
-/** Renews locks every 30 ms. */
-const fastRenewalClock: Clock = {
-  ...systemClock,
-  every: (periodMs, run) => systemClock.every(periodMs === LOCK_RENEWAL_MS ? 30 : periodMs, run),
-}
-
 function orderedConsumer(fake: FakeCluster, options: Partial<PushConsumerOptions> = {}): PushConsumer {
   const consumer = new PushConsumer({
     namesrv: fake.namesrv,
@@ -33,7 +27,6 @@ function orderedConsumer(fake: FakeCluster, options: Partial<PushConsumerOptions
     retryPauseMs: 10,
     rebalanceIntervalMs: 60_000,
     closeTimeoutMs: 100,
-    clock: fastRenewalClock,
     ...options,
   })
   opened(consumer)
@@ -275,33 +268,35 @@ describe('queue locks', () => {
     const fake = await clusterWith('a')
     fake.locks.clientOf.set('G T 0', 'other-member')
     const handled: string[] = []
-    const consumer = orderedConsumer(fake)
+    const clock = new FrozenClock()
+    const consumer = orderedConsumer(fake, { clock })
     await consumer.run((message) => handled.push(message.body.toString()))
-    await until('the retry topic is assigned', () => consumer.assigned.length === 1)
+    await clock.advanceUntil('the retry topic is assigned', () => consumer.assigned.length === 1)
     expect(handled).toEqual([])
     fake.locks.clientOf.delete('G T 0')
-    await until('the message', () => handled.length === 1)
+    await clock.advanceUntil('the message', () => handled.length === 1)
   })
 
   test('losing the lock aborts the handler, skips the commit and resumes at the other member’s offset', async () => {
     const fake = await clusterWith('a', 'b', 'c')
     const handled: string[] = []
     const reasons: unknown[] = []
-    const consumer = orderedConsumer(fake, { commitIntervalMs: 60_000 })
+    const clock = new FrozenClock()
+    const consumer = orderedConsumer(fake, { clock, commitIntervalMs: 600_000 })
     await consumer.run(async (message, { signal }) => {
       handled.push(message.body.toString())
       if (message.body.toString() !== 'b') return
       await new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }))
       reasons.push(signal.reason)
     })
-    await until('the second message', () => handled.length === 2)
+    await clock.advanceUntil('the second message', () => handled.length === 2)
     fake.locks.clientOf.set('G T 0', 'other-member')
-    await until('the handler is aborted', () => reasons.length === 1)
+    await clock.advanceUntil('the handler is aborted', () => reasons.length === 1)
     expect(reasons).toMatchObject([{ code: 'CLIENT_QUEUE_LOST' }])
     expect(fake.committed('G', 'T', 0)).toBeUndefined()
     fake.offsets.set('G T 0', 2)
     fake.locks.clientOf.delete('G T 0')
-    await until('the remaining message', () => handled.length === 3)
+    await clock.advanceUntil('the remaining message', () => handled.length === 3)
     expect(handled).toEqual(['a', 'b', 'c'])
   })
 
@@ -320,16 +315,20 @@ describe('queue locks', () => {
       handled.push(message.body.toString())
       running.set(queueId, 0)
     }
-    const first = orderedConsumer(fake)
+    const clock = new FrozenClock()
+    const first = orderedConsumer(fake, { clock })
     await first.run(handler)
-    await until('both queues have a message in flight', () => running.size === 2)
-    const second = orderedConsumer(fake)
+    await clock.advanceUntil('both queues have a message in flight', () => running.size === 2)
+    const second = orderedConsumer(fake, { clock })
     await second.run(handler)
-    await until('one queue is revoked', () => first.assigned.filter(({ topic }) => topic === 'T').length === 1)
+    await clock.advanceUntil(
+      'one queue is revoked',
+      () => first.assigned.filter(({ topic }) => topic === 'T').length === 1,
+    )
     expect([...fake.locks.clientOf.values()].filter((client) => client === second.clientId).length).toBeLessThan(2)
     gate.resolve()
-    await until('the second member starts', () => second.assigned.some(({ topic }) => topic === 'T'))
-    await until('all are handled', () => handled.length === 8)
+    await clock.advanceUntil('the second member starts', () => second.assigned.some(({ topic }) => topic === 'T'))
+    await clock.advanceUntil('all are handled', () => handled.length === 8)
     expect(handled.filter((body) => Number(body) % 2 === 0)).toEqual(['0', '2', '4', '6'])
     expect(handled.filter((body) => Number(body) % 2 === 1)).toEqual(['1', '3', '5', '7'])
   })
@@ -338,7 +337,8 @@ describe('queue locks', () => {
     const fake = await clusterWith('slow')
     const done = deferred<void>()
     const handled: string[] = []
-    const consumer = orderedConsumer(fake, { closeTimeoutMs: 10_000 })
+    const clock = new FrozenClock()
+    const consumer = orderedConsumer(fake, { clock, closeTimeoutMs: 120_000 })
     await consumer.run((message) => {
       handled.push(message.body.toString())
       return done.promise
@@ -347,7 +347,7 @@ describe('queue locks', () => {
     const closing = consumer.close()
     const renewals = (): number => fake.requests.filter((code) => code === RequestCode.LOCK_BATCH_MQ).length
     const before = renewals()
-    await until('two more renewals', () => renewals() >= before + 2)
+    await clock.advanceUntil('two more renewals', () => renewals() >= before + 2)
     done.resolve()
     await closing
     expect([fake.locks.clientOf.size, fake.committed('G', 'T', 0)]).toEqual([0, 1])

@@ -5,6 +5,7 @@ import { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
 import type { MessageContext, MessageHandler } from '../../../src/client/consumer/message-context.ts'
 import type { PushConsumerOptions } from '../../../src/client/consumer/consumer-options.ts'
 import type { ReceivedMessage } from '../../../src/client/core/received-message.ts'
+import { sleep, systemClock } from '../../../src/lib/clock.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { compressBody } from '../../../src/message/compression.ts'
 import { RaftmqCode, RequestCode } from '../../../src/remoting/codes.ts'
@@ -55,7 +56,7 @@ function collector(work?: MessageHandler): {
 }
 
 async function until(holds: () => boolean): Promise<void> {
-  while (!holds()) await new Promise((resolve) => setTimeout(resolve, 5))
+  while (!holds()) await sleep(systemClock, 5)
 }
 
 describe('handler', () => {
@@ -121,7 +122,7 @@ describe('handler', () => {
         if (!ordered) {
           if (running === 4) gate.resolve()
           await gate.promise
-        } else await new Promise((resolve) => setTimeout(resolve, 10))
+        } else await sleep(systemClock, 10)
         running -= 1
       })
       // With one message per pull, the next one arrives while the previous handler is running.
@@ -224,7 +225,7 @@ describe('handler', () => {
     const pulls = (): number => fake.requests.filter((code) => code === RequestCode.PULL_MESSAGE).length
     await until(() => pulls() >= 6)
     const before = pulls()
-    await new Promise((resolve) => setTimeout(resolve, 50))
+    await sleep(systemClock, 50)
     expect(pulls()).toBe(before)
     gate.resolve()
     await received.count(500)
@@ -449,10 +450,10 @@ describe('leader failover', () => {
     for (let n = 0; n < 20; n++) fake.put('T', n % 4, `${n}`)
     await received.count(20)
     await fake.kill(first)
-    setTimeout(() => {
+    systemClock.after(300, () => {
       fake.leader = second
       for (let n = 20; n < 40; n++) fake.put('T', n % 4, `${n}`)
-    }, 300)
+    })
     await received.count(40)
     expect(received.bodies).toHaveLength(40)
     expect(new Set(received.bodies).size).toBe(40)

@@ -37,7 +37,7 @@ test.each<[string, readonly unknown[], code: string, message: string]>([
   ['send', [message, { signals: 1 }], 'CLIENT_OPTION', 'unknown send option "signals"; did you mean "signal"?'],
   [
     'send',
-    [message, AbortSignal.timeout(9)],
+    [message, new AbortController().signal],
     'CLIENT_OPTION',
     'send options must be { signal }, got a bare AbortSignal',
   ],

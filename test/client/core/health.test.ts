@@ -1,25 +1,21 @@
-import { describe, expect, test } from 'vitest'
+import { beforeEach, describe, expect, test } from 'vitest'
 import { clientErrors, type ClientError } from '../../../src/client/core/errors.ts'
 import { HealthMonitor } from '../../../src/client/core/health.ts'
 import { PopConsumer, Producer, PullConsumer, PushConsumer, TransactionProducer } from '../../../src/client/index.ts'
 import type { ClientOptions, MonitoredClient } from '../../../src/client/index.ts'
-import { nextTurn, systemClock, type Clock } from '../../../src/lib/clock.ts'
+import { nextTurn, systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import type { FakeCluster } from '../../support/fake-broker.ts'
-import { ManualClock } from '../../support/manual-clock.ts'
+import { FrozenClock } from '../../support/frozen-clock.ts'
 import { opened } from '../../support/open.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
-import { until } from '../../support/until.ts'
 
-const SPEED = 50
-const fastClock: Clock = {
-  ...systemClock,
-  monotonicMs: () => systemClock.monotonicMs() * SPEED,
-  after: (delayMs, run) => systemClock.after(delayMs / SPEED, run),
-  every: (periodMs, run) => systemClock.every(periodMs / SPEED, run),
-}
-const common = { group: 'G', clock: fastClock, log: silentLog, requestTimeoutMs: 600_000, connectTimeoutMs: 600_000 }
+let clock: FrozenClock
+beforeEach(() => {
+  clock = new FrozenClock()
+})
+
 const denied = { code: ResponseCode.NO_PERMISSION, remark: 'check signature failed' }
 
 type Client = MonitoredClient & { start(): Promise<void>; close(): Promise<void> }
@@ -35,9 +31,15 @@ const producers: [string, Create][] = [
   ['TransactionProducer', (options) => new TransactionProducer({ ...options, check: () => 'unknown' })],
 ]
 
+function clientOf(create: Create, namesrv: string): Client {
+  const client = create({ namesrv, group: 'G', clock, log: silentLog })
+  opened({ close: () => clock.advanceThrough(client.close()) })
+  return client
+}
+
 async function started(create: Create, fake: FakeCluster): Promise<Client> {
-  const client = opened(create({ ...common, namesrv: fake.namesrv }))
-  await client.start()
+  const client = clientOf(create, fake.namesrv)
+  await clock.advanceThrough(client.start())
   return client
 }
 
@@ -46,20 +48,25 @@ const holdPops: FakeCluster['fault'] = ({ code }) => (code === RequestCode.POP_M
 
 const isRead = (code: number): boolean => code === RequestCode.PULL_MESSAGE || code === RequestCode.POP_MESSAGE
 
-const reaches = (client: Client, status: string, code?: string): Promise<true> =>
-  until(`${status} ${code}`, () => client.health.status === status && client.health.problems[0]?.code === code)
+const checked = (client: Client): Promise<void> => clock.advanceThrough(client.checkHealth())
+
+const reaches = (client: Client, status: string, code?: string): Promise<void> =>
+  clock.advanceUntil(
+    `${status} ${code}`,
+    () => client.health.status === status && client.health.problems[0]?.code === code,
+  )
 
 describe.each([...consumers, ...producers])('%s', (_name, create) => {
   test('reports a dead name server', async () => {
-    const client = opened(create({ ...common, namesrv: '127.0.0.1:1' }))
+    const client = clientOf(create, '127.0.0.1:1')
     const statuses: string[] = []
     client.on('health', ({ status }) => statuses.push(status))
-    await expect(client.checkHealth()).rejects.toMatchObject({ code: 'CLIENT_STATE' })
-    await client.start()
+    await expect(checked(client)).rejects.toMatchObject({ code: 'CLIENT_STATE' })
+    await clock.advanceThrough(client.start())
     await reaches(client, 'unhealthy', 'CLIENT_NO_NAMESRV')
-    await expect(client.checkHealth()).rejects.toMatchObject({ code: 'CLIENT_NO_NAMESRV' })
-    await client.close()
-    await expect(client.checkHealth()).rejects.toMatchObject({ code: 'CLIENT_CLOSED' })
+    await expect(checked(client)).rejects.toMatchObject({ code: 'CLIENT_NO_NAMESRV' })
+    await clock.advanceThrough(client.close())
+    await expect(checked(client)).rejects.toMatchObject({ code: 'CLIENT_CLOSED' })
     expect(statuses).toEqual(['unhealthy', 'closed'])
   })
 
@@ -67,7 +74,7 @@ describe.each([...consumers, ...producers])('%s', (_name, create) => {
     const fake = await clusterWithTopic()
     fake.fault = () => denied
     const client = await started(create, fake)
-    await expect(client.checkHealth()).rejects.toThrow(/broker-a: .*check signature failed.*accessKey/)
+    await expect(checked(client)).rejects.toThrow(/broker-a: .*check signature failed.*accessKey/)
     fake.fault = holdPops
     await reaches(client, 'healthy')
     fake.fault = () => denied
@@ -86,7 +93,7 @@ describe.each(consumers)('%s', (_name, create) => {
     fake.topics.delete('T')
     fake.fault = holdPops
     const client = await started(create, fake)
-    await expect(client.checkHealth()).rejects.toThrow('topic T does not exist')
+    await expect(checked(client)).rejects.toThrow('topic T does not exist')
     fake.createTopic('T')
     await reaches(client, 'healthy')
     fake.fault = ({ code }) =>
@@ -109,7 +116,6 @@ describe.each(consumers)('%s', (_name, create) => {
 })
 
 test('ignores a failover, and checks no more once it is over', async () => {
-  const clock = new ManualClock()
   let problems: ClientError[] = []
   const monitor = new HealthMonitor({ clock, log: silentLog, findProblems: () => Promise.resolve(problems) })
   const statuses: string[] = []

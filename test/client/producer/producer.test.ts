@@ -5,6 +5,7 @@ import { createServer } from 'node:net'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { Producer } from '../../../src/client/producer/producer.ts'
 import { mayBeStored } from '../../../src/client/core/errors.ts'
+import { systemClock } from '../../../src/lib/clock.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { until } from '../../support/until.ts'
 import { opened } from '../../support/open.ts'
@@ -240,9 +241,9 @@ describe('leader failover', () => {
     await fake.kill(first)
     fake.leader = first
     const sends = [...Array(50).keys()].map((n) => producer.send({ topic: 'T', body: `${n}` }))
-    setTimeout(() => {
+    systemClock.after(400, () => {
       fake.leader = second
-    }, 400)
+    })
     await Promise.all(sends)
     expect(fake.bodies('T').slice(1).sort()).toEqual([...Array(50).keys()].map(String).sort())
   })

@@ -2,10 +2,10 @@ import { setImmediate as turn } from 'node:timers/promises'
 import { expect, onTestFinished, test } from 'vitest'
 import { TransactionProducer } from '../../../src/client/producer/transaction-producer.ts'
 import type { TransactionProducerOptions } from '../../../src/client/producer/transaction-producer.ts'
-import { systemClock, type Clock } from '../../../src/lib/clock.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { nodeSockets, type Sockets } from '../../../src/net/sockets.ts'
+import { FrozenClock } from '../../support/frozen-clock.ts'
 import { opened } from '../../support/open.ts'
 import { clusterWithTopic, isSend } from '../../support/sending.ts'
 import { until } from '../../support/until.ts'
@@ -39,18 +39,15 @@ test('a failing check emits a process warning by default', async () => {
 })
 
 test('a hanging check does not block close', async () => {
-  const shortTimeoutClock: Clock = {
-    ...systemClock,
-    after: (ms, run) => systemClock.after(ms === 10_000 ? 10 : ms, run),
-  }
+  const clock = new FrozenClock()
   let isChecked = false
   const check = (): Promise<'commit'> => {
     isChecked = true
     return new Promise(() => undefined)
   }
-  const producer = await withPendingCheck({ check, clock: shortTimeoutClock })
+  const producer = await withPendingCheck({ check, clock })
   await until('the check', () => isChecked)
-  await producer.close()
+  await clock.advanceThrough(producer.close())
   await producer.close()
 })
 
@@ -93,14 +90,9 @@ test('the end of a transaction names its broker group, which a proxy cannot tell
 })
 
 test('aborting close skips the wait for transactions', async () => {
-  const never = { cancel: () => undefined }
-  const noTimeoutClock: Clock = {
-    ...systemClock,
-    after: (ms, run) => (ms === 10_000 ? never : systemClock.after(ms, run)),
-  }
   const { namesrv } = await clusterWithTopic()
   const producer = opened(
-    new TransactionProducer({ namesrv, group: 'P', check: () => 'unknown', clock: noTimeoutClock }),
+    new TransactionProducer({ namesrv, group: 'P', check: () => 'unknown', clock: new FrozenClock() }),
   )
   await producer.start()
   let isStored = false

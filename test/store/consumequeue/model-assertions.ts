@@ -1,4 +1,5 @@
 import { expect } from 'vitest'
+import { systemClock } from '../../../src/lib/clock.ts'
 import { tagsCode } from '../../../src/message/tags-code.ts'
 import type { ModelMessage, ModelQueue, StoreHarness } from './store-harness.ts'
 
@@ -73,10 +74,10 @@ export async function expectKey(harness: StoreHarness, topic: string, key: strin
   const all = [...(harness.model.get(topic)?.values() ?? [])].flatMap((queue) => queue.messages)
   const matching = all.filter((message) => message.keys.includes(key)).sort((a, b) => a.offset - b.offset)
   // A long query waits for later turns of the event loop.
-  const turns = setInterval(() => harness.clock.turn(), 1)
+  const turns = systemClock.every(1, () => harness.clock.turn())
   const found = await harness.store
     .byKey({ topic, key, maxCount: 64, beginMs: 0, endMs: Number.MAX_SAFE_INTEGER })
-    .finally(() => clearInterval(turns))
+    .finally(() => turns.cancel())
   // As in RocketMQ, records of a deleted topic are found while they remain in the log.
   const live = found.records.filter((record) => all.some((message) => message.record.equals(record)))
   expect(live).toEqual(matching.slice(-64).map((message) => message.record))

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { systemClock } from '../../../src/lib/clock.ts'
 import { liteQueueName, listingsOf } from '../../../src/message/logical-queues.ts'
 import { recordOffset, recordQueueId, recordQueueOffset } from '../../../src/message/record.ts'
 import { until } from '../../support/until.ts'
@@ -33,8 +34,8 @@ function modelOf({ model }: StoreHarness): Map<string, number[][]> {
 
 /** Runs work that yields to the event loop. */
 async function running<Result>({ clock }: StoreHarness, work: Promise<Result>): Promise<Result> {
-  const timer = setInterval(() => clock.advance(0), 1)
-  return work.finally(() => clearInterval(timer))
+  const timer = systemClock.every(1, () => clock.advance(0))
+  return work.finally(() => timer.cancel())
 }
 
 const filesOf = async ({ disk }: StoreHarness, suffix: string): Promise<string[]> =>
