@@ -15,11 +15,6 @@ const project = (name, test) => ({
 const integration = [...new Set(files.map(projectOf))].filter(
   (name) => !['unit', 'timing', 'first-steps'].includes(name),
 )
-/** A stall of the test process counts as at most `maxStallMs` towards the timeouts in that process. */
-const hideStalls = (maxStallMs) => ({
-  setupFiles: ['test/stall-free-clock.setup.ts'],
-  env: { MAX_STALL_MS: String(maxStallMs) },
-})
 
 export default defineConfig({
   // The examples import the packages by name; resolve them to the sources.
@@ -31,11 +26,10 @@ export default defineConfig({
   },
   test: {
     projects: [
-      project('unit', hideStalls(50)),
+      project('unit', { setupFiles: ['test/idle-clock.setup.ts'] }),
       ...integration.map((name) =>
         project(name, {
-          // To a broker, a hidden stall looks like a jump of its wall clock, and these clusters tolerate short stalls.
-          ...hideStalls(500),
+          setupFiles: ['test/stall-free-clock.setup.ts'],
           // The longest of these needs two minutes on an idle machine.
           testTimeout: 600_000,
           // These tests spend a third of their time waiting for elections, delays and retries.

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process'
-import { readdirSync, readFileSync } from 'node:fs'
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative, sep } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { describe, expect, test } from 'vitest'
@@ -300,4 +300,34 @@ test.each([
   const rejected = (): unknown => readOptions(args, ['a'])
   expect(rejected).toThrow(line)
   expect(rejected).not.toThrow('\n')
+})
+
+test('the linter rejects sped-up clocks, real time in tests, and assignments inside expressions', () => {
+  const allowed = [
+    'const a = { after: (ms, run) => systemClock.after(ms, run) }',
+    'const b = { monotonicMs: () => systemClock.monotonicMs() + aheadMs }',
+    "import { setImmediate } from 'node:timers/promises'",
+    'for (at = 0; at < end; at += 2) use((cached ??= create()))',
+  ]
+  const rejected = [
+    'const c = { monotonicMs: () => systemClock.monotonicMs() * SPEED }',
+    'const d = { after: (ms, run) => systemClock.after(ms / SPEED, run) }',
+    'const e = { every: (ms, run) => systemClock.every(ms === 1_000 ? 10 : ms, run) }',
+    "import { setTimeout as sleep } from 'node:timers/promises'",
+    'setTimeout(run, 50)',
+    'expect(Date.now() - startMs).toBeLessThan(50)',
+    'send(message, AbortSignal.timeout(50))',
+    'batch.slice(from, (from = at + 1))',
+    'const add = (bytes) => (total += bytes)',
+    'for (; (row = next()); ) use(row)',
+  ]
+  const lines = [...allowed, ...rejected]
+  const cwd = temporaryDirectory()
+  const names = ['tolerate-stalls', 'no-real-time', 'assignment-as-statement']
+  const rules = Object.fromEntries(names.map((name) => [`raftmq/${name}`, 'error']))
+  writeFileSync(join(cwd, '.oxlintrc.json'), JSON.stringify({ jsPlugins: [join(scripts, 'lint-rules.mjs')], rules }))
+  writeFileSync(join(cwd, 'sample.ts'), lines.join('\n'))
+  const oxlint = [join(checkout, 'node_modules/oxlint/bin/oxlint'), '--format=unix', '--quiet', 'sample.ts']
+  const { stdout } = spawnSync(process.execPath, oxlint, { cwd, encoding: 'utf8' })
+  expect(lines.filter((_line, index) => stdout.includes(`sample.ts:${index + 1}:`))).toEqual(rejected)
 })
