@@ -35,8 +35,9 @@ export async function runVitest(given) {
     const report = readJson(results)
     // Vitest reports the tests that a name filter has left out as skipped.
     const isFiltered = args.some((arg) => /^(-t|--testNamePattern)/.test(arg))
-    for (const line of [...slowestFiles(report), ...(isFiltered ? [] : skips(report)), ...failures(report)])
+    for (const line of [...slowestFiles(report), ...(isFiltered ? [] : skips(report)), ...failures(report)]) {
       console.log(line)
+    }
     console.log(summary(counts(report)))
     return code
   } finally {

@@ -280,7 +280,7 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
     })
 
     // Mosquitto takes several seconds to notice.
-    if (isOurs)
+    if (isOurs) {
       test('answers pings, and closes a silent connection', async ({ expect }) => {
         await (await clients.connect()).send({ cmd: 'pingreq' }).next('pingresp')
         const watcher = await subscriber('silent')
@@ -288,6 +288,7 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
         expect((await client.next('disconnect')).reasonCode).toBe(0x8d)
         await watcher.receive()
       })
+    }
 
     test('respects the Receive Maximum and Maximum Packet Size of the client', async ({ expect }) => {
       const client = await clients.connect({ properties: { receiveMaximum: 2, maximumPacketSize: 100 } })
