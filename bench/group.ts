@@ -1,12 +1,16 @@
 /** Runs workloads against a fresh three-node broker group. */
+import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { fileURLToPath } from 'node:url'
 import { ProcessCluster, type ProcessClusterOptions } from '../src/local-cluster/process-cluster.ts'
 import type { NodeProcess } from '../src/local-cluster/node-process.ts'
+import { present } from '../src/lib/assert.ts'
 import { systemClock } from '../src/lib/clock.ts'
 import { distDir } from '../testkit/paths.ts'
-import { type LoadRun, ownLoad, runLoad } from './load/load-process.ts'
-import { type LoadResult, quickWorkload, type Workload } from './load/workload.ts'
+import { numberAt } from './json-path.ts'
+import type { PacedSends } from './load/loads.ts'
 import type { Bench } from './scenario.ts'
 
 export const TOPIC = 'RaftmqBench'
@@ -34,34 +38,31 @@ export async function withGroup<T>(
   }
 }
 
-/** Runs workloads in order in one load generator process that uses the RaftMQ client. */
-export function runWorkloads(
-  { children, isQuick }: Bench,
-  cluster: ProcessCluster,
-  run: Pick<LoadRun, 'workloads' | 'onBegin' | 'onEnd'> & { readonly topic?: string },
-): Promise<ReadonlyMap<string, LoadResult>> {
-  return runLoad({
-    topic: TOPIC,
-    ...run,
-    workloads: isQuick ? run.workloads.map(quickWorkload) : run.workloads,
-    spawn: (command, args, options) => children.start(command, args, options),
-    program: ownLoad,
-    address: cluster.namesrv,
-  })
-}
+/** A load generator that runs this much longer than it should is considered hung. */
+const HANG_TIMEOUT_MS = 300_000
 
-/** Runs one workload. `rate` is acknowledged messages per second. */
-export async function runWorkload(
+/** Sends at a fixed rate from another process. The latencies are in milliseconds. */
+export async function sendPaced(
   bench: Bench,
-  cluster: ProcessCluster,
-  workload: Workload,
-  topic = TOPIC,
-): Promise<LoadResult & { readonly rate: number }> {
-  const result = (await runWorkloads(bench, cluster, { workloads: [workload], topic })).get(workload.name)
-  if (result === undefined) throw new Error(`the load generator reported no result for ${workload.name}`)
-  const rate = result.messages / result.seconds
-  bench.log(`${workload.title}: ${Math.round(rate)}/s, p99 ${result.p99} ms, ${result.failed} failed`)
-  return { ...result, rate }
+  { namesrv }: ProcessCluster,
+  load: Omit<PacedSends, 'namesrv' | 'warmSeconds'>,
+): Promise<{ readonly p50: number; readonly p99: number; readonly failed: number }> {
+  const seconds = bench.isQuick ? Math.min(2, load.seconds) : load.seconds
+  const sends: PacedSends = { ...load, namesrv, seconds, warmSeconds: bench.isQuick ? 1 : 2 }
+  const program = fileURLToPath(new URL('load/paced-sends.js', import.meta.url))
+  // The sends in flight would survive the default young generation, and be copied repeatedly.
+  const child = bench.children.start(process.execPath, ['--max-semi-space-size=256', program, JSON.stringify(sends)], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+    timeout: HANG_TIMEOUT_MS + seconds * 1_000,
+    killSignal: 'SIGKILL',
+  })
+  const [report] = await Promise.all([text(present(child.stdout, 'a pipe')), once(child, 'close')])
+  if (child.exitCode !== 0) throw new Error(`the load generator exited with ${child.exitCode ?? child.signalCode}`)
+  const value = (...path: string[]): number => numberAt(report, ...path)
+  const p99 = value('latencyMs', 'p99')
+  const failed = value('failed') + value('indeterminate')
+  bench.log(`sends: ${Math.round(value('acknowledged') / value('seconds'))}/s, p99 ${p99} ms, ${failed} failed`)
+  return { p50: value('latencyMs', 'p50'), p99, failed }
 }
 
 /** The running nodes, named for plots. */

@@ -88,7 +88,7 @@ export function command(names: readonly string[]): Command {
     .option('--quick', 'smoke test: one short round; the numbers are not meaningful')
     .option(
       '--minutes <n>',
-      'duration of soak (default: 30) and tail (default: 5); end-to-end omits rounds that would exceed it',
+      'duration of tail (default: 5); end-to-end omits rounds that would exceed it',
       argument(positive),
     )
     .option('--dir <dir>', "parent of the data directories (default: the system's temporary directory)")

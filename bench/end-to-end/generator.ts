@@ -17,7 +17,7 @@ import type { ChildProcess } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import * as z from 'zod/mini'
 import type { Children } from '../children.ts'
-import type { LoadCommand } from '../load/load-process.ts'
+import type { LoadCommand } from '../load/loads.ts'
 import { Failures, sumOf } from './failures.ts'
 
 /** What happened since the previous answer. */

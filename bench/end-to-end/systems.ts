@@ -1,7 +1,7 @@
 /** The systems of the end-to-end benchmark, and the clients that drive them. */
 import { execFileSync } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
-import type { LoadCommand } from '../load/load-process.ts'
+import type { LoadCommand } from '../load/loads.ts'
 import type { RunContext, Running } from '../peers/contender.ts'
 import { javaProgram } from '../peers/java-load.ts'
 import { startKafka } from '../peers/kafka.ts'

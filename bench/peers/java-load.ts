@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { missingTool, programClassPath, type Release } from '../../testkit/java/maven.ts'
 import { cacheDirectory, checkout } from '../../testkit/paths.ts'
-import type { LoadCommand } from '../load/load-process.ts'
+import type { LoadCommand } from '../load/loads.ts'
 import { QUIET_SLF4J } from './java-server.ts'
 
 const source = (name: string): string => join(checkout, `bench/java/${name}.java`)

@@ -6,7 +6,7 @@ import { promisify } from 'node:util'
 import { freePorts } from '../../testkit/ports.ts'
 import { eventually } from '../children.ts'
 import { checkout } from '../../testkit/paths.ts'
-import type { LoadCommand } from '../load/load-process.ts'
+import type { LoadCommand } from '../load/loads.ts'
 import type { RunContext, Running } from './contender.ts'
 import { acceptsConnections } from './java-server.ts'
 

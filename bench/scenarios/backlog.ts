@@ -11,8 +11,8 @@ import { checkout } from '../../testkit/paths.ts'
 import { sendRaw } from '../../testkit/raw-request.ts'
 import { eventually } from '../children.ts'
 import { environmentOf } from '../environment.ts'
-import { maxOfNodes, runWorkload, timeRestart, withGroup } from '../group.ts'
-import { IN_FLIGHT, paced } from '../load/loads.ts'
+import { maxOfNodes, sendPaced, timeRestart, withGroup } from '../group.ts'
+import { IN_FLIGHT } from '../load/loads.ts'
 import { memoryOf } from '../process-usage.ts'
 import { publishSection } from '../publish.ts'
 import { environmentText } from '../results.ts'
@@ -149,8 +149,8 @@ async function measureRestarts(run: Run): Promise<void> {
 async function measureSends(run: Run): Promise<void> {
   const { bench, cluster, samples } = run
   for (let round = 0; round < bench.rounds; round++) {
-    const workload = paced('sends', 5_000, { bodyBytes: body.length, seconds: 2 * bench.settings.seconds })
-    const { p50, p99, failed } = await runWorkload(bench, cluster, workload, TOPIC)
+    const load = { topic: TOPIC, ratePerSecond: 5_000, bodyBytes: body.length, seconds: 2 * bench.settings.seconds }
+    const { p50, p99, failed } = await sendPaced(bench, cluster, load)
     samples.add('Send p50', 'ms', p50)
     samples.add('Send p99', 'ms', p99)
     samples.add('Failed sends', '', failed)

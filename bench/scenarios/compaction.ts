@@ -57,8 +57,9 @@ async function measure({ bench, cluster, connection, producer, samples }: Setup,
     const pids = cluster.nodes.map(({ pid }) => pid)
     const cpuMicros = pids.map((pid) => cpuMicrosOf(pid) ?? 0)
     let rssMegabytes = 0
-    const sample = (): void =>
-      void (rssMegabytes = Math.max(rssMegabytes, ...pids.map((pid) => rssMegabytesOf(pid) ?? 0)))
+    const sample = (): void => {
+      rssMegabytes = Math.max(rssMegabytes, ...pids.map((pid) => rssMegabytesOf(pid) ?? 0))
+    }
     const startMs = clock.monotonicMs()
     const timer = clock.every(100, sample)
     await run().finally(() => timer.cancel())

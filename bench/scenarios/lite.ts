@@ -78,7 +78,7 @@ export const lite: Scenario = {
         let count = 0
         let endMs = startMs
         async function consume(clientId: string, until: number, holds: boolean): Promise<void> {
-          if (!holds) for (let batch; (batch = held.pop()) !== undefined; ) await settle(address, group, batch)
+          if (!holds) for (let batch = held.pop(); batch; batch = held.pop()) await settle(address, group, batch)
           while (count < until) {
             const request = {
               ...constant,

@@ -16,12 +16,11 @@ import { checkout } from '../../testkit/paths.ts'
 import { freePorts } from '../../testkit/ports.ts'
 import { environmentOf } from '../environment.ts'
 import { maxOfNodes, withGroup } from '../group.ts'
-import { cpuMicrosOf, rssMegabytesOf } from '../process-usage.ts'
+import { cpuMicrosOf, openFilesOf, rssMegabytesOf } from '../process-usage.ts'
 import { publishSection } from '../publish.ts'
 import { environmentText } from '../results.ts'
 import { type Bench, Samples, type Scenario } from '../scenario.ts'
 import { machineMs, readProbeRecords, STALLS_DIR } from '../stall-probe.ts'
-import { openFilesOf } from '../usage-sampler.ts'
 
 const BROKER = 'broker-a'
 const QUEUES_PER_TOPIC = 8

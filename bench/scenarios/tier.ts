@@ -10,9 +10,8 @@ import { hasS3, startS3 } from '../../testkit/object-store/s3-server.ts'
 import { runRaftmq } from '../../testkit/raftmq-up.ts'
 import { deleteExpired, tierStateOf, updateTopic, YEAR } from '../../testkit/tier.ts'
 import { eventually } from '../children.ts'
-import { maxOfNodes, runWorkload, withGroup } from '../group.ts'
+import { maxOfNodes, sendPaced, withGroup } from '../group.ts'
 import { numberAt } from '../json-path.ts'
-import { paced } from '../load/loads.ts'
 import { rssMegabytesOf } from '../process-usage.ts'
 import { type Bench, Samples, type Scenario } from '../scenario.ts'
 
@@ -109,8 +108,8 @@ async function measure(
     peakMegabytes = Math.max(peakMegabytes, maxOfNodes(cluster, rssMegabytesOf) ?? 0)
   })
   const replay = () => runRaftmq(['bench', 'consume', '-n', namesrv, '-t', REPLAYED, '--json', '--seconds', '120'])
-  const sends = paced(`${name}: sends`, SENDS_PER_SECOND, { bodyBytes: BODY_BYTES, seconds: SEND_SECONDS })
-  const send = () => runWorkload(bench, cluster, sends, SENT)
+  const sends = { topic: SENT, ratePerSecond: SENDS_PER_SECOND, bodyBytes: BODY_BYTES, seconds: SEND_SECONDS }
+  const send = () => sendPaced(bench, cluster, sends)
   try {
     for (const topic of [REPLAYED, SENT]) {
       await updateTopic(connection.invoke, await leader(), { topic, queues: 16 }, tierUrl === undefined ? {} : YEAR)

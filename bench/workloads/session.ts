@@ -21,7 +21,7 @@ import { type Children, eventually } from '../children.ts'
 import { Generator, Window } from '../end-to-end/generator.ts'
 import { CpuPerMessage, meanOfRole } from '../load/cpu-per-message.ts'
 import { jsonBodies } from '../load/json-bodies.ts'
-import type { LoadCommand } from '../load/load-process.ts'
+import type { LoadCommand } from '../load/loads.ts'
 import { compilersOf, compilingFromNow, WARM_PERCENT } from '../peers/compilers.ts'
 import { threadsOf } from '../process-usage.ts'
 import type { Measurement } from './cells.ts'
@@ -115,7 +115,10 @@ export class Session {
       await this.#warmUp(row, generator, [...system.pids, ...proxyPids, generator.pid])
       const measured = await this.#sample(row, generator, proxyPids)
       let last = await generator.run('stop')
-      const isDrained = async (): Promise<boolean> => (last = await generator.run('report')).backlog === 0
+      const isDrained = async (): Promise<boolean> => {
+        last = await generator.run('report')
+        return last.backlog === 0
+      }
       await eventually(isDrained, { withinMs: row.delayMs + DRAIN_MS, everyMs: 50 })
       await generator.run('close')
       return { undelivered: last.backlog, duplicates: last.duplicates, ...measured }

@@ -2,7 +2,6 @@ import { describe, expect, test } from 'vitest'
 import { numberAt } from '../../bench/json-path.ts'
 import { readOptions } from '../../bench/options.ts'
 import { cpuTicks, memory, rssMegabytes } from '../../bench/process-usage.ts'
-import { readReport } from '../../bench/scenarios/failover.ts'
 import { startStealTimeMeter } from '../../bench/stolen-time.ts'
 
 describe('benchmark input parsing', () => {
@@ -40,17 +39,10 @@ describe('benchmark input parsing', () => {
     expect(() => numberAt('{"latencyMs":{}}', 'latencyMs', 'p99')).toThrow('no number at latencyMs.p99')
     expect(() => numberAt('{"a":"7"}', 'a')).toThrow('no number at a')
   })
-
-  test("reads the chaos suite's report", () => {
-    const result = { rounds: [{ gapMs: 900 }, { gapMs: 700 }], acknowledged: 10_100, lost: 1 }
-    expect(readReport(JSON.stringify([result]))).toEqual({ gapsMs: [900, 700], acknowledged: 10_100, lost: 1 })
-    expect(() => readReport(JSON.stringify([{ ...result, rounds: [] }]))).toThrow('no kills')
-    expect(() => readReport('[]')).toThrow('no rounds')
-  })
 })
 
 describe('options', () => {
-  const names = ['send', 'start', 'micro']
+  const names = ['tail', 'start', 'schemas']
   const options = (...args: string[]) => readOptions(args, names)
 
   test('default to three rounds of every scenario', () => {
@@ -59,11 +51,11 @@ describe('options', () => {
       settings: { messages: 1e8, sizes: [16, 32] },
     })
     expect(options('--quick')).toMatchObject({ rounds: 1 })
-    expect(options('--only', 'start, micro', '--only=send')).toMatchObject({ only: ['start', 'micro', 'send'] })
+    expect(options('--only', 'start, schemas', '--only=tail')).toMatchObject({ only: ['start', 'schemas', 'tail'] })
   })
 
   test('reject invalid values', () => {
-    expect(() => options('--only', 'sned')).toThrow("'sned' is invalid. It must be a list of send, start, micro.")
+    expect(() => options('--only', 'tial')).toThrow("'tial' is invalid. It must be a list of tail, start, schemas.")
     expect(() => options('--rounds', '0')).toThrow("'0' is invalid. It must be an integer of at least 1.")
     expect(() => options('--minutes', 'long')).toThrow("'long' is invalid. It must be a positive number.")
   })

@@ -1,18 +1,14 @@
-/** The lag of a mirror under load, and the pause of a promotion. Both clusters run on this machine. */
+/** The pause of writes in the promotion of a mirror. Both clusters run on this machine. */
 import { MirrorAdmin } from '../../src/client/admin/migration/mirrors.ts'
 import { Admin, AdminConnection, Producer } from '../../src/client/index.ts'
-import { present } from '../../src/lib/assert.ts'
 import { sleep, systemClock as clock } from '../../src/lib/clock.ts'
-import type { MirrorState } from '../../src/domain/mirrors.ts'
 import type { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
-import { processesOf, runWorkloads, TOPIC, withGroup } from '../group.ts'
-import { paced } from '../load/loads.ts'
+import { processesOf, TOPIC, withGroup } from '../group.ts'
 import { cpuMicrosOf } from '../process-usage.ts'
 import { type Bench, Samples, type Scenario } from '../scenario.ts'
 
 const NAME = 'bench'
 const POLL_MS = 20
-const LAG_SAMPLE_MS = 250
 const SENDS_AT_A_TIME = 1_000
 const PROMOTION_TIMEOUT_MS = 300_000
 const HOUR_MS = 3_600_000
@@ -27,7 +23,7 @@ interface Sites {
 }
 
 /** Calls `use` with two groups, of which the standby mirrors a topic of the source. */
-const withSites = (bench: Bench, queues: number, use: (sites: Sites) => Promise<void>): Promise<void> =>
+const withSites = (bench: Bench, use: (sites: Sites) => Promise<void>): Promise<void> =>
   withGroup(bench, {}, (source) =>
     withGroup(bench, {}, async (standby) => {
       const { namesrv } = source
@@ -35,7 +31,7 @@ const withSites = (bench: Bench, queues: number, use: (sites: Sites) => Promise<
       const connection = new AdminConnection({ namesrv: standby.namesrv })
       const producer = new Producer({ namesrv, sendTimeoutMs: 30_000 })
       try {
-        await new Admin(from).createTopic({ topic: TOPIC, queues })
+        await new Admin(from).createTopic({ topic: TOPIC, queues: 8 })
         await producer.start()
         await new MirrorAdmin(connection).create({ name: NAME, source: { namesrvs: [namesrv] }, topics: [TOPIC] })
         await use({ source, standby, connection, producer })
@@ -46,33 +42,6 @@ const withSites = (bench: Bench, queues: number, use: (sites: Sites) => Promise<
       }
     }),
   )
-
-async function measureLag(bench: Bench, samples: Samples, title: string, { source, connection, producer }: Sites) {
-  // The age of a probe when it can be read from the copy does not depend on what the mirror reports about itself.
-  const lagsMs: number[] = []
-  const load = new AbortController()
-  let probing = Promise.resolve()
-  const probe = async (): Promise<void> => {
-    const queue = { topic: TOPIC, brokerName: 'broker-a', queueId: 0 }
-    for (; !load.signal.aborted; await sleep(clock, LAG_SAMPLE_MS)) {
-      const { queueOffset } = await producer.send({ topic: TOPIC, queue, body: 'probe' })
-      const sentMs = clock.monotonicMs()
-      while ((await endOf(connection, queue)) <= queueOffset) await sleep(clock, POLL_MS)
-      lagsMs.push(clock.monotonicMs() - sentMs)
-    }
-  }
-  const workloads = [paced(title, 20_000, { warmSeconds: 8, seconds: 15 })]
-  const results = await runWorkloads(bench, source, {
-    workloads,
-    onBegin: () => void (probing = probe()),
-    onEnd: () => load.abort(),
-  })
-  await probing
-  const { messages, seconds } = present(results.get(title), 'a result')
-  samples.add(`${title}: acknowledged by the source`, 'messages/s', messages / seconds)
-  samples.add(`${title}: median lag`, 'ms', lagsMs.toSorted((a, b) => a - b)[lagsMs.length >> 1])
-  samples.add(`${title}: highest lag`, 'ms', Math.max(...lagsMs))
-}
 
 /** The pause lasts from the last send that the source acknowledges until the standby is promoted. */
 async function measurePromotion(samples: Samples, title: string, sites: Sites, scheduled: number): Promise<void> {
@@ -91,45 +60,26 @@ async function measurePromotion(samples: Samples, title: string, sites: Sites, s
     }
   })().catch(() => undefined)
   await mirrors.promote(NAME, false)
-  let state: MirrorState | undefined
   // A standby that does not respond in time lists nothing.
-  while ((state = (await mirrors.list()).mirrors[0])?.phase !== 'promoted') {
+  const readState = async () => (await mirrors.list()).mirrors[0]
+  let state = await readState()
+  while (state?.phase !== 'promoted') {
     if (state?.phase === 'copying') throw new Error(`the promotion was refused: ${JSON.stringify(state.promotion)}`)
     if (clock.monotonicMs() - start.ms > PROMOTION_TIMEOUT_MS) {
       throw new Error('the promotion has not completed in time')
     }
     await sleep(clock, POLL_MS)
+    state = await readState()
   }
   const end = now()
   await sending
-  const promotion = state?.promotion
+  const promotion = state.promotion
   if (promotion?.carried?.scheduled !== scheduled) {
     throw new Error(`${promotion?.carried?.scheduled} of ${scheduled} scheduled messages were carried over`)
   }
   samples.add(`${title}: pause of writes in a promotion`, 'ms', end.ms - last.ms)
-  if (scheduled === 0) return
   samples.add(`${title}: CPU time in the pause, all nodes`, 'ms', (end.cpuMicros - last.cpuMicros) / 1_000 || undefined)
   samples.add(`${title}: whole promotion`, 'ms', end.ms - start.ms)
-}
-
-const notes = ['Two groups of three nodes with sync flush and sync replication share this machine.']
-
-export const mirror: Scenario = {
-  name: 'mirror',
-  title: 'lag of a mirror at 20,000 messages/s of 128 bytes, and the pause of its promotion',
-  async run(bench) {
-    const samples = new Samples()
-    for (let round = 0; round < bench.rounds; round++) {
-      for (const queues of bench.isQuick ? [8] : [8, 1_000]) {
-        await withSites(bench, queues, async (sites) => {
-          const title = `${queues.toLocaleString('en-US')} queues`
-          await measureLag(bench, samples, title, sites)
-          await measurePromotion(samples, title, sites, 0)
-        })
-      }
-    }
-    return { metrics: samples.metrics, notes }
-  },
 }
 
 export const promotion: Scenario = {
@@ -140,21 +90,14 @@ export const promotion: Scenario = {
     const timers = bench.isQuick ? SENDS_AT_A_TIME : 100_000
     const timer = { topic: TOPIC, body: Buffer.alloc(128), delayMs: HOUR_MS }
     for (let round = 0; round < bench.rounds; round++) {
-      await withSites(bench, 8, async (sites) => {
+      await withSites(bench, async (sites) => {
         for (let sent = 0; sent < timers; sent += SENDS_AT_A_TIME) {
           await Promise.all(Array.from({ length: SENDS_AT_A_TIME }, () => sites.producer.send(timer)))
         }
         await measurePromotion(samples, `${timers.toLocaleString('en-US')} pending timers`, sites, timers)
       })
     }
+    const notes = ['Two groups of three nodes with sync flush and sync replication share this machine.']
     return { metrics: samples.metrics, notes }
   },
-}
-
-async function endOf(
-  connection: AdminConnection,
-  { topic, queueId }: { topic: string; queueId: number },
-): Promise<number> {
-  const queues = await new Admin(connection).topicStats(topic).catch(() => [])
-  return queues.find((one) => one.queue.queueId === queueId)?.maxOffset ?? 0
 }

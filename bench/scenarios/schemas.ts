@@ -11,12 +11,61 @@ import { boundsCheck } from '../../src/lib/bounds.ts'
 import { describe, type Description } from '../../src/lib/guards.ts'
 import { BatchAckMessageRequestBody } from '../../src/remoting/bodies/queue.ts'
 import { SerializeType } from '../../src/remoting/codes.ts'
+import { decodeCommand } from '../../src/remoting/command.ts'
+import type { Fields } from '../../src/remoting/fields.ts'
 import { encodeFrame } from '../../src/remoting/frame-writer.ts'
 import type { FieldTable } from '../../src/remoting/header.ts'
 import { SendMessageRequestHeader } from '../../src/remoting/headers/send.ts'
-import { cycle, measure, ROUNDS } from './measure.ts'
-import type { MicroResult } from './micro-result.ts'
-import { fieldsOf, head, sendOf } from './remoting.ts'
+import type { Metric, Scenario } from '../scenario.ts'
+
+export const schemas: Scenario = {
+  name: 'schemas',
+  title: 'CPU time of the schema mechanisms of the hot paths, against zod',
+  run: ({ isQuick }) => Promise.resolve({ metrics: compareSchemas(isQuick ? 1 : 5), notes: [] }),
+}
+
+const CALLS = 50_000
+const WARM_UPS = 2
+
+/** CPU time per call of `run`, which a busy machine affects little. */
+function measure(name: string, samples: number, run: (i: number) => unknown): Metric {
+  const values: number[] = []
+  let sink = 0
+  for (let sample = -WARM_UPS; sample < samples; sample++) {
+    const started = process.cpuUsage()
+    for (let i = 0; i < CALLS; i++) if (run(i) === undefined) sink++
+    const { user, system } = process.cpuUsage(started)
+    if (sample >= 0) values.push(((user + system) * 1000) / CALLS)
+  }
+  // Use the results, so that the compiler cannot eliminate the work.
+  if (sink === Infinity) throw new Error('never')
+  return { name, unit: 'ns', values }
+}
+
+/** Cycles through 64 prepared values, because a constant input is unrealistically cheap. */
+function cycle<T>(make: (i: number) => T): (i: number) => T {
+  const values = Array.from({ length: 64 }, (_, i) => make(i))
+  return (i) => present(values[i % values.length], 'a prepared value')
+}
+
+const head = { code: 310, language: 0, version: 479, opaque: 77, flag: 0 }
+const fieldsOf = (frame: Buffer): Fields => decodeCommand(frame.subarray(4)).fields
+const sendOf = (i: number): SendMessageRequestHeader => ({
+  producerGroup: 'benchmark_producer',
+  topic: 'BenchmarkTest',
+  defaultTopic: 'TBW102',
+  defaultTopicQueueNums: 4,
+  queueId: i % 4,
+  sysFlag: 0,
+  bornTimestamp: 1_700_000_000_000 + i,
+  flag: 0,
+  properties: `UNIQ_KEY\u0001AC110001000118B4AAC212345678${1000 + i}\u0002WAIT\u0001false\u0002`,
+  reconsumeTimes: 0,
+  unitMode: false,
+  maxReconsumeTimes: 0,
+  batch: false,
+  brokerName: 'broker-a',
+})
 
 type Schema = z.core.$ZodType
 type ObjectOf = (fields: Record<string, Schema>) => Schema
@@ -60,20 +109,19 @@ function batchAck(objectOf: ObjectOf): Schema {
   return objectOf({ acks: z.prefault(z.array(ack), []), brokerName: z.optional(text) })
 }
 
-export function benchSchemas({ samples }: { readonly samples: number }): readonly MicroResult[] {
+function compareSchemas(samples: number): readonly Metric[] {
   const compare = (
     name: string,
     own: (i: number) => unknown,
     schemaOf: (objectOf: ObjectOf) => Schema,
     input: (i: number) => unknown,
-  ): MicroResult[] => {
+  ): Metric[] => {
     assert.ok(own(0))
     const others = Object.entries(flavors).map(([flavor, objectOf]) => {
       const schema = schemaOf(objectOf)
-      const nanoseconds = measure(samples, (i) => z.parse(schema, input(i)), ROUNDS / 4)
-      return { name: `schemas: ${name}, in ${flavor}`, nanoseconds }
+      return measure(`${name}, in ${flavor}`, samples, (i) => z.parse(schema, input(i)))
     })
-    return [{ name: `schemas: ${name}`, nanoseconds: measure(samples, own, ROUNDS / 4) }, ...others]
+    return [measure(name, samples, own), ...others]
   }
   const { short, fields } = SendMessageRequestHeader
   const headers = Object.entries(SerializeType).flatMap(([formName, form]) => {
@@ -111,9 +159,6 @@ export function benchSchemas({ samples }: { readonly samples: number }): readonl
       (objectOf) => ofGuard(describe(SendRequest), objectOf),
       sends,
     ),
-    {
-      name: 'schemas: check only the bounds of a send operation',
-      nanoseconds: measure(samples, (i) => findExcess(sends(i))),
-    },
+    measure('check only the bounds of a send operation', samples, (i) => findExcess(sends(i))),
   ]
 }
