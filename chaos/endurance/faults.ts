@@ -87,7 +87,7 @@ async function withoutDescriptors({ pid }: NodeProcess): Promise<Heal> {
 }
 
 /**
- * The rows of `failover/partial/cells.ts` that need no network namespaces, under the same names. A node keeps running
+ * The rows of `failover/cells.ts` that need no network namespaces, under the same names. A node keeps running
  * but cannot do its work. Full disks are among the mild faults.
  */
 const partial = [

@@ -7,13 +7,18 @@ import { present } from '../../src/lib/assert.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { silentLog } from '../../src/lib/log.ts'
-import { linesOf, startJava } from '../../testkit/java/jvm.ts'
-import { programClassPath, type Release } from '../../testkit/java/maven.ts'
-import { checkout } from '../../testkit/paths.ts'
+import { compileKeyedLoad, type KeyedProgram, startKeyedLoad } from '../../testkit/java/keyed-load.ts'
 import { type ClientEvent, KEYS } from './periods.ts'
-import type { ClientName } from './plan.ts'
 
-type Name = ClientName | 'mqtt' | 'jms'
+export type ClientName =
+  | 'own'
+  | 'java-direct'
+  | 'java-stable'
+  | 'java-proxy'
+  | 'grpc-balanced'
+  | 'grpc-direct'
+  | 'mqtt'
+  | 'jms'
 
 /** What a client needs for a cluster with authentication and TLS. */
 export interface Access {
@@ -23,12 +28,12 @@ export interface Access {
 }
 
 export interface ClientRequest {
-  readonly name: Name
+  readonly name: ClientName
   /** Also the name of its consumer group. Default: `name`. */
   readonly topic?: string
   readonly address: string
   /** Required for MQTT and JMS. */
-  readonly access?: Access
+  readonly access?: Access | undefined
   /** After every attempt. It limits the resolution of the gaps. */
   readonly pauseMs: number
   /** Runs only this half of the stock Java client, which then shares no connection with the other half. */
@@ -40,20 +45,12 @@ export interface ClientRequest {
   readonly signal?: AbortSignal
 }
 
-function programOf(name: Name): { readonly release: Release; readonly main: string } {
-  if (name === 'jms') return { release: 'qpid-jms', main: 'JmsFailoverLoad' }
-  if (name.startsWith('grpc')) return { release: 'grpc-5.2', main: 'GrpcFailoverLoad' }
-  return { release: 'client-5.5', main: 'FailoverLoad' }
-}
-
-function classPathOf(name: Name): Promise<string> {
-  const { release, main } = programOf(name)
-  return programClassPath(release, join(checkout, `chaos/java/${main}.java`))
-}
+const programOf = (name: ClientName): KeyedProgram =>
+  name === 'jms' ? 'JmsLoad' : name.startsWith('grpc') ? 'GrpcLoad' : 'RemotingLoad'
 
 /** Maven needs the network, so call this outside the namespaces first. */
-export async function compileClients(names: readonly Name[]): Promise<void> {
-  for (const name of names) if (name !== 'own' && name !== 'mqtt') await classPathOf(name)
+export async function compileClients(names: readonly ClientName[]): Promise<void> {
+  for (const name of names) if (name !== 'own' && name !== 'mqtt') await compileKeyedLoad(programOf(name))
 }
 
 /** Returns a function that stops the sends. The client itself runs until this process exits. */
@@ -62,10 +59,10 @@ export function startClient(request: ClientRequest): Promise<() => void> {
   return request.name === 'mqtt' ? startMqtt(request) : startStock(request)
 }
 
-export const ownOptions = ({ username, password, caFile }: Access) => ({
-  accessKey: username,
-  secretKey: password,
-  tls: { ca: readFileSync(caFile) },
+export const ownOptions = (namesrv: string, access: Access | undefined) => ({
+  namesrv,
+  log: silentLog,
+  ...(access && { accessKey: access.username, secretKey: access.password, tls: { ca: readFileSync(access.caFile) } }),
 })
 
 function received(body: string): ClientEvent {
@@ -96,8 +93,8 @@ function startSending(
 }
 
 async function startOwn(request: ClientRequest): Promise<() => void> {
-  const { name, topic = name, address: namesrv, access, onEvent } = request
-  const options = { namesrv, log: silentLog, ...(access && ownOptions(access)) }
+  const { name, topic = name, address, access, onEvent } = request
+  const options = ownOptions(address, access)
   const producer = new Producer(options)
   await producer.start()
   const consumer = new PushConsumer({ ...options, group: topic, from: 'first', ordered: true })
@@ -121,24 +118,31 @@ async function startMqtt(request: ClientRequest): Promise<() => void> {
   return startSending(request, (body) => publisher.publishAsync(topic, body, { qos: 1 }))
 }
 
+const EVENT_TYPES = new Map<string, ClientEvent['type']>([
+  ['acknowledged', 'acknowledged'],
+  ['indeterminate', 'failed'],
+  ['delivered', 'received'],
+])
+
 async function startStock(request: ClientRequest): Promise<() => void> {
-  const { name, topic = name, address, access, pauseMs, role = 'both', dir, onEvent, signal } = request
-  const credentials = access === undefined ? [] : [access.username, access.password]
-  const child = startJava({
-    classPath: await classPathOf(name),
-    main: programOf(name).main,
-    arguments: [address, topic, String(KEYS), String(pauseMs), ...credentials],
-    home: dir,
-    properties: { role, 'rocketmq.log.root': join(dir, name), 'tls.enable': String(access !== undefined) },
-  })
+  const { name, topic = name, address, access, pauseMs, role, dir, onEvent, signal } = request
+  const onLine = (line: string): void => {
+    const [word = '', key, sequence] = line.split(' ')
+    const type = EVENT_TYPES.get(word)
+    if (type !== undefined) onEvent({ type, key: Number(key), sequence: Number(sequence) })
+  }
+  const settings = {
+    address,
+    topic,
+    username: access?.username,
+    password: access?.password,
+    keys: role === 'consumer' ? 0 : KEYS,
+    pauseMs,
+    repeatsFailedSends: true,
+    isProducerOnly: role === 'producer',
+  }
+  const child = await startKeyedLoad(programOf(name), settings, { dir, name, onLine })
   if (signal?.aborted === true) child.kill('SIGKILL')
   signal?.addEventListener('abort', () => child.kill('SIGKILL'))
-  child.stderr?.on('data', (chunk: Buffer) => appendFileSync(join(dir, `${name}.log`), chunk))
-  child.stdin?.on('error', () => undefined)
-  linesOf(child, (line) => {
-    const [type, key, sequence] = line.split(' ')
-    if (type !== 'acknowledged' && type !== 'failed' && type !== 'received') return
-    onEvent({ type, key: Number(key), sequence: Number(sequence) })
-  })
   return () => child.stdin?.write('\n')
 }

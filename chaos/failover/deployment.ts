@@ -1,55 +1,73 @@
-/** A name server, three nodes, two proxies and HAProxy with the shipped configuration, each on its own host. */
-import { type ChildProcess, spawn } from 'node:child_process'
-import { randomBytes } from 'node:crypto'
+/** Three nodes, the proxies, HAProxy with the shipped configuration and an operator, each on its own host. */
+import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { closeSync, openSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { formatProperties } from '../../src/lib/properties.ts'
+import { Admin } from '../../src/client/index.ts'
+import { systemClock } from '../../src/lib/clock.ts'
 import { haproxyCommand } from '../../testkit/haproxy.ts'
 import { raftmqProgram } from '../../testkit/raftmq-up.ts'
-import { CLIENT_HOST, createBridge, Host, peersOnPort } from './hosts.ts'
-import type { ClientName, FaultName } from './plan.ts'
+import { type ClientName, ownOptions } from './clients.ts'
+import { Disk } from './disk.ts'
+import { startDns } from './dns.ts'
+import { CLIENT_HOST, CLIENT_LINK, createBridge, Host, peersOnPort, PORT } from './hosts.ts'
+import { type LayoutName, LAYOUTS, type Machine, type Setup, STABLE_NAME } from './layouts.ts'
+import { Links } from './links.ts'
 
-/** The namespaces are private, so the ports are free. */
-export const PORT = {
-  broker: 10_911,
-  health: 10_914,
-  peer: 40_911,
-  proxy: 8_080,
-  grpc: 8_081,
-  namesrv: 9_876,
-  mqtt: 1_883,
-  amqp: 5_672,
-  metrics: 5_557,
-} as const
-export const NAMESRV = `${CLIENT_HOST}:${PORT.namesrv}`
+const BALANCED_PORTS = [PORT.broker, PORT.grpc, PORT.mqtt, PORT.amqp] as const
+/** `RestartSec` of the shipped systemd units. */
+const RESTART_MS = 2_000
 
-/** A process on a host, which can be restarted. */
-export class Server {
-  readonly host: Host
-  readonly #start: () => ChildProcess
+class Service {
+  readonly #logFile: string
+  readonly #spawn: () => ChildProcess
   #child: ChildProcess
 
-  constructor(host: Host, start: () => ChildProcess) {
-    this.host = host
-    this.#start = start
-    this.#child = start()
+  constructor(logFile: string, [command = '', ...args]: readonly string[], env: object, isSupervised: boolean) {
+    this.#logFile = logFile
+    this.#spawn = () => {
+      const log = openSync(logFile, 'a')
+      const child = spawn(command, args, { stdio: ['ignore', log, log], env: { ...process.env, ...env } })
+      closeSync(log)
+      return child.once('exit', (code) => {
+        if (child.killed) return
+        console.error(`exit with code ${code}: see ${logFile}`)
+        if (!isSupervised) return
+        systemClock.after(RESTART_MS, () => {
+          if (this.#child === child) this.start()
+        })
+      })
+    }
+    this.#child = this.#spawn()
   }
 
-  /** Resolves when the fault is in effect. */
-  async inject(fault: FaultName): Promise<void> {
-    if (fault === 'drop') return this.host.unplug()
-    if (fault === 'pause') return void this.#child.kill('SIGSTOP')
-    const exit = once(this.#child, 'exit')
-    if (!this.#child.kill(fault === 'kill' ? 'SIGKILL' : 'SIGTERM')) throw new Error(`${this.host.address} has crashed`)
-    await exit
+  get pid(): number | undefined {
+    return this.#child.pid
   }
 
-  async restore(fault: FaultName): Promise<void> {
-    if (fault === 'drop') await this.host.plug()
-    else if (fault === 'pause') this.#child.kill('SIGCONT')
-    else this.#child = this.#start()
+  start(): void {
+    this.#child = this.#spawn()
   }
+
+  signal(name: NodeJS.Signals): void {
+    if (!this.#child.kill(name)) throw new Error(`a server has crashed: see ${this.#logFile}`)
+  }
+
+  async stop(signal: NodeJS.Signals): Promise<void> {
+    this.signal(signal)
+    await once(this.#child, 'exit')
+  }
+
+  async restart(): Promise<void> {
+    if (this.#child.kill('SIGKILL')) await once(this.#child, 'exit')
+    this.start()
+  }
+}
+
+/** A node or a proxy. */
+export interface Server {
+  readonly host: Host
+  readonly service: Service
 }
 
 export function passes({ address }: Host, path: string): Promise<boolean> {
@@ -58,87 +76,124 @@ export function passes({ address }: Host, path: string): Promise<boolean> {
     .catch(() => false)
 }
 
-export interface Deployment {
-  readonly nodes: readonly Server[]
-  readonly proxies: readonly Server[]
-  /** What the client is configured with: name servers, or gRPC endpoints. */
-  addressFor(client: ClientName): string
-  /** The node or proxy at the far end of the client's connection. */
-  connectedTo(client: ClientName): Promise<Server | undefined>
-}
+const raftmqOn = (host: Host | undefined): string[] => [...(host?.prefix ?? []), process.execPath, raftmqProgram()]
 
-const hosts = (...numbers: number[]): Promise<Host[]> => Promise.all(numbers.map((number) => Host.create(number)))
+export type Deployment = Awaited<ReturnType<typeof deploy>>
 
-const at = (port: number) => (host: Host) => `${host.address}:${port}`
-
-/** Starts what `clients` need. The processes end with the PID namespace of this one. */
-export async function deploy(dir: string, clients: readonly ClientName[]): Promise<Deployment> {
+/** Starts what `clients` need. The processes and mounts end with the namespaces of this process. */
+export async function deploy(dir: string, layoutName: LayoutName, clients: readonly ClientName[]) {
+  const layout = LAYOUTS[layoutName]
   await createBridge()
-  const [nodeHosts, proxyHosts, balancer] = await Promise.all([hosts(10, 11, 12), hosts(20, 21), Host.create(30)])
-  const secret = randomBytes(32).toString('hex')
-  const run = (name: string, [command = '', ...args]: readonly string[], env = {}): ChildProcess => {
-    const log = openSync(join(dir, `${name}.log`), 'a')
-    const environment = { ...process.env, HOME: dir, RAFTMQ_CLUSTER_SECRET: secret, ...env }
-    const child = spawn(command, args, { stdio: ['ignore', log, log], env: environment })
-    closeSync(log)
-    return child
+  const createMachine = async (number: number): Promise<Machine> => {
+    const host = await Host.create(10 + number)
+    const name = layout.usesDns ? `mq${number}.test` : host.address
+    return { id: `n${number}`, name, host, disk: new Disk(join(dir, `disk${number}`)) }
   }
-  const raftmq = [process.execPath, raftmqProgram()]
-  const balance = (ports: readonly number[], servers: readonly Host[]): void => {
-    const nodes = [...servers, ...servers].slice(0, 3).map(({ address }) => address)
-    const bind = ports.map((port) => at(port)(balancer)).join()
-    const { command, env } = haproxyCommand({
-      bind,
-      nodes,
-      healthPort: PORT.health,
-      statusPort: Math.max(...ports) + 2,
-    })
-    run(`haproxy-${ports[0]}`, [...balancer.prefix, ...command], env)
-  }
-  const hasGrpc = clients.some((client) => client.startsWith('grpc'))
+  const machines = await Promise.all([createMachine(0), createMachine(1), createMachine(2)])
+  const [proxy, secondProxy] = await Promise.all([Host.create(20), Host.create(21)])
+  const [balancer, operator] = await Promise.all([Host.create(30), Host.create(40)])
+  const records = new Map(machines.map(({ name, host }) => [name, host.address])).set(STABLE_NAME, balancer.address)
+  const dns = await startDns(dir, records)
+  const { namesrv, access, nameServers, broker, proxyEnv, adminEnv } = await layout.configure(dir, machines)
 
-  run('namesrv', [...raftmq, 'namesrv'])
-  const nodes = nodeHosts.map((host, number) => {
-    const id = `n${number}`
-    const settings = {
-      brokerName: 'broker-a',
-      brokerIP1: host.address,
-      namesrvAddr: NAMESRV,
-      storePathRootDir: join(dir, id),
-      enableDLegerCommitLog: 'true',
-      dLegerSelfId: id,
-      dLegerPeers: nodeHosts.map((peer, index) => `n${index}-${at(PORT.peer)(peer)}`).join(';'),
-      healthCheckPort: String(PORT.health),
-      proxyProtocolTrustedSources: balancer.address,
-      stableAddress: clients.includes('java-stable') ? at(PORT.broker)(balancer) : '',
-    }
-    const file = join(dir, `${id}.properties`)
-    writeFileSync(file, formatProperties(Object.entries(settings), 'Failover matrix'))
-    const command = [...host.prefix, ...raftmq, 'broker', '-c', file, ...(hasGrpc ? ['--enable-proxy'] : [])]
-    return new Server(host, () => run(id, command))
+  const run = (name: string, command: readonly string[], env: object): Service =>
+    new Service(join(dir, `${name}.log`), command, { HOME: dir, ...env }, layout.isSupervised)
+  const serve = (command: string, machine: Machine | undefined, { properties, env }: Setup): Service => {
+    const name = `${machine?.id ?? 'clients'}-${command}`
+    const file = join(dir, `${name}.properties`)
+    writeFileSync(file, properties)
+    return run(name, [...raftmqOn(machine?.host), command, '-c', file], env)
+  }
+  const balance = (ports: readonly [number, ...number[]], hosts: readonly Host[]): Service => {
+    const { command, env } = haproxyCommand({
+      bind: ports.map((port) => `:${port}`).join(),
+      nodes: [...hosts, ...hosts].slice(0, 3).map(({ address }) => address),
+      healthPort: PORT.health,
+      statusPort: ports[0] + 2,
+    })
+    return run(`haproxy-${ports[0]}`, [...balancer.prefix, ...command], env)
+  }
+
+  const balanced = (port: number): string => `${layout.usesDns ? STABLE_NAME : balancer.address}:${port}`
+  const hasStableAddress = layout.alwaysHasStableAddress || clients.includes('java-stable')
+  const trust = `proxyProtocolTrustedSources=${balancer.address}`
+  const settings = [
+    `stableAddress=${hasStableAddress ? balanced(PORT.broker) : ''}`,
+    `healthCheckPort=${PORT.health}`,
+    trust,
+    `enableProxy=${clients.some((client) => client.startsWith('grpc'))}`,
+    `enableMqtt=${clients.includes('mqtt')}`,
+    `enableAmqp=${clients.includes('jms')}`,
+  ]
+  for (const setup of nameServers) serve('namesrv', setup.machine, setup)
+  const startNode = (machine: Machine): Machine & Server => {
+    const { properties, env } = broker(machine)
+    return { service: serve('broker', machine, { properties: [properties, ...settings].join('\n'), env }), ...machine }
+  }
+  const nodes = [startNode(machines[0]), startNode(machines[1]), startNode(machines[2])] as const
+  const nodeHosts = nodes.map(({ host }) => host)
+  const haproxy = hasStableAddress || clients.includes('grpc-balanced') ? balance(BALANCED_PORTS, nodeHosts) : undefined
+
+  const proxyAddress = layout.balancesProxies ? balanced(PORT.proxy) : `${proxy.address}:${PORT.proxy}`
+  const startProxy = (host: Host, ...flags: string[]): Server => ({
+    host,
+    service: run(`proxy-${host.link}`, [...raftmqOn(host), 'proxy', '--advertise', proxyAddress, ...flags], proxyEnv),
   })
-  const proxies = (clients.includes('java-proxy') ? proxyHosts : []).map((host, number) => {
-    const flags = ['-n', NAMESRV, '--advertise', at(PORT.proxy)(balancer), '--metrics-port', String(PORT.health)]
-    const trust = ['--set', `proxyProtocolTrustedSources=${balancer.address}`]
-    return new Server(host, () => run(`proxy${number}`, [...host.prefix, ...raftmq, 'proxy', ...flags, ...trust]))
-  })
-  if (clients.includes('java-stable') || clients.includes('grpc-balanced')) balance([PORT.broker, PORT.grpc], nodeHosts)
-  if (clients.includes('java-proxy')) balance([PORT.proxy], proxyHosts)
+  const balancedProxies: Server[] = []
+  if (clients.includes('java-proxy') && layout.balancesProxies) {
+    const hosts = [proxy, secondProxy]
+    balancedProxies.push(...hosts.map((host) => startProxy(host, '--metrics-port', `${PORT.health}`, '--set', trust)))
+    balance([PORT.proxy], hosts)
+  } else if (clients.includes('java-proxy')) startProxy(proxy)
 
   return {
     nodes,
-    proxies,
-    addressFor(client) {
-      if (client === 'grpc-direct') return nodeHosts.map(at(PORT.grpc)).join(';')
-      if (client === 'grpc-balanced') return at(PORT.grpc)(balancer)
-      return client === 'java-proxy' ? at(PORT.proxy)(balancer) : NAMESRV
+    /** The hosts that run no node. */
+    outside: [{ address: CLIENT_HOST, link: CLIENT_LINK }, proxy, secondProxy, balancer, operator],
+    haproxy,
+    dns,
+    links: new Links(),
+    access,
+    admin: new Admin(ownOptions(namesrv, access)),
+    /** What each client is configured with. */
+    addresses: {
+      own: namesrv,
+      'java-direct': namesrv,
+      'java-stable': namesrv,
+      'java-proxy': proxyAddress,
+      'grpc-balanced': balanced(PORT.grpc),
+      'grpc-direct': nodeHosts.map(({ address }) => `${address}:${PORT.grpc}`).join(';'),
+      mqtt: balanced(PORT.mqtt),
+      jms: balanced(PORT.amqp),
+    } satisfies Record<ClientName, string>,
+    async isHealthy(): Promise<boolean> {
+      const checks = [
+        ...nodeHosts.map((host) => passes(host, '/health')),
+        ...balancedProxies.map(({ host }) => passes(host, '/ready')),
+      ]
+      return (await Promise.all(checks)).every(Boolean)
     },
-    async connectedTo(client) {
+    /** The addresses of the nodes at which the balancer's connections end. */
+    balancedTo: async () =>
+      (await Promise.all(BALANCED_PORTS.map((port) => peersOnPort(port, balancer.prefix)))).flat(),
+    /** The node or proxy at the far end of the client's connections. */
+    async connectedTo(client: ClientName): Promise<Server | undefined> {
       const port = client === 'java-proxy' ? PORT.proxy : client === 'java-stable' ? PORT.broker : PORT.grpc
       const peers = await peersOnPort(port, client === 'grpc-direct' ? [] : balancer.prefix)
       // The producer and the consumer have separate connections.
       const count = ({ host }: Server): number => peers.filter((peer) => peer === host.address).length
-      return [...nodes, ...proxies].filter((server) => count(server) > 0).sort((a, b) => count(b) - count(a))[0]
+      return [...nodes, ...balancedProxies].filter((one) => count(one) > 0).sort((a, b) => count(b) - count(a))[0]
+    },
+    /**
+     * Runs a command on the operator's host. Its priority is lower, because a real one shares no CPU with the servers.
+     */
+    raftmq(args: readonly string[]): Promise<{ readonly hasFailed: boolean; readonly output: string }> {
+      const options = { env: { ...process.env, ...adminEnv }, timeout: 90_000 }
+      return new Promise((resolve) => {
+        execFile('nice', ['-n', '5', ...raftmqOn(operator), ...args], options, (error, stdout, stderr) =>
+          resolve({ hasFailed: error !== null, output: stdout + stderr }),
+        )
+      })
     },
   }
 }

@@ -9,13 +9,22 @@ import { promisify } from 'node:util'
 export const SUBNET = '10.77.0'
 export const CLIENT_HOST = `${SUBNET}.1`
 export const CLIENT_LINK = 'host1'
+/** The namespaces are private, so the ports are free. */
+export const PORT = {
+  broker: 10_911,
+  health: 10_914,
+  peer: 40_911,
+  proxy: 8_080,
+  grpc: 8_081,
+  namesrv: 9_876,
+  mqtt: 1_883,
+  amqp: 5_672,
+  metrics: 5_557,
+} as const
 
-/** Why this machine cannot build the network, or undefined if it can. */
-export function missingNamespaces(): string | undefined {
+export function canCreateHosts(): boolean {
   const probe = 'ip link add br0 type bridge && ip link add host0 type veth peer name eth0 && nsenter -V && ss -V'
   return spawnSync('unshare', ['--net', '--pid', '--fork', '--mount-proc', 'sh', '-c', probe]).status === 0
-    ? undefined
-    : 'needs root on Linux, iproute2 and util-linux, to create network namespaces'
 }
 
 export async function shell(script: string, prefix: readonly string[] = []): Promise<string> {

@@ -1,105 +1,234 @@
-/**
- * Runs one `Lane` inside private namespaces. Arguments: a directory and the lane as JSON. Prints its samples as JSON.
- */
-import { Admin } from '../../src/client/index.ts'
+/** Runs one `Lane` inside private namespaces. Arguments: a directory and the lane as JSON. Prints its results as JSON. */
+import { join } from 'node:path'
 import { present } from '../../src/lib/assert.ts'
 import { sleep, systemClock as clock } from '../../src/lib/clock.ts'
+import { errorMessage } from '../../src/lib/errors.ts'
 import { parseJson } from '../../testkit/json.ts'
-import { runRaftmq } from '../../testkit/raftmq-up.ts'
-import { startClient } from './clients.ts'
-import { deploy, type Deployment, NAMESRV, passes, type Server } from './deployment.ts'
-import { createTopic, isReached, laneMain, TIMEOUT_MS, until } from './lane-support.ts'
-import { Periods } from './periods.ts'
-import type { Case, Lane, Sample } from './plan.ts'
+import { BULK_TOPIC, type Cell, PARTIAL_CELLS, TOTAL_CELLS } from './cells.ts'
+import { type ClientName, startClient } from './clients.ts'
+import { deploy, type Deployment, passes, type Server } from './deployment.ts'
+import { checkDiagnosis, isDiagnosedByLeader } from './diagnosis.ts'
+import { PORT } from './hosts.ts'
+import type { Machine } from './layouts.ts'
+import { type Lane, TIMEOUT_MS } from './matrices.ts'
+import { type ClientEvent, Periods } from './periods.ts'
+import { type Outcome, progressLine, type Result } from './table.ts'
 
-/** A fault lasts until the clients have recovered, but at most this long. */
-const FAULT_MS_MAX = 40_000
+const GAP_MS_MAX = 5_000
+/** Events from before a fault or a repair may still be on their way from a client's process. */
+const SETTLE_MS = 500
 /** A stock client refreshes its routes every 30 s, and the previous round ended just after a refresh. */
 const REFRESH_SPREAD_MS = 24_000
-const PAUSE_MS = 50
-const SETTLE_MS = 500
 
-async function untilHealthy({ nodes, proxies }: Deployment): Promise<void> {
-  for (const node of nodes) await until(`${node.host.address} is healthy`, () => passes(node.host, '/health'))
-  for (const proxy of proxies) await until(`${proxy.host.address} is ready`, () => passes(proxy.host, '/ready'))
+type Clients = readonly { readonly client: ClientName; readonly periods: Periods }[]
+
+interface Run {
+  readonly dir: string
+  readonly lane: Lane
+  readonly site: Deployment
+  readonly clients: Clients
 }
 
-async function findTarget(deployment: Deployment, { target }: Case): Promise<Server> {
+async function isReached(condition: () => boolean | Promise<boolean>, timeoutMs: number): Promise<boolean> {
+  for (const deadlineMs = clock.monotonicMs() + timeoutMs; !(await condition()); await sleep(clock, 50)) {
+    if (clock.monotonicMs() > deadlineMs) return false
+  }
+  return true
+}
+
+/** Repeats `attempt` until it returns something other than false or undefined, also if it throws. */
+async function until<T>(description: string, attempt: () => T | false | undefined | Promise<T | false | undefined>) {
+  let reason = ''
   for (const deadlineMs = clock.monotonicMs() + TIMEOUT_MS; clock.monotonicMs() < deadlineMs; await sleep(clock, 50)) {
-    const leads = await Promise.all(deployment.nodes.map((node) => passes(node.host, '/leader')))
-    const server = target === 'leader' ? deployment.nodes[leads.indexOf(true)] : await deployment.connectedTo(target)
-    if (server !== undefined) return server
-  }
-  throw new Error(`found no server for the target ${target}`)
-}
-
-const faultsOf = ({ counts }: Periods): number => counts.reduce((sum, { lost, reordered }) => sum + lost + reordered, 0)
-
-async function run(dir: string, { clients, cases, rounds }: Lane): Promise<readonly Sample[]> {
-  const deployment = await deploy(dir, clients)
-  await untilHealthy(deployment)
-  const recorded = new Map(clients.map((name) => [name, new Periods()]))
-  const stops: (() => void)[] = []
-  for (const [name, periods] of recorded) {
-    const admin = new Admin({ namesrv: NAMESRV })
-    await createTopic(name, admin, (args) => runRaftmq([...args, '-n', NAMESRV]))
-    admin.close()
-    const address = deployment.addressFor(name)
-    stops.push(
-      await startClient({
-        name,
-        address,
-        pauseMs: PAUSE_MS,
-        dir,
-        onEvent: (event) => periods.record(event, clock.monotonicMs()),
-      }),
-    )
-    // One at a time: several JVMs that start together starve the servers of CPU.
-    await until(`${name} has started`, periods.awaitProgress())
-  }
-  const untilAllProgress = async (): Promise<void> => {
-    for (const [name, periods] of recorded) await until(`${name} sends and receives`, periods.awaitProgress())
-  }
-  await untilAllProgress()
-
-  const measured: (() => Sample)[] = []
-  for (let round = 0; round < rounds; round++) {
-    for (const one of cases) {
-      if (clients.includes('java-direct')) await sleep(clock, (REFRESH_SPREAD_MS * round) / rounds)
-      const server = await findTarget(deployment, one)
-      for (const periods of recorded.values()) periods.begin(clock.monotonicMs())
-      await server.inject(one.fault)
-      const watched = [...recorded].filter(([name]) => one.target === 'leader' || one.target === name)
-      // Events from before the fault may still be on their way from a client's process.
-      await sleep(clock, SETTLE_MS)
-      const recovered = await Promise.all(
-        watched.map(([, periods]) => isReached(periods.awaitProgress(), FAULT_MS_MAX)),
-      )
-      await server.restore(one.fault)
-      await untilHealthy(deployment)
-      await sleep(clock, SETTLE_MS)
-      await untilAllProgress()
-      const gaps = watched.map(([client, periods], at) => {
-        const result = { ...one, ...periods.gaps(clock.monotonicMs()), client, isStalled: recovered[at] !== true }
-        const period = periods.counts.length - 1
-        measured.push(() => ({ ...result, ...present(periods.counts[period], 'a recorded period') }))
-        return `${client} ${Math.round(result.sendGapMs)}/${Math.round(result.deliveryGapMs)}`
-      })
-      console.error(`round ${round + 1}, ${one.fault} ${one.target} (${server.host.address}): ${gaps.join(', ')} ms`)
+    try {
+      const result = await attempt()
+      if (result !== false && result !== undefined) return result
+    } catch (error) {
+      reason = `: ${errorMessage(error)}`
     }
   }
-
-  for (const stop of stops) stop()
-  // Every period is checked, including the start-up and those that measure another client.
-  await isReached(() => [...recorded.values()].every(({ isDrained }) => isDrained), TIMEOUT_MS)
-  const samples = measured.map((sample) => sample())
-  for (const [name, periods] of recorded) {
-    const reported = samples
-      .filter(({ client }) => client === name)
-      .reduce((sum, one) => sum + one.lost + one.reordered, 0)
-    if (faultsOf(periods) > reported) throw new Error(`${name} lost or reordered messages outside its measured rounds`)
-  }
-  return samples
+  throw new Error(`timed out waiting until ${description}${reason}`)
 }
 
-await laneMain((dir, lane) => run(dir, parseJson<Lane>(lane)))
+/** The clients that do not send and receive a new message in time. */
+async function stalledAmong(clients: Clients, timeoutMs: number): Promise<ClientName[]> {
+  const results = await Promise.all(clients.map(({ periods }) => isReached(periods.awaitProgress(), timeoutMs)))
+  return clients.filter((_, at) => results[at] !== true).map(({ client }) => client)
+}
+
+async function settle({ site, clients }: Run): Promise<void> {
+  await until('all servers are healthy', () => site.isHealthy())
+  await sleep(clock, SETTLE_MS)
+  const stalled = await stalledAmong(clients, TIMEOUT_MS)
+  if (stalled.length > 0) throw new Error(`${stalled.join(', ')} made no progress although all servers are healthy`)
+}
+
+/** With one queue, a plain send keeps the order of its key, and a stock client still retries it. */
+async function createTopic(site: Deployment, topic: string): Promise<void> {
+  const isGrpc = topic.startsWith('grpc')
+  const raftmq = async (...args: string[]): Promise<void> => {
+    const { hasFailed, output } = await site.raftmq(args)
+    if (hasFailed) throw new Error(output)
+  }
+  await until(`the topic ${topic} exists`, async () => {
+    await site.admin.createTopic({ topic, queues: 1, messageType: isGrpc ? 'FIFO' : undefined })
+    await site.admin.createGroup(topic)
+    if (!isGrpc) return true
+    await raftmq('group', 'set', topic, 'consumeMessageOrderly=true')
+    // Otherwise the group would start at the end of the queue as of its first receive.
+    await raftmq('group', 'reset', topic, '-t', topic, '--to-first', '--yes')
+    return true
+  })
+}
+
+/** One at a time: several JVMs that start together starve the servers of CPU. Returns what stops their sends. */
+async function startClients({ dir, lane: { pauseMs }, site, clients }: Run): Promise<(() => void)[]> {
+  const stops: (() => void)[] = []
+  for (const { client: name, periods } of clients) {
+    if (name !== 'mqtt' && name !== 'jms') await createTopic(site, name)
+    const onEvent = (event: ClientEvent): void => periods.record(event, clock.monotonicMs())
+    const request = { name, address: site.addresses[name], access: site.access, pauseMs, dir, onEvent }
+    // Starting can fail while a starved machine delays the first TLS handshakes.
+    stops.push(await until(`${name} has connected`, () => startClient(request)))
+    await until(`${name} has started`, periods.awaitProgress())
+  }
+  return stops
+}
+
+/** Gives n0 its role, and the connections of the balancer. Returns false if the previous fault has undone that. */
+async function assignRole(run: Run, role: Cell['role']): Promise<boolean> {
+  const { nodes, admin, haproxy } = run.site
+  const elect = ({ id, host }: Machine): Promise<unknown> =>
+    until(`${id} leads`, async () => {
+      if (!(await passes(host, '/leader'))) await admin.transferLeader({ broker: 'broker-a', to: id })
+      return passes(host, '/leader')
+    })
+  const isConnected = async (): Promise<boolean> =>
+    (await run.site.balancedTo()).every((address) => address === nodes[0].host.address)
+  await elect(nodes[0])
+  if (!(await isConnected())) await haproxy?.restart()
+  await settle(run)
+  if (role === 'follower') await elect(nodes[1])
+  await sleep(clock, SETTLE_MS)
+  await settle(run)
+  // A starved machine may move the leader or a connection at any time.
+  return !run.lane.isStrict || ((await isConnected()) && passes(nodes[role === 'leader' ? 0 : 1].host, '/leader'))
+}
+
+async function findTarget(run: Run, { role, client }: Cell): Promise<Server | undefined> {
+  const { nodes } = run.site
+  if (role !== undefined) return (await assignRole(run, role)) ? nodes[0] : undefined
+  if (client !== undefined) return run.site.connectedTo(client)
+  const leads = await Promise.all(nodes.map(({ host }) => passes(host, '/leader')))
+  return nodes.find((_, at) => leads[at])
+}
+
+/** Asks n2, to which no partial failure applies. */
+function currentTerm({ admin, nodes }: Deployment): Promise<number> {
+  return until('n2 reports its term', async () => {
+    const term = Number((await admin.runtimeInfo(`${nodes[2].name}:${PORT.broker}`)).get('raftmq.term'))
+    return term > 0 && term
+  })
+}
+
+/** Checks the health of the nodes and the diagnosis while the fault lasts. Returns the diagnosis. */
+async function diagnose({ dir, lane, site }: Run, cell: Cell, problems: string[]): Promise<string> {
+  if (cell.causes === undefined && !(await isReached(() => site.isHealthy(), lane.recoveryMs))) {
+    problems.push('a node stays unhealthy')
+  }
+  if (cell.restarts === true && problems.length === 0) {
+    await isReached(() => sleep(clock, 500).then(() => isDiagnosedByLeader(site, cell)), lane.recoveryMs)
+  }
+  const checked = await checkDiagnosis(site, cell, join(dir, 'diagnoses.log'))
+  problems.push(...checked.problems)
+  return checked.diagnosis
+}
+
+async function measure(run: Run, cell: Cell): Promise<Outcome> {
+  const { lane, site, clients } = run
+  const target = await until(`${cell.name} has a target`, () => findTarget(run, cell))
+  const watched = clients.filter(({ client }) => client === (cell.client ?? client))
+  const problems: string[] = []
+  const repairs: (() => unknown)[] = [() => site.links.repair()]
+  const firstTerm = await currentTerm(site)
+  console.error(`${new Date().toISOString()} ${cell.name} (${target.host.address})`)
+  for (const { periods } of clients) periods.begin(clock.monotonicMs())
+  const held = sleep(clock, lane.holdMs)
+  try {
+    await cell.inject(site, (repair) => repairs.push(repair), target)
+  } catch (error) {
+    problems.push(errorMessage(error))
+  }
+  await Promise.all([held, sleep(clock, SETTLE_MS)])
+  const stalled = await stalledAmong(watched, lane.recoveryMs)
+  if (stalled.length > 0 && !lane.allowsStalls) problems.push(`stalled: ${stalled.join(', ')}`)
+  const diagnosis = lane.isStrict ? await diagnose(run, cell, problems) : 'not checked'
+  for (const repair of repairs) await repair()
+  await settle(run)
+
+  const samples = watched.map(({ client, periods }) => ({
+    client,
+    isStalled: stalled.includes(client),
+    ...periods.gaps(clock.monotonicMs()),
+  }))
+  const late = samples.filter(
+    (one) => !one.isStalled && Math.max(one.sendGapMs, one.deliveryGapMs) > (cell.gapMsMax ?? GAP_MS_MAX),
+  )
+  if (late.length > 0 && lane.isStrict) problems.push(`late: ${late.map(({ client }) => client).join(', ')}`)
+  const failedSends = watched.reduce((sum, { periods }) => sum + (periods.counts.at(-1)?.failedSends ?? 0), 0)
+  const elections = (await currentTerm(site)) - firstTerm
+  if (cell.isMild === true && failedSends + elections > 0) problems.push('a send failed or an election happened')
+  return { title: cell.title, samples, failedSends, elections, diagnosis, problems }
+}
+
+/** Checks every period of every client, including those in which another client was measured, and adds the counts. */
+function checkMessages(clients: Clients, outcomes: readonly Outcome[]): Result[] {
+  const counts = new Map(clients.map(({ client, periods }) => [client, periods.counts]))
+  for (const [client, periods] of counts) {
+    for (const [period, { lost, reordered }] of periods.entries()) {
+      // The first period is the start-up, which counts towards the first cell.
+      const { problems } = present(outcomes[Math.max(0, period - 1)], 'a cell for each period')
+      if (lost > 0) problems.push(`${client} lost ${lost} messages`)
+      // A JMS queue goes on delivering while a lost connection still holds some messages.
+      if (reordered > 0 && client !== 'jms') problems.push(`${client} reordered ${reordered} messages`)
+    }
+  }
+  return outcomes.map((outcome, at) => ({
+    ...outcome,
+    samples: outcome.samples.map((one) => ({ ...one, ...present(counts.get(one.client)?.[at + 1], 'a period') })),
+  }))
+}
+
+async function runLane(dir: string, lane: Lane): Promise<readonly Result[]> {
+  const site = await deploy(dir, lane.layout, lane.clients)
+  const clients = lane.clients.map((client) => ({ client, periods: new Periods() }))
+  const run = { dir, lane, site, clients }
+  await until('all servers are healthy', () => site.isHealthy())
+  await createTopic(site, BULK_TOPIC)
+  const stops = await startClients(run)
+  await settle(run)
+  const cells = [...TOTAL_CELLS, ...PARTIAL_CELLS].filter(({ name }) => lane.cells.includes(name))
+  const outcomes: Outcome[] = []
+  for (let round = 0; round < lane.rounds; round++) {
+    for (const cell of cells) {
+      if (lane.clients.includes('java-direct')) await sleep(clock, (REFRESH_SPREAD_MS * round) / lane.rounds)
+      const outcome = await measure(run, cell)
+      outcomes.push(outcome)
+      console.error(`  round ${round + 1}, ${progressLine(outcome)}`)
+    }
+  }
+  for (const stop of stops) stop()
+  await isReached(() => clients.every(({ periods }) => periods.isDrained), TIMEOUT_MS)
+  return checkMessages(clients, outcomes)
+}
+
+// The parent holds standard input open, so this process does not outlive it.
+process.stdin.resume().on('end', () => process.exit(1))
+try {
+  if (process.pid !== 1) throw new Error('a lane changes mounts and networks; start it with npm run chaos:failover')
+  const [dir = '', lane = ''] = process.argv.slice(2)
+  process.stdout.write(JSON.stringify(await runLane(dir, parseJson<Lane>(lane))), () => process.exit(0))
+} catch (error) {
+  console.error(errorMessage(error))
+  process.exit(1)
+}

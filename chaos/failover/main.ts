@@ -1,4 +1,4 @@
-/** Entry point of `npm run chaos:failover`: measures the matrix in docs/reference/failover.md. */
+/** Entry point of `npm run chaos:failover`: measures the matrices in docs/reference/failover.md. */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -13,39 +13,25 @@ import { hasHaproxy } from '../../testkit/haproxy.ts'
 import { missingTool } from '../../testkit/java/maven.ts'
 import { parseJson } from '../../testkit/json.ts'
 import { checkout, temporaryDirectory } from '../../testkit/paths.ts'
+import { PARTIAL_CELLS, TOTAL_CELLS } from './cells.ts'
 import { compileClients } from './clients.ts'
-import { missingNamespaces } from './hosts.ts'
-import { CELLS } from './partial/cells.ts'
-import { type CellResult, PARTIAL_CLIENTS, type PartialPlan, partialTable } from './partial/results.ts'
-import { CLIENTS, FAULTS, type Lane, planStages, type Sample } from './plan.ts'
-import { matrixTable, recordedMatrix } from './table.ts'
+import { canCreateHosts } from './hosts.ts'
+import { type Lane, PARTIAL, planStages, type Selection, TOTAL } from './matrices.ts'
+import { matrixTable, partialTable, recordedMatrix, type Result } from './table.ts'
 
 const PAGE = join(checkout, 'docs/reference/failover.md')
 
-/** The `given` names in their declared order; by default, all. */
-const choose = <Name extends string>(names: readonly Name[], given: readonly string[] | undefined): Name[] =>
-  names.filter((name) => given?.includes(name) ?? true)
-
-const keysOf = <Name extends string>(table: Readonly<Record<Name, unknown>>): readonly Name[] =>
-  Object.keys(table).filter((key): key is Name => key in table)
-
-type Flags = {
-  readonly rounds?: number
-  readonly client?: readonly string[]
-  readonly fault?: readonly string[]
-  readonly target?: readonly string[]
+type Flags = Partial<Selection> & {
   readonly partial?: true
-  readonly cell?: readonly string[]
   readonly smoke?: true
   readonly record?: true
   readonly keep?: true
 }
 
 const TARGETS = ['leader', 'connected'] as const
-const CELL_NAMES = CELLS.map(({ name }) => name)
-const clientName = oneOf(keysOf({ ...CLIENTS, ...PARTIAL_CLIENTS }))
-const faultName = oneOf(keysOf(FAULTS))
-const cellName = oneOf(CELL_NAMES)
+const clientName = oneOf(Object.keys({ ...TOTAL.titles, ...PARTIAL.titles }))
+const faultName = oneOf([...new Set(TOTAL_CELLS.flatMap(({ fault }) => fault ?? []))])
+const cellName = oneOf(PARTIAL_CELLS.map(({ name }) => name))
 
 const commandLine = harnessCommand(
   'chaos:failover',
@@ -65,24 +51,23 @@ const commandLine = harnessCommand(
   .option('--record', 'replace the measured rows in docs/reference/failover.md')
   .option('--keep', 'keep the logs, as after a failure')
 
+const hasPassed = ({ problems }: Result): boolean => problems.length === 0
+
 /**
- * Runs a program in private namespaces, which end every process that it starts. Returns its items, or undefined after a
- * failure whose reason it has printed.
+ * Runs a lane in private namespaces, which end every process that it starts. Returns undefined after a failure whose
+ * reason it has printed.
  */
-async function runLane<Item>(
-  file: string,
-  plan: Lane | PartialPlan,
-  keepsLogs: (items: readonly Item[]) => boolean,
-): Promise<readonly Item[] | undefined> {
+async function runLane(lane: Lane, keepsLogs: boolean): Promise<readonly Result[] | undefined> {
   const dir = temporaryDirectory('failover')
-  const program = [process.execPath, fileURLToPath(new URL(file, import.meta.url)), dir, JSON.stringify(plan)]
+  const program = [process.execPath, fileURLToPath(new URL('lane.js', import.meta.url)), dir, JSON.stringify(lane)]
   const namespaces = ['--net', '--pid', '--fork', '--kill-child', '--mount-proc']
   const child = spawn('unshare', [...namespaces, ...program], { stdio: ['pipe', 'pipe', 'inherit'] })
   const [output] = await Promise.all([text(child.stdout), once(child, 'exit')])
-  const items = child.exitCode === 0 ? parseJson<Item[]>(output) : undefined
-  if (items === undefined || keepsLogs(items)) console.error(`logs: ${dir}`)
+  const results = child.exitCode === 0 ? parseJson<Result[]>(output) : undefined
+  for (const { title, problems } of results ?? []) for (const problem of problems) console.error(`${title}: ${problem}`)
+  if (keepsLogs || results?.every(hasPassed) !== true) console.error(`logs: ${dir}`)
   else rmSync(dir, { recursive: true, force: true })
-  return items
+  return results
 }
 
 function record(section: string, update: (recorded: string, description: string) => string): void {
@@ -95,73 +80,48 @@ function record(section: string, update: (recorded: string, description: string)
   )
 }
 
-type Verdict = 'passed' | 'failed' | 'skipped'
-
-function skip(reason: string): Verdict[] {
-  console.log(`skipped: the failover matrix ${reason}`)
-  return ['skipped']
+async function requireTools(needsCompiler: boolean): Promise<void> {
+  const javaTool = await missingTool()
+  const missing = [
+    ...(canCreateHosts() ? [] : ['network namespaces (root on Linux, iproute2 and util-linux)']),
+    ...(hasHaproxy() ? [] : ['HAProxy (haproxy)']),
+    ...(javaTool === undefined ? [] : [`a JDK and Maven (${javaTool})`]),
+    ...(!needsCompiler || spawnSync('cc', ['--version']).status === 0 ? [] : ['a C compiler (cc)']),
+  ]
+  if (missing.length > 0) throw new Error(`the failover matrix cannot run without ${missing.join('; ')}`)
 }
 
-const isCorrect = (samples: readonly Sample[] | undefined): boolean =>
-  samples?.every(({ lost, reordered }) => lost + reordered === 0) === true
-
-async function measureTotalFailures(flags: Flags): Promise<Verdict[]> {
-  const smoke = { rounds: 1, client: ['own', 'java-stable'], fault: ['kill', 'drop'], target: ['leader'] }
-  const { rounds = 10, client, fault, target } = { ...(flags.smoke === true ? smoke : {}), ...flags }
-  const clients = choose(keysOf(CLIENTS), client)
-  const stages = planStages({
-    clients,
-    faults: choose(keysOf(FAULTS), fault),
-    rounds,
-    targets: choose(TARGETS, target),
-  })
-  await compileClients(clients)
-
-  const results: (readonly Sample[] | undefined)[] = []
-  const run = (lane: Lane) => runLane<Sample>('lane.js', lane, (samples) => flags.keep ?? !isCorrect(samples))
-  for (const lanes of stages) results.push(...(await Promise.all(lanes.map(run))))
-  const measured = results.flatMap((samples) => samples ?? [])
-  if (flags.record === true && results.every(isCorrect)) {
-    record('matrix', (recorded, description) => recordedMatrix(recorded, measured, description))
-  }
-  console.log(`\n${matrixTable(measured)}\n`)
-  return results.map((samples) => (isCorrect(samples) ? 'passed' : 'failed'))
-}
-
-const hasPassed = ({ problems }: CellResult): boolean => problems.length === 0
-
-async function measurePartialFailures(flags: Flags): Promise<Verdict[]> {
-  if (spawnSync('cc', ['--version']).status !== 0) return skip('needs a C compiler for partial failures')
-  const isSmoke = flags.smoke === true
-  const smoke = { client: ['own', 'java-stable', 'mqtt'], cell: ['fsync-hang-leader', 'dns-slow'] }
-  const { rounds = 1, client, cell } = { ...(isSmoke ? smoke : {}), ...flags }
-  const cells = Array.from({ length: rounds }, () => choose(CELL_NAMES, cell)).flat()
-  const plan = { clients: choose(keysOf(PARTIAL_CLIENTS), client), cells, isSmoke }
-  if (plan.clients.length === 0) throw new Error(`--partial needs one of ${keysOf(PARTIAL_CLIENTS).join(', ')}`)
-  await compileClients(plan.clients)
-
-  const results = await runLane<CellResult>('partial/lane.js', plan, (all) => flags.keep ?? !all.every(hasPassed))
-  if (results === undefined) return ['failed']
-  const table = partialTable(plan, results)
-  if (flags.record === true) record('partial', (_, description) => `\n${table}\n\n${description}\n\n`)
-  console.log(`\n${table}\n`)
-  return results.map((result) => (hasPassed(result) ? 'passed' : 'failed'))
-}
-
-async function measure(flags: Flags): Promise<Verdict[]> {
-  const isPartial = flags.partial === true || flags.cell !== undefined
-  if (isPartial && (flags.fault ?? flags.target) !== undefined) {
+/** Returns whether each cell has passed. A lane that has not finished counts as one failure. */
+async function measure({ partial, smoke, record: records, keep, ...given }: Flags): Promise<boolean[]> {
+  const isPartial = partial === true || given.cell !== undefined
+  if (isPartial && (given.fault ?? given.target) !== undefined) {
     throw new Error('select partial failures with --cell, not with --fault or --target')
   }
-  const partialOnly = flags.client?.find((name) => !(name in CLIENTS))
+  const partialOnly = given.client?.find((name) => !(name in TOTAL.titles))
   if (!isPartial && partialOnly !== undefined) throw new Error(`--client ${partialOnly} needs --partial`)
-  const tool = hasHaproxy() ? await missingTool() : 'haproxy'
-  const skipReason = missingNamespaces() ?? (tool === undefined ? undefined : `needs ${tool}`)
-  if (skipReason !== undefined) return skip(skipReason)
-  return [
-    ...(isPartial ? [] : await measureTotalFailures(flags)),
-    ...(isPartial || flags.smoke === true ? await measurePartialFailures(flags) : []),
-  ]
+  const matrices = isPartial ? [PARTIAL] : smoke ? [TOTAL, PARTIAL] : [TOTAL]
+  const plans = matrices.map((matrix) => ({ matrix, stages: planStages(matrix, given, smoke === true) }))
+  const empty = plans.find(({ stages }) => stages.flat().length === 0)
+  if (empty !== undefined) {
+    throw new Error(`the options select no row of the matrix of ${Object.keys(empty.matrix.titles).join(', ')}`)
+  }
+  await requireTools(matrices.includes(PARTIAL))
+
+  const verdicts: boolean[] = []
+  for (const { matrix, stages } of plans) {
+    await compileClients(stages.flat().flatMap(({ clients }) => clients))
+    const lanes: (readonly Result[] | undefined)[] = []
+    for (const stage of stages) lanes.push(...(await Promise.all(stage.map((lane) => runLane(lane, keep === true)))))
+    const results = lanes.flatMap((lane) => lane ?? [])
+    const table = matrix === TOTAL ? matrixTable(results) : partialTable(results)
+    console.log(`\n${table}\n`)
+    verdicts.push(...lanes.flatMap((lane) => lane?.map(hasPassed) ?? false))
+    if (records !== true || lanes.includes(undefined)) continue
+    // Only the table of partial failures has a column that shows a failed row.
+    if (matrix === PARTIAL) record('partial', (_, description) => `\n${table}\n\n${description}\n\n`)
+    else if (results.every(hasPassed)) record('matrix', (old, description) => recordedMatrix(old, results, description))
+  }
+  return verdicts
 }
 
 async function main(args: string[]): Promise<number> {
@@ -171,9 +131,9 @@ async function main(args: string[]): Promise<number> {
     return 0
   }
   const verdicts = await measure(flags)
-  const count = (verdict: string): string => `${verdicts.filter((one) => one === verdict).length} ${verdict}`
-  console.log(['passed', 'failed', 'skipped'].map(count).join(', '))
-  return verdicts.includes('failed') ? 1 : 0
+  const failed = verdicts.filter((isPassed) => !isPassed).length
+  console.log(`${verdicts.length - failed} passed, ${failed} failed, 0 skipped`)
+  return failed === 0 ? 0 : 1
 }
 
 try {

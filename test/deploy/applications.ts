@@ -1,7 +1,6 @@
 /**
  * Applications that send keyed messages to a topic and consume them in order, with our client, the stock Java client or
- * the gRPC SDK for Java. Each reports the lines `sent|indeterminate|delivered KEY SEQUENCE`,
- * `acknowledged KEY SEQUENCE QUEUE_OFFSET` and `stopped`, which are checked here.
+ * the gRPC SDK for Java. Each reports the lines of `testkit/java/keyed-load.ts`, which are checked here.
  */
 import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -15,9 +14,9 @@ import type { EventOf, HistoryEvent, MessageId } from '../../src/tools/history/e
 import { GapMeter } from '../../src/tools/load/gap.ts'
 import { type ClusterAccess, TopicFollower } from '../../src/tools/load/topic-follower.ts'
 import { KeyOrderChecker } from '../../testkit/checkers/key-order.ts'
-import { linesOf, startJava, stop } from '../../testkit/java/jvm.ts'
-import { programClassPath } from '../../testkit/java/maven.ts'
-import { eventually, repository } from './tools.ts'
+import { stop } from '../../testkit/java/jvm.ts'
+import { startKeyedLoad } from '../../testkit/java/keyed-load.ts'
+import { eventually } from './tools.ts'
 
 export const CLIENTS = ['own', 'java', 'grpc'] as const
 export type Client = (typeof CLIENTS)[number]
@@ -213,24 +212,16 @@ async function startOwn(
   }
 }
 
-const source = (name: string): string => join(repository, 'test/deploy/java', `${name}.java`)
-
-async function startStock(options: ApplicationOptions, report: (line: string) => void): Promise<Running> {
+async function startStock(options: ApplicationOptions, onLine: (line: string) => void): Promise<Running> {
   const { client, topic, access, grpcEndpoint, directory } = options
-  const [release, main, address] =
-    client === 'grpc'
-      ? (['grpc-5.2', 'GrpcApplication', grpcEndpoint] as const)
-      : (['client-5.5', 'RemotingApplication', access.namesrv] as const)
-  const child = startJava({
-    classPath: await programClassPath(release, source(main), source('KeyedLoad')),
-    main,
-    arguments: [address, topic, access.accessKey, access.secretKey, String(KEYS), String(PAUSE_MS)],
-    home: directory,
-    // Neither SDK can reload the CAs that it trusts, so both keep their default of not verifying servers.
-    properties: { 'tls.enable': 'true', 'rocketmq.log.root': join(directory, client) },
-  })
-  child.stderr?.on('data', (chunk: Buffer) => appendFileSync(join(directory, `${client}.log`), chunk))
-  child.stdin?.on('error', () => undefined)
-  linesOf(child, report)
+  const load = { topic, username: access.accessKey, password: access.secretKey, keys: KEYS, pauseMs: PAUSE_MS }
+  const output = { dir: directory, name: client, onLine }
+  const child = await (client === 'grpc'
+    ? startKeyedLoad('GrpcLoad', { address: grpcEndpoint, ...load }, output)
+    : startKeyedLoad(
+        'RemotingLoad',
+        { address: access.namesrv, hashesKeys: true, pollNamesrvMs: 5_000, ...load },
+        output,
+      ))
   return { stopSends: () => child.stdin?.write('\n'), close: () => stop(child) }
 }

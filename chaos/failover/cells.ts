@@ -1,14 +1,12 @@
-/** The rows of the matrix of partial failures. The faulty node is always n0, which holds the balancer's connections. */
+/** The rows of the two matrices. */
 import { randomBytes } from 'node:crypto'
-import { Producer } from '../../../src/client/index.ts'
-import { sleep, systemClock as clock } from '../../../src/lib/clock.ts'
-import { silentLog } from '../../../src/lib/log.ts'
-import { ownOptions } from '../clients.ts'
-import { PORT } from '../deployment.ts'
-import { CLIENT_HOST, exhaustDescriptors } from '../hosts.ts'
+import { Producer } from '../../src/client/index.ts'
+import { sleep, systemClock as clock } from '../../src/lib/clock.ts'
+import { type ClientName, ownOptions } from './clients.ts'
+import type { Deployment, Server } from './deployment.ts'
 import type { Query } from './dns.ts'
+import { CLIENT_HOST, exhaustDescriptors, PORT } from './hosts.ts'
 import type { Impairment } from './links.ts'
-import type { Site } from './site.ts'
 
 /** Registers a step that ends the fault. */
 type OnRepair = (repair: () => unknown) => void
@@ -16,18 +14,56 @@ type OnRepair = (repair: () => unknown) => void
 export interface Cell {
   readonly name: string
   readonly title: string
-  /** The role of n0 when the fault begins. */
-  readonly role: 'leader' | 'follower'
-  /** The diagnosis must give one of these for n0. If there is none, it must blame no node. */
-  readonly causes: readonly string[]
+  /** The name by which `--fault` selects a total failure. */
+  readonly fault?: string
+  /** The target is n0, which is first given this role and the balancer's connections. By default it is the leader. */
+  readonly role?: 'leader' | 'follower'
+  /** The target is the node or proxy to which this client is connected, and only this client is measured. */
+  readonly client?: ClientName
+  /** The diagnosis must give one of these for n0. Without them, it must blame no node. */
+  readonly causes?: readonly string[]
   /** No send may fail, and no election may happen. */
   readonly isMild?: true
   /** The diagnosis is checked when the nodes have had time to start. */
   readonly restarts?: true
   /** Replaces the target of 5 s, for example where the fault leaves no healthy majority at first. */
   readonly gapMsMax?: number
-  inject(site: Site, onRepair: OnRepair): Promise<void> | void
+  inject(site: Deployment, onRepair: OnRepair, target: Server): Promise<void> | void
 }
+
+const stopWith =
+  (signal: NodeJS.Signals): Cell['inject'] =>
+  async (_site, onRepair, { service }) => {
+    await service.stop(signal)
+    onRepair(() => service.start())
+  }
+
+const atLeader = (fault: string, title: string, inject: Cell['inject']): Cell => ({
+  name: `${fault}-leader`,
+  title: `${title}, leader`,
+  fault,
+  inject,
+})
+
+export const TOTAL_CELLS: readonly Cell[] = [
+  atLeader('kill', 'kill -9', stopWith('SIGKILL')),
+  atLeader('pause', 'SIGSTOP', (_site, onRepair, { service }) => {
+    service.signal('SIGSTOP')
+    onRepair(() => service.signal('SIGCONT'))
+  }),
+  atLeader('drop', 'packets dropped', (_site, onRepair, { host }) => {
+    onRepair(() => host.plug())
+    return host.unplug()
+  }),
+  atLeader('stop', 'graceful stop', stopWith('SIGTERM')),
+  ...(['java-stable', 'java-proxy', 'grpc-balanced', 'grpc-direct'] as const).map((client) => ({
+    name: `kill-${client}`,
+    title: `kill -9, its ${client === 'java-proxy' ? 'proxy' : 'node'}`,
+    fault: 'kill',
+    client,
+    inject: stopWith('SIGKILL'),
+  })),
+]
 
 export const BULK_TOPIC = 'bulk'
 
@@ -47,13 +83,12 @@ const mild = (name: string, title: string, inject: Cell['inject']): Cell => ({
   name,
   title: `Control: ${title}`,
   role: 'leader',
-  causes: [],
   isMild: true,
   inject,
 })
 
-const hostsOf = ({ nodes }: Site) => nodes.map(({ host }) => host)
-const peersOf = (site: Site) => hostsOf(site).slice(1)
+const hostsOf = ({ nodes }: Deployment) => nodes.map(({ host }) => host)
+const peersOf = (site: Deployment) => hostsOf(site).slice(1)
 
 const hang =
   (what: 'flushes' | 'everything'): Cell['inject'] =>
@@ -68,14 +103,14 @@ const impairPeerLinks =
     site.links.between(site.nodes[0].host, peersOf(site), impairment)
 
 /** The clients keep their DNS, because we cannot change how a stock client looks up names. */
-function silenceDns({ dns }: Site, onRepair: OnRepair, ignores: (query: Query) => boolean): void {
+function silenceDns({ dns }: Deployment, onRepair: OnRepair, ignores: (query: Query) => boolean): void {
   dns.ignores = (query) => query.from !== CLIENT_HOST && ignores(query)
   onRepair(() => {
     dns.ignores = () => false
   })
 }
 
-async function stallFlushes({ nodes }: Site): Promise<void> {
+async function stallFlushes({ nodes }: Deployment): Promise<void> {
   for (let stall = 0; stall < 3; stall++) {
     for (const { disk } of nodes) disk.hang('flushes')
     await sleep(clock, 400)
@@ -84,9 +119,9 @@ async function stallFlushes({ nodes }: Site): Promise<void> {
   }
 }
 
-async function sendLargeMessages(site: Site, onRepair: OnRepair): Promise<void> {
+async function sendLargeMessages(site: Deployment, onRepair: OnRepair): Promise<void> {
   for (const host of hostsOf(site)) onRepair(await site.links.limitOutput(host, '50mbit'))
-  const producer = new Producer({ namesrv: site.addresses.own, log: silentLog, ...ownOptions(site.access) })
+  const producer = new Producer(ownOptions(site.addresses.own, site.access))
   onRepair(() => producer.close())
   await producer.start()
   for (let sent = 0; sent < 6; sent++) {
@@ -95,7 +130,7 @@ async function sendLargeMessages(site: Site, onRepair: OnRepair): Promise<void> 
   }
 }
 
-export const CELLS: readonly Cell[] = [
+export const PARTIAL_CELLS: readonly Cell[] = [
   mild('no-fault', 'no fault', () => undefined),
   mild('fsync-stalls', 'every fsync stalls for 400 ms, three times', stallFlushes),
   mild('large-sends', 'six 4 MB sends on 50 Mbit/s', sendLargeMessages),
@@ -133,8 +168,8 @@ export const CELLS: readonly Cell[] = [
   ...ofBothRoles('peer-hosts-only', "Only the peers' hosts are reachable", ['client-network'], (site) =>
     site.links.between(site.nodes[0].host, site.outside, { lossRatio: 1 }),
   ),
-  ...ofBothRoles('descriptors', 'No file descriptors', ['descriptors'], async ({ nodes: [{ broker }] }, onRepair) =>
-    onRepair(await exhaustDescriptors(broker.pid)),
+  ...ofBothRoles('descriptors', 'No file descriptors', ['descriptors'], async ({ nodes: [{ service }] }, onRepair) =>
+    onRepair(await exhaustDescriptors(service.pid)),
   ),
   {
     name: 'dns-unresolved',
@@ -145,7 +180,7 @@ export const CELLS: readonly Cell[] = [
     inject(site, onRepair) {
       const [node] = site.nodes
       silenceDns(site, onRepair, ({ from, name }) => from === node.host.address && name !== node.name)
-      return node.broker.restart()
+      return node.service.restart()
     },
   },
   {
@@ -153,10 +188,9 @@ export const CELLS: readonly Cell[] = [
     restarts: true,
     title: 'The followers have no DNS, and the leader restarts',
     role: 'leader',
-    causes: [],
     inject(site, onRepair) {
       silenceDns(site, onRepair, ({ from }) => peersOf(site).some(({ address }) => address === from))
-      return site.nodes[0].broker.restart()
+      return site.nodes[0].service.restart()
     },
   },
   {
@@ -164,11 +198,10 @@ export const CELLS: readonly Cell[] = [
     restarts: true,
     title: 'Every lookup takes 5 s, and two nodes restart',
     role: 'leader',
-    causes: [],
     gapMsMax: 30_000,
     async inject(site, onRepair) {
       silenceDns(site, onRepair, ({ server }) => server === 0)
-      await Promise.all(site.nodes.slice(0, 2).map(({ broker }) => broker.restart()))
+      await Promise.all(site.nodes.slice(0, 2).map(({ service }) => service.restart()))
     },
   },
 ]

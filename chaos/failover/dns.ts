@@ -3,7 +3,7 @@ import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { shell, SUBNET } from '../hosts.ts'
+import { shell, SUBNET } from './hosts.ts'
 
 const SERVERS = [`${SUBNET}.2`, `${SUBNET}.3`]
 const HEADER_BYTES = 12

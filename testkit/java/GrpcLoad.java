@@ -9,15 +9,14 @@ import org.apache.rocketmq.client.apis.producer.Producer;
 import org.apache.rocketmq.client.java.impl.producer.SendReceiptImpl;
 
 /** A {@link KeyedLoad} with the gRPC SDK for Java and its default settings, on a FIFO topic. */
-public final class GrpcApplication {
+public final class GrpcLoad {
     private static final ClientServiceProvider PROVIDER = ClientServiceProvider.loadService();
 
     public static void main(String[] args) throws Exception {
-        KeyedLoad load = new KeyedLoad(args);
-        ClientConfiguration configuration = ClientConfiguration.newBuilder()
-            .setEndpoints(load.address)
-            .setCredentialProvider(new StaticSessionCredentialsProvider(load.user, load.password))
-            .build();
+        KeyedLoad load = new KeyedLoad();
+        var builder = ClientConfiguration.newBuilder().setEndpoints(load.address);
+        if (load.username != null) builder.setCredentialProvider(new StaticSessionCredentialsProvider(load.username, load.password));
+        ClientConfiguration configuration = builder.build();
         KeyedLoad.retried(() -> PROVIDER.newPushConsumerBuilder()
             .setClientConfiguration(configuration)
             .setConsumerGroup(load.topic)
@@ -31,7 +30,7 @@ public final class GrpcApplication {
             KeyedLoad.retried(() -> PROVIDER.newProducerBuilder().setClientConfiguration(configuration).setTopics(load.topic).build());
         load.run((key, body) -> {
             SendReceiptImpl receipt = (SendReceiptImpl) producer.send(
-                PROVIDER.newMessageBuilder().setTopic(load.topic).setMessageGroup("key" + key).setBody(body).build());
+                PROVIDER.newMessageBuilder().setTopic(load.topic).setMessageGroup("key" + key).setBody(body.getBytes()).build());
             return receipt.getOffset();
         });
     }

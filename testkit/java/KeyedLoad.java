@@ -4,38 +4,30 @@ import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.locks.LockSupport;
 
-/**
- * The part of a stock application of {@code applications.ts} that does not depend on the SDK. Arguments: ADDRESS TOPIC USER
- * PASSWORD KEYS PAUSE_MS. Each key has one thread, which sends one message after the other. Any input stops the sends.
- */
+/** The part of a keyed load that does not depend on the client. {@code keyed-load.ts} describes its settings and output. */
 final class KeyedLoad {
     private static final PrintStream OUT = System.out;
-    private static volatile boolean sending = true;
 
-    final String address;
-    /** Also the name of the consumer group. */
-    final String topic;
-    final String user;
-    final String password;
-    private final int keys;
-    private final long pauseMs;
+    final String address = System.getProperty("load.address");
+    final String topic = System.getProperty("load.topic");
+    /** Null without authentication. */
+    final String username = System.getProperty("load.username");
+    final String password = System.getProperty("load.password");
+    private final int keys = Integer.getInteger("load.keys");
+    private final long pauseMs = Long.getLong("load.pauseMs");
+    private final boolean repeatsFailedSends = Boolean.getBoolean("load.repeatsFailedSends");
+    private volatile boolean sending = true;
 
     interface Sender {
-        /** Returns the queueOffset. */
-        long send(int key, byte[] body) throws Exception;
+        /** Returns the queueOffset, or -1 if the protocol has none. */
+        long send(int key, String body) throws Exception;
     }
 
-    KeyedLoad(String[] args) {
+    KeyedLoad() {
         System.setOut(System.err);
-        address = args[0];
-        topic = args[1];
-        user = args[2];
-        password = args[3];
-        keys = Integer.parseInt(args[4]);
-        pauseMs = Long.parseLong(args[5]);
     }
 
-    /** The first request of a cold JVM can time out. */
+    /** The first request of a cold JVM can time out, and a balancer may not have marked a server as up yet. */
     static <T> T retried(Callable<T> step) throws InterruptedException {
         for (;; Thread.sleep(500)) {
             try {
@@ -64,16 +56,17 @@ final class KeyedLoad {
     }
 
     private void sendAll(Sender sender, int key) {
-        for (long sequence = 0; sending; sequence++) {
+        for (long sequence = 0; sending; LockSupport.parkNanos(pauseMs * 1_000_000)) {
             String body = key + " " + sequence;
             OUT.println("sent " + body);
             try {
-                OUT.println("acknowledged " + body + " " + sender.send(key, body.getBytes()));
+                OUT.println("acknowledged " + body + " " + sender.send(key, body));
             } catch (Exception e) {
                 OUT.println("indeterminate " + body);
                 System.err.println(java.time.Instant.now() + " " + body + ": " + e + " " + e.getCause());
+                if (repeatsFailedSends) continue;
             }
-            LockSupport.parkNanos(pauseMs * 1_000_000);
+            sequence++;
         }
     }
 }

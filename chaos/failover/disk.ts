@@ -1,11 +1,9 @@
-/**
- * The data disk of a node. It is a tmpfs, so that it can fill up and other users of the machine cannot slow it down.
- */
+/** The data disk of a node. It is an ordinary directory unless it is mounted. */
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, statfsSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { checkout } from '../../../testkit/paths.ts'
-import { shell } from '../hosts.ts'
+import { checkout } from '../../testkit/paths.ts'
+import { shell } from './hosts.ts'
 
 const SIZE = '16g'
 const MODES = { nothing: '-', flushes: 'f', everything: 'a' } as const
@@ -16,13 +14,17 @@ export class Disk {
   readonly env: { readonly LD_PRELOAD: string; readonly DISK_PATH: string; readonly DISK_CONTROL: string }
 
   constructor(path: string) {
-    const library = join(dirname(path), 'hanging-disk.so')
+    this.path = path
+    this.env = { LD_PRELOAD: join(dirname(path), 'hanging-disk.so'), DISK_PATH: path, DISK_CONTROL: `${path}.control` }
+  }
+
+  /** Allows faults. The disk is then a tmpfs, which can fill up and which other users of the machine cannot slow down. */
+  mount(): void {
+    const library = this.env.LD_PRELOAD
     const source = join(checkout, 'testkit/hanging-disk.c')
     if (!existsSync(library)) execFileSync('cc', ['-shared', '-fPIC', '-o', library, source, '-ldl'])
-    this.path = path
-    this.env = { LD_PRELOAD: library, DISK_PATH: path, DISK_CONTROL: `${path}.control` }
-    mkdirSync(path)
-    execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${SIZE}`, 'tmpfs', path])
+    mkdirSync(this.path)
+    execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${SIZE}`, 'tmpfs', this.path])
     writeFileSync(this.env.DISK_CONTROL, MODES.nothing)
   }
 

@@ -2,9 +2,10 @@
 import { appendFileSync, readFileSync } from 'node:fs'
 import { get } from 'node:https'
 import { text } from 'node:stream/consumers'
-import { PORT } from '../deployment.ts'
+import { present } from '../../src/lib/assert.ts'
 import type { Cell } from './cells.ts'
-import type { Site } from './site.ts'
+import type { Deployment } from './deployment.ts'
+import { PORT } from './hosts.ts'
 
 /** The default of Prometheus. */
 const SCRAPE_TIMEOUT_MS = 10_000
@@ -20,8 +21,9 @@ const blamesIn = (output: string): Blame[] =>
   Array.from(output.matchAll(/(\w+) is unfit \(([\w-]+)\)/g), ([, member = '', cause = '']) => ({ member, cause }))
 
 /** The blames in the metrics of the nodes that respond. */
-async function scrape({ nodes, access }: Site): Promise<Blame[]> {
-  const options = { ca: readFileSync(access.caFile), agent: false, signal: AbortSignal.timeout(SCRAPE_TIMEOUT_MS) }
+async function scrape({ nodes, access }: Deployment): Promise<Blame[]> {
+  const ca = readFileSync(present(access, 'a layout with TLS').caFile)
+  const options = { ca, agent: false, signal: AbortSignal.timeout(SCRAPE_TIMEOUT_MS) }
   const pageOf = (name: string): Promise<string> =>
     new Promise((resolve, reject) => {
       get(`https://${name}:${PORT.metrics}/metrics`, options, (response) => resolve(text(response))).on('error', reject)
@@ -37,7 +39,7 @@ async function scrape({ nodes, access }: Site): Promise<Blame[]> {
  * Whether the leader gives the expected diagnosis. Until a restarted node has started, it is rightly called
  * unreachable.
  */
-export async function isDiagnosedByLeader({ nodes, admin }: Site, { causes }: Cell): Promise<boolean> {
+export async function isDiagnosedByLeader({ nodes, admin }: Deployment, { causes = [] }: Cell): Promise<boolean> {
   const infos = await Promise.all(
     nodes.map(({ name }) => admin.runtimeInfo(`${name}:${PORT.broker}`).catch(() => undefined)),
   )
@@ -47,7 +49,7 @@ export async function isDiagnosedByLeader({ nodes, admin }: Site, { causes }: Ce
   return unfit === '[]' && Math.max(...applied) - Math.min(...applied) < ENTRIES_IN_FLIGHT_MAX
 }
 
-export async function checkDiagnosis(site: Site, { name, causes }: Cell, logFile: string) {
+export async function checkDiagnosis(site: Deployment, { name, causes = [] }: Cell, logFile: string) {
   const [status, doctor, metrics] = await Promise.all([site.raftmq(['status']), site.raftmq(['doctor']), scrape(site)])
   appendFileSync(logFile, [`=== ${name}`, status.output, doctor.output, JSON.stringify(metrics), ''].join('\n'))
   const faulty = causes.length === 0 ? undefined : site.nodes[0].id

@@ -2,7 +2,7 @@
  * Faults of single links. They apply where the bridge hands a packet to its recipient, so the sender learns of them
  * only as it would on a real network. They need no netem, which small kernels lack.
  */
-import { type Host, shell } from '../hosts.ts'
+import { type Host, shell } from './hosts.ts'
 
 type End = Pick<Host, 'address' | 'link'>
 
