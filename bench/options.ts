@@ -81,7 +81,7 @@ export function command(names: readonly string[]): Command {
   return harnessCommand('bench', 'Measures RaftMQ. `npm run bench -- peers` compares it with Kafka, RocketMQ and NATS.')
     .option(
       '--only <names>',
-      'scenarios to run, comma-separated or repeated (default: all; for bench:peers, workloads)',
+      'scenarios to run, comma-separated or repeated (default: all; for peers, workloads)',
       repeated(scenarios),
     )
     .option('--rounds <n>', 'repetitions of each measurement (default: 3)', argument(integer(1)))

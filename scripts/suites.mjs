@@ -48,7 +48,7 @@ const BROKER = [...CONSENSUS, 'src/broker/', 'src/domain/', 'src/message/', 'src
 const PROTOCOLS = ['src/gateway/', 'src/remoting/', 'src/net/', 'src/namesrv/']
 const SERVER = ['src/server/', 'src/process/', 'src/local-cluster/', 'src/index.ts']
 /** What every engine of test/deploy runs. */
-const DEPLOYMENT = ['test/deploy/engines/', 'test/deploy/java/', 'src/server/', 'src/tools/faults/', 'bin/', 'conf/']
+const DEPLOYMENT = ['test/deploy/engines/', 'src/server/', 'src/tools/faults/', 'bin/', 'conf/']
 const MACHINES = [...DEPLOYMENT, 'src/tools/init/', ...under('deploy', 'systemd/', 'haproxy/')]
 
 const deploy = (name, covers) => ({
@@ -151,7 +151,7 @@ export const SUITES = {
     },
     covers: [
       ...under('src', 'raft/', 'broker/foundation/group/', 'client/core/', 'lib/clock.ts', 'net/', 'namesrv/'),
-      ...['chaos/failover/', 'chaos/java/', 'deploy/haproxy/', 'testkit/hanging-disk.c'],
+      ...['chaos/failover/', 'deploy/haproxy/', 'testkit/hanging-disk.c'],
     ],
   },
   chaos: {

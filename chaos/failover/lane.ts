@@ -225,7 +225,7 @@ async function runLane(dir: string, lane: Lane): Promise<readonly Result[]> {
 // The parent holds standard input open, so this process does not outlive it.
 process.stdin.resume().on('end', () => process.exit(1))
 try {
-  if (process.pid !== 1) throw new Error('a lane changes mounts and networks; start it with npm run chaos:failover')
+  if (process.pid !== 1) throw new Error('a lane changes mounts and networks; start it with npm run chaos -- failover')
   const [dir = '', lane = ''] = process.argv.slice(2)
   process.stdout.write(JSON.stringify(await runLane(dir, parseJson<Lane>(lane))), () => process.exit(0))
 } catch (error) {

@@ -1,4 +1,4 @@
-/** Entry point of `npm run chaos:failover`: measures the matrices in docs/reference/failover.md. */
+/** Entry point of `npm run chaos -- failover`: measures the matrices in docs/reference/failover.md. */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
