@@ -1,3 +1,4 @@
+import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { checkLicenses } from './licenses.mjs'
 import { setUp } from './setup.mjs'
@@ -24,6 +25,9 @@ const packageChecks = ([name, tarball]) => [
   },
 ]
 
+/** The compiler and the linter each need gigabytes of memory. */
+const WORKERS_MAX = 4
+
 const USAGE =
   'npm run check: checks formatting, lint rules, types, unused code, licenses, the version and the packed packages'
 
@@ -32,16 +36,26 @@ await main(async () => {
   checkLicenses(join(root, 'dist'))
   const tarballs = await pack(join(root, 'node_modules/.cache/raftmq/release'))
   const counts = { passed: 0, failed: 0, skipped: 0 }
-  for (const { name, command } of [...checks, ...Object.entries(tarballs).flatMap(packageChecks)]) {
-    const started = performance.now()
-    const [script, args] = command()
-    const output = []
-    const code = await runNode(script, args, { capture: output, quiet: true })
-    const seconds = ((performance.now() - started) / 1000).toFixed(1)
-    console.log(`${code === 0 ? 'ok    ' : 'FAILED'} ${name} (${seconds} s)`)
-    if (code !== 0) process.stdout.write(Buffer.concat(output))
-    counts[code === 0 ? 'passed' : 'failed'] += 1
+  // The workers share one iterator, so each check runs once.
+  const pending = [...checks, ...Object.entries(tarballs).flatMap(packageChecks)].values()
+  const work = async () => {
+    for (const check of pending) {
+      const outcome = await run(check)
+      counts[outcome] += 1
+    }
   }
+  await Promise.all(Array.from({ length: Math.min(availableParallelism(), WORKERS_MAX) }, work))
   console.log(summary(counts))
   return counts.failed === 0 ? 0 : 1
 }, USAGE)
+
+async function run({ name, command }) {
+  const started = performance.now()
+  const [script, args] = command()
+  const output = []
+  const code = await runNode(script, args, { capture: output, quiet: true })
+  const seconds = ((performance.now() - started) / 1000).toFixed(1)
+  console.log(`${code === 0 ? 'ok    ' : 'FAILED'} ${name} (${seconds} s)`)
+  if (code !== 0) process.stdout.write(Buffer.concat(output))
+  return code === 0 ? 'passed' : 'failed'
+}

@@ -92,9 +92,10 @@ function testWorkflows() {
   return spawnSync(installTool('actionlint'), files, { cwd: root, stdio: 'inherit' }).status ?? 1
 }
 
+const npmInDocs = (...args) => runNode(npm(), ['--prefix', join(root, 'docs'), '--loglevel=error', ...args])
+
 async function buildDocs() {
   await setUp('tools')
-  const npmInDocs = (...args) => runNode(npm(), ['--prefix', join(root, 'docs'), '--loglevel=error', ...args])
   const code =
     (await npmInDocs('ci', '--ignore-scripts', '--no-audit', '--no-fund')) || (await npmInDocs('run', 'build'))
   if (code === 0) console.log('View the site with: npm --prefix docs run preview')

@@ -120,7 +120,12 @@ export const SUITES = {
     tests: under('test', 'packages/', 'nestjs/', 'examples/'),
     covers: [
       ...under('src', 'client/', 'nestjs/', 'index.ts'),
-      ...['examples/', 'deploy/', 'test/deploy/files.deploy.ts', '.github/', 'bin/', 'LICENSE'],
+      'examples/',
+      'deploy/',
+      'test/deploy/files.deploy.ts',
+      '.github/',
+      'bin/',
+      'LICENSE',
     ],
   },
   simulation: {
@@ -151,7 +156,9 @@ export const SUITES = {
     },
     covers: [
       ...under('src', 'raft/', 'broker/foundation/group/', 'client/core/', 'lib/clock.ts', 'net/', 'namesrv/'),
-      ...['chaos/failover/', 'deploy/haproxy/', 'testkit/hanging-disk.c'],
+      'chaos/failover/',
+      'deploy/haproxy/',
+      'testkit/hanging-disk.c',
     ],
   },
   chaos: {
@@ -183,8 +190,14 @@ export const SUITES = {
 
 /** The prefixes of files, other than tests, on which no suite depends. */
 export const ONLY_THE_GATE = [
-  ...['.editorconfig', '.gitignore', '.oxlintrc.json', 'biome.json', 'knip.json', 'scripts/lint-rules.mjs'],
-  ...['.ci/times', 'chaos/tally.json'],
+  '.editorconfig',
+  '.gitignore',
+  '.oxlintrc.json',
+  'biome.json',
+  'knip.json',
+  'scripts/lint-rules.mjs',
+  '.ci/times',
+  'chaos/tally.json',
   ...under('test', 'formats/', 'http-api/', 'raft/', 'remoting/'),
 ]
 

@@ -1,4 +1,6 @@
-/** `npm run sim -- mutants`: checks that the simulator detects every mutant of the compiled code within its seed limit. */
+/**
+ * `npm run sim -- mutants`: checks that the simulator detects every mutant of the compiled code within its seed limit.
+ */
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'

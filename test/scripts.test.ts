@@ -65,6 +65,12 @@ test.each(['check', 'run docs', 'run test workflows', 'run test wine'])(
   },
 )
 
+/** Whether the path of a file or directory starts with `prefix`. */
+const exists = (prefix: string): boolean =>
+  readdirSync(join(checkout, dirname(prefix))).some((name) =>
+    `${join(dirname(prefix), name).replaceAll(sep, '/')}/`.startsWith(prefix),
+  )
+
 describe('the gate and the suites', () => {
   const commands = Object.values(suites).flatMap(({ steps }) => Object.values(steps))
   const timesRun = (command: string): number => commands.filter((one) => one === command).length
@@ -95,10 +101,6 @@ describe('the gate and the suites', () => {
 
   test('name only paths that exist', () => {
     const prefixes = Object.values(suites).flatMap(({ tests = [], covers = [] }) => [...tests, ...covers])
-    const exists = (prefix: string): boolean =>
-      readdirSync(join(checkout, dirname(prefix))).some((name) =>
-        `${join(dirname(prefix), name).replaceAll(sep, '/')}/`.startsWith(prefix),
-      )
     expect(prefixes.filter((prefix) => !exists(prefix))).toEqual([])
   })
 
@@ -148,13 +150,13 @@ describe('a change', () => {
   )
 })
 
-describe('.ci/run', () => {
-  const listed = (args: string): string[] => run(`ci --list${args}`).out.match(/^\S+(?=: )/gm) ?? []
+const listedSteps = (args: string): string[] => run(`ci --list${args}`).out.match(/^\S+(?=: )/gm) ?? []
 
+describe('.ci/run', () => {
   test('selects the gate, or what its arguments name', () => {
-    expect(listed('')).toEqual(Object.keys(suites['gate']?.steps ?? {}).map((step) => `gate/${step}`))
-    expect(listed(' console gate/check')).toEqual(['console/tests', 'gate/check'])
-    expect([...new Set(listed(' all').map((name) => dirname(name)))]).toEqual(Object.keys(suites))
+    expect(listedSteps('')).toEqual(Object.keys(suites['gate']?.steps ?? {}).map((step) => `gate/${step}`))
+    expect(listedSteps(' console gate/check')).toEqual(['console/tests', 'gate/check'])
+    expect([...new Set(listedSteps(' all').map((name) => dirname(name)))]).toEqual(Object.keys(suites))
   })
 
   test('rejects an unknown suite or commit before it runs anything', () => {

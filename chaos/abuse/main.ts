@@ -1,7 +1,7 @@
 /**
- * `npm run chaos -- abuse`: attacks a secured group as an anonymous client, as a user without an ACL and as a hostile tenant,
- * beside an honest tenant, and then restarts the group. Fails on an election, a lost message, access outside an ACL,
- * excessive memory use, a missing route, or an honest client that is not served.
+ * `npm run chaos -- abuse`: attacks a secured group as an anonymous client, as a user without an ACL and as a hostile
+ * tenant, beside an honest tenant, and then restarts the group. Fails on an election, a lost message, access outside an
+ * ACL, excessive memory use, a missing route, or an honest client that is not served.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'

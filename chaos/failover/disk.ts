@@ -18,7 +18,9 @@ export class Disk {
     this.env = { LD_PRELOAD: join(dirname(path), 'hanging-disk.so'), DISK_PATH: path, DISK_CONTROL: `${path}.control` }
   }
 
-  /** Allows faults. The disk is then a tmpfs, which can fill up and which other users of the machine cannot slow down. */
+  /**
+   * Allows faults. The disk is then a tmpfs, which can fill up and which other users of the machine cannot slow down.
+   */
   mount(): void {
     const library = this.env.LD_PRELOAD
     const source = join(checkout, 'testkit/hanging-disk.c')

@@ -1,4 +1,6 @@
-/** Runs one `Lane` inside private namespaces. Arguments: a directory and the lane as JSON. Prints its results as JSON. */
+/**
+ * Runs one `Lane` inside private namespaces. Arguments: a directory and the lane as JSON. Prints its results as JSON.
+ */
 import { join } from 'node:path'
 import { present } from '../../src/lib/assert.ts'
 import { sleep, systemClock as clock } from '../../src/lib/clock.ts'

@@ -1,6 +1,7 @@
 /**
- * `npm run chaos -- fuzz`: attacks the ports of a live cluster under traffic. Fails if a process exits, an anonymous attack
- * causes an election or exceeds the memory bound, honest clients are not served, or an acknowledged message is lost.
+ * `npm run chaos -- fuzz`: attacks the ports of a live cluster under traffic. Fails if a process exits, an anonymous
+ * attack causes an election or exceeds the memory bound, honest clients are not served, or an acknowledged message is
+ * lost.
  */
 import { withKeepAlive, systemClock } from '../../src/lib/clock.ts'
 import { systemRandom } from '../../src/lib/prng.ts'

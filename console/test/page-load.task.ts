@@ -1,4 +1,7 @@
-/** npm test -- console --project=page-load: prints how long each page takes to show its data in a cluster with 10,000 topics. */
+/**
+ * npm test -- console --project=page-load: prints how long each page takes to show its data in a cluster with 10,000
+ * topics.
+ */
 import { availableParallelism } from 'node:os'
 import { expect, type Page } from '@playwright/test'
 import { client } from './cluster.ts'

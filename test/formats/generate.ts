@@ -1,5 +1,6 @@
 /**
- * `npm test -- fixtures`: writes the fixtures of this build's feature level. It is a test only to use the tests' helpers.
+ * `npm test -- fixtures`: writes the fixtures of this build's feature level. It is a test only to use the tests'
+ * helpers.
  */
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
