@@ -24,6 +24,7 @@ import { callAsync, type OperationName, type RequestOf } from '../../testkit/ope
 import { deleteExpired, tierStateOf } from '../../testkit/tier.ts'
 import { bodies, Client } from '../gateway/amqp/harness.ts'
 import { opened } from '../support/open.ts'
+import { PATIENT_SENDS } from '../support/tolerate-stalls.ts'
 import { until } from '../support/until.ts'
 import { BROKER, type Node, root, SEGMENT_BYTES } from './node.ts'
 import { startCluster } from '../support/cluster.ts'
@@ -60,12 +61,12 @@ function clientsOf(node: Node) {
     admin: new Admin(connection),
     call,
     async producer(this: void, compression: (typeof COMPRESSIONS)[number] = 'zlib') {
-      const producer = opened(new Producer({ ...options, compression, sendTimeoutMs: PATIENT_MS }))
+      const producer = opened(new Producer({ ...options, compression, ...PATIENT_SENDS }))
       await producer.start()
       return producer
     },
     async transactions(this: void, check: () => 'unknown' | 'commit') {
-      const producer = opened(new TransactionProducer({ ...options, group: 'bank', check, sendTimeoutMs: PATIENT_MS }))
+      const producer = opened(new TransactionProducer({ ...options, group: 'bank', check, ...PATIENT_SENDS }))
       await producer.start()
       return producer
     },
@@ -188,7 +189,7 @@ export async function fill(node: Node): Promise<Receipts> {
   await jms.close()
 
   const source = opened(await startCluster({ nodes: 1 }))
-  const remote = opened(new Producer({ namesrv: source.namesrv, sendTimeoutMs: PATIENT_MS }))
+  const remote = opened(new Producer({ namesrv: source.namesrv, ...PATIENT_SENDS }))
   await opened(new Admin({ namesrv: source.namesrv })).createTopic({ topic: 'Mirrored', queues: 1 })
   await remote.start()
   await remote.send({ topic: 'Mirrored', body: 'copied' })

@@ -20,11 +20,11 @@ export async function withRemoting<T>(use: (client: RemotingClient) => Promise<T
 }
 
 export async function tablesState(client: RemotingClient, address: string): Promise<TablesState> {
-  const response = await client.invoke(address, { code: RaftmqCode.GET_TABLES_STATE }, 5000)
+  const response = await client.invoke(address, { code: RaftmqCode.GET_TABLES_STATE }, 30_000)
   return { appliedIndex: Number(response.fields.get('appliedIndex')), digest: response.fields.get('digest') ?? '' }
 }
 
 export async function runtime(client: RemotingClient, address: string): Promise<ReadonlyMap<string, string>> {
-  const response = await client.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }, 5000)
+  const response = await client.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }, 30_000)
   return KvTable.decode(response.body).table
 }

@@ -9,6 +9,7 @@ import { composite, symbols } from '../../../src/gateway/amqp/codec.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import { opened } from '../../support/open.ts'
+import { PATIENT_SENDS } from '../../support/tolerate-stalls.ts'
 import { until } from '../../support/until.ts'
 import { amqpCluster, bodies, Client, portOf, selector, uniqueName } from './harness.ts'
 import { attach, body, control, outcomeOf, RawClient } from './raw-client.ts'
@@ -171,7 +172,7 @@ test('a durable subscription survives a detach, has one consumer and is deleted 
 test('reads what RocketMQ producers send to every group and queue, whatever their properties', async () => {
   const topic = 'AmqpEverywhere'
   await admin().createTopic({ topic })
-  const producer = opened(new Producer({ namesrv: cluster.namesrv, group: 'amqp' }))
+  const producer = opened(new Producer({ namesrv: cluster.namesrv, group: 'amqp', ...PATIENT_SENDS }))
   await producer.start()
   const forged = { JMS_TYPES: '[["a","opaque","AA=="],["b","int","x"]]', AMQP_SECTIONS: 'AAAA', AMQP_BODY: 'sections' }
   const large = 'x'.repeat(100_000)

@@ -1,10 +1,11 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, expect, test } from 'vitest'
 import { AdminConnection } from '../../../src/client/admin/base/connection.ts'
 import { Access, Admin, Producer, PushConsumer } from '../../../src/client/index.ts'
 import type { Cluster, StartClusterOptions } from '../../../src/index.ts'
+import { sleep, systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { PATIENT_SENDS } from '../../support/tolerate-stalls.ts'
 import { addressesOf, addressOf, Clients, eventually, PERSISTENT, startMqttCluster } from './harness.ts'
 
 const cleanups: (() => unknown)[] = []
@@ -124,7 +125,7 @@ test('exchanges messages with RocketMQ clients, from the nodes of any group', as
 
   const options = { namesrv: cluster.namesrv, log: silentLog }
   const admin = new Admin(options)
-  const producer = new Producer({ ...options, group: 'p' })
+  const producer = new Producer({ ...options, group: 'p', ...PATIENT_SENDS })
   const consumer = new PushConsumer({ ...options, group: 'c', from: 'first' })
   cleanups.push(
     () => admin.close(),
@@ -294,8 +295,8 @@ test('authenticates users and applies their ACL', async () => {
   await expect(old.publish('office', 'x')).rejects.toThrow(/closed/)
 
   await grant('Topic:MQTT/home/hall/*', 'Deny')
-  // A subscriber that was idle must not get even the first message.
-  await sleep(5_500)
+  // A subscriber that was idle must not get even the first message. The gateway's clock leaves out stalls.
+  await sleep(systemClock, 5_500)
   await boss.publish('home/hall/door', 'x')
   await client.closed
   expect(client.unread).toMatchObject([{ cmd: 'disconnect', reasonCode: 0x87 }])

@@ -257,7 +257,9 @@ describe('a compacted topic', () => {
   test('compacts batch records, and delayed and transactional messages in the order of their arrival', async () => {
     const { namesrv, topic, producer, put, read, compact, expireLog } = await fixture(cluster, { queueType: 'BatchCQ' })
     await producer.sendBatch(['a', 'b', 'a', 'c'].map((keys, at) => ({ topic, keys, body: `batch${at}` })))
-    const transactions = opened(new TransactionProducer({ namesrv, group: topic, check: () => 'unknown' }))
+    const transactions = opened(
+      new TransactionProducer({ namesrv, group: topic, check: () => 'unknown', ...PATIENT_SENDS }),
+    )
     await transactions.start()
     await transactions.send({ topic, keys: 'a', body: 'undone' }, () => 'rollback')
     await transactions.send({ topic, keys: 'b', body: 'committed' }, () => 'commit')

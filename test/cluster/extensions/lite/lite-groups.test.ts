@@ -361,7 +361,7 @@ test.each([
   const keys = Array.from({ length: 20 }, (_, at) => `k${at}`)
   for (const clientId of clientIds) await group.sync('replace', keys, { clientId })
   await group.consume()
-  const pops = clientIds.map((clientId) => group.pop({ clientId, waitMs: 5_000 }))
+  const pops = clientIds.map((clientId) => group.pop({ clientId, waitMs: 30_000 }))
   await send(keys)
   expect((await Promise.all(pops)).map(({ bodies }) => bodies.length)).toEqual([5, 5, 5, 5])
 })

@@ -10,6 +10,7 @@ import { codeBlocks, commandsIn } from '../../../docs/pages.ts'
 import { certificatePath, tlsProperties } from '../../../support/certificates.ts'
 import { opened } from '../../../support/open.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
+import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 import { until } from '../../../support/until.ts'
 import { root, SeparateGroups } from '../../support/separate-groups.ts'
 import { A, B, bodiesOf, createTopic, killLeader, kindsOf, linkTo, numbered, poll, site } from './sites.ts'
@@ -19,9 +20,7 @@ const documented = codeBlocks('docs/operations/mirroring.md', 'sh')
   // These sites are not secured, and no shell removes the quotes.
   .map((line) => line.replaceAll(/^raftmq |'| --source-.*/g, ''))
 
-test('copies two groups through leader failures, promotes and fails back as documented', {
-  timeout: 360_000,
-}, async () => {
+test('copies two groups through leader failures, promotes and fails back as documented', async () => {
   const source = await site({ brokers: 2 })
   const standby = await site({ brokers: 2 })
   const [create = '', status = '', , , check = '', promote = '', , createBack = '', promoteBack = ''] = documented
@@ -273,7 +272,7 @@ test('the documented permissions suffice to copy, and a dry run reports that the
     expect((await source.run(`acl set reader ${grant}`)).error).toBeUndefined()
   }
   await source.admin().createTopic({ topic: 'orders', queues: 1 })
-  const producer = opened(new Producer({ namesrv: source.namesrv, ...root }))
+  const producer = opened(new Producer({ namesrv: source.namesrv, ...root, ...PATIENT_SENDS }))
   await producer.start()
   await until('the route', () => source.admin().route('orders'))
   await producer.send({ topic: 'orders', body: 'copied' })
@@ -316,7 +315,7 @@ test('carries over scheduled messages that differ only in their due time, queue 
 
 test('two promotions read the pending messages of one source at the same time', async () => {
   const source = await SeparateGroups.start(A)
-  const producer = opened(new Producer({ namesrv: source.namesrv, ...root }))
+  const producer = opened(new Producer({ namesrv: source.namesrv, ...root, ...PATIENT_SENDS }))
   await producer.start()
   const ids = ['first', 'second']
   for (const id of ids) {

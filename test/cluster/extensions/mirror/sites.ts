@@ -12,6 +12,7 @@ import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { Link } from '../../../../testkit/link.ts'
 import { sendRaw } from '../../../../testkit/raw-request.ts'
 import { opened } from '../../../support/open.ts'
+import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 import { runWith } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
 import { startCluster } from '../../../support/cluster.ts'
@@ -26,7 +27,7 @@ export async function site(options: StartClusterOptions = { nodes: 1 }) {
   const cluster = opened(await startCluster(options))
   const { namesrv } = cluster
   const connection = opened(new AdminConnection({ namesrv }))
-  const producer = opened(new Producer({ namesrv, sendTimeoutMs: 30_000, routeRefreshMs: 200 }))
+  const producer = opened(new Producer({ namesrv, routeRefreshMs: 200, ...PATIENT_SENDS }))
   await producer.start()
   const leader = (broker: string = A) => until('a leader', () => cluster.leader(broker)?.address)
   const run = (line: string) => commands([...line.split(' '), '-n', namesrv])

@@ -12,6 +12,7 @@ import { bodies, Client, portOf } from '../../../gateway/amqp/harness.ts'
 import { body, RawClient } from '../../../gateway/amqp/raw-client.ts'
 import { addressesOf, Clients, PERSISTENT } from '../../../gateway/mqtt/harness.ts'
 import { opened } from '../../../support/open.ts'
+import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 import { runWith, terminal } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
 import type { ConnectOptions } from '../../../../testkit/mqtt-client.ts'
@@ -213,7 +214,7 @@ test('takes the RocketMQ producers and consumers of the topic MQTT along', async
   const first = await consume()
   await until('a message arrives', () => received.length > 0, 60_000)
   await first.close()
-  const producer = opened(new Producer({ namesrv, group: 'backend' }))
+  const producer = opened(new Producer({ namesrv, group: 'backend', ...PATIENT_SENDS }))
   await producer.start()
   await producer.send({ topic: 'MQTT', tag: 'down', body: 'first' })
   await device.publish('up', 'unread')

@@ -14,7 +14,6 @@ import {
   PushConsumer,
   TransactionProducer,
 } from '../../../../src/client/index.ts'
-import { fromMs } from '../../../../src/gateway/grpc/protocol.ts'
 import type { Cluster } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { sleep, systemClock } from '../../../../src/lib/clock.ts'
@@ -153,7 +152,9 @@ describe('a static queue that moves', () => {
   test('receives the delayed messages and open transactions of its old home, and those sent there afterwards', async () => {
     const { namesrv, topic, group, producer, moveAll } = await fixture(1)
     const received = await collect(new PushConsumer({ namesrv, group, from: 'first' }), topic)
-    const transactions = opened(new TransactionProducer({ namesrv, group: `${group}-tx`, check: () => 'unknown' }))
+    const transactions = opened(
+      new TransactionProducer({ namesrv, group: `${group}-tx`, check: () => 'unknown', ...PATIENT_SENDS }),
+    )
     await transactions.start()
     await producer.send({ topic, body: 'delayed', delayMs: 4_000 })
     await transactions.send({ topic, body: 'open' }, () => moveAll(B).then(() => 'commit'))
@@ -253,7 +254,7 @@ describe('a static queue that moves', () => {
     const route = async () => JSON.stringify((await client.call('QueryRoute', { topic: { name: topic } })).reply)
     const send = (body: string) => client.send(message(topic, body, { messageType: 2, messageGroup: 'key' }))
     async function receive() {
-      const { messages } = await client.receive(topic, group, { longPollingTimeout: fromMs(5_000) })
+      const { messages } = await client.receive(topic, group)
       return messages[0]
     }
     const before = await route()
@@ -275,7 +276,7 @@ describe('a static queue that moves', () => {
     const client = opened(new GrpcClient(present(cluster.grpc?.split(';')[0], 'a gRPC port')))
     const { reply } = await client.call('QueryAssignment', { topic: { name: topic }, group: { name: group } })
     const { messageQueue } = present(reply.assignments[0], 'an assignment')
-    const request = { messageQueue, autoRenew: true, attemptId: 'attempt', longPollingTimeout: fromMs(5_000) }
+    const request = { messageQueue, autoRenew: true, attemptId: 'attempt' }
     const receive = async () => (await client.receive(topic, group, request)).messages.map(({ body }) => String(body))
     await client.send(message(topic, 'lost', { messageType: 2, messageGroup: 'key' }))
     expect(await receive()).toEqual(['lost'])

@@ -1,20 +1,20 @@
 /** Limits per topic and purges, from the side of operators, tenants and consumers, on secured groups. */
-import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import { LogGuard } from '../../../../src/broker/extensions/topic-limits/log-guard.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { PopConsumer, Producer, PushConsumer } from '../../../../src/client/index.ts'
 import type { TopicLimits } from '../../../../src/client/admin/topics/topic-limits.ts'
+import { sleep, systemClock } from '../../../../src/lib/clock.ts'
 import { decodeOffsetMessageId } from '../../../../src/message/message-id.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
 import { commandsOf } from '../../../docs/pages.ts'
 import { opened } from '../../../support/open.ts'
+import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 import { until } from '../../../support/until.ts'
 import { root, SeparateGroups } from '../../support/separate-groups.ts'
 
 const A = 'broker-a'
 const B = 'broker-b'
-const timeout = 120_000
 const FULL = { code: 'BROKER_TOPIC_FULL' }
 const ALWAYS = { beginMs: 0, endMs: Number.MAX_SAFE_INTEGER }
 
@@ -88,7 +88,7 @@ class Topic {
   }
 }
 
-test('the documented commands set, show and purge', { timeout }, async () => {
+test('the documented commands set, show and purge', async () => {
   const groups = await SeparateGroups.start(A)
   const run = async (heading: string): Promise<string[]> => {
     const outputs: string[] = []
@@ -121,7 +121,7 @@ test('the documented commands set, show and purge', { timeout }, async () => {
   expect(await succeeds(groups, 'topic show Clicks')).toContain('retention: 3d (default)\n')
 })
 
-test('a purge holds for every way of reading, through a restart, a restore and a recreation', { timeout }, async () => {
+test('a purge holds for every way of reading, through a restart, a restore and a recreation', async () => {
   const groups = await SeparateGroups.start(A)
   const orders = await Topic.create(groups, 'Orders')
   const { topic } = orders
@@ -202,7 +202,7 @@ test('a purge holds for every way of reading, through a restart, a restore and a
   ])
 })
 
-test('a purge takes the POP retries along, and leaves what is not in the topic yet', { timeout }, async () => {
+test('a purge takes the POP retries along, and leaves what is not in the topic yet', async () => {
   const groups = await SeparateGroups.start(A)
   const orders = await Topic.create(groups, 'Orders')
   const { topic } = orders
@@ -224,7 +224,7 @@ test('a purge takes the POP retries along, and leaves what is not in the topic y
   await expect(groups.call(A, 'purgeTopic', { topic: 'rmq_sys_wheel_timer' })).rejects.toThrow('cannot be purged')
 })
 
-test('age and size discard the oldest messages, and count the unconsumed ones', { timeout }, async () => {
+test('age and size discard the oldest messages, and count the unconsumed ones', async () => {
   const groups = await SeparateGroups.start(A)
   const aged = await Topic.create(groups, 'Aged')
   const sized = await Topic.create(groups, 'Sized', {}, 2)
@@ -251,7 +251,7 @@ test('age and size discard the oldest messages, and count the unconsumed ones', 
   expect(await aged.pull(3)).toMatchObject({ outcome: 'retry', nextQueueOffset: 10 })
 })
 
-test('limits that reject are exact under concurrency, and spare what was acknowledged', { timeout }, async () => {
+test('limits that reject are exact under concurrency, and spare what was acknowledged', async () => {
   const groups = await SeparateGroups.start(A)
   const orders = await Topic.create(groups, 'Orders', { backlogMessages: 20 }, 2)
   const { topic } = orders
@@ -275,7 +275,7 @@ test('limits that reject are exact under concurrency, and spare what was acknowl
 
   // A producer combines sends to many topics, and only those to the full one fail.
   await Topic.create(groups, 'Other')
-  const producer = opened(new Producer({ namesrv: groups.namesrv, ...root }))
+  const producer = opened(new Producer({ namesrv: groups.namesrv, ...root, ...PATIENT_SENDS }))
   await producer.start()
   await producer.send({ topic: 'Other', body: 'route' })
   const [full, other] = await Promise.allSettled(
@@ -320,7 +320,7 @@ const allow = (resource: string, actions: string[]) => ({ resource, actions, sou
 test.each([
   ['push', PushConsumer],
   ['POP', PopConsumer],
-])('a backlog has only the messages that the filter of a %s consumer passes', { timeout }, async (_kind, Consumer) => {
+])('a backlog has only the messages that the filter of a %s consumer passes', async (_kind, Consumer) => {
   const groups = await SeparateGroups.start(A)
   const events = await Topic.create(groups, 'Events', { backlogMessages: 30 })
   const received: string[] = []
@@ -334,14 +334,14 @@ test.each([
   await send('rare')
   await until('the first message', () => received.length === 1)
   // The first send may have measured the backlog before the consumer was registered. That measurement must expire.
-  await sleep(500)
+  await sleep(systemClock, 500)
   for (let at = 1; at <= 240; at++) await send(at % 60 === 0 ? 'rare' : 'common')
   await until('the rare messages', () => received.length === 5)
   const [queue] = await groups.admin().groupStats('rare')
   expect(queue?.lag ?? 0).toBeLessThanOrEqual(5)
 })
 
-test('the lag of a group leaves out expired messages', { timeout }, async () => {
+test('the lag of a group leaves out expired messages', async () => {
   const groups = await SeparateGroups.start(A)
   const events = await Topic.create(groups, 'Events')
   for (let at = 0; at < 8; at++) await events.send(String(at))
@@ -351,7 +351,7 @@ test('the lag of a group leaves out expired messages', { timeout }, async () => 
   expect(await succeeds(groups, 'group show late')).toMatch(/Events +broker-a +0 +1 +8 +2\n/)
 })
 
-test('a tenant can limit and purge only its own topics, and cannot pin the log', { timeout }, async () => {
+test('a tenant can limit and purge only its own topics, and cannot pin the log', async () => {
   const groups = await SeparateGroups.start(A)
   await Topic.create(groups, 'Orders')
   await groups.call(A, 'createUser', { username: 'tenant', password: 'secret' })
@@ -372,7 +372,7 @@ test('a tenant can limit and purge only its own topics, and cannot pin the log',
   )
 })
 
-test("a tenant cannot change an administrator's limit that rejects sends, or revive one", { timeout }, async () => {
+test("a tenant cannot change an administrator's limit that rejects sends, or revive one", async () => {
   const groups = await SeparateGroups.start(A)
   await groups.start(B)
   await groups.call(A, 'createUser', { username: 'tenant', password: 'secret' })
@@ -400,7 +400,7 @@ test("a tenant cannot change an administrator's limit that rejects sends, or rev
   await tenant.createTopic({ ...own, limits: { maxBytes: 10 ** 14, bytesPolicy: 'discard' } })
 })
 
-test('a maximum age that a group cannot provide is refused, or else honoured', { timeout }, async () => {
+test('a maximum age that a group cannot provide is refused, or else honoured', async () => {
   const groups = await SeparateGroups.start(A)
   await groups.start(B, { fileReservedTime: '24' })
   expect((await groups.run('topic create Long --max-age 7d')).error).toMatch(/for 168 hours.*set fileReservedTime=168/)
@@ -450,7 +450,7 @@ test('a maximum age that a group cannot provide is refused, or else honoured', {
   expect((await groups.run('config show')).error).toContain('choose it with --broker')
 })
 
-test('the log expires counted messages, but keeps protected ones', { timeout }, async () => {
+test('the log expires counted messages, but keeps protected ones', async () => {
   const groups = await SeparateGroups.start()
   await groups.start(A, { fileReservedTime: '0', mappedFileSizeCommitLog: '65536' })
   const plain = await Topic.create(groups, 'Plain')
@@ -476,7 +476,7 @@ test('the log expires counted messages, but keeps protected ones', { timeout }, 
   expect([(await plain.storage()).deleted[0]?.causes, (await safe.storage()).deleted]).toEqual([['retention'], []])
 })
 
-test('a static queue is purged at its home, and stays purged after a move', { timeout }, async () => {
+test('a static queue is purged at its home, and stays purged after a move', async () => {
   const groups = await SeparateGroups.start(A, B)
   await succeeds(groups, `topic create Orders --static --queues 1 --broker ${A} --max-backlog 3`)
   await until('the route', () => groups.admin().route('Orders'))

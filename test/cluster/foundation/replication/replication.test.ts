@@ -6,6 +6,7 @@ import { describe, expect, test } from 'vitest'
 import type { Cluster, ClusterNode, StartClusterOptions } from '../../../../src/index.ts'
 import { Admin, Producer, PushConsumer } from '../../../../src/client/index.ts'
 import { opened } from '../../../support/open.ts'
+import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 import { until } from '../../../support/until.ts'
 import { converged, runtimeInfo, leaderOf } from '../../support/cluster-state.ts'
 import { unpadded } from '../../../../sim/node/unpadded.ts'
@@ -14,7 +15,7 @@ import { startCluster } from '../../../support/cluster.ts'
 const start = async (options: StartClusterOptions = {}): Promise<Cluster> => opened(await startCluster(options))
 
 async function produce(namesrv: string, topic: string, bodies: readonly string[]): Promise<void> {
-  const producer = new Producer({ namesrv, group: 'test-producers' })
+  const producer = new Producer({ namesrv, group: 'test-producers', ...PATIENT_SENDS })
   await producer.start()
   await Promise.all(bodies.map((body) => producer.send({ topic, body: Buffer.from(body) })))
   await producer.close()
