@@ -1,17 +1,12 @@
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { expect, test } from 'vitest'
 import { register as config } from '../../src/cli/commands/cluster/config.ts'
 import { register as group } from '../../src/cli/commands/messages/group.ts'
 import { register as mode } from '../../src/cli/commands/cluster/mode.ts'
 import { register as topic } from '../../src/cli/commands/messages/topic.ts'
-import type { Cluster } from '../../src/index.ts'
 import { runWith } from '../support/terminal.ts'
-import { startCluster } from '../support/cluster.ts'
+import { sharedCluster } from '../support/cluster.ts'
 
-let cluster: Cluster
-beforeAll(async () => {
-  cluster = await startCluster({ nodes: 1 })
-})
-afterAll(() => cluster.close())
+const cluster = sharedCluster({ nodes: 1 })
 
 const commands = runWith([topic, group, config, mode])
 const brokers = ['broker-a']

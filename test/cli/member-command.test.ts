@@ -1,16 +1,11 @@
 import { PassThrough } from 'node:stream'
 import { Command } from 'commander'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { expect, test } from 'vitest'
 import { register } from '../../src/cli/commands/cluster/member.ts'
-import type { Cluster } from '../../src/index.ts'
 import { systemClock } from '../../src/lib/clock.ts'
-import { startCluster } from '../support/cluster.ts'
+import { sharedCluster } from '../support/cluster.ts'
 
-let cluster: Cluster
-beforeAll(async () => {
-  cluster = await startCluster()
-})
-afterAll(() => cluster.close())
+const cluster = sharedCluster()
 
 function sink(parts: string[]): PassThrough {
   const stream = new PassThrough()

@@ -1,17 +1,12 @@
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { expect, test } from 'vitest'
 import { register as consume } from '../../src/cli/commands/messages/consume.ts'
 import { register as group } from '../../src/cli/commands/messages/group.ts'
 import { register as produce } from '../../src/cli/commands/messages/produce.ts'
-import type { Cluster } from '../../src/index.ts'
 import { runWith, terminal } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
-import { startCluster } from '../support/cluster.ts'
+import { sharedCluster } from '../support/cluster.ts'
 
-let cluster: Cluster
-beforeAll(async () => {
-  cluster = await startCluster({ nodes: 1 })
-})
-afterAll(() => cluster.close())
+const cluster = sharedCluster({ nodes: 1 })
 
 const commands = runWith([consume, group, produce])
 const run = (args: string[], io = terminal()) => commands([...args, '-n', cluster.namesrv], io)

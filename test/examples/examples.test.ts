@@ -1,8 +1,7 @@
 import { readdirSync } from 'node:fs'
 import process from 'node:process'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
-import type { Cluster } from '../../src/index.ts'
-import { startCluster } from '../support/cluster.ts'
+import { expect, test, vi } from 'vitest'
+import { sharedCluster } from '../support/cluster.ts'
 
 /** The expected output of each example, sorted. vitest.config.mjs maps `@raftmq/client` to the sources. */
 const printed: Readonly<Record<string, readonly string[]>> = {
@@ -45,11 +44,7 @@ const printed: Readonly<Record<string, readonly string[]>> = {
 }
 
 const directory = new URL('../../examples/', import.meta.url)
-let cluster: Cluster
-beforeAll(async () => {
-  cluster = await startCluster({ scriptFilters: true, mqtt: true })
-})
-afterAll(() => cluster.close())
+const cluster = sharedCluster({ scriptFilters: true, mqtt: true })
 
 test('every example has an expected output', () => {
   // Directories have their own dependencies and run against the installed package in the interop tests.

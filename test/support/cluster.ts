@@ -2,8 +2,10 @@
  * Starts the clusters and nodes of tests. They tolerate stalls unless a test overrides those settings. A test of timing
  * (`*.timing.test.ts`) uses the functions of `src` instead, with the production settings.
  */
+import { afterAll, beforeAll } from 'vitest'
 import { type BrokerConfiguration, readBrokerOptions } from '../../src/broker/foundation/config/options.ts'
 import * as raftmq from '../../src/index.ts'
+import { present } from '../../src/lib/assert.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import { thisMachine } from '../../src/process/machine.ts'
 import * as processes from '../../testkit/raftmq-up.ts'
@@ -19,6 +21,21 @@ export const startCluster = (options: raftmq.StartClusterOptions = {}): Promise<
       return { ...TOLERATE_STALLS, ...options.properties }
     },
   })
+
+/** One cluster for the tests of the enclosing file or `describe` block. Each must use its own topics and groups. */
+export function sharedCluster(options?: raftmq.StartClusterOptions): raftmq.Cluster {
+  let cluster: raftmq.Cluster | undefined
+  beforeAll(async () => {
+    cluster = await startCluster(options)
+  })
+  afterAll(() => cluster?.close())
+  return new Proxy<raftmq.Cluster>(Object.create(null), {
+    get(_target, key) {
+      const value: unknown = Reflect.get(present(cluster, 'the cluster has started'), key)
+      return typeof value === 'function' ? value.bind(cluster) : value
+    },
+  })
+}
 
 /** A cluster of child processes. */
 export const raftmqUp = (options: processes.UpOptions): Promise<processes.UpCluster> =>

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import {
   Admin,
   AdminConnection,
@@ -20,7 +20,7 @@ import { Client } from '../../gateway/amqp/harness.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
-import { startCluster } from '../../support/cluster.ts'
+import { sharedCluster, startCluster } from '../../support/cluster.ts'
 
 let names = 0
 
@@ -87,11 +87,7 @@ describe.each([
   ['more queues', 'broker-a', 4],
   ['a second broker group', 'broker-b', 2],
 ])('after a topic has grown to %s', (_how, broker, count) => {
-  let cluster: Cluster
-  beforeAll(async () => {
-    cluster = await startCluster({ brokers: 2, nodes: 1, grpc: true, amqp: true, flush: 'async' })
-  })
-  afterAll(() => cluster.close())
+  const cluster = sharedCluster({ brokers: 2, nodes: 1, grpc: true, amqp: true, flush: 'async' })
 
   test.each([
     ['push', PushConsumer],

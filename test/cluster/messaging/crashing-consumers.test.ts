@@ -1,17 +1,12 @@
 /** Messages that end the process of their consumer. */
 import { execFile } from 'node:child_process'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { Admin, AdminConnection, DeadLetters, Producer, PushConsumer } from '../../../src/client/index.ts'
-import type { Cluster } from '../../../src/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { until } from '../../support/until.ts'
-import { startCluster } from '../../support/cluster.ts'
+import { sharedCluster } from '../../support/cluster.ts'
 
-let cluster: Cluster
-beforeAll(async () => {
-  cluster = await startCluster({ nodes: 1 })
-})
-afterAll(() => cluster.close())
+const cluster = sharedCluster({ nodes: 1 })
 
 const access = () => ({ namesrv: cluster.namesrv, requestTimeoutMs: 60_000, log: silentLog })
 

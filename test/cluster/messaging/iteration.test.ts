@@ -1,17 +1,12 @@
 /** Failed messages in `for await` loops. */
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { Admin, AdminConnection, GroupSettings, LiteConsumer, PopConsumer } from '../../../src/client/index.ts'
 import { Producer, PullConsumer, PushConsumer } from '../../../src/client/index.ts'
-import type { Cluster } from '../../../src/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { until } from '../../support/until.ts'
-import { startCluster } from '../../support/cluster.ts'
+import { sharedCluster } from '../../support/cluster.ts'
 
-let cluster: Cluster
-beforeAll(async () => {
-  cluster = await startCluster({ nodes: 1, properties: { messageDelayLevel: '1s' } })
-})
-afterAll(() => cluster.close())
+const cluster = sharedCluster({ nodes: 1, properties: { messageDelayLevel: '1s' } })
 
 const access = () => ({ namesrv: cluster.namesrv, requestTimeoutMs: 60_000, log: silentLog })
 /** Each test has a topic and a group of the same name. */

@@ -1,6 +1,3 @@
-import { mkdtempSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { Admin, Producer, PushConsumer } from '../../../src/client/index.ts'
@@ -8,41 +5,40 @@ import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { leaderOf, nextLeader } from '../support/cluster-state.ts'
-import { startCluster } from '../../support/cluster.ts'
+import { sharedCluster, startCluster } from '../../support/cluster.ts'
+
+const single = sharedCluster({ nodes: 1 })
+const withSlaveReads = sharedCluster({ nodes: 1, properties: { slaveReadEnable: 'true' } })
 
 test.each(['broadcast', 'cluster'] as const)(
   'a %s consumer receives all messages of a topic that is deleted and recreated',
   async (model) => {
-    const directory = mkdtempSync(join(tmpdir(), 'raftmq-recreated-'))
-    const cluster = await startCluster({ nodes: 1, properties: { slaveReadEnable: 'true' } })
-    const { namesrv } = cluster
-    const admin = new Admin({ namesrv })
-    const producer = new Producer({ namesrv, group: 'senders' })
-    const group = { namesrv, group: 'readers', model, from: 'first', offsetFile: join(directory, 'offsets') } as const
-    const consumer = new PushConsumer(group).subscribe('demo')
+    const { namesrv } = withSlaveReads
+    const topic = `demo-${model}`
+    const offsetFile = join(temporaryDirectory(), 'offsets')
+    const admin = opened(new Admin({ namesrv }))
+    const producer = opened(new Producer({ namesrv, group: 'senders' }))
+    const consumer = opened(
+      new PushConsumer({ namesrv, group: model, model, from: 'first', offsetFile }).subscribe(topic),
+    )
     const bodies: string[] = []
     const send = async (text: string): Promise<void> => {
-      await admin.createTopic({ topic: 'demo', queues: 1 })
-      for (let i = 0; i < 5; i++) await producer.send({ topic: 'demo', body: Buffer.from(`${text} ${i}`) })
+      await admin.createTopic({ topic, queues: 1 })
+      for (let i = 0; i < 5; i++) await producer.send({ topic, body: Buffer.from(`${text} ${i}`) })
     }
     await producer.start()
     await send('old')
     await consumer.run((message) => void bodies.push(message.body.toString()))
     await until('the old messages', () => bodies.length === 5)
-    await admin.deleteTopic('demo')
+    await admin.deleteTopic(topic)
     await send('new')
     await until('the new messages', () => bodies.includes('new 4'))
     expect(bodies.slice(5)).toEqual([0, 1, 2, 3, 4].map((i) => `new ${i}`))
-    await consumer.close()
-    await producer.close()
-    admin.close()
-    await cluster.close()
-    await rm(directory, { recursive: true })
   },
 )
 
 test('a broadcast consumer that is stopped while its topic is recreated starts again at the beginning', async () => {
-  const { namesrv } = opened(await startCluster({ nodes: 1 }))
+  const { namesrv } = single
   const admin = opened(new Admin({ namesrv }))
   const producer = opened(new Producer({ namesrv, group: 'senders' }))
   await producer.start()
@@ -92,16 +88,15 @@ test('a consumer receives all messages of a recreated topic if the leader dies r
 })
 
 test("a producer adapts immediately when its topic's queue count shrinks", async () => {
-  const cluster = opened(await startCluster({ nodes: 1 }))
-  const { namesrv } = cluster
+  const { namesrv } = single
   const admin = opened(new Admin({ namesrv }))
   const producer = opened(new Producer({ namesrv, group: 'senders' }))
   await producer.start()
   const queueIds: number[] = []
   for (const queues of [4, 1]) {
-    await admin.createTopic({ topic: 'demo', queues })
+    await admin.createTopic({ topic: 'shrinking', queues })
     for (let i = 0; i < 8; i++) {
-      const { queue } = await producer.send({ topic: 'demo', body: Buffer.from(`${i}`) })
+      const { queue } = await producer.send({ topic: 'shrinking', body: Buffer.from(`${i}`) })
       queueIds.push(queue.queueId)
     }
   }

@@ -1,5 +1,4 @@
 import { describe, expect, test } from 'vitest'
-import type { Cluster } from '../../../src/index.ts'
 import { Producer, PushConsumer } from '../../../src/client/index.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
@@ -11,15 +10,13 @@ import { route, Router } from '../../../src/remoting/route.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
 import { withRemoting } from '../support/admin-calls.ts'
-import { startCluster } from '../../support/cluster.ts'
+import { sharedCluster } from '../../support/cluster.ts'
 
-async function start(nodes: number): Promise<Cluster> {
-  return opened(await startCluster({ nodes }))
-}
+const cluster = sharedCluster()
 
 describe('request-reply', () => {
   test("returns the handler's reply and times out without one", async () => {
-    const { namesrv } = await start(1)
+    const { namesrv } = cluster
     const replier = opened(new Producer({ namesrv, group: 'repliers' }))
     await replier.start()
     const consumer = opened(new PushConsumer({ namesrv, group: 'handlers', from: 'first' }))
@@ -39,7 +36,6 @@ describe('request-reply', () => {
   })
 
   test("routes a reply to the node that holds the requester's connection", async () => {
-    const cluster = await start(3)
     const [first, second] = cluster.nodes.filter((node) => node !== cluster.leader())
     const pushed: string[] = []
     const routes = [
@@ -76,23 +72,28 @@ describe('request-reply', () => {
   })
 
   test('a new leader learns of producers connected to other nodes', async () => {
-    const cluster = await start(3)
     const old = cluster.leader()
     const [first, second] = cluster.nodes.filter((node) => node !== old)
     await withRemoting(async (client) => {
-      const heartbeat = { clientID: 'requester', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
+      const heartbeat = {
+        clientID: 'remote-client',
+        producerDataSet: [{ groupName: 'remote-producers' }],
+        consumerDataSet: [],
+      }
       const beat = { code: RequestCode.HEART_BEAT, body: Buffer.from(JSON.stringify(heartbeat)) }
       expect((await client.invoke(first?.address ?? '', beat, 5_000)).code).toBe(0)
       const transfer = { code: RaftmqCode.TRANSFER_LEADERSHIP, header: { to: second?.id ?? '' } }
       expect((await client.invoke(old?.address ?? '', transfer, 5_000)).code).toBe(0)
       await until('the transfer target is the leader', () => cluster.leader() === second)
-      const query = { code: RequestCode.GET_PRODUCER_CONNECTION_LIST, header: { producerGroup: 'PG' } }
+      const query = { code: RequestCode.GET_PRODUCER_CONNECTION_LIST, header: { producerGroup: 'remote-producers' } }
       const known = await until(
         'the new leader lists the producer',
-        async () => (await client.invoke(second?.address ?? '', query, 5_000)).body.toString().includes('requester'),
+        async () =>
+          (await client.invoke(second?.address ?? '', query, 5_000)).body.toString().includes('remote-client'),
         5_000,
       )
       expect(known).toBe(true)
     })
+    await cluster.ready()
   })
 })

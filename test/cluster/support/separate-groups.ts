@@ -1,7 +1,10 @@
 /** Secured single-node broker groups that are started, stopped, wiped and restored one by one. */
-import { renameSync, rmSync } from 'node:fs'
+import { randomUUID } from 'node:crypto'
+import { mkdirSync, renameSync, rmSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { expect, onTestFinished } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished } from 'vitest'
 import { callAsync } from '../../../src/broker/foundation/api/broker-api.ts'
 import { ForwardedSession } from '../../../src/broker/foundation/api/context.ts'
 import { register as acl } from '../../../src/cli/commands/access/acl.ts'
@@ -38,7 +41,6 @@ import { restoreBackup } from '../../../src/tools/backup/restore-backup.ts'
 import { takeBackup } from '../../../src/tools/backup/take-backup.ts'
 import { type OperationName, operations, type RequestOf, type ResultOf } from '../../../testkit/operations.ts'
 import { opened } from '../../support/open.ts'
-import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { type Outcome, runWith, terminal } from '../../support/terminal.ts'
 import { until } from '../../support/until.ts'
 import { copyTree } from '../../../testkit/copy-tree.ts'
@@ -65,7 +67,7 @@ const commands = runWith([
 export class SeparateGroups {
   /** What the nodes have logged at the levels info and above. */
   readonly logged: { readonly broker: string; readonly message: string; readonly fields: object }[] = []
-  readonly #dir = temporaryDirectory()
+  readonly #dir = join(tmpdir(), `raftmq-test-${randomUUID().slice(0, 8)}`)
   readonly #running = new Map<string, RunningBroker>()
   readonly #owners = new Map<string, { discrepancies(): string[] }>()
   #namesrv: Namesrv | undefined
@@ -75,14 +77,30 @@ export class SeparateGroups {
   /** Starts a name server, and then each of the groups. */
   static async start(...names: readonly string[]): Promise<SeparateGroups> {
     const groups = new SeparateGroups()
-    onTestFinished(async () => {
-      await Promise.all([...groups.#running.keys()].map((name) => groups.stop(name)))
-      await groups.stopNamesrv()
-    })
-    ensureLocalSecret(groups.#dir)
-    await groups.startNamesrv()
-    for (const name of names) await groups.start(name)
+    onTestFinished(() => groups.#close())
+    await groups.#open(names)
     return groups
+  }
+
+  /** The same, once for the tests of the enclosing file or `describe` block. They must leave the groups running. */
+  static shared(...names: readonly string[]): SeparateGroups {
+    const groups = new SeparateGroups()
+    beforeAll(() => groups.#open(names))
+    afterAll(() => groups.#close())
+    return groups
+  }
+
+  async #open(names: readonly string[]): Promise<void> {
+    mkdirSync(this.#dir)
+    ensureLocalSecret(this.#dir)
+    await this.startNamesrv()
+    for (const name of names) await this.start(name)
+  }
+
+  async #close(): Promise<void> {
+    await Promise.all([...this.#running.keys()].map((name) => this.stop(name)))
+    await this.stopNamesrv()
+    await rm(this.#dir, { recursive: true, force: true, maxRetries: 20, retryDelay: 200 })
   }
 
   get namesrv(): string {

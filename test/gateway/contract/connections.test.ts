@@ -1,6 +1,5 @@
 /** What every protocol does before and at authentication. */
-import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
-import type { Cluster } from '../../../src/local-cluster/in-process-cluster.ts'
+import { afterEach, expect, test, vi } from 'vitest'
 import { Inbound } from '../../../src/net/inbound.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
@@ -10,18 +9,14 @@ import { GrpcClient, type GrpcClientOptions, message, methodNamed } from '../../
 import { opened } from '../../support/open.ts'
 import { Client as AmqpClient } from '../amqp/harness.ts'
 import { addressesOf, Clients } from '../mqtt/harness.ts'
-import { startCluster } from '../../support/cluster.ts'
+import { sharedCluster } from '../../support/cluster.ts'
 
 const user = { username: 'root', password: 'secret' }
 const login = { username: user.username, password: Buffer.from(user.password) }
-let cluster: Cluster
+const properties = { authenticationEnabled: 'true', initAuthenticationUser: JSON.stringify(user) }
+const cluster = sharedCluster({ nodes: 1, grpc: true, mqtt: true, amqp: true, properties })
 
-beforeAll(async () => {
-  const properties = { authenticationEnabled: 'true', initAuthenticationUser: JSON.stringify(user) }
-  cluster = await startCluster({ nodes: 1, grpc: true, mqtt: true, amqp: true, properties })
-})
 afterEach(() => void vi.restoreAllMocks())
-afterAll(() => cluster.close())
 
 const grpc = (options: GrpcClientOptions): GrpcClient => opened(new GrpcClient(cluster.grpc ?? '', options))
 const mqtt = () => opened(new Clients(addressesOf(cluster))).open()

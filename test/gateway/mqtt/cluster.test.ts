@@ -4,6 +4,8 @@ import { Access, Admin, Producer, PushConsumer } from '../../../src/client/index
 import type { Cluster, StartClusterOptions } from '../../../src/index.ts'
 import { sleep, systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
+import { sharedCluster } from '../../support/cluster.ts'
+import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { PATIENT_SENDS } from '../../support/tolerate-stalls.ts'
 import { addressesOf, addressOf, Clients, eventually, PERSISTENT, startMqttCluster } from './harness.ts'
@@ -22,6 +24,13 @@ async function start(options?: StartClusterOptions): Promise<{ cluster: Cluster;
   )
   return { cluster, clients }
 }
+
+const fleet = {
+  nodes: 1,
+  properties: { mqttMaxRetainedBytes: '2000', mqttMaxSessionBytes: '40000', mqttNodeTimeoutMs: '60000' },
+}
+const shared = sharedCluster({ ...fleet, mqtt: true })
+const sharedClients = (): Clients => opened(new Clients(addressesOf(shared)))
 
 const persistent = (clientId: string) => ({ clientId, ...PERSISTENT })
 
@@ -102,7 +111,7 @@ test('restores its state after a restart, and delivers a long backlog', async ()
 })
 
 test('gives the unacknowledged messages of a member that leaves to another member', async () => {
-  const { clients } = await start({ nodes: 1 })
+  const clients = sharedClients()
   const first = await clients.connect()
   const second = await clients.connect()
   await first.subscribe('$share/g/jobs')
@@ -189,10 +198,8 @@ test('enforces its limits', async () => {
   expect(await client.publish('a', 'x')).toBe(0)
 })
 
-const fleet = { nodes: 1, properties: { mqttMaxRetainedBytes: '2000', mqttMaxSessionBytes: '40000' } }
-
 test('delivers a message that it has no room to retain, and forgets the previous one', async () => {
-  const { clients } = await start(fleet)
+  const clients = sharedClients()
   const watcher = await clients.connect()
   const old = await clients.connect({}, 4)
   const modern = await clients.connect()
@@ -213,17 +220,17 @@ test('delivers a message that it has no room to retain, and forgets the previous
 })
 
 test('disconnects a 3.1.1 client instead of acknowledging a message that it has no room to retain', async () => {
-  const { clients } = await start(fleet)
+  const clients = sharedClients()
   const watcher = await clients.connect()
   const other = await clients.connect({}, 4)
-  await other.publish('state', 'kept', 1, { retain: true })
-  await watcher.subscribe('state', { rh: 2 })
+  await other.publish('level', 'kept', 1, { retain: true })
+  await watcher.subscribe('level', { rh: 2 })
   for (const qos of [1, 2] as const) {
     const old = await clients.connect({}, 4)
-    await expect(old.publish('state', 'x'.repeat(2_000), qos, { retain: true })).rejects.toThrow(/closed/)
+    await expect(old.publish('level', 'x'.repeat(2_000), qos, { retain: true })).rejects.toThrow(/closed/)
   }
-  await watcher.subscribe('state')
-  await other.publish('state', 'end')
+  await watcher.subscribe('level')
+  await other.publish('level', 'end')
   expect(await watcher.receiveUntil('end')).toEqual(['kept'])
 })
 

@@ -1,7 +1,7 @@
 /** Compacted topics (docs/operations/retention.md). */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { register as backupCommand } from '../../../../src/cli/commands/recovery/backup.ts'
 import { register as topicCommand } from '../../../../src/cli/commands/messages/topic.ts'
 import { Usage } from '../../../../src/client/admin/access/usage.ts'
@@ -33,7 +33,7 @@ import { until } from '../../../support/until.ts'
 import { withRemoting } from '../../support/admin-calls.ts'
 import { converged, leaderOf, nextLeader } from '../../support/cluster-state.ts'
 import { GroupOffsets } from '../../../../src/client/admin/consumer-groups/group-offsets.ts'
-import { startCluster, nodeConfiguration } from '../../../support/cluster.ts'
+import { sharedCluster, nodeConfiguration } from '../../../support/cluster.ts'
 import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 
 const A = 'broker-a'
@@ -123,11 +123,7 @@ async function fixture(
 }
 
 describe('a compacted topic', () => {
-  let cluster: Cluster
-  beforeAll(async () => {
-    cluster = await startCluster({ nodes: 3, properties })
-  })
-  afterAll(() => cluster.close())
+  const cluster = sharedCluster({ nodes: 3, properties })
 
   test('keeps the latest message of each key at its offset, on every node, after the log has expired', async () => {
     const { namesrv, topic, connection, put, read, pullAt, expireLog } = await fixture(cluster)
@@ -428,11 +424,7 @@ describe('a compacted topic', () => {
 })
 
 describe('with two groups', () => {
-  let cluster: Cluster
-  beforeAll(async () => {
-    cluster = await startCluster({ brokers: 2, nodes: 1, properties })
-  })
-  afterAll(() => cluster.close())
+  const cluster = sharedCluster({ brokers: 2, nodes: 1, properties })
 
   test('a static queue moves with its survivors, gaps and later messages, there and back', async () => {
     const { topic, admin, put, putMany, read, compact, expireLog } = await fixture(

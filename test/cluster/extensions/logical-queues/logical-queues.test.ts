@@ -3,7 +3,7 @@
  */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { register as backupCommand } from '../../../../src/cli/commands/recovery/backup.ts'
 import { MirrorAdmin } from '../../../../src/client/admin/migration/mirrors.ts'
 import { Admin, AdminConnection } from '../../../../src/client/index.ts'
@@ -26,7 +26,7 @@ import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { runWith } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
 import { deleteOldSegments, leaderOf, nextLeader } from '../../support/cluster-state.ts'
-import { startCluster, nodeConfiguration } from '../../../support/cluster.ts'
+import { sharedCluster, startCluster, nodeConfiguration } from '../../../support/cluster.ts'
 
 type Fields = Parameters<typeof sendRaw>[2]
 type Properties = Readonly<Record<string, string>>
@@ -83,11 +83,7 @@ function clientOf(cluster: Cluster) {
 }
 
 describe('logical queues', () => {
-  let cluster: Cluster
-  beforeAll(async () => {
-    cluster = await startCluster({ nodes: 3, properties })
-  })
-  afterAll(() => cluster.close())
+  const cluster = sharedCluster({ nodes: 3, properties })
 
   test.each(['', '+queue.type=BatchCQ'])(
     'list single, batched, delayed and committed messages once (%s)',

@@ -15,6 +15,7 @@ const B = 'broker-b'
 const C = 'broker-c'
 const timeout = 120_000
 const send = (queueId: number, body: string) => ({ topic: 'Orders', queueId, body: Buffer.from(body), bornMs: 0 })
+const shared = SeparateGroups.shared(A, B)
 
 async function homesOf(groups: SeparateGroups, broker = A): Promise<string[]> {
   const { topics } = await groups.call(broker, 'listStaticTopics', { topic: 'Orders' })
@@ -68,18 +69,16 @@ test('the documented commands create, move and rebalance queues, and a drain emp
 })
 
 test('changing the number of queues warns that keys move', { timeout }, async () => {
-  const groups = await SeparateGroups.start(A, B)
-  expect(await succeeds(groups, `topic create Orders --ordered --broker ${A}`)).not.toContain('warning')
-  await until('the route', () => groups.admin().route('Orders'))
-  expect(await succeeds(groups, 'topic set Orders --queues 8 --yes')).toMatch(/broker-a:4 to broker-a:8, so keys/)
+  expect(await succeeds(shared, `topic create Keyed --ordered --broker ${A}`)).not.toContain('warning')
+  await until('the route', () => shared.admin().route('Keyed'))
+  expect(await succeeds(shared, 'topic set Keyed --queues 8 --yes')).toMatch(/broker-a:4 to broker-a:8, so keys/)
 })
 
 test('a group without a queue of the topic reports none, and accepts that number back', { timeout }, async () => {
-  const groups = await SeparateGroups.start(A, B)
-  await succeeds(groups, `topic create Orders --static --queues 2 --broker ${B}`)
-  const connection = groups.connect()
+  await succeeds(shared, `topic create Remote --static --queues 2 --broker ${B}`)
+  const connection = shared.connect()
   const ask = async (broker: string, code: number, fields = {}) =>
-    connection.leader(await connection.brokerOf(broker), { code, header: { topic: 'Orders', ...fields } })
+    connection.leader(await connection.brokerOf(broker), { code, header: { topic: 'Remote', ...fields } })
   const configIn = async (broker: string) =>
     TopicConfigAndQueueMapping.decode((await ask(broker, RequestCode.GET_TOPIC_CONFIG)).body)
   const none = { readQueueNums: 0, writeQueueNums: 0 }
@@ -92,27 +91,26 @@ test('a group without a queue of the topic reports none, and accepts that number
 })
 
 test('a tenant has the same permissions through every group, and cannot move queues', { timeout }, async () => {
-  const groups = await SeparateGroups.start(A, B)
-  await succeeds(groups, `topic create Orders --static --queues 2 --broker ${B}`)
-  await groups.call(A, 'createUser', { username: 'tenant', password: 'secret' })
+  await succeeds(shared, `topic create Orders --static --queues 2 --broker ${B}`)
+  await shared.call(A, 'createUser', { username: 'tenant', password: 'secret' })
   const entries = [{ resource: 'Topic:Own*', actions: ['All'], sourceIps: [], decision: 'Allow' }]
-  await groups.call(A, 'updateAcl', { subject: 'User:tenant', policies: [{ policyType: 'Custom', entries }] })
+  await shared.call(A, 'updateAcl', { subject: 'User:tenant', policies: [{ policyType: 'Custom', entries }] })
   const denied = { code: 'BROKER_NO_PERMISSION' }
-  await groups.call(A, 'updateStaticTopic', { topic: 'Own', queueCount: 1, brokerNames: [B] }, 'tenant')
-  await groups.call(A, 'send', { ...send(0, 'own'), topic: 'Own' }, 'tenant')
-  expect(await groups.call(B, 'getQueueBounds', { topic: 'Own', queueId: 0 })).toEqual({ min: 0, max: 1 })
-  await expect(groups.call(A, 'send', send(0, 'foreign'), 'tenant')).rejects.toMatchObject(denied)
-  await expect(groups.call(A, 'updateStaticTopic', { topic: 'Orders' }, 'tenant')).rejects.toMatchObject(denied)
-  await expect(groups.call(A, 'listStaticTopics', {}, 'tenant')).rejects.toMatchObject(denied)
+  await shared.call(A, 'updateStaticTopic', { topic: 'Own', queueCount: 1, brokerNames: [B] }, 'tenant')
+  await shared.call(A, 'send', { ...send(0, 'own'), topic: 'Own' }, 'tenant')
+  expect(await shared.call(B, 'getQueueBounds', { topic: 'Own', queueId: 0 })).toEqual({ min: 0, max: 1 })
+  await expect(shared.call(A, 'send', send(0, 'foreign'), 'tenant')).rejects.toMatchObject(denied)
+  await expect(shared.call(A, 'updateStaticTopic', { topic: 'Orders' }, 'tenant')).rejects.toMatchObject(denied)
+  await expect(shared.call(A, 'listStaticTopics', {}, 'tenant')).rejects.toMatchObject(denied)
   const moves = [{ topic: 'Own', queueId: 0, brokerName: A }]
-  await expect(groups.call(A, 'moveQueues', { moves }, 'tenant')).rejects.toMatchObject(denied)
-  const tenant = groups.admin({ accessKey: 'tenant', secretKey: 'secret' })
+  await expect(shared.call(A, 'moveQueues', { moves }, 'tenant')).rejects.toMatchObject(denied)
+  const tenant = shared.admin({ accessKey: 'tenant', secretKey: 'secret' })
   await expect(tenant.call(B, 'activateQueue', {})).rejects.toThrow(/activateQueue/)
   await tenant.createStaticTopic('Own2', { queueCount: 2 })
   for (const topic of ['%RETRY%readers', 'MQTT', B, 'RMQ_SYS_TRANS_HALF_TOPIC']) {
-    await expect(groups.call(A, 'updateStaticTopic', { topic })).rejects.toThrow('cannot be static')
+    await expect(shared.call(A, 'updateStaticTopic', { topic })).rejects.toThrow('cannot be static')
   }
-  await groups.converged(A, B)
+  await shared.converged(A, B)
 })
 
 test('a move to a group that is down leaves the queue in use, says why, and can be cancelled', {

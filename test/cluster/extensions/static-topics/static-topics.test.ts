@@ -1,6 +1,6 @@
 /** Static topics from the side of applications, on groups of three nodes. */
 
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import {
   Admin,
   AdminConnection,
@@ -14,25 +14,19 @@ import {
   PushConsumer,
   TransactionProducer,
 } from '../../../../src/client/index.ts'
-import type { Cluster } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { sleep, systemClock } from '../../../../src/lib/clock.ts'
 import { deferred } from '../../../../src/lib/deferred.ts'
 import { GrpcClient, message } from '../../../../testkit/grpc-client.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
-import { startCluster } from '../../../support/cluster.ts'
+import { sharedCluster } from '../../../support/cluster.ts'
 import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 
 const A = 'broker-a'
 const B = 'broker-b'
-let cluster: Cluster
+const cluster = sharedCluster({ brokers: 2, nodes: 3, grpc: true })
 let names = 0
-
-beforeAll(async () => {
-  cluster = await startCluster({ brokers: 2, nodes: 3, grpc: true })
-})
-afterAll(() => cluster.close())
 
 async function fixture(queueCount: number, settings: Parameters<Admin['createStaticTopic']>[1] = {}) {
   const { namesrv } = cluster

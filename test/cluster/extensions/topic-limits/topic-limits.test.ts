@@ -17,6 +17,7 @@ const A = 'broker-a'
 const B = 'broker-b'
 const FULL = { code: 'BROKER_TOPIC_FULL' }
 const ALWAYS = { beginMs: 0, endMs: Number.MAX_SAFE_INTEGER }
+const shared = SeparateGroups.shared(A)
 
 async function succeeds(groups: SeparateGroups, line: string): Promise<string> {
   const { out, notes, error } = await groups.run(line)
@@ -203,40 +204,38 @@ test('a purge holds for every way of reading, through a restart, a restore and a
 })
 
 test('a purge takes the POP retries along, and leaves what is not in the topic yet', async () => {
-  const groups = await SeparateGroups.start(A)
-  const orders = await Topic.create(groups, 'Orders')
+  const orders = await Topic.create(shared, 'Retried')
   const { topic } = orders
   await orders.send('failed')
-  await groups.call(A, 'pop', { topic, group: 'g', queueId: -1, maxCount: 1, invisibleMs: 100 })
-  await until('the retry', async () => (await groups.call(A, 'purgeTopic', { topic, isDryRun: true })).retries === 1)
+  await shared.call(A, 'pop', { topic, group: 'g', queueId: -1, maxCount: 1, invisibleMs: 100 })
+  await until('the retry', async () => (await shared.call(A, 'purgeTopic', { topic, isDryRun: true })).retries === 1)
   const half = await orders.send('half', { properties: 'TRAN_MSG\u0001true\u0002PGROUP\u0001p\u0002' })
   const counts = { messages: 1, retries: 1, unconsumed: [{ group: 'g', messages: 1 }] }
-  for (const isDryRun of [true, false]) expect(await groups.call(A, 'purgeTopic', { topic, isDryRun })).toEqual(counts)
-  await groups.call(A, 'endTransaction', {
+  for (const isDryRun of [true, false]) expect(await shared.call(A, 'purgeTopic', { topic, isDryRun })).toEqual(counts)
+  await shared.call(A, 'endTransaction', {
     producerGroup: 'p',
     offset: half.offset,
     queueOffset: half.queueOffset,
     outcome: 'commit',
   })
-  const { slices } = await groups.call(A, 'pop', { topic, group: 'g', queueId: -1, maxCount: 8, invisibleMs: 600_000 })
+  const { slices } = await shared.call(A, 'pop', { topic, group: 'g', queueId: -1, maxCount: 8, invisibleMs: 600_000 })
   expect(decodeRecords(Buffer.concat(slices)).map(({ body }) => String(body))).toEqual(['half'])
-  await expect(groups.call(A, 'purgeTopic', { topic, queueId: 0, queueOffset: 9 })).rejects.toThrow('ends at offset 2')
-  await expect(groups.call(A, 'purgeTopic', { topic: 'rmq_sys_wheel_timer' })).rejects.toThrow('cannot be purged')
+  await expect(shared.call(A, 'purgeTopic', { topic, queueId: 0, queueOffset: 9 })).rejects.toThrow('ends at offset 2')
+  await expect(shared.call(A, 'purgeTopic', { topic: 'rmq_sys_wheel_timer' })).rejects.toThrow('cannot be purged')
 })
 
 test('age and size discard the oldest messages, and count the unconsumed ones', async () => {
-  const groups = await SeparateGroups.start(A)
-  const aged = await Topic.create(groups, 'Aged')
-  const sized = await Topic.create(groups, 'Sized', {}, 2)
+  const aged = await Topic.create(shared, 'Aged')
+  const sized = await Topic.create(shared, 'Sized', {}, 2)
   for (let n = 0; n < 10; n++) {
     await Promise.all([aged.send(`m${n}`), sized.send(`m${n}`, { queueId: n < 6 ? n % 2 : 0 })])
   }
   await Promise.all([aged.commit('slow', 3), aged.commit('fast', 10), sized.commit('slow', 1)])
   const recordBytes = (await sized.storage()).bytes / 10
-  await Topic.create(groups, 'Sized', { maxBytes: 11 * recordBytes }, 2)
-  expect((await groups.run('doctor')).out).toContain('the size limit of the topic, the oldest of 9 messages of Sized')
-  await Topic.create(groups, 'Sized', { maxBytes: 7 * recordBytes + 1 }, 2)
-  await Topic.create(groups, 'Aged', { maxAgeMs: 1_000 })
+  await Topic.create(shared, 'Sized', { maxBytes: 11 * recordBytes }, 2)
+  expect((await shared.run('doctor')).out).toContain('the size limit of the topic, the oldest of 9 messages of Sized')
+  await Topic.create(shared, 'Sized', { maxBytes: 7 * recordBytes + 1 }, 2)
+  await Topic.create(shared, 'Aged', { maxAgeMs: 1_000 })
   await until('the size is reduced', async () => (await sized.storage()).messages < 10)
   expect([await sized.bodies(0), await sized.bodies(1)]).toEqual([
     ['m4', 'm6', 'm7', 'm8', 'm9'],
@@ -252,8 +251,7 @@ test('age and size discard the oldest messages, and count the unconsumed ones', 
 })
 
 test('limits that reject are exact under concurrency, and spare what was acknowledged', async () => {
-  const groups = await SeparateGroups.start(A)
-  const orders = await Topic.create(groups, 'Orders', { backlogMessages: 20 }, 2)
+  const orders = await Topic.create(shared, 'Orders', { backlogMessages: 20 }, 2)
   const { topic } = orders
   await orders.commit('billing', 0)
   const half = await orders.send('half', { properties: 'TRAN_MSG\u0001true\u0002PGROUP\u0001p\u0002' })
@@ -262,20 +260,20 @@ test('limits that reject are exact under concurrency, and spare what was acknowl
   expect(outcomes.map(({ status }) => status === 'fulfilled')).toEqual(Array.from({ length: 50 }, (_, n) => n < 18))
   await expect(orders.send('later', { properties: 'DELAY\u00011\u0002' })).rejects.toMatchObject(FULL)
   expect(await orders.send('first', { sendId: 'producer:0:0' })).toMatchObject({ isDuplicate: true, queueOffset: 0 })
-  await groups.call(A, 'endTransaction', {
+  await shared.call(A, 'endTransaction', {
     producerGroup: 'p',
     offset: half.offset,
     queueOffset: half.queueOffset,
     outcome: 'commit',
   })
   expect(await orders.storage()).toMatchObject({ backlog: { group: 'billing', messages: 20 }, reachedLimit: 'backlog' })
-  expect((await groups.run('doctor')).out).toContain(
+  expect((await shared.run('doctor')).out).toContain(
     'Orders rejects sends in broker-a at its backlog limit, because billing is behind',
   )
 
   // A producer combines sends to many topics, and only those to the full one fail.
-  await Topic.create(groups, 'Other')
-  const producer = opened(new Producer({ namesrv: groups.namesrv, ...root, ...PATIENT_SENDS }))
+  await Topic.create(shared, 'Other')
+  const producer = opened(new Producer({ namesrv: shared.namesrv, ...root, ...PATIENT_SENDS }))
   await producer.start()
   await producer.send({ topic: 'Other', body: 'route' })
   const [full, other] = await Promise.allSettled(
@@ -287,24 +285,24 @@ test('limits that reject are exact under concurrency, and spare what was acknowl
   ])
 
   // Popped messages stay in the backlog until they are acknowledged.
-  await groups.call(A, 'pop', { topic, group: 'billing', queueId: 0, maxCount: 32, invisibleMs: 600_000 })
+  await shared.call(A, 'pop', { topic, group: 'billing', queueId: 0, maxCount: 32, invisibleMs: 600_000 })
   expect((await orders.storage()).backlog?.messages).toBe(20)
   await orders.commit('shipping', 20)
-  await Topic.create(groups, topic, { backlogGroups: ['shipping'] }, 2)
+  await Topic.create(shared, topic, { backlogGroups: ['shipping'] }, 2)
   await orders.send('only shipping counts')
 
-  const sized = await Topic.create(groups, 'Sized', { maxBytes: 1_000, bytesPolicy: 'reject' })
+  const sized = await Topic.create(shared, 'Capped', { maxBytes: 1_000, bytesPolicy: 'reject' })
   await Promise.allSettled(Array.from({ length: 20 }, () => sized.send('x')))
   const { bytes, messages } = await sized.storage()
   expect([bytes <= 1_000, bytes + bytes / messages > 1_000]).toEqual([true, true])
   await expect(sized.send('x')).rejects.toMatchObject(FULL)
-  await groups.call(A, 'purgeTopic', { topic: 'Sized' })
+  await shared.call(A, 'purgeTopic', { topic: 'Capped' })
   await sized.send('x')
 
-  const aged = await Topic.create(groups, 'Aged')
+  const aged = await Topic.create(shared, 'Stale')
   for (const body of ['read', 'unread']) await aged.send(body)
   await aged.commit('billing', 1)
-  await Topic.create(groups, 'Aged', { maxAgeMs: 1_000, agePolicy: 'reject' })
+  await Topic.create(shared, 'Stale', { maxAgeMs: 1_000, agePolicy: 'reject' })
   await until('the old message blocks the topic', async () => {
     const row = await aged.storage()
     return row.reachedLimit === 'age' && row.messages === 1
@@ -320,16 +318,15 @@ const allow = (resource: string, actions: string[]) => ({ resource, actions, sou
 test.each([
   ['push', PushConsumer],
   ['POP', PopConsumer],
-])('a backlog has only the messages that the filter of a %s consumer passes', async (_kind, Consumer) => {
-  const groups = await SeparateGroups.start(A)
-  const events = await Topic.create(groups, 'Events', { backlogMessages: 30 })
+])('a backlog has only the messages that the filter of a %s consumer passes', async (kind, Consumer) => {
+  const events = await Topic.create(shared, `Events-${kind}`, { backlogMessages: 30 })
   const received: string[] = []
   // It never commits by itself, so only the broker's count can make room.
   const pacing = Consumer === PushConsumer ? { commitIntervalMs: 3_600_000 } : {}
   const consumer = opened(
-    new Consumer({ namesrv: groups.namesrv, credentials: () => root, group: 'rare', from: 'first', ...pacing }),
+    new Consumer({ namesrv: shared.namesrv, credentials: () => root, group: kind, from: 'first', ...pacing }),
   )
-  await consumer.subscribe('Events', 'rare').run(({ body }) => void received.push(String(body)))
+  await consumer.subscribe(events.topic, 'rare').run(({ body }) => void received.push(String(body)))
   const send = (tag: string) => events.send(tag, { properties: `TAGS\u0001${tag}\u0002` })
   await send('rare')
   await until('the first message', () => received.length === 1)
@@ -337,37 +334,35 @@ test.each([
   await sleep(systemClock, 500)
   for (let at = 1; at <= 240; at++) await send(at % 60 === 0 ? 'rare' : 'common')
   await until('the rare messages', () => received.length === 5)
-  const [queue] = await groups.admin().groupStats('rare')
+  const [queue] = await shared.admin().groupStats(kind)
   expect(queue?.lag ?? 0).toBeLessThanOrEqual(5)
 })
 
 test('the lag of a group leaves out expired messages', async () => {
-  const groups = await SeparateGroups.start(A)
-  const events = await Topic.create(groups, 'Events')
+  const events = await Topic.create(shared, 'Events')
   for (let at = 0; at < 8; at++) await events.send(String(at))
   await events.commit('late', 1)
-  await groups.call(A, 'purgeTopic', { topic: 'Events', queueId: 0, queueOffset: 6 })
-  expect(await groups.admin().groupStats('late')).toMatchObject([{ consumerOffset: 1, brokerOffset: 8, lag: 2 }])
-  expect(await succeeds(groups, 'group show late')).toMatch(/Events +broker-a +0 +1 +8 +2\n/)
+  await shared.call(A, 'purgeTopic', { topic: 'Events', queueId: 0, queueOffset: 6 })
+  expect(await shared.admin().groupStats('late')).toMatchObject([{ consumerOffset: 1, brokerOffset: 8, lag: 2 }])
+  expect(await succeeds(shared, 'group show late')).toMatch(/Events +broker-a +0 +1 +8 +2\n/)
 })
 
 test('a tenant can limit and purge only its own topics, and cannot pin the log', async () => {
-  const groups = await SeparateGroups.start(A)
-  await Topic.create(groups, 'Orders')
-  await groups.call(A, 'createUser', { username: 'tenant', password: 'secret' })
-  const entries = [allow('Topic:Own*', ['All']), allow('Topic:Orders', ['Pub', 'Sub', 'Get'])]
-  await groups.call(A, 'updateAcl', { subject: 'User:tenant', policies: [{ policyType: 'Custom', entries }] })
-  const tenant = groups.admin({ accessKey: 'tenant', secretKey: 'secret' })
+  await Topic.create(shared, 'Foreign')
+  await shared.call(A, 'createUser', { username: 'tenant', password: 'secret' })
+  const entries = [allow('Topic:Own*', ['All']), allow('Topic:Foreign', ['Pub', 'Sub', 'Get'])]
+  await shared.call(A, 'updateAcl', { subject: 'User:tenant', policies: [{ policyType: 'Custom', entries }] })
+  const tenant = shared.admin({ accessKey: 'tenant', secretKey: 'secret' })
   await tenant.createTopic({ topic: 'Own', limits: { maxAgeMs: 60_000, maxBytes: 1_000, backlogMessages: 0 } })
-  await groups.call(A, 'purgeTopic', { topic: 'Own' }, 'tenant')
-  await expect(groups.call(A, 'purgeTopic', { topic: 'Orders' }, 'tenant')).rejects.toMatchObject({
+  await shared.call(A, 'purgeTopic', { topic: 'Own' }, 'tenant')
+  await expect(shared.call(A, 'purgeTopic', { topic: 'Foreign' }, 'tenant')).rejects.toMatchObject({
     code: 'BROKER_NO_PERMISSION',
   })
   for (const limits of [{ backlogMessages: 1 }, { agePolicy: 'reject' }, { bytesPolicy: 'reject' }] as const) {
     await expect(tenant.createTopic({ topic: 'Own', limits })).rejects.toThrow(/Cluster/)
     await expect(tenant.createStaticTopic('Own2', { limits })).rejects.toThrow(/Cluster/)
   }
-  await expect(groups.admin().createTopic({ topic: '%DLQ%g', limits: { backlogMessages: 1 } })).rejects.toThrow(
+  await expect(shared.admin().createTopic({ topic: '%DLQ%g', limits: { backlogMessages: 1 } })).rejects.toThrow(
     'cannot reject',
   )
 })
