@@ -49,7 +49,14 @@ export async function idleGroup(
   const send = (topic: string, body: string, to?: Machine): Promise<RemotingCommand> =>
     sendRequest(RequestCode.SEND_MESSAGE, sendHeader(topic), Buffer.from(body), to)
   const wait = (ms: number): Promise<unknown> => cluster.run(cluster.scheduler.nowMs + ms)
-  return { ...harness, sendRequest, send, wait }
+  const run = <T>(work: Promise<T>): Promise<T> => runWithTimeout(cluster, 60_000, 'a step completes', work)
+  /** Starts a client, and closes it when the test finishes. */
+  async function started<T extends { start(): Promise<unknown>; close(): Promise<unknown> }>(client: T): Promise<T> {
+    onTestFinished(async () => void (await run(client.close())))
+    await run(client.start())
+    return client
+  }
+  return { ...harness, sendRequest, send, wait, run, started }
 }
 
 export const bodiesOf = ({ code, body }: RemotingCommand): string[] =>

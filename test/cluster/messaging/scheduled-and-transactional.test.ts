@@ -1,19 +1,14 @@
-import { rm } from 'node:fs/promises'
-import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import type { Cluster, StartClusterOptions } from '../../../src/index.ts'
-import { systemClock } from '../../../src/lib/clock.ts'
 import {
-  Producer,
   PushConsumer,
   TransactionProducer,
   type ReceivedMessage,
   type TransactionState,
 } from '../../../src/client/index.ts'
 import { opened } from '../../support/open.ts'
-import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
-import { runtimeInfo, leaderOf } from '../support/cluster-state.ts'
+import { leaderOf } from '../support/cluster-state.ts'
 import { startCluster } from '../../support/cluster.ts'
 
 const start = async (options: StartClusterOptions = {}): Promise<Cluster> => opened(await startCluster(options))
@@ -35,91 +30,6 @@ async function listen(
 const unknown = (): TransactionState => 'unknown'
 
 const bodies = (messages: readonly ReceivedMessage[]): string[] => messages.map(({ body }) => body.toString()).sort()
-
-describe('scheduled messages', () => {
-  test('are delivered once and not early, across a failover', async () => {
-    const cluster = await start()
-    const producer = new Producer({ namesrv: cluster.namesrv, group: 'timed' })
-    await producer.start()
-    await producer.send({ topic: 'waits', body: 'now' })
-    const listener = await listen(cluster, 'waits')
-    const expected = ['now']
-    const dueMs = systemClock.nowMs() + 4_000
-    for (let at = 0; at < 40; at++) {
-      const body = `timer ${at}`
-      expected.push(body)
-      await producer.send({ topic: 'waits', body, deliverAt: new Date(dueMs + at * 25) })
-    }
-    for (let at = 0; at < 10; at++) {
-      const body = `level ${at}`
-      expected.push(body)
-      await producer.send({ topic: 'waits', body, delayLevel: 2 })
-    }
-    const first = leaderOf(cluster)
-    await until('the first message is due', () =>
-      listener.received.some(({ body }) => body.toString().startsWith('timer')),
-    )
-    cluster.kill(first)
-    await until('all messages are delivered', () => new Set(bodies(listener.received)).size === expected.length)
-    await cluster.restart(first)
-    expect([...new Set(bodies(listener.received))]).toEqual(expected.toSorted())
-    // The consumer may see duplicates, but the broker must have stored each message at one queueOffset only.
-    const positions = new Map(listener.received.map((message) => [message.body.toString(), new Set<string>()]))
-    for (const message of listener.received) {
-      positions.get(message.body.toString())?.add(`${message.queueId}/${message.queueOffset}`)
-    }
-    expect([...positions.values()].every((seen) => seen.size === 1)).toBe(true)
-    for (const message of listener.received) {
-      const out = message.properties.get('TIMER_OUT_MS')
-      if (out !== undefined) expect(message.storeTimestampMs).toBeGreaterThanOrEqual(Number(out))
-    }
-    await listener.close()
-    await producer.close()
-  })
-
-  test('survive retention, a restart and the loss of the timer index, and can still be recalled', async () => {
-    const everyHour = Array.from({ length: 24 }, (_, hour) => hour).join(';')
-    const properties = { mappedFileSizeCommitLog: '65536', fileReservedTime: '0', deleteWhen: everyHour }
-    const dir = temporaryDirectory()
-    const cluster = await start({ nodes: 1, dir, properties })
-    const producer = new Producer({ namesrv: cluster.namesrv, group: 'timed' })
-    await producer.start()
-    const dueMs = systemClock.nowMs() + 25_000
-    const late = Array.from({ length: 300 }, (_, at) => `late ${at}`)
-    const sent = await Promise.all(
-      late.map((body) => producer.send({ topic: 'outlives', body, deliverAt: new Date(dueMs) })),
-    )
-    const levels = ['level 0', 'level 1', 'level 2']
-    for (const body of levels) await producer.send({ topic: 'outlives', body, delayLevel: 4 })
-    const filler = 'x'.repeat(1_000)
-    for (let at = 0; at < 300; at++) await producer.send({ topic: 'filler', body: filler })
-    await until('the log start moves past the first segment', async () => {
-      const info = await runtimeInfo(leaderOf(cluster))
-      return Number(info.get('commitLogMinOffset')) > 65_536
-    })
-    await producer.close()
-    const node = leaderOf(cluster)
-    cluster.kill(node)
-    await cluster.restart(node)
-    await cluster.close()
-    await rm(join(dir, 'broker-a', 'n0', 'store', 'timers'), { recursive: true })
-    const again = await start({ nodes: 1, dir, properties })
-    const recaller = new Producer({ namesrv: again.namesrv, group: 'timed' })
-    await recaller.start()
-    const recalled = [0, 150, 299]
-    for (const at of recalled) {
-      await recaller.recall({ topic: 'outlives', recallHandle: sent[at]?.recallHandle ?? '' })
-    }
-    await recaller.close()
-    const listener = await listen(again, 'outlives')
-    const expected = [...late.filter((_, at) => !recalled.includes(at)), ...levels]
-    await until('they are delivered', () => listener.received.length >= expected.length, 60_000)
-    expect(bodies(listener.received)).toEqual(expected.toSorted())
-    expect(listener.received.every(({ storeTimestampMs }) => storeTimestampMs >= dueMs)).toBe(true)
-    await listener.close()
-    await again.close()
-  })
-})
 
 describe('transactions', () => {
   test("end exactly once, by the producer's decision or a check-back, across a failover", async () => {

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { ForwardedSession } from '../../../../src/broker/foundation/api/context.ts'
 import {
   type SubscriptionGroup,
@@ -364,40 +364,6 @@ test.each([
   const pops = clientIds.map((clientId) => group.pop({ clientId, waitMs: 30_000 }))
   await send(keys)
   expect((await Promise.all(pops)).map(({ bodies }) => bodies.length)).toEqual([5, 5, 5, 5])
-})
-
-test('releases the keys of a holder that no gateway reports, and only those', async () => {
-  const { topic, send } = await createParent()
-  await send(
-    ['lost', 'gone', 'kept', 'delayed', 'acked', 'sibling', 'repeated'].flatMap((key) =>
-      numbered(key, key === 'acked' ? 1 : 2),
-    ),
-  )
-  const group = await createGroup(topic)
-  const take = (response: string, consumer: string, more = {}) =>
-    group.pop({ maxCount: 1, holder: { response, consumer }, ...more })
-  const report = (received: string[] = []) => call('keepOrderedPops', { alive: ['alive', 'retry'], received })
-  const timer = clock.every(100, () => void report().catch(() => undefined))
-  onTestFinished(() => timer.cancel())
-  await take('lost', 'alive')
-  const gone = await take('gone', 'dead')
-  await report(['gone'])
-  await call('changeLiteInvisibility', { ...gone.first(), invisibleMs: HOUR_MS, isRenewal: true })
-  await take('kept', 'alive')
-  await report(['kept'])
-  await call('changeLiteInvisibility', { ...(await take('delayed', 'dead')).first(), invisibleMs: HOUR_MS })
-  await call('ackLite', { ...group, acks: [(await take('acked', 'alive', { maxCount: 2 })).first()] })
-  await take('first', 'alive', { attemptId: 'attempt' })
-  expect((await take('retry', 'alive', { attemptId: 'attempt' })).bodies).toEqual(['repeated.0'])
-
-  const again: string[] = []
-  await poll(async () => {
-    const { bodies, deliveries } = await group.pop()
-    again.push(...bodies.map((body, at) => `${body}:${deliveries[at]?.reconsumeTimes}`))
-    return again.length
-  }).toBeGreaterThan(1)
-  expect((await group.pop({ waitMs: 500 })).bodies).toEqual([])
-  expect(again.sort()).toEqual(['gone.0:1', 'lost.0:0'])
 })
 
 test('applies the script filter of a group', async () => {

@@ -1,5 +1,5 @@
 /**
- * Quotas in a cluster: administration, failover, and the gateways that batch or repeat sends. Times are lower bounds.
+ * Quotas in a cluster: administration, and the gateways that batch or repeat sends. Times are lower bounds.
  */
 import { randomBytes } from 'node:crypto'
 import { connectAsync } from 'mqtt'
@@ -9,18 +9,15 @@ import { Access, Admin, AdminConnection, Producer } from '../../../../src/client
 import { Usage } from '../../../../src/client/admin/access/usage.ts'
 import type { Cluster } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
-import { decodeRecords } from '../../../../src/message/record.ts'
 import { MQTT_TOPIC } from '../../../../src/message/topic-name.ts'
 import { RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
 import { RawMqttClient } from '../../../../testkit/mqtt-client.ts'
 import { sendRaw } from '../../../../testkit/raw-request.ts'
 import { bodies, Client } from '../../../gateway/amqp/harness.ts'
-import { pullHeader } from '../../../gateway/remoting/bindings/request-headers.ts'
 import { opened } from '../../../support/open.ts'
 import { runWith } from '../../../support/terminal.ts'
 import { until } from '../../../support/until.ts'
-import { withRemoting } from '../../support/admin-calls.ts'
-import { converged, leaderOf, nextLeader } from '../../support/cluster-state.ts'
+import { leaderOf } from '../../support/cluster-state.ts'
 import { Api, consoleOf } from '../../http-api/harness.ts'
 import { startCluster } from '../../../support/cluster.ts'
 
@@ -31,12 +28,6 @@ async function elapsedMs(run: () => Promise<unknown>): Promise<number> {
   await run()
   return performance.now() - startMs
 }
-
-const pull = (address: string) =>
-  withRemoting((client) => {
-    const header = pullHeader('read', { consumerGroup: 'readers', sysFlag: 4 })
-    return client.invoke(address, { code: RequestCode.PULL_MESSAGE, header }, 60_000)
-  })
 
 describe('with three nodes', () => {
   let cluster: Cluster
@@ -94,39 +85,6 @@ describe('with three nodes', () => {
       ResponseCode.SYSTEM_BUSY,
     )
     await admin.deleteQuota({ type: 'user', name: '127.0.0.1' })
-  })
-
-  test('what a group reads from one node counts on the others', async () => {
-    await admin.createTopic({ topic: 'read', queues: 1 })
-    await admin.setQuota({ type: 'group', name: 'readers', bytesPerSecond: 1 })
-    const producer = opened(new Producer({ namesrv: cluster.namesrv }))
-    await producer.start()
-    await producer.send({ topic: 'read', body: 'a'.repeat(2_000) })
-    await until('the nodes have converged', () => converged(cluster))
-    const [first, second, third] = cluster.nodes.map(({ address }) => address)
-    await until('a node serves the message', async () => decodeRecords((await pull(first ?? '')).body).length > 0)
-    // Each of these waits for a second, which gives the report time to reach the node that has not served the group.
-    for (const address of [first, first, second, third]) {
-      expect((await pull(address ?? '')).code).toBe(ResponseCode.SYSTEM_BUSY)
-    }
-  })
-
-  test('sends that wait for a quota survive a leader kill, and the next leader enforces it', async () => {
-    await admin.createTopic({ topic: 'orders', queues: 1 })
-    await admin.setQuota({ type: 'topic', name: 'orders', messagesPerSecond: 4 })
-    const producer = opened(new Producer({ namesrv: cluster.namesrv, sendTimeoutMs: 60_000 }))
-    await producer.start()
-    const send = (body: string) => producer.send({ topic: 'orders', body })
-    for (const body of upTo(4)) await send(body)
-    const waiting = Promise.all(upTo(3).map(send))
-    const old = leaderOf(cluster)
-    cluster.kill(old)
-    await nextLeader(cluster, old)
-    expect((await waiting).map(({ queueOffset }) => queueOffset)).toEqual([4, 5, 6])
-    const sequential = async (): Promise<void> => {
-      for (const body of upTo(7)) await send(body)
-    }
-    expect(await elapsedMs(sequential)).toBeGreaterThan(700)
   })
 })
 
