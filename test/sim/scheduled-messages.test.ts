@@ -17,7 +17,7 @@ async function start(...options: Parameters<typeof idleGroup>) {
     ...group,
     received,
     producer: await started(new Producer(host.producerOptions('timed'))),
-    async listen() {
+    listen: async () => {
       const consumer = host.consumer('readers', topic)
       await started({
         start: () => consumer.run((message) => void received.push(message)),
