@@ -6,7 +6,7 @@ import { root } from './steps.mjs'
 import { filesIn, ONLY_THE_GATE, projectOf, SUITES } from './suites.mjs'
 
 /** The directories of tests and their harnesses. */
-const TEST_CODE = ['test', 'testkit', 'sim', 'chaos', 'bench', 'console/test']
+const TEST_CODE = ['test/', 'testkit/', 'sim/', 'chaos/', 'bench/', 'console/test/']
 
 /** The files that differ between `commit` and the working tree, including untracked ones and both names of a rename. */
 export function changesSince(commit) {
@@ -22,40 +22,57 @@ export function changesSince(commit) {
 }
 
 /**
- * The names of the suites that test the files `paths`. A file that suites.mjs does not know affects all of them.
+ * The names of the `suites` that test the files `paths`. If suites.mjs does not know one of the files, which is then
+ * returned as `unknown`, they are all suites.
  *
- * A change to test code also affects the tests that import it. That rule would be useless for `src`, all of which every
- * cluster imports.
+ * A change also affects the test code that imports the file, or names it or its directory. That rule would be useless
+ * for `src`, all of which every cluster imports.
  */
 export function affectedSuites(paths) {
-  const importers = importersOfTestCode()
+  const references = referencesOfTestCode()
   const changed = new Set(paths)
   for (const path of changed) {
-    for (const importer of importers.get(path) ?? []) changed.add(importer)
+    for (const { file, target } of references) {
+      if (refersTo(target, path)) changed.add(file)
+    }
   }
   const isKnown = (path) =>
-    importers.has(path) || path.endsWith('.test.ts') || isUnder(path, ONLY_THE_GATE) || suitesOf(path).length > 0
-  if (![...changed].every(isKnown)) return Object.keys(SUITES)
+    path.endsWith('.test.ts') ||
+    isUnder(path, ONLY_THE_GATE) ||
+    suitesOf(path).length > 0 ||
+    (isUnder(path, TEST_CODE) && references.some(({ target }) => target === path))
+  const unknown = [...changed].find((path) => !isKnown(path))
   const affected = new Set([...changed].flatMap(suitesOf))
-  return Object.keys(SUITES).filter((name) => affected.has(name))
+  return { suites: Object.keys(SUITES).filter((name) => unknown !== undefined || affected.has(name)), unknown }
+}
+
+function refersTo(target, path) {
+  if (target === path) return true
+  // Tests find the pages of docs/ by their file names.
+  if (path.startsWith('docs/') && path.endsWith(`/${target}`)) return true
+  // A single word is rarely meant as a directory.
+  return target.includes('/') && path.startsWith(`${target}/`)
 }
 
 const isUnder = (path, prefixes) => prefixes.some((prefix) => path.startsWith(prefix))
 
 function suitesOf(path) {
-  // Only the tests of the documentation read pages.
-  if (path.endsWith('.md')) return ['docs']
-  return Object.keys(SUITES).filter((name) => projectOf(path) === name || isUnder(path, SUITES[name].covers))
+  return Object.entries(SUITES).flatMap(([name, { covers }]) => {
+    // A page does not change the behavior of the code beside it.
+    if (path.endsWith('.md')) return name === 'docs' || covers.includes(path) ? name : []
+    return projectOf(path) === name || isUnder(path, covers) ? name : []
+  })
 }
 
-/** Maps each file of the test code to the files that import it. */
-function importersOfTestCode() {
-  const importers = new Map()
-  for (const file of TEST_CODE.flatMap(filesIn).filter((path) => /\.(ts|mjs)$/.test(path))) {
-    for (const [, specifier] of readFileSync(join(root, file), 'utf8').matchAll(/(?:from |import\(?) ?'(\.[^']+)'/g)) {
-      const imported = posix.join(posix.dirname(file), specifier)
-      if (isUnder(imported, TEST_CODE)) importers.set(imported, [...(importers.get(imported) ?? []), file])
-    }
-  }
-  return importers
+/** Every string of the test code that may be a path outside `src`, relative to its `file` or to the repository. */
+function referencesOfTestCode() {
+  return TEST_CODE.flatMap((directory) => filesIn(directory.slice(0, -1)))
+    .filter((file) => /\.(ts|mjs)$/.test(file))
+    .flatMap((file) =>
+      [...readFileSync(join(root, file), 'utf8').matchAll(/'([\w.-]*[./][\w./-]*\w)\/?'/g)].map(([, text]) => ({
+        file,
+        target: /^\.\.?\//.test(text) ? posix.join(posix.dirname(file), text) : text,
+      })),
+    )
+    .filter(({ target }) => !target.startsWith('src/'))
 }

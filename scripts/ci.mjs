@@ -1,6 +1,6 @@
 // Implements .ci/run: runs the gate or the named suites of suites.mjs, and prints the totals on the last line.
 import { existsSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, posix } from 'node:path'
 import { parseArgs, stripVTControlCharacters } from 'node:util'
 import { affectedSuites, changesSince } from './affected.mjs'
 import { judge, printTotals } from './results.mjs'
@@ -8,11 +8,9 @@ import { main, npm, root, runNode, summary } from './steps.mjs'
 import { CAMPAIGNS, GATE, SUITES } from './suites.mjs'
 import { mergeTimes, recordTime, startStopwatch } from './times.mjs'
 
-/**
- * The timeout of the gate and of each suite. It only catches hangs, because machine speed varies threefold, and it
- * leaves time to print the failures before CI's own limit of 90 minutes.
- */
-const TIMEOUT_MS = 85 * 60_000
+/** These only catch hangs: machine speed varies threefold. The gate's leaves time to report before CI's 90 minutes. */
+const GATE_TIMEOUT_MS = 85 * 60_000
+const SUITE_TIMEOUT_MS = 60 * 60_000
 const LAST_TIMES = join(root, '.ci/last-times.tsv')
 const RECORDED_TIMES = join(root, '.ci/times.tsv')
 
@@ -23,14 +21,22 @@ const ALL_STEPS = Object.keys(EVERYTHING).flatMap(stepNames)
 const USAGE = `.ci/run [NAME...] [options]: runs the gate, or the named suites, campaigns and steps
 
   NAME            gate, all (the gate and every suite), a suite, a campaign, or one step such as gate/check
-  --since COMMIT  also run the suites that the changes since COMMIT affect, including uncommitted ones
+  --since COMMIT  select the suites that the changes since COMMIT affect, including uncommitted ones, but not the gate
   --exclude NAME  leave out a suite or a step, or accept the skipped tests of a file or scenario; repeatable.
                   Anything else that cannot run fails.
   --list          print the selected steps and their commands instead of running them
-  --record        keep the wall and CPU times in .ci/times.tsv, and not only in .ci/last-times.tsv
+  --record        if all steps pass, keep their wall and CPU times in .ci/times.tsv
 
 Suites: ${Object.keys(SUITES).join(', ')}
 Campaigns: ${Object.keys(CAMPAIGNS).join(', ')}`
+
+/** Set by a signal. `runNode` passes the signal on to the running step, and no other step starts. */
+let isInterrupted = false
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
+  process.on(signal, () => {
+    isInterrupted = true
+  })
+}
 
 await main(async (args) => {
   const { values, positionals } = parseArgs({
@@ -45,12 +51,17 @@ await main(async (args) => {
     },
   })
   if (values.help) return console.log(USAGE)
-  const affected = values.since === undefined ? [] : affectedSuites(changesSince(values.since))
+  const { suites: affected = [], unknown } =
+    values.since === undefined ? {} : affectedSuites(changesSince(values.since))
+  if (unknown !== undefined) {
+    console.log(`Every suite is selected, because scripts/suites.mjs does not know ${unknown}.`)
+  }
+  const excluded = values.exclude.map((name) => posix.normalize(name))
   const names = values.since === undefined && positionals.length === 0 ? ['gate'] : [...positionals, ...affected]
   const steps = [...new Set(names.flatMap(expand))].map(stepOf)
   if (steps.length === 0) console.log(`The changes since ${values.since} affect no suite. Run the gate: .ci/run`)
   if (values.list) {
-    for (const { name, npmArgs, env } of steps) console.log(`${name}: ${commandText(npmArgs, env)}`)
+    for (const step of steps) console.log(`${step.name}: ${isExcluded(step, excluded) ? 'excluded' : step.command}`)
     return 0
   }
 
@@ -59,9 +70,9 @@ await main(async (args) => {
   const results = []
   for (const suite of new Set(steps.map((step) => step.suite))) {
     const own = steps.filter((step) => step.suite === suite)
-    results.push(...(await runSuite(own, values.exclude)))
+    results.push(...(await runSuite(own, excluded)))
   }
-  if (values.record) {
+  if (values.record && results.every(({ tests }) => tests.failed === 0)) {
     mergeTimes(LAST_TIMES, RECORDED_TIMES, (name) => ALL_STEPS.includes(name) || existsSync(join(root, name)))
   }
   const minutes = (performance.now() / 60_000).toFixed(1)
@@ -77,46 +88,46 @@ function expand(name) {
   if (name === 'all') return ['gate', ...Object.keys(SUITES)].flatMap(stepNames)
   if (Object.hasOwn(EVERYTHING, name)) return stepNames(name)
   if (ALL_STEPS.includes(name)) return name
-  throw new Error(`unknown suite or step ${name}; choose from all, ${Object.keys(EVERYTHING).join(', ')}`)
+  const [suite] = name.split('/')
+  const choices = Object.hasOwn(EVERYTHING, suite) ? stepNames(suite) : ['all', ...Object.keys(EVERYTHING)]
+  throw new Error(`unknown suite or step ${name}; choose from ${choices.join(', ')}`)
 }
 
 function stepOf(name) {
   const [suite, step] = name.split('/')
-  const words = EVERYTHING[suite].steps[step].split(' ')
+  const command = EVERYTHING[suite].steps[step]
+  const words = command.split(' ')
   const start = words.indexOf('npm')
   const env = Object.fromEntries(words.slice(0, start).map((variable) => variable.split('=')))
-  return { name, suite, env, npmArgs: words.slice(start + 1) }
+  return { name, suite, command, env, npmArgs: words.slice(start + 1) }
 }
 
-function commandText(npmArgs, env) {
-  return [...Object.entries(env).map((variable) => variable.join('=')), 'npm', ...npmArgs].join(' ')
+function isExcluded({ name, suite }, excluded) {
+  return excluded.includes(name) || excluded.includes(suite)
 }
 
 /** Runs steps one at a time, since they would starve each other. The first failure ends the gate, but not a suite. */
 async function runSuite(steps, excluded) {
   const [{ suite }] = steps
-  const abortSignal = suite in CAMPAIGNS ? new AbortController().signal : AbortSignal.timeout(TIMEOUT_MS)
+  const timeoutMs = suite === 'gate' ? GATE_TIMEOUT_MS : SUITE_TIMEOUT_MS
+  const abortSignal = suite in CAMPAIGNS ? new AbortController().signal : AbortSignal.timeout(timeoutMs)
   const results = []
   for (const step of steps) {
-    const { name } = step
     const hasFailed = results.some(({ tests }) => tests.failed > 0)
-    if (excluded.includes(name) || excluded.includes(suite)) {
-      results.push({ ...notRun(name, 'excluded'), tests: { passed: 0, failed: 0, skipped: 1 } })
-    } else if (hasFailed && (suite === 'gate' || abortSignal.aborted)) {
-      results.push(notRun(name, 'not run, because an earlier step failed'))
-    } else {
-      results.push(await runStep(step, excluded, abortSignal))
-    }
+    if (isExcluded(step, excluded)) results.push(notRun(step, 'excluded', { skipped: 1 }))
+    else if (isInterrupted || abortSignal.aborted) results.push(notRun(step, 'not run: interrupted', { failed: 1 }))
+    else if (hasFailed && suite === 'gate') results.push(notRun(step, 'not run: an earlier step failed'))
+    else results.push(await runStep(step, excluded, abortSignal))
   }
   return results
 }
 
-function notRun(name, reason) {
-  return { name, line: `${name}: ${reason}`, ...judge(0, summary({ passed: 0, failed: 0, skipped: 0 })) }
+function notRun({ name }, reason, counts) {
+  return { ...judge(0, ''), name, line: `${name}: ${reason}`, tests: { passed: 0, failed: 0, skipped: 0, ...counts } }
 }
 
-async function runStep({ name, npmArgs, env }, excluded, abortSignal) {
-  console.log(`\n== ${name}: ${commandText(npmArgs, env)}`)
+async function runStep({ name, command, npmArgs, env }, excluded, abortSignal) {
+  console.log(`\n== ${name}: ${command}`)
   const elapsed = startStopwatch()
   const capture = []
   const code = await runNode(npm(), npmArgs, { env, capture, abortSignal })

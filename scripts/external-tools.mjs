@@ -56,7 +56,11 @@ const TOOLS = {
     needs: 'Chromium or Chrome on the PATH or in CHROMIUM_PATH, or root to install the Debian package',
   },
   faults: debian('libfaketime', 'nftables', 'iproute2'),
-  haproxy: { find: () => onPath('haproxy') && onPath('ip'), ...apt('haproxy', 'iproute2') },
+  haproxy: {
+    find: () => onPath('haproxy') && onPath('ip'),
+    ...apt('haproxy', 'iproute2'),
+    needs: 'haproxy and ip on the PATH (Debian has them in /usr/sbin), or root to install the Debian packages',
+  },
   mosquitto: debian('mosquitto', 'mosquitto-clients', 'python3-paho-mqtt'),
   seaweedfs: {
     find: () => firstExisting(inModules('.seaweedfs/bin', `weed${EXE}`)),

@@ -103,7 +103,8 @@ export default {
       [
         [
           `:matches(Property, MethodDefinition)[key.name=/^(after|every)$/] ${systemCall('after|every')}[arguments.0.type!='Identifier']`,
-          `BinaryExpression[operator='*'] > ${systemCall('monotonicMs')}`,
+          `BinaryExpression[operator='*']:has(${systemCall('monotonicMs')})`,
+          String.raw`:matches(Property, MethodDefinition)[key.name=/^(after|every)$/]:has(${systemCall('after|every')}) BinaryExpression[operator=/^[*\x2f]$/]`,
         ].join(', '),
         'A sped-up clock races with real work. Use ManualClock, or FrozenClock with real sockets.',
       ],
@@ -111,6 +112,9 @@ export default {
     'no-real-time': forbid([
       [
         'CallExpression[callee.name=/^set(Timeout|Interval)$/]',
+        'ImportDeclaration[source.value=/^node:timers/] > :not(ImportSpecifier, Literal)',
+        "NewExpression[callee.name='Date'][arguments.length=0]",
+        "CallExpression[callee.property.name=/^(poll|waitFor|waitUntil)$/] > ObjectExpression > Property[key.name='timeout'][value.value<10000]",
         uses('timers|globalThis', 'setTimeout|setInterval|scheduler'),
         uses('Date|performance|process|AbortSignal', 'now|hrtime|cpuUsage|uptime|timeout'),
       ].join(', '),

@@ -13,8 +13,8 @@ const SKIPPED = /^skipped: (.+)$/gm
 
 /**
  * Judges a step by its exit code and output. A step that prints no `N passed, N failed, N skipped` line, such as a
- * simulator campaign, counts as one test. A non-zero exit code is a failure, whatever the step printed, and so is a
- * skipped test, unless `excluded` has the name of its file or scenario.
+ * simulator campaign, counts as one test. A non-zero exit code is a failure, whatever the step printed. So is a step
+ * that ran no test, and a skipped test, unless `excluded` has the name of its file or scenario.
  *
  * Returns the counts, and in `failures` the lines to repeat next to the totals, because CI keeps only the end of a log.
  */
@@ -23,7 +23,8 @@ export function judge(code, output, excluded = []) {
   const skips = [...output.matchAll(SKIPPED)].map(([, text]) => text)
   const unexcused = skips.filter((text) => !excluded.some((name) => text.startsWith(`${name}: `)))
   const skipped = Math.min(printed.skipped, skips.length - unexcused.length)
-  const failed = Math.max(printed.failed + printed.skipped - skipped, code === 0 ? 0 : 1)
+  const hasRun = printed.passed + printed.failed + printed.skipped > 0
+  const failed = Math.max(printed.failed + printed.skipped - skipped, code === 0 && hasRun ? 0 : 1)
   const read = (pattern) => {
     const [, run = 0, failed = 0] = pattern.exec(output) ?? []
     return { run: Number(run), failed: Number(failed) }

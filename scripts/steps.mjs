@@ -55,13 +55,15 @@ export function runNode(
   // The terminal sends Ctrl-C directly to a child in our process group. The child decides how to exit.
   const interrupt = (signal) => (isGroup || killOnSignal) && pass(signal)
   process.on('SIGTERM', pass).on('SIGINT', interrupt)
+  // A closed terminal does not reach a process group of its own either.
+  if (isGroup) process.on('SIGHUP', pass)
   const end = () => pass('SIGKILL')
   abortSignal?.addEventListener('abort', end)
   return new Promise((resolve, reject) => {
     child.on('error', reject)
     child.on('close', (code, signal) => {
       abortSignal?.removeEventListener('abort', end)
-      process.off('SIGTERM', pass).off('SIGINT', interrupt)
+      process.off('SIGTERM', pass).off('SIGINT', interrupt).off('SIGHUP', pass)
       resolve(signal === null ? (code ?? 1) : KILLED)
     })
   })

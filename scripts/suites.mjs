@@ -43,8 +43,7 @@ export const GATE = {
   ],
 }
 
-const CONSENSUS = ['src/raft/', 'src/store/', 'src/broker/foundation/']
-const BROKER = [...CONSENSUS, 'src/broker/', 'src/domain/', 'src/message/', 'src/lib/']
+const BROKER = ['src/raft/', 'src/store/', 'src/broker/', 'src/domain/', 'src/message/', 'src/lib/']
 const PROTOCOLS = ['src/gateway/', 'src/remoting/', 'src/net/', 'src/namesrv/']
 const SERVER = ['src/server/', 'src/process/', 'src/local-cluster/', 'src/index.ts']
 /** What every engine of test/deploy runs. */
@@ -65,7 +64,7 @@ const interop = (shard) => ({
 /** Each takes at most 20 minutes on two cores. A release needs all of them. */
 export const SUITES = {
   cluster: {
-    steps: { tools: 'npm run tools -- haproxy', tests: 'npm test -- --project=cluster' },
+    steps: { tools: 'npm run tools -- haproxy seaweedfs', tests: 'npm test -- --project=cluster' },
     tests: [
       'test/cluster/',
       ...under('test/store/commitlog', 'corruption.'),
@@ -77,9 +76,9 @@ export const SUITES = {
       'test/server/cluster-access.',
     ],
     covers: [
-      ...CONSENSUS,
+      ...BROKER,
       ...SERVER,
-      ...under('src', 'broker/management/', 'http-api/', 'lib/', 'namesrv/', 'net/', 'tools/backup/', 'tools/doctor/'),
+      ...under('src', 'http-api/', 'namesrv/', 'net/', 'object-store/', 'tools/backup/', 'tools/doctor/'),
     ],
   },
   messaging: {
@@ -119,7 +118,7 @@ export const SUITES = {
     },
     tests: under('test', 'packages/', 'nestjs/', 'examples/'),
     covers: [
-      ...under('src', 'client/', 'nestjs/', 'index.ts'),
+      ...under('src', 'client/', 'client/README.md', 'nestjs/', 'nestjs/README.md', 'index.ts'),
       'examples/',
       'deploy/',
       'test/deploy/files.deploy.ts',
@@ -173,6 +172,7 @@ export const SUITES = {
     },
     covers: [
       ...under('chaos', 'abuse/', 'cost/', 'fuzz/'),
+      'test/remoting/golden/',
       ...PROTOCOLS,
       ...under('src', 'broker/', 'filter/', 'http-api/'),
     ],

@@ -13,7 +13,7 @@ const results = join(root, 'node_modules/.cache/raftmq/playwright.json')
 const specsOf = ({ specs = [], suites = [] }) => [...specs, ...suites.flatMap(specsOf)]
 
 export async function testConsole(args) {
-  const chromium = installTool('chromium')
+  const chromium = args.includes('--help') ? '' : installTool('chromium')
   await setUp('tools', 'server', 'console')
   rmSync(results, { force: true })
   const project = args.some((arg) => arg.startsWith('--project')) ? [] : ['--project=tests']

@@ -1,9 +1,10 @@
 import { spawnSync } from 'node:child_process'
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative, sep } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
+import { copyTree } from '../testkit/copy-tree.ts'
 import { parseJson } from '../testkit/json.ts'
 import { checkout } from '../testkit/paths.ts'
 import { readOptions } from './interop/options.ts'
@@ -49,7 +50,7 @@ interface Suite {
 const suites = evaluate<Record<string, Suite>>('suites', '{ gate: script.GATE, ...script.SUITES }')
 const filesIn = (directory: string): string[] => evaluate('suites', `script.filesIn('${directory}')`)
 const affectedBy = (...paths: string[]): string[] =>
-  evaluate('affected', `script.affectedSuites(${JSON.stringify(paths)})`)
+  evaluate('affected', `script.affectedSuites(${JSON.stringify(paths)}).suites`)
 const expandSubjects = (...args: string[]): string[] =>
   evaluate('test-subjects', `script.expandSubjects(${JSON.stringify(args)})`)
 
@@ -126,11 +127,12 @@ describe('the gate and the suites', () => {
 
 describe('a change', () => {
   test.each([
-    ['README.md', ['docs']],
+    ['src/raft/README.md', ['docs']],
+    ['src/client/README.md', ['docs', 'packages']],
     ['test/raft/core/new.test.ts', []],
     ['test/cli/program.test.ts', ['cli']],
     ['test/lib/clock.timing.test.ts', ['timing']],
-    ['test/deploy/helm.deploy.ts', ['helm']],
+    ['console/test/login.spec.ts', ['console']],
     ['console/src/main.tsx', ['docs', 'console']],
   ])('of %s affects %j', (path, expected) => {
     expect(affectedBy(path)).toEqual(expected)
@@ -140,6 +142,16 @@ describe('a change', () => {
     const affected = affectedBy('test/support/tolerate-stalls.ts')
     expect(affected).toEqual(expect.arrayContaining(['cluster', 'messaging', 'cli']))
     expect(affected).not.toContain('seeds')
+  })
+
+  test.each([
+    ['docs/operations/containers.md', 'helm'],
+    ['docs/tutorials/deploy-a-group.md', 'virtual-ip'],
+    ['examples/jms/JmsExample.java', 'interop-1'],
+    ['test/remoting/golden/new.json', 'abuse'],
+    ['deploy/prometheus/alerts.yml', 'cluster'],
+  ])('of %s affects %s, whose tests read it', (path, suite) => {
+    expect(affectedBy(path)).toContain(suite)
   })
 
   test.each(['package-lock.json', 'test/support/stall-free-clock.ts', 'new/file'])(
@@ -158,6 +170,23 @@ describe('.ci/run', () => {
     expect(listedSteps(' console gate/check')).toEqual(['console/tests', 'gate/check'])
     expect([...new Set(listedSteps(' all').map((name) => dirname(name)))]).toEqual(Object.keys(suites))
   })
+
+  // Each of the three steps of the suite runs the npm script `chaos`, which signals the runner here.
+  test.skipIf(process.platform === 'win32').each(['SIGINT', 'SIGTERM', 'SIGHUP'])(
+    'starts no step after %s',
+    (signal) => {
+      const copy = temporaryDirectory()
+      copyTree(scripts, join(copy, 'scripts'), () => true)
+      mkdirSync(join(copy, '.ci'))
+      const chaos = `echo started; kill -s ${signal.slice(3)} $(cat runner); sleep 600; :`
+      writeFileSync(join(copy, 'package.json'), JSON.stringify({ engines: { node: '>=20' }, scripts: { chaos } }))
+      const runner = ['-c', 'echo $$ > runner; exec "$0" scripts/ci.mjs abuse', process.execPath]
+      const { status, stdout } = spawnSync('sh', runner, { cwd: copy, encoding: 'utf8' })
+      expect(stdout.match(/^started$/gm)).toHaveLength(1)
+      expect(stdout).toMatch(/^0 passed, 3 failed, 0 skipped\n$/m)
+      expect(status).toBe(1)
+    },
+  )
 
   test('rejects an unknown suite or commit before it runs anything', () => {
     expect(run('ci --help')).toMatchObject({ code: 0, out: expect.stringContaining('--since') })
@@ -247,6 +276,10 @@ test('a skipped test fails its step, unless its file or scenario is excluded by 
   expect(judge(0, ['7 passed, 0 failed, 1 skipped']).tests).toEqual({ passed: 7, failed: 1, skipped: 0 })
 })
 
+test('a step that ran no test fails', () => {
+  expect(judge(0, ['0 passed, 0 failed, 0 skipped']).tests.failed).toBe(1)
+})
+
 test('the totals count a campaign as one test and report its seeds and mutants separately', () => {
   const steps = [
     [0, 'skipped: a: why\n7 passed, 0 failed, 1 skipped', ['a']],
@@ -316,6 +349,11 @@ test('the linter rejects sped-up clocks, real time in tests, and assignments ins
     'const d = { after: (ms, run) => systemClock.after(ms / SPEED, run) }',
     'const e = { every: (ms, run) => systemClock.every(ms === 1_000 ? 10 : ms, run) }',
     "import { setTimeout as sleep } from 'node:timers/promises'",
+    'const f = { monotonicMs: () => (systemClock.monotonicMs() - startMs) * SPEED }',
+    'const g = { after(ms, run) { const short = ms / SPEED; return systemClock.after(short, run) } }',
+    "import * as timers from 'node:timers/promises'",
+    'use(new Date().getTime())',
+    'expect.poll(read, { timeout: 100 })',
     'setTimeout(run, 50)',
     'expect(Date.now() - startMs).toBeLessThan(50)',
     'send(message, AbortSignal.timeout(50))',
