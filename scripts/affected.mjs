@@ -8,6 +8,9 @@ import { filesIn, ONLY_THE_GATE, projectOf, SUITES } from './suites.mjs'
 /** The directories of tests and their harnesses. */
 const TEST_CODE = ['test/', 'testkit/', 'sim/', 'chaos/', 'bench/', 'console/test/']
 
+/** It lists all pages, and the many tests that import it read only those that they name. */
+const PAGE_LIST = 'test/docs/pages.ts'
+
 /** The files that differ between `commit` and the working tree, including untracked ones and both names of a rename. */
 export function changesSince(commit) {
   const git = (...args) => {
@@ -74,5 +77,5 @@ function referencesOfTestCode() {
         target: /^\.\.?\//.test(text) ? posix.join(posix.dirname(file), text) : text,
       })),
     )
-    .filter(({ target }) => !target.startsWith('src/'))
+    .filter(({ file, target }) => !target.startsWith('src/') && !(file === PAGE_LIST && target.endsWith('.md')))
 }

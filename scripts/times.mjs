@@ -36,6 +36,8 @@ export function recordTime(name, time) {
 export function mergeTimes(from, to, isCurrent) {
   const rows = [to, from].filter(existsSync).flatMap((path) => readFileSync(path, 'utf8').split(/(?<=\n)/))
   const latest = new Map(rows.map((row) => [row.split('\t')[0], row]))
-  const names = [...latest.keys()].filter((name) => name !== '' && isCurrent(name)).sort()
+  const names = [...latest.keys()]
+    .filter((name) => name !== '' && isCurrent(name))
+    .sort((a, b) => a.localeCompare(b, 'en'))
   writeFileSync(to, HEADER + names.map((name) => latest.get(name)).join(''))
 }
