@@ -1,4 +1,4 @@
-// npm test: installs and builds if necessary, then runs the fast suite. Leading names select the tests of a layer,
+// npm test: installs and builds if necessary, then runs the unit tests. Leading names select the tests of a layer,
 // feature or module from every suite (npm test -- mqtt). Other arguments are passed to Vitest (npm test --
 // test/cluster, npm test -- --coverage).
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
@@ -45,7 +45,7 @@ export async function runVitest(given) {
   }
 }
 
-/** Without a file filter, a project or coverage, only the fast suite runs. */
+/** Without a file filter, a project or coverage, only the unit tests run. */
 function projectFor(args) {
   return args.some((arg) => /^(?!-)|^--(project|coverage)/.test(arg)) ? [] : ['--project=unit']
 }
