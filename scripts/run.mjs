@@ -92,7 +92,9 @@ function testWorkflows() {
   return spawnSync(installTool('actionlint'), files, { cwd: root, stdio: 'inherit' }).status ?? 1
 }
 
-const npmInDocs = (...args) => runNode(npm(), ['--prefix', join(root, 'docs'), '--loglevel=error', ...args])
+function npmInDocs(...args) {
+  return runNode(npm(), ['--prefix', join(root, 'docs'), '--loglevel=error', ...args])
+}
 
 async function buildDocs() {
   await setUp('tools')
