@@ -78,7 +78,7 @@ describe('TypedTopic', () => {
   test('refuses to encode what a consumer would refuse', () => {
     const invalid = expect.objectContaining({ code: 'CLIENT_PAYLOAD' })
     expect(() => new TypedTopic('T', json(order)).message({ id: Number.NaN })).toThrow(invalid)
-    expect(() => new TypedTopic('T', z.date()).message(new Date())).toThrow(invalid)
+    expect(() => new TypedTopic('T', z.date()).message(new Date(1_800_000_000_000))).toThrow(invalid)
     expect(() => new TypedTopic('T', json(z.object({ ids: z.array(z.int()) }))).message({ ids: [1, 1.5] })).toThrow(
       expect.objectContaining({
         message: expect.stringMatching(/^invalid payload for topic T: ids\.1: /),

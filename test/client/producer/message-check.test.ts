@@ -62,7 +62,7 @@ test('accepts every documented field', async () => {
   const producer = await producerOf(fake)
   const [queue] = await producer.queues('T')
   const optional = { tag: 'a', keys: ['k'], properties: { colour: 'red' }, flag: 1, shardingKey: 's' }
-  for (const when of [{ delayLevel: 1 }, { delayMs: 1 }, { deliverAt: new Date() }, { queue }, {}]) {
+  for (const when of [{ delayLevel: 1 }, { delayMs: 1 }, { deliverAt: new Date(1_800_000_000_000) }, { queue }, {}]) {
     const message = { topic: 'T', body: new Uint8Array(3), ...optional, ...when }
     expect(await callUntyped(producer, 'send', message)).toMatchObject({ status: 'SEND_OK' })
   }
