@@ -178,7 +178,9 @@ describe('.ci/run', () => {
       const copy = temporaryDirectory()
       copyTree(scripts, join(copy, 'scripts'), () => true)
       mkdirSync(join(copy, '.ci'))
-      const chaos = `echo started; kill -s ${signal.slice(3)} $(cat runner); sleep 600; :`
+      // A shell would not do: a child that it is just starting can miss the signal.
+      const step = `console.log('started'); process.kill(+fs.readFileSync('runner'), '${signal}'); setTimeout(Date, 60e3)`
+      const chaos = `node -e "${step}" --`
       writeFileSync(join(copy, 'package.json'), JSON.stringify({ engines: { node: '>=20' }, scripts: { chaos } }))
       const runner = ['-c', 'echo $$ > runner; exec "$0" scripts/ci.mjs abuse', process.execPath]
       const { status, stdout } = spawnSync('sh', runner, { cwd: copy, encoding: 'utf8' })
