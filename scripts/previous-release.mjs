@@ -5,8 +5,8 @@ import { fileURLToPath } from 'node:url'
 import { cached } from './deploy-downloads.mjs'
 import { main, root } from './steps.mjs'
 
-/** The commit of 0.2.0. */
-const RELEASE = '0fdf34a91d9177bb73eba021de2193700ce3cac7'
+/** The commit of 0.3.0. */
+const RELEASE = '1d5838c645049ba014d1e5796845cebc28fd2d9b'
 
 /** Returns the directory of a built checkout of `revision`. */
 export function buildRevision(revision) {

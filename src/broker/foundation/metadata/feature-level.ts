@@ -15,7 +15,7 @@ import { RowTable } from './table-rows.ts'
  * The highest level that this build supports, unless a feature declares a higher one. Raise it with the first change of
  * a format after a release.
  */
-export const FEATURE_LEVEL = 3
+export const FEATURE_LEVEL = 4
 
 const TABLE = 'featureLevel'
 const KEY = 'level'
