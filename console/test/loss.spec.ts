@@ -1,12 +1,24 @@
 import { expect } from '@playwright/test'
 import type { Loss } from '../../src/http-api/api/schemas.ts'
-import { button, stat, test } from './fixtures.ts'
+import { act, button, stat, test } from './fixtures.ts'
 
 test('the warning of a loss has a complete command, and stays dismissed until there is news', async ({
   page,
   shared,
 }) => {
-  const bound: Loss = { id: 'log/2', term: 2, maxBytes: 1_000, unclean: false, messages: null, savedOn: [] }
+  const bound: Loss = {
+    id: 'log/2',
+    term: 2,
+    maxBytes: 1_000,
+    unclean: false,
+    severity: 'warning',
+    description: '',
+    acknowledgedFromMs: 1_000,
+    acknowledgedUntilMs: 2_000,
+    messages: null,
+    savedMessages: null,
+    savedOn: [],
+  }
   let losses = [bound]
   await page.route('**/api/v1/cluster', async (route) => {
     const cluster = await shared.api('getCluster', {})
@@ -20,7 +32,31 @@ test('the warning of a loss has a complete command, and stays dismissed until th
   await expect(stat(page, 'Nodes up')).toBeVisible()
   await expect(warning).toBeHidden()
 
-  losses = [{ ...bound, messages: 3, savedOn: [{ node: 'n0', directory: '/my data/n0' }] }]
-  await expect(warning).toContainText('run this on n0: raftmq lost list --dir "/my data/n0"')
+  losses = [
+    { ...bound, severity: 'error', messages: 3, savedMessages: 3, savedOn: [{ node: 'n0', directory: '/my data/n0' }] },
+  ]
+  await expect(warning).toContainText('run on n0: raftmq lost list --dir "/my data/n0"')
   await page.unrouteAll({ behavior: 'ignoreErrors' })
+})
+
+test('a power loss in the async modes shows its interval, and no number', async ({ page, own }) => {
+  await own.up('--flush', 'async', '--replication', 'async')
+  await page.goto(`${own.url}/chaos`)
+  await page.getByRole('spinbutton', { name: 'Messages per second' }).fill('100')
+  await button(page, 'Start load').click()
+  await expect(stat(page, 'Acknowledged')).toHaveText(/[\d,]{3}/)
+  await act(page, 'Cut power')
+  await page.getByRole('link', { name: 'Cluster', exact: true }).click()
+
+  const description = /Messages acknowledged between .* may be lost .* Their number cannot be known/
+  await expect(page.getByRole('alert').filter({ hasText: 'may have been lost' })).toContainText(description)
+  await own.healthy()
+  const event = page.getByRole('region', { name: 'Timeline' }).getByRole('listitem').filter({ hasText: description })
+  await expect(event.last()).toHaveAttribute('data-tone', 'bad')
+  const [broker] = (await own.api('getCluster', {})).brokers
+  expect(broker?.losses[0]).toMatchObject({
+    severity: 'error',
+    messages: null,
+    description: expect.stringMatching(description),
+  })
 })

@@ -36,6 +36,7 @@ import {
   type StateMachineDeps,
 } from '../broker/foundation/replication/state-machine.ts'
 import { EarlyGate } from '../broker/foundation/replication/early-gate.ts'
+import { EarlyLease, earlyLeaseMsOf } from '../broker/foundation/replication/early-lease.ts'
 import { notLeader } from '../broker/foundation/replication/proposal-outcomes.ts'
 import { SlaveAcks } from '../broker/foundation/replication/slave-acks.ts'
 import { brokerError } from '../broker/foundation/common/errors.ts'
@@ -78,6 +79,7 @@ export class NodeCore {
   readonly hardStateSaves = { started: 0, completed: 0 }
   readonly #local: LocalProposals
   readonly #earlyGate: EarlyGate
+  readonly #earlyLease: EarlyLease
   readonly #deps: NodeCoreDeps
   #isInstallingSnapshot = false
 
@@ -100,6 +102,7 @@ export class NodeCore {
     this.slaveAcks = this.#newSlaveAcks()
     this.counters = new QueueCounters(state.store)
     this.#earlyGate = this.#newEarlyGate()
+    this.#earlyLease = this.#newEarlyLease()
     this.#local = this.#newLocalProposals()
     this.proposals = forwardCommands({ local: this.#local, leadership, forwarder: network.forwarder })
     leadership.onChange(() => {
@@ -229,6 +232,17 @@ export class NodeCore {
     })
   }
 
+  #newEarlyLease(): EarlyLease {
+    const { options, parts, replicated, leadership } = this.#deps
+    return new EarlyLease({
+      readIndex: () => this.replica.readIndex(),
+      isAnnounced: () => replicated.tables.losses.early.term === leadership.term,
+      acquired: () => this.#local.stable(this.replica.status().stableIndex),
+      durationMs: earlyLeaseMsOf(options),
+      clock: parts.clock,
+    })
+  }
+
   /** Proposes entries to the local log while this node is the leader. */
   #newLocalProposals(): LocalProposals {
     const { options, parts, replicated, leadership } = this.#deps
@@ -240,7 +254,11 @@ export class NodeCore {
       isQueueClosed: replicated.isQueueClosed,
       recordRefusal: replicated.recordRefusal,
       replication: () => replicated.tables.mode.current?.replication ?? 'sync',
-      mayBegin: (term, all) => this.#earlyGate.isOpen(term, all),
+      mayBegin: (term, all) => {
+        // Ask both, so that the lease is acquired while the gate opens.
+        const isHeld = this.#earlyLease.isHeld()
+        return this.#earlyGate.isOpen(term, all) && isHeld
+      },
       proposing: (command) => {
         if (requiresSyncFlush(command)) this.replica.setFlushPolicy('durable')
       },

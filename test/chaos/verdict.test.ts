@@ -28,7 +28,14 @@ const withLoss = [acknowledged(1, 0), acknowledged(2, 1), acknowledged(3, 2), ac
 const kept = [received(1, 0), received(4, 1), received(5, 2)]
 
 const declared = [
-  { term: 2, maxBytes: 999, isUnclean: false, found: { messages: 2, bytes: 256, unrecoverableBytes: 0, reports: [] } },
+  {
+    term: 2,
+    maxBytes: 999,
+    isUnclean: false,
+    acknowledgedFromMs: null,
+    acknowledgedUntilMs: null,
+    found: { messages: 2, bytes: 256, unrecoverableBytes: 0, reports: [] },
+  },
 ]
 const usual = {
   scenario: {},

@@ -92,6 +92,12 @@ describe('checks', () => {
     ['an unreachable leader', { runtime: undefined }, { 'advertised addresses': 'error', replication: 'error' }],
     ['a dead balancer', { stableAddressGroup: undefined }, { 'advertised addresses': 'error' }],
     ['a missing voter', { rows: { voters: 'n0,n1,n2,n3' } }, { replication: 'error' }],
+    [
+      'a power loss',
+      { rows: { losses: '[{"term":2,"maxBytes":9,"isUnclean":true}]' } },
+      { 'lost messages': 'warning' },
+    ],
+    ['a failover that lost nothing', { rows: { losses: '[{"term":2,"maxBytes":9,"found":{"messages":0}}]' } }, {}],
     ['a clock 2 s ahead', { clockOffset: { minMs: 2000, maxMs: 2004 } }, { 'clock skew': 'warning' }],
     ['a clock 9 s behind', { clockOffset: { minMs: -9004, maxMs: -9000 } }, { 'clock skew': 'error' }],
     ['a slow response', { clockOffset: { minMs: -10, maxMs: 9000 } }, {}],

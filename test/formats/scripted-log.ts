@@ -205,6 +205,11 @@ function metadata(log: Log): void {
     lossCommands.open({ term: 2, maxBytes: 100, isUnclean: false }),
   )
   log.add(lossCommands.seen(1, { node: 'n1', messages: 1, bytes: 10, corruptBytes: 5 }))
+  const declaration = { maxBytes: 100, isUnclean: true, leaseMs: 1_000 }
+  log.add(
+    lossCommands.declare({ term: 3, acknowledgedFromMs: 1_000, acknowledgedUntilMs: 2_000, ...declaration }),
+    lossCommands.declare({ term: 4, ...declaration }),
+  )
   const topics = tables.topics.commands
   const groups = tables.groups.commands
   log.add(

@@ -63,6 +63,15 @@ export const zh = {
   'Change the address of {node}': '修改 {node} 的地址',
   Changed: '已修改',
   'Changes made with any tool are listed here.': '通过任何工具所做的变更都会显示在这里。',
+  'Have the producers check what they sent before that election, and resend what is missing.':
+    '请让生产者核对该次选举之前发送的消息，并重发缺失的部分。',
+  'Have the producers resend the messages of that interval that are not saved.':
+    '请让生产者重发该时间段内未被保存的消息。',
+  'Messages acknowledged between {from} and {until} may be lost (election in term {term}).':
+    '在 {from} 至 {until} 之间确认的消息可能已丢失（任期 {term} 的选举）。',
+  'Messages may be lost (election in term {term}). It is unknown when they were acknowledged.':
+    '可能有消息丢失（任期 {term} 的选举），其确认时间未知。',
+  'Saved messages: {count}.': '已保存 {count} 条消息。',
   'Search changes': '搜索变更',
   'Any result': '任意结果',
   'Any text': '任意文本',
@@ -70,6 +79,19 @@ export const zh = {
   'Deliveries to groups': '对消费者组的投递记录',
   'Delivery status': '投递状态',
   Denied: '被拒绝',
+  'Start the former leader with its data directory, so that it saves what was lost.':
+    '请使用原有的数据目录启动原 Leader，让它保存丢失的消息。',
+  'The election in term {term} lost no messages.': '任期 {term} 的选举没有丢失消息。',
+  'Their number cannot be known, because a node lost power or has corrupt entries.':
+    '数量无法得知，因为有节点断电或存在损坏的条目。',
+  'Their number cannot be known, because the group was recovered from a single node.':
+    '数量无法得知，因为该组是从单个节点恢复的。',
+  'Their number cannot be known, because the logs may be incomplete, as after a power loss.':
+    '数量无法得知，因为日志可能不完整，例如在断电之后。',
+  'Their number is at most {count}, and all are saved.': '最多 {count} 条，且均已保存。',
+  'Their number is unknown until the former leader rejoins.': '在原 Leader 重新加入之前，数量未知。',
+  'To list the saved messages, run on {node}:': '要列出已保存的消息，请在 {node} 上运行：',
+  'To send them again, run on {node}:': '要重发这些消息，请在 {node} 上运行：',
   Unknown: '未知',
   'Not verified': '未验证',
   'Nothing has been changed yet': '尚未做任何更改',
@@ -189,7 +211,6 @@ export const zh = {
   'The messages are removed whether or not they were consumed. Disk space is freed later, when the log expires.':
     '无论是否已消费，消息都会被删除。磁盘空间要等日志过期后才会释放。',
   'Messages removed: {count}': '已删除消息：{count}',
-  'Start {node} to see how to list the messages that it has saved.': '启动 {node} 后即可看到如何列出它保存的消息。',
   'Stored before': '存储时间早于',
   'Stored in {broker}, queue {queueId}, offset {queueOffset}': '已存储于 {broker}，队列 {queueId}，位点 {queueOffset}',
   Subject: '类别',
@@ -320,7 +341,6 @@ export const zh = {
   'Log latency, p99': '日志延迟（p99）',
   'Log out {user}': '退出 {user}',
   'Log {size}': '日志 {size}',
-  'Loss declared.': '已声明数据丢失。',
   Lost: '丢失',
   'Main navigation': '主导航',
   Maintenance: '维护',
@@ -598,9 +618,6 @@ export const zh = {
   'term {term}': '任期 {term}',
   'unfence the topics of mirror {mirror}': '解除镜像 {mirror} 对主题的封禁',
   '{action}.': '已{action}。',
-  'Term {term}: at most {size} was lost.': '任期 {term}：最多丢失 {size}。',
-  'Term {term}: the size of the loss is unknown.': '任期 {term}：丢失量未知。',
-  'Term {term}: up to {count} messages were lost.': '任期 {term}：最多丢失 {count} 条消息。',
   Text: '文本',
   'The beginning': '开头',
   'The body cannot be decompressed': '消息体无法解压',
@@ -644,7 +661,6 @@ export const zh = {
   'Time range of the charts': '图表时间范围',
   Timeline: '时间线',
   To: '结束时间',
-  'To list the saved messages, run this on {node}:': '要列出保存的消息，请在 {node} 上运行：',
   'To remove queues, lower the write queues first, and the read queues once they are drained.':
     '如需缩减队列，请先减少写队列，待消息消费完后再减少读队列。',
   Topic: '主题',

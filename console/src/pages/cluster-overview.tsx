@@ -1,15 +1,16 @@
 import { useQuery } from '@tanstack/react-query'
 import { History } from 'lucide-react'
-import { call, queryClient, useApi, type Broker, type ClusterEvent, type Loss, type SeriesPoint } from '../api.ts'
+import { call, queryClient, useApi, type Broker, type ClusterEvent, type SeriesPoint } from '../api.ts'
 import { Chart, color, useTimeRange } from '../components/chart.tsx'
-import { LossBanner } from '../components/loss-banner.tsx'
+import { localDescriptionOf, LossBanner } from '../components/loss-banner.tsx'
 import { HealthBadge, ModeBadges, NodeCards, SwitchMode, TransferLeader } from '../components/nodes.tsx'
 import { Panel, Stat } from '../components/page.tsx'
 import { Empty, Loaded } from '../components/states.tsx'
-import { bytes, clock, count, dateTime, duration, modeLabel, NONE } from '../format.ts'
+import { clock, count, dateTime, duration, modeLabel, NONE } from '../format.ts'
 import { t } from '../i18n/index.ts'
 
 const HISTORY_POINTS = 15 * 60
+const LOSS_TONES = { none: 'good', warning: 'warning', error: 'bad' } as const
 
 /** The points of one broker group. Each poll fetches only the new ones. */
 function useSeries(broker: string): readonly SeriesPoint[] {
@@ -33,12 +34,11 @@ export function Overview({ broker, nowMs }: { readonly broker: Broker; readonly 
   const events = eventsQuery.data?.items.filter((event) => event.broker === broker.broker) ?? []
   const elections = events.filter(({ type }) => type === 'leaderElected')
   const latest = points.at(-1)
-  const losses = broker.losses.filter(({ messages }) => messages !== 0)
   const up = broker.nodes.filter((node) => node.up).length
   const plot = { points, fromMs: nowMs - rangeMs, toMs: nowMs, marks: elections.map(({ atMs }) => ({ atMs })) }
   return (
     <>
-      <LossBanner losses={losses} describe={lossText} />
+      <LossBanner losses={broker.losses} />
       <div className="stats">
         <Stat
           label={t('Nodes up')}
@@ -137,15 +137,9 @@ export function Overview({ broker, nowMs }: { readonly broker: Broker; readonly 
   )
 }
 
-function lossText({ term, maxBytes, messages }: Loss): string {
-  if (messages !== null) return t('Term {term}: up to {count} messages were lost.', { term, count: messages })
-  if (maxBytes === null) return t('Term {term}: the size of the loss is unknown.', { term })
-  return t('Term {term}: at most {size} was lost.', { term, size: bytes(maxBytes) })
-}
-
 function describe(event: ClusterEvent): readonly [tone: string, text: string] {
   const node = event.node ?? NONE
-  const isEmpty = event.loss?.messages === 0
+  const loss = event.loss && localDescriptionOf(event.loss)
   const descriptions = {
     leaderElected: ['accent', t('{node} became leader in term {term}', { node, term: event.term ?? NONE })],
     leaderLost: ['warning', t('The group lost its leader')],
@@ -154,10 +148,7 @@ function describe(event: ClusterEvent): readonly [tone: string, text: string] {
     nodeSlow: ['warning', t('{node} is slow to respond', { node })],
     nodeResponded: ['good', t('{node} responded after {time}', { node, time: duration(event.durationMs) })],
     modeChanged: ['accent', t('Mode changed to {mode}', { mode: modeLabel(event.mode) })],
-    lossDeclared: [
-      isEmpty ? 'good' : 'bad',
-      `${isEmpty ? '' : t('Loss declared.')} ${event.loss === null ? '' : lossText(event.loss)}`.trim(),
-    ],
+    lossDeclared: [LOSS_TONES[loss?.severity ?? 'error'], loss?.summary ?? NONE],
   } as const
   return descriptions[event.type]
 }

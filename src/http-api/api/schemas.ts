@@ -71,14 +71,19 @@ export type ClusterNode = z.infer<typeof ClusterNode>
 
 export const Loss = z.object({
   id: text.describe('Differs between elections, also of groups with the same name.'),
+  severity: z
+    .enum(['none', 'warning', 'error'])
+    .describe('`none` if it is certain that nothing was lost, and `warning` until the former leader has reported.'),
+  description: text.describe('The interval, the amount and what to do, in English, as `raftmq status` prints them.'),
   term: number,
-  maxBytes: number.nullable().describe('Upper bound of the loss; null if unbounded.'),
+  maxBytes: number.nullable().describe('Upper bound of the loss, from the configured limits; null if unbounded.'),
   unclean: flag,
+  acknowledgedFromMs: number.nullable().describe('No lost message was acknowledged earlier. Null if unknown.'),
+  acknowledgedUntilMs: number.nullable().describe('No lost message was acknowledged later. Null if unknown.'),
   messages: number
     .nullable()
-    .describe(
-      'The messages that the former leader saved, once it has returned. An upper bound: it counts unacknowledged ones.',
-    ),
+    .describe('Upper bound of the lost messages, which counts unacknowledged ones. Null if their number is unknown.'),
+  savedMessages: number.nullable().describe('The messages that nodes have saved. Null until one has reported.'),
   savedOn: z
     .array(z.object({ node: text, directory: text.nullable().describe('Null while the node does not respond.') }))
     .describe('The nodes that have saved lost messages, and their data directories.'),

@@ -1,6 +1,7 @@
 /** Derives the state and chart points of a broker group from the runtime information of its nodes. */
 import { TierReport } from '../../broker/extensions/tier/report.ts'
-import { parseLosses, saversOf } from '../../client/admin/brokers/loss-status.ts'
+import { parseLosses } from '../../client/admin/brokers/loss-status.ts'
+import { describeLoss, lossFactsOf, lossText } from '../../domain/loss-description.ts'
 import { compareText } from '../../client/core/message-queue.ts'
 import { countsSince, quantileMs } from '../../lib/histogram.ts'
 import { FollowerList, type FollowerStatus } from '../../remoting/bodies/members.ts'
@@ -84,6 +85,7 @@ export function brokerView(name: Pick<Broker, 'broker' | 'cluster'>, readings: r
       up && silentMs === null && conditions.length === 0 && (lastContactMs ?? 0) < SILENT_AFTER_MS,
   )
   const mode = { flush: source?.get('raftmq.mode.flush'), replication: source?.get('raftmq.mode.replication') }
+  const directoryOf = (node: string) => readings.find(({ id }) => id === node)?.runtime?.get('raftmq.dataDirectory')
   return {
     ...name,
     health: leader === undefined ? 'unavailable' : isHealthy ? 'healthy' : 'degraded',
@@ -91,17 +93,12 @@ export function brokerView(name: Pick<Broker, 'broker' | 'cluster'>, readings: r
     term: numberOf(source, 'raftmq.term'),
     mode: Mode.safeParse(mode).data ?? null,
     nodes,
-    losses: parseLosses(source?.get('raftmq.losses') ?? null).map(({ term, maxBytes, isUnclean, found }) => ({
-      id: `${source?.get('raftmq.clusterId')}/${term}`,
-      term,
-      maxBytes: Number.isFinite(maxBytes) ? maxBytes : null,
-      unclean: isUnclean,
-      messages: found?.messages ?? null,
-      savedOn: saversOf(found).map((node) => ({
-        node,
-        directory: readings.find(({ id }) => id === node)?.runtime?.get('raftmq.dataDirectory') ?? null,
-      })),
-    })),
+    losses: parseLosses(source?.get('raftmq.losses') ?? null).map((loss) => {
+      const facts = lossFactsOf(loss, directoryOf)
+      const description = describeLoss(facts)
+      const id = `${source?.get('raftmq.clusterId')}/${loss.term}`
+      return { id, severity: description.severity, description: lossText(description), ...facts }
+    }),
   }
 }
 

@@ -145,6 +145,13 @@ export class CommitLog {
     return this.#parts.outline.termAt(index)
   }
 
+  /** The store time of entry `index`. Undefined if the entry precedes the log start, is corrupt or was lost. */
+  timestampAt(index: number): number | undefined {
+    if (this.termAt(index) === undefined) return undefined
+    // Placeholders for lost entries have the time 0.
+    return this.#parts.positions.afterIntact(index)?.timestampMs || undefined
+  }
+
   /** All segments in order; the last one is active. */
   segments(): SegmentInfo[] {
     return this.#parts.segments.all.map((segment) => ({

@@ -50,9 +50,14 @@ export class PositionLookup {
    * read that records the corrupt range for repair.
    */
   after(index: number): LogPosition | undefined {
-    const found = lookupInMemory(this.#deps, index) ?? readPosition(this.#deps, index)
+    const found = lookupInMemory(this.#deps, index) ?? readPosition(this.#deps, index, true)
     if (found === undefined) this.#detectCorruption(index)
     return found
+  }
+
+  /** Like `after`, but never derived from the next entry, whose time is later. */
+  afterIntact(index: number): LogPosition | undefined {
+    return lookupInMemory(this.#deps, index) ?? readPosition(this.#deps, index, false)
   }
 
   /** The start offset of entry `index`, estimated if it is not in memory. */
@@ -99,6 +104,7 @@ function lookupInMemory(
 function readPosition(
   { fileSystem, directory, outline, segments, tail }: PositionLookupDeps,
   index: number,
+  mayUseNext: boolean,
 ): LogPosition | undefined {
   const segment = segments.atIndex(index)
   assert(segment !== undefined, 'every retained entry must be in a segment')
@@ -115,7 +121,7 @@ function readPosition(
   }
   const from = segment.points?.atIndex(index) ?? { offset: base, index: segment.start.index + 1 }
   const walked = walk(read, from, index)
-  if (walked !== undefined) return walked
+  if (walked !== undefined || !mayUseNext) return walked
   // A corrupt length may have skipped the entry, so search from the start of the scan.
   const next = tail.frame(index + 1) ?? search(read, index + 1, { offset: from.offset, end: segment.end.offset })
   if (next === undefined) return undefined

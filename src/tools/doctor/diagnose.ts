@@ -1,7 +1,9 @@
 /** The checks of `raftmq doctor`: pure functions from an observation to findings (docs/operations/deployment.md). */
 import { brokerOptionTable } from '../../broker/foundation/config/options-table.ts'
 import { parseAddress } from '../../broker/foundation/config/options-values.ts'
+import { parseLosses } from '../../client/admin/brokers/loss-status.ts'
 import { pendingUpgrade } from '../../client/admin/brokers/pending-upgrade.ts'
+import { describeLoss, lossFactsOf, stepTexts } from '../../domain/loss-description.ts'
 import { isLoopback } from '../../lib/hosts.ts'
 import type { OptionTable } from '../../lib/options.ts'
 import { commandText } from '../../lib/platform.ts'
@@ -61,6 +63,7 @@ const checks: Readonly<Record<string, Check>> = {
   'advertised addresses': advertisedAddresses,
   'stock clients': needsNodes(stockClients),
   replication: needsNodes(replication),
+  'lost messages': needsNodes(lostMessages),
   'clock skew': needsNodes(clockSkew),
   CPU: cpu,
   'fsync latency': needsNodes(fsyncLatency),
@@ -180,6 +183,20 @@ function* brokerGroups(observation: Observation): Iterable<Finding> {
       `the name servers list several clusters, each with its own users, so a topic on more than one fails with NO_PERMISSION: ${realms}`,
       'Give the groups the same brokerClusterName, or pass --cluster when you create a topic (docs/operations/scaling.md).',
     )
+  }
+}
+
+/** A loss is never an error here: it stays on record, and must not keep a healthy group from being upgraded. */
+function* lostMessages(observation: Observation): Iterable<Finding> {
+  for (const [group, members] of groupBy(responding(observation), groupOf)) {
+    // The node with the highest commit index knows the most, also while there is no leader.
+    const newest = members.reduce((a, b) => (Number(row(b, 'commitIndex')) > Number(row(a, 'commitIndex')) ? b : a))
+    const directories = new Map(members.map((node) => [row(node, 'nodeId'), row(node, 'dataDirectory') || null]))
+    for (const loss of parseLosses(row(newest, 'losses') || null)) {
+      const description = describeLoss(lossFactsOf(loss, (node) => directories.get(node)))
+      if (description.severity === 'none') continue
+      yield warning(`${group}: ${description.summary}`, stepTexts(description).join(' '))
+    }
   }
 }
 

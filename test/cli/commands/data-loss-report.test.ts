@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import {
   truncatedQueuesText,
-  lossText,
+  lossesText,
   corruptMessagesText,
 } from '../../../src/cli/commands/cluster/data-loss-report.ts'
 import {
@@ -15,55 +15,65 @@ import type { Command } from '../../../src/broker/foundation/common/ports.ts'
 function textOf(...commands: readonly Command[]): string {
   const table = new Losses()
   for (const { op, args } of commands) table.apply(op, args)
-  return lossText({ losses: parseLosses(JSON.stringify(table.all)) })
+  return lossesText({ losses: parseLosses(JSON.stringify(table.all)) }, [{ id: 'n0', dataDirectory: '/my data' }])
 }
 
-const opened = lossCommands.open({ term: 9, maxBytes: 67_000_000, isUnclean: false })
+const election = { term: 9, maxBytes: 67_000_000, isUnclean: false }
+const declaration = { ...election, leaseMs: 1_000, acknowledgedFromMs: 28_600, acknowledgedUntilMs: 60_000 }
+const declared = lossCommands.declare(declaration)
+const INTERVAL =
+  '  Messages acknowledged between 1970-01-01T00:00:28.600Z and 1970-01-01T00:01:00.000Z may be lost (election in term 9).'
+const SAVED =
+  '    To list the saved messages, run on n0: raftmq lost list --dir "/my data"\n' +
+  '    To send them again, run on n0: raftmq lost resend --dir "/my data"\n'
+const RESEND = '    Have the producers resend the messages of that interval that are not saved.\n'
+const early = lossCommands.early({ term: 8, maxBytes: 67_000_000 })
+const report = (messages: number, corruptBytes = 0, term = 8): Command =>
+  lossCommands.seen(term, { node: 'n0', messages, bytes: messages * 7, corruptBytes })
 
-test('shows the upper bound of an unconfirmed loss and hides an election that lost nothing', () => {
-  expect(textOf(opened)).toBe(
-    '  the election in term 9 may have lost up to 67 MB of acknowledged messages (unconfirmed until the former leader rejoins)\n',
+test('shows the interval of an unconfirmed loss and hides an election that lost nothing', () => {
+  expect(textOf(early, declared)).toBe(
+    `${INTERVAL} Their number is unknown until the former leader rejoins.\n` +
+      `    Start the former leader with its data directory, so that it saves what was lost.\n${RESEND}`,
   )
-  expect(textOf(opened, lossCommands.seen(8, { node: 'n0', messages: 0, bytes: 0 }))).toBe('')
+  expect(textOf(early, declared, report(0))).toBe('')
 })
 
-test('shows the upper bound of unrecoverable data', () => {
-  const unrecoverable = lossCommands.seen(8, { node: 'n0', messages: 0, bytes: 0, corruptBytes: 4096 })
-  expect(textOf(opened, unrecoverable)).toBe(
-    '  the election in term 9 may have lost up to 4.1 kB (the actual loss is unknown: the former leader could not verify its log)\n',
-  )
-  expect(textOf(opened, lossCommands.seen(8, { node: 'n0', messages: 1, bytes: 7, corruptBytes: 4096 }))).toBe(
-    '  the election in term 9 may have lost up to 1 message (7 B), counting unacknowledged ones: saved on n0\n' +
-      '  the election in term 9 may have lost up to 4.1 kB (the actual loss is unknown: the former leader could not verify its log)\n',
+test('keeps a loss unconfirmed if only the leader of another term has lost nothing', () => {
+  expect(textOf(early, declared, report(0, 0, 5))).toBe(textOf(early, declared))
+})
+
+test('shows how to resend the messages that the former leaders have saved', () => {
+  expect(textOf(early, declared, report(1, 0, 5), report(2))).toBe(
+    `${INTERVAL} Their number is at most 3, and all are saved.\n${SAVED}`,
   )
 })
 
-test('keeps the bound for incomplete logs after a former leader reports its loss', () => {
-  const isUnclean = lossCommands.open({ term: 9, maxBytes: 67_000_000, isUnclean: true })
-  expect(textOf(isUnclean, lossCommands.seen(8, { node: 'n0', messages: 1, bytes: 7 }))).toBe(
-    '  the election in term 9 may have lost up to 67 MB of acknowledged messages (the voters had possibly incomplete logs)\n' +
-      '  the election in term 9 may have lost up to 1 message (7 B), counting unacknowledged ones: saved on n0\n',
-  )
+test('gives no number if the former leader could not read everything that it acknowledged', () => {
+  const unknown = `${INTERVAL} Their number cannot be known, because a node lost power or has corrupt entries.`
+  expect(textOf(early, declared, report(0, 4_096))).toBe(`${unknown}\n${RESEND}`)
+  expect(textOf(early, declared, report(1, 4_096))).toBe(`${unknown} Saved messages: 1.\n${SAVED}${RESEND}`)
 })
 
-test('shows an unbounded loss after forced single-node recovery, as null in JSON', () => {
-  const forcedRecovery = lossCommands.open({ term: 9, maxBytes: Infinity, isUnclean: true })
-  expect(textOf(forcedRecovery)).toBe(
-    '  the election in term 9 may have lost an unknown number of acknowledged messages (forced single-node recovery)\n',
+test('describes a power loss once, and without a number, whatever the former leader reports', () => {
+  const unclean = lossCommands.declare({ ...declaration, isUnclean: true })
+  const unknown = `${INTERVAL} Their number cannot be known, because the logs may be incomplete, as after a power loss.`
+  expect(textOf(early, unclean, report(0, 67_000_000))).toBe(`${unknown}\n${RESEND}`)
+  expect(textOf(early, unclean, report(1))).toBe(`${unknown} Saved messages: 1.\n${SAVED}${RESEND}`)
+})
+
+test('says that the interval is unknown below level 4, and that a single-node recovery has no bound', () => {
+  expect(textOf(lossCommands.open({ ...election, maxBytes: Infinity, isUnclean: true }))).toBe(
+    '  Messages may be lost (election in term 9). It is unknown when they were acknowledged. ' +
+      'Their number cannot be known, because the group was recovered from a single node.\n' +
+      '    Have the producers check what they sent before that election, and resend what is missing.\n',
   )
   expect(JSON.stringify(parseLosses('[{"term":9,"maxBytes":null,"isUnclean":true}]'))).toContain('"maxBytes":null')
 })
 
-test('names the node that saved the lost messages and breaks multiple reports down by term', () => {
-  const five = lossCommands.seen(5, { node: 'n0', messages: 1, bytes: 7 })
-  const seven = lossCommands.seen(7, { node: 'n0', messages: 2, bytes: 23 })
-  expect(textOf(opened, five)).toBe(
-    '  the election in term 9 may have lost up to 1 message (7 B), counting unacknowledged ones: saved on n0\n',
-  )
-  expect(textOf(opened, five, seven, five)).toBe(
-    '  the election in term 9 may have lost up to 3 messages (30 B), counting unacknowledged ones: 1 message (7 B) from term 5 saved on n0, ' +
-      '2 messages (23 B) from term 7 saved on n0\n',
-  )
+test.each([8, 6])('a report for term %i that precedes the declaration gets its interval', (term) => {
+  const lossless = lossCommands.declare({ ...declaration, maxBytes: 0 })
+  expect(textOf(report(1, 0, term), lossless)).toContain(INTERVAL.replace('term 9', `term ${term + 1}`))
 })
 
 /** The status line for `count` truncated queues. */

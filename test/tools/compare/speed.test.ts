@@ -62,7 +62,9 @@ describe('the warm-up', () => {
 describe('the report of a running group', () => {
   const bounds = { maxUnflushedMs: 500, maxUnreplicatedMs: 3_000 }
   const running = { broker: 'broker-a', bounds, faults: ['kill'], simulated: [] } as const
-  const declared = [{ term: 2, maxBytes: 1, isUnclean: false, found: null }]
+  const declared = [
+    { term: 2, maxBytes: 1, isUnclean: false, acknowledgedFromMs: null, acknowledgedUntilMs: null, found: null },
+  ]
   const reportOf = (changed: Parameters): Comparison => ({
     ...comparisonOf(
       (setup) => (setup.endsWith('async') ? [{ lost: 7, oldestLostMs: 2_000, declared }] : []),

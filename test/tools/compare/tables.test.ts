@@ -7,7 +7,14 @@ import { findViolations, summaries } from '../../../src/tools/compare/summary.ts
 import { faultRows, lossRows, markdown, medianCell, speedRows } from '../../../src/tools/compare/tables.ts'
 import { comparisonOf, parameters } from './results.ts'
 
-const reportedLoss = { term: 3, maxBytes: 67_108_864, isUnclean: false, found: null }
+const reportedLoss = {
+  term: 3,
+  maxBytes: 67_108_864,
+  isUnclean: false,
+  acknowledgedFromMs: null,
+  acknowledgedUntilMs: null,
+  found: null,
+}
 const rowsOf = (comparison: ReturnType<typeof comparisonOf>) => speedRows(summaries(comparison), parameters)
 const violationsOf = (comparison: ReturnType<typeof comparisonOf>) => findViolations(summaries(comparison))
 

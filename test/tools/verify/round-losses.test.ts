@@ -23,6 +23,8 @@ const found = (term: number, messages: number): LossStatus => ({
   term,
   maxBytes: 1_000_000,
   isUnclean: false,
+  acknowledgedFromMs: null,
+  acknowledgedUntilMs: null,
   found: { messages, bytes: messages * BODY_BYTES, unrecoverableBytes: 0, reports: [] },
 })
 

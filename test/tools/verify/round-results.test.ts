@@ -16,7 +16,9 @@ const plan: FaultPlan = {
 }
 const observed = {
   rounds: [round('kill-leader', 2_000, 2), round('kill-follower', 5_000, 2)],
-  declared: [{ term: 2, maxBytes: 1e6, isUnclean: false, found: null }],
+  declared: [
+    { term: 2, maxBytes: 1e6, isUnclean: false, acknowledgedFromMs: null, acknowledgedUntilMs: null, found: null },
+  ],
   stopReason: null,
 }
 
@@ -58,7 +60,9 @@ test('with async flush, excuses a loss only in the round of a power loss', async
     plan: { ...plan, mode: { flush: 'async', replication: 'sync' } } as const,
     observed: {
       rounds: [round('kill-leader', 2_000, 2), round('power-loss', 5_000, 3)],
-      declared: [{ term: 3, maxBytes: 1e6, isUnclean: true, found: null }],
+      declared: [
+        { term: 3, maxBytes: 1e6, isUnclean: true, acknowledgedFromMs: null, acknowledgedUntilMs: null, found: null },
+      ],
       stopReason: null,
     },
   }

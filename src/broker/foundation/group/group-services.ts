@@ -4,14 +4,16 @@ import type { Log } from '../../../lib/log.ts'
 import type { Replica } from '../../../raft/driver/replica.ts'
 import { membersOf } from '../../../raft/membership/memberships.ts'
 import type { StableStore } from '../../../raft/protocol/ports.ts'
-import type { CommitLog } from '../../../store/index.ts'
+import type { CommitLog, UnrecoverableEntries } from '../../../store/index.ts'
 import type { Lifecycle, Declared } from '../api/feature.ts'
 import type { Command, Proposals } from '../common/ports.ts'
 import type { LiveConfiguration } from '../config/live-configuration.ts'
 import type { BrokerOptions } from '../config/options.ts'
 import type { GroupMode } from '../metadata/group-mode.ts'
-import type { Losses } from '../metadata/losses.ts'
+import type { FeatureLevel } from '../metadata/feature-level.ts'
+import type { Losses, LossInterval } from '../metadata/losses.ts'
 import type { Peers } from '../peers/peers.ts'
+import { earlyLeaseMsOf } from '../replication/early-lease.ts'
 import { changesFlush } from '../replication/flush-changes.ts'
 import type { Draft } from '../replication/proposal-flight.ts'
 import type { StateMachine } from '../replication/state-machine.ts'
@@ -23,6 +25,7 @@ import {
 } from './leadership-transfer.ts'
 import { LeaderlessMonitor } from './leaderless-monitor.ts'
 import type { Leadership } from '../replication/leadership.ts'
+import { lossIntervalOf } from './loss-interval.ts'
 import { exposureOf, LossReport, type LossReportDeps } from './loss-report.ts'
 import type { Members } from './members.ts'
 import { ModeSwitch } from './mode-switch.ts'
@@ -38,9 +41,14 @@ export interface GroupServicesDeps
   extends Pick<FitnessDeps, 'nameServers' | 'probeNameServer' | 'hardStateSaves' | 'canOpenFile' | 'balancerChecks'> {
   readonly options: BrokerOptions
   readonly state: Pick<LossReportDeps, 'early' | 'lost'> &
-    FitnessDeps['state'] & { readonly log: CommitLog; readonly stableStore: StableStore }
+    FitnessDeps['state'] & {
+      readonly log: CommitLog
+      readonly stableStore: StableStore
+      readonly unrecoverable: Pick<UnrecoverableEntries, 'ranges'>
+    }
   readonly mode: GroupMode
   readonly losses: Losses
+  readonly featureLevel: Pick<FeatureLevel, 'name' | 'current'>
   readonly replica: Replica<Draft>
   readonly machine: StateMachine
   readonly members: Members
@@ -92,6 +100,7 @@ export class GroupServices implements Lifecycle {
       // A master has no successor, and a slave logs its own warning when it cannot find its master.
       ...(options.role === undefined ? [new LeaderlessMonitor(common)] : []),
     ]
+    const startIndex = deps.machine.appliedIndex
     this.#losses = new LossReport({
       ...common,
       early: state.early,
@@ -103,6 +112,8 @@ export class GroupServices implements Lifecycle {
         const unflushed = peers.maxUnflushedBytesOf(membersOf(membership), options.maxUnflushedBytes)
         return exposureOf(losses.early, state.stableStore.load().wasForced === true ? Infinity : unflushed)
       },
+      interval: () => this.#lossInterval(startIndex),
+      leaseMs: earlyLeaseMsOf(options),
       onDeclared: () => replica.lossReported(),
     })
     this.#mode = new ModeSwitch({
@@ -129,7 +140,10 @@ export class GroupServices implements Lifecycle {
   }
 
   applied(command: Command): void {
+    const { featureLevel, losses } = this.#deps
     if (changesFlush(command)) this.applyMode()
+    if (command.table === featureLevel.name) this.#losses.levelChanged()
+    if (command.table === losses.name) this.#losses.lossesChanged()
   }
 
   roleChanged(): void {
@@ -180,5 +194,21 @@ export class GroupServices implements Lifecycle {
 
   close(): void {
     for (const monitor of this.#monitors) monitor.close()
+  }
+
+  /** `startIndex` is the last entry that had been applied when this node started. */
+  #lossInterval(startIndex: number): LossInterval {
+    const { options, state, losses, clock } = this.#deps
+    // An offline recovery may skip corrupt entries after `startIndex`. It may also keep entries that a deposed leader
+    // appended after its successors had acknowledged others.
+    const hasSkippedEntries = state.early.value.corrupt !== undefined && state.unrecoverable.ranges.length > 0
+    const wasRecovered = hasSkippedEntries || state.stableStore.load().wasForced === true
+    return lossIntervalOf({
+      log: state.log,
+      declaredTerm: losses.declared.term,
+      intactIndex: wasRecovered ? startIndex : Infinity,
+      leaseMs: losses.early.term === 0 ? 0 : Math.max(losses.declared.leaseMs, earlyLeaseMsOf(options)),
+      nowMs: clock.nowMs(),
+    })
   }
 }

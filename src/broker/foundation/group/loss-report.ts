@@ -1,14 +1,24 @@
 /**
- * Records in the log what an election may have lost. The new leader declares an upper bound. A former leader that
- * acknowledged messages before their commit reports how many of them it had to truncate and quarantine. It does so
- * after applying an entry of a later term, because its log then matches the group's (Raft, Log Matching). Until the
- * report is committed, the node makes no early acknowledgements (`EarlyGate`).
+ * Records in the log what an election may have lost. The new leader declares an upper bound and an interval. A former
+ * leader that acknowledged messages before their commit reports how many of them it had to truncate and quarantine. It
+ * does so after applying an entry of a later term, because its log then matches the group's (Raft, Log Matching). Until
+ * the report is committed, the node makes no early acknowledgements (`EarlyGate`).
  */
+import { describeLoss, lossFactsOf, lossText } from '../../../domain/loss-description.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { errorMessage, toError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { EarlyAckState as EarlyTerm, LostMessages } from '../../../store/index.ts'
-import { lossCommands, type EarlyAckBound, type Loss } from '../metadata/losses.ts'
+import type { FeatureLevel } from '../metadata/feature-level.ts'
+import {
+  type Declaration,
+  type EarlyAckBound,
+  INTERVAL_LEVEL,
+  type Loss,
+  lossCommands,
+  type Losses,
+  type LossInterval,
+} from '../metadata/losses.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Command, Proposals } from '../common/ports.ts'
 
@@ -24,6 +34,12 @@ export interface LossReportDeps {
   readonly flushLog: () => Promise<void>
   /** The maximum bytes this election may have lost, and whether incomplete logs are the cause. Undefined if none. */
   readonly exposure: () => Exposure | undefined
+  /** When the messages that this election may have lost were acknowledged. It may read the disk. */
+  readonly interval: () => LossInterval
+  /** The duration of this node's `EarlyLease`. */
+  readonly leaseMs: number
+  readonly losses: Pick<Losses, 'all' | 'declared'>
+  readonly featureLevel: Pick<FeatureLevel, 'current'>
   /** Called once the declaration is committed or found unnecessary (`Replica.lossReported`). */
   readonly onDeclared: () => void
   readonly clock: Pick<Clock, 'after'>
@@ -36,6 +52,7 @@ export interface LossReportDeps {
  * enough to allow retries during a shutdown.
  */
 const RETRY_MS = 250
+const NO_EXPOSURE: Exposure = { maxBytes: 0, isUnclean: false }
 
 /**
  * The upper bound on what an election may have lost, or undefined if nothing. It is the previous leader's declared
@@ -50,6 +67,10 @@ export function exposureOf(early: EarlyAckBound, missingBytes: number): Exposure
 export class LossReport {
   readonly #deps: LossReportDeps
   #declaredTerm = 0
+  /** Of the last term in which this node was ready. Retries repeat it, because it describes the election. */
+  #declaration: Declaration | undefined
+  /** The rows that this leader has logged, or that existed before its term. */
+  #logged: readonly Loss[] = []
   #isReporting = false
   #isClosed = false
   #onReported: (() => void) | undefined
@@ -60,17 +81,18 @@ export class LossReport {
 
   /** Called on every leadership change. A ready leader declares, once per term, what its election may have lost. */
   settle(): void {
-    const { leadership, early, exposure, onDeclared, proposals, log, clock } = this.#deps
+    const { leadership, featureLevel, onDeclared, proposals, clock } = this.#deps
     const { term } = leadership
     if (this.#isClosed || !leadership.isReady || this.#declaredTerm === term) return
     this.#declaredTerm = term
-    const exposed = exposure()
-    // A leader that is re-elected in the next term has lost nothing, because its own log prevails.
-    if (exposed === undefined || (!exposed.isUnclean && early.value.term === term - 1)) return onDeclared()
-    const { maxBytes, isUnclean } = exposed
-    const amount = maxBytes === Infinity ? 'any number of' : `up to ${maxBytes}`
-    log.warn({ term, maxBytes, isUnclean }, `the election of term ${term} may have lost ${amount} acknowledged bytes`)
-    proposals.command(lossCommands.open({ term, maxBytes, isUnclean })).then(
+    if (this.#declaration?.term !== term) {
+      this.#declaration = this.#declarationOf(term)
+      this.#logged = this.#deps.losses.all
+    }
+    const declaration = this.#declaration
+    const hasIntervals = featureLevel.current >= INTERVAL_LEVEL
+    if (!hasIntervals && declaration.maxBytes === 0) return onDeclared()
+    proposals.command(hasIntervals ? lossCommands.declare(declaration) : lossCommands.open(declaration)).then(
       () => {
         // If it was committed in a later term, that term's leader must make its own declaration.
         if (leadership.term === term) onDeclared()
@@ -82,6 +104,27 @@ export class LossReport {
         })
       },
     )
+  }
+
+  /** Called when the feature level changes. A term that began below `INTERVAL_LEVEL` still needs its declaration. */
+  levelChanged(): void {
+    this.#declaredTerm = 0
+    this.settle()
+  }
+
+  /** Called after a declaration or a report is applied. The leader logs the losses that are new or have changed. */
+  lossesChanged(): void {
+    const { leadership, losses, log } = this.#deps
+    if (!leadership.isReady) return
+    for (const row of losses.all) {
+      if (this.#logged.includes(row)) continue
+      const found = row.found && { unrecoverableBytes: row.found.corruptBytes ?? 0, ...row.found }
+      const description = describeLoss(lossFactsOf({ ...row, found }))
+      const { term, acknowledgedFromMs, acknowledgedUntilMs } = row
+      const level = description.severity === 'none' ? 'info' : 'warn'
+      log[level]({ term, acknowledgedFromMs, acknowledgedUntilMs }, lossText(description))
+    }
+    this.#logged = losses.all
   }
 
   /** Called after an entry of `term` is applied. */
@@ -115,6 +158,15 @@ export class LossReport {
     this.#isClosed = true
   }
 
+  #declarationOf(term: number): Declaration {
+    const { early, exposure, interval, losses, leaseMs } = this.#deps
+    const exposed = exposure()
+    // A leader that is re-elected in the next term has lost nothing, because its own log prevails.
+    const isLossless = exposed === undefined || (!exposed.isUnclean && early.value.term === term - 1)
+    const isIntervalNeeded = !isLossless || losses.all.some((row) => row.term > losses.declared.term)
+    return { term, leaseMs, ...(isLossless ? NO_EXPOSURE : exposed), ...(isIntervalNeeded && interval()) }
+  }
+
   async #report(term: number): Promise<void> {
     const { ownId, early, lost, clock, log, flushLog } = this.#deps
     try {
@@ -128,20 +180,7 @@ export class LossReport {
     const { messages, bytes } = await lost.count(term)
     const [from, to] = early.value.corrupt ?? [0, 0]
     const corruptBytes = to - from
-    const isLossless = messages === 0 && corruptBytes === 0
-    if (isLossless) log.info({ term }, `no messages acknowledged by this node in term ${term} were lost`)
-    if (messages > 0) {
-      log.warn(
-        { term, messages, bytes },
-        `${messages} messages that this node may have acknowledged in term ${term} were truncated and quarantined (see raftmq lost --help)`,
-      )
-    }
-    if (corruptBytes > 0) {
-      log.warn(
-        { term, corruptBytes },
-        `it is unknown whether messages that this node acknowledged in term ${term} were lost: up to ${corruptBytes} bytes of its log could not be verified`,
-      )
-    }
+    log.info({ term, messages, bytes, corruptBytes }, `reporting what this node saved from its term ${term} as leader`)
     const report = lossCommands.seen(term, { node: ownId, messages, bytes, corruptBytes })
     // Retry the same report until a leader commits it, so that it is computed and recorded only once.
     while (!(await this.#tryPropose(report))) {

@@ -1,26 +1,38 @@
 /**
  * The replicated table of possible message losses, so that every node reports the same history. An election opens a row
- * with an upper bound if the previous leader made early acknowledgements, or if possibly incomplete logs decided the
- * vote. When the previous leader rejoins and its log is reconciled, the row records exactly what it quarantined
- * (`lost-messages.ts`).
+ * with an upper bound and an interval if the previous leader made early acknowledgements, or if possibly incomplete
+ * logs decided the vote. When the previous leader rejoins and its log is reconciled, the row records exactly what it
+ * quarantined (`lost-messages.ts`).
  */
 import { assert } from '../../../lib/assert.ts'
 import { command, commandHandlers, defineCommands, isAnyNumber } from '../common/commands.ts'
-import { isBoolean, isString, maybe } from '../../../lib/guards.ts'
+import { isBoolean, isCount, isString, maybe } from '../../../lib/guards.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 
 const TABLE = 'losses'
 /** Key of the row for the term with early acknowledgements. It sorts after the loss rows. */
 const EARLY_KEY = 'early'
+/** Key of the row for the last declaration. */
+const DECLARED_KEY = 'declared'
 /** Only the newest rows are kept. */
 const ROWS_MAX = 32
 /** Only a row's newest reports are kept, but its totals include the older ones. */
 const REPORTS_MAX = 32
 const NO_ROW = { maxBytes: 0, isUnclean: false, found: undefined }
 const NO_EARLY: EarlyAckBound = { term: 0, maxBytes: 0 }
+const NO_DECLARATION: LastDeclaration = { term: 0, leaseMs: 0 }
 const NOTHING_REPORTED = { messages: 0, bytes: 0, reports: [] }
 
-export interface Loss {
+/** The feature level from which every leader declares, and declarations have an interval. */
+export const INTERVAL_LEVEL = 4
+
+/** When the lost messages were acknowledged, on the group's clock. Both ends are undefined if that is unknown. */
+export interface LossInterval {
+  readonly acknowledgedFromMs?: number | undefined
+  readonly acknowledgedUntilMs?: number | undefined
+}
+
+export interface Loss extends LossInterval {
   /** The term of the election. */
   readonly term: number
   /** Infinity after `raftmq recover --force-single-node`, because the surviving node's gap is unknown. */
@@ -29,7 +41,19 @@ export interface Loss {
   readonly isUnclean: boolean
   /** Undefined until the former leader has reported. */
   readonly found: ReportedLoss | undefined
+  /** The former leader's term, or 0 if no leader had acknowledged early. Undefined below `INTERVAL_LEVEL`. */
+  readonly earlyTerm?: number | undefined
 }
+
+/** The last term whose leader has declared what all earlier terms may have lost. Term 0 means that there is none. */
+interface LastDeclaration {
+  readonly term: number
+  /** For how long after the election of a successor that leader may still acknowledge early (`EarlyLease`). */
+  readonly leaseMs: number
+}
+
+/** `maxBytes` is 0 if nothing can have been lost. */
+export type Declaration = Pick<Loss, 'maxBytes' | 'isUnclean'> & LossInterval & LastDeclaration
 
 /** The maximum bytes that a term's leader may have acknowledged but not committed. */
 export type EarlyAckBound = Pick<Loss, 'term' | 'maxBytes'>
@@ -63,6 +87,24 @@ export const lossCommands = defineCommands(TABLE, {
   open: command<[term: number, maxBytes: number, isUnclean: boolean]>(isAnyNumber, isAnyNumber, isBoolean).from(
     ({ term, maxBytes, isUnclean }: Omit<Loss, 'found'>) => [term, maxBytes, isUnclean],
   ),
+  /** Replaces `open`. It is also written if nothing was lost, so that the next leader knows how far to look back. */
+  declare: command<
+    [term: number, maxBytes: number, isUnclean: boolean, leaseMs: number, fromMs?: number, untilMs?: number]
+  >(isCount, isAnyNumber, isBoolean, isCount, maybe(isAnyNumber), maybe(isAnyNumber))
+    .from(
+      ({
+        term,
+        maxBytes,
+        isUnclean,
+        leaseMs,
+        acknowledgedFromMs: fromMs,
+        acknowledgedUntilMs: untilMs,
+      }: Declaration) =>
+        fromMs === undefined || untilMs === undefined
+          ? [term, maxBytes, isUnclean, leaseMs]
+          : [term, maxBytes, isUnclean, leaseMs, fromMs, untilMs],
+    )
+    .since(INTERVAL_LEVEL),
   /** A former leader reports its actual loss. */
   seen: command<[term: number, node: string, messages: number, bytes: number, corruptBytes?: number]>(
     isAnyNumber,
@@ -80,6 +122,7 @@ export class Losses implements ReplicatedTable {
   readonly budget = { exempt: 'only leaders report losses, at most one for each term' }
   #rows: Loss[] = []
   #early = NO_EARLY
+  #declared = NO_DECLARATION
   #isChanged = false
   #dropped: number[] = []
 
@@ -91,7 +134,11 @@ export class Losses implements ReplicatedTable {
     return this.#early
   }
 
-  /** Oldest first. */
+  get declared(): LastDeclaration {
+    return this.#declared
+  }
+
+  /** Oldest first. A row that changes is replaced by a new object. */
   get all(): readonly Loss[] {
     return this.#rows
   }
@@ -103,9 +150,17 @@ export class Losses implements ReplicatedTable {
 
   readonly apply = commandHandlers(lossCommands, {
     early: ([term, maxBytes]) => this.#setEarly({ term, maxBytes }),
-    open: ([term, maxBytes, isUnclean]) => {
-      if (term > this.#early.term) this.#setEarly(NO_EARLY)
-      this.#open({ term, maxBytes, isUnclean })
+    open: ([term, maxBytes, isUnclean]) => this.#open({ term, maxBytes, isUnclean }),
+    declare: ([term, maxBytes, isUnclean, leaseMs, acknowledgedFromMs, acknowledgedUntilMs]) => {
+      if (term <= this.#declared.term) return
+      const interval = { acknowledgedFromMs, acknowledgedUntilMs }
+      // The interval covers all terms since the last declaration, and so the rows that their leaders' reports created.
+      for (const row of this.#rows) {
+        if (row.term > this.#declared.term && isUndeclared(row)) this.#put({ ...row, ...interval })
+      }
+      if (maxBytes > 0) this.#open({ term, maxBytes, isUnclean, ...interval, earlyTerm: this.#early.term })
+      this.#declared = { term, leaseMs }
+      this.#isChanged = true
     },
     seen: ([term, node, messages, bytes, corruptBytes = 0]) => {
       this.account(term)
@@ -128,18 +183,20 @@ export class Losses implements ReplicatedTable {
   }
 
   *rows(): Generator<readonly [key: string, value: unknown]> {
-    for (const { term, maxBytes, isUnclean, found } of this.#rows) {
-      yield [keyOf(term), [term, maxBytes, isUnclean, found === undefined ? null : encodeFound(found)]]
-    }
+    for (const row of this.#rows) yield [keyOf(row.term), encode(row)]
+    if (this.#declared.term > 0) yield [DECLARED_KEY, [this.#declared.term, this.#declared.leaseMs]]
     const { term, maxBytes } = this.#early
     if (term > 0) yield [EARLY_KEY, [term, maxBytes]]
   }
 
   load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    const all = [...rows]
-    const losses = all.filter(([key]) => key !== EARLY_KEY)
+    const all = new Map(rows)
+    const losses = [...all].filter(([key]) => key !== EARLY_KEY && key !== DECLARED_KEY)
     this.#rows = losses.map(([, value]) => decode(value)).sort((a, b) => a.term - b.term)
-    this.#early = decodeEarly(all.find(([key]) => key === EARLY_KEY)?.[1])
+    const [earlyTerm, maxBytes] = decodePair(all.get(EARLY_KEY))
+    this.#early = { term: earlyTerm, maxBytes }
+    const [declaredTerm, leaseMs] = decodePair(all.get(DECLARED_KEY))
+    this.#declared = { term: declaredTerm, leaseMs }
     this.#isChanged = false
     this.#dropped = []
   }
@@ -149,14 +206,16 @@ export class Losses implements ReplicatedTable {
     this.#early = early
   }
 
-  #open({ term, maxBytes, isUnclean }: Omit<Loss, 'found'>): void {
+  #open(declared: Omit<Loss, 'found'>): void {
+    const { term, maxBytes, isUnclean } = declared
+    if (term > this.#early.term) this.#setEarly(NO_EARLY)
     const row = this.#rows.find((candidate) => candidate.term === term)
     if (row !== undefined && !isUndeclared(row)) return
     // The former leader's report may be applied before the new leader's declaration. Keep the report, so that the row
     // is the same in either order.
     const reportedBytes = lostBytes(row?.found)
     const bound = isUnclean ? maxBytes + reportedBytes : Math.max(maxBytes, reportedBytes)
-    this.#put({ term, maxBytes: bound, isUnclean, found: row?.found })
+    this.#put({ ...declared, maxBytes: bound, found: row?.found })
   }
 
   #addReport(report: Report): void {
@@ -164,8 +223,10 @@ export class Losses implements ReplicatedTable {
     const reported = next?.found
     // A duplicate, retried because the response was lost.
     if (reported?.reports.some(({ node, term }) => node === report.node && term === report.term) === true) return
-    // A report of a real loss replaces an empty one, because a node that lost nothing may have reported first.
     const isLost = isLoss(report)
+    // That the leader of another term lost nothing does not show that the former leader lost nothing.
+    if (!isLost && (next?.earlyTerm ?? report.term) !== report.term) return
+    // A report of a real loss replaces an empty one, because a node that lost nothing may have reported first.
     const replacesReport = reported === undefined || (!isLoss(reported) && isLost)
     if (next !== undefined && !next.isUnclean && replacesReport) {
       return this.#put({ ...next, found: sum(NOTHING_REPORTED, report) })
@@ -224,24 +285,36 @@ function keyOf(term: number): string {
   return String(term).padStart(16, '0')
 }
 
-function decodeEarly(value: unknown): EarlyAckBound {
-  if (value === undefined) return NO_EARLY
-  assert(Array.isArray(value), 'early row must be an array')
+/** Decodes the row of a term and one number. Both are 0 if the row is absent. */
+function decodePair(value: unknown = [0, 0]): readonly [term: number, amount: number] {
+  assert(Array.isArray(value), 'row must be an array')
   const fields: readonly unknown[] = value
-  const [term, maxBytes] = fields
-  assert(typeof term === 'number' && typeof maxBytes === 'number', 'row fields have the wrong types')
-  return { term, maxBytes }
+  const [term, amount] = fields
+  assert(typeof term === 'number' && typeof amount === 'number', 'row fields have the wrong types')
+  return [term, amount]
+}
+
+function encode({ term, maxBytes, isUnclean, found, ...rest }: Loss): unknown {
+  const fields = [term, maxBytes, isUnclean, found === undefined ? null : encodeFound(found)]
+  // Only `declare` sets these fields, so a group below its level keeps writing the rows of earlier releases.
+  const added = [rest.acknowledgedFromMs, rest.acknowledgedUntilMs, rest.earlyTerm].map((field) => field ?? null)
+  return added.every((field) => field === null) ? fields : [...fields, ...added]
 }
 
 function decode(value: unknown): Loss {
   assert(Array.isArray(value), 'loss row must be an array')
   const fields: readonly unknown[] = value
-  const [term, maxBytes, isUnclean, found] = fields
+  const [term, maxBytes, isUnclean, found, ...added] = fields
   assert(
     typeof term === 'number' && typeof maxBytes === 'number' && typeof isUnclean === 'boolean',
     'loss row fields have the wrong types',
   )
-  return { term, maxBytes, isUnclean, found: found === null ? undefined : decodeFound(found) }
+  const [acknowledgedFromMs, acknowledgedUntilMs, earlyTerm] = added.map((field) => {
+    assert(field === null || typeof field === 'number', 'loss row fields have the wrong types')
+    return field ?? undefined
+  })
+  const reported = found === null ? undefined : decodeFound(found)
+  return { term, maxBytes, isUnclean, acknowledgedFromMs, acknowledgedUntilMs, earlyTerm, found: reported }
 }
 
 function encodeFound({ messages, bytes, reports, corruptBytes = 0 }: ReportedLoss): unknown {

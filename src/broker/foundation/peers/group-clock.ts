@@ -44,7 +44,7 @@ const TIMEOUT_MS = 2_000
  * Two clocks agree if they differ by less than this. A node whose clock agrees with the group's time uses its own
  * clock.
  */
-const TOLERANCE_MS = 250
+export const CLOCK_TOLERANCE_MS = 250
 /** The longest delay that is assumed for a handshake. */
 const HELLO_DELAY_MS = 5_000
 const WARNING_MS = 5_000
@@ -144,7 +144,7 @@ export class GroupClock {
     const localMs = local.nowMs()
     const monotonicMs = local.monotonicMs()
     // A jump of the local clock must not be visible even once.
-    if (Math.abs(localMs - monotonicMs - this.#localOffsetMs) > TOLERANCE_MS) this.#update()
+    if (Math.abs(localMs - monotonicMs - this.#localOffsetMs) > CLOCK_TOLERANCE_MS) this.#update()
     return this.#offsetMs === undefined ? localMs : Math.floor(monotonicMs + this.#offsetMs)
   }
 
@@ -183,7 +183,7 @@ export class GroupClock {
   #update(): void {
     const { local, ownId } = this.#deps
     const ownMs = local.nowMs() - local.monotonicMs()
-    const hasJumped = Math.abs(ownMs - this.#localOffsetMs) > TOLERANCE_MS
+    const hasJumped = Math.abs(ownMs - this.#localOffsetMs) > CLOCK_TOLERANCE_MS
     this.#localOffsetMs = ownMs
     const offsets = this.#voters.flatMap((voter) => {
       if (voter === ownId) return ownMs
@@ -192,14 +192,14 @@ export class GroupClock {
       return ownMs >= reading.minMs && ownMs <= reading.maxMs ? ownMs : reading.minMs
     })
     const range = trueRange(offsets, this.#voters.length)
-    const isDisputed = range !== undefined && range.maxMs - range.minMs > TOLERANCE_MS
+    const isDisputed = range !== undefined && range.maxMs - range.minMs > CLOCK_TOLERANCE_MS
     if (range !== undefined && !isDisputed) this.#confirmedOffsetMs = clamp(ownMs, range.minMs, range.maxMs)
     const knownMs = this.#confirmedOffsetMs ?? this.#reportedOffsetMs
     // Without a known time, start from the timestamp of the log's last entry. That is not later than the true time, so
     // an error keeps messages for too long instead of expiring them early.
     const offsetMs =
       range === undefined ? (knownMs ?? ownMs) : clamp(knownMs ?? this.#logEndOffsetMs, range.minMs, range.maxMs)
-    this.#offsetMs = Math.abs(offsetMs - ownMs) > TOLERANCE_MS ? offsetMs : undefined
+    this.#offsetMs = Math.abs(offsetMs - ownMs) > CLOCK_TOLERANCE_MS ? offsetMs : undefined
     this.#warn(Math.round(ownMs - offsetMs), isDisputed)
     if (hasJumped) for (const voter of this.#voters) this.#read(voter, true)
   }

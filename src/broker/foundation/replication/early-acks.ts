@@ -20,7 +20,7 @@ export interface EarlyAcksDeps {
   readonly replication: () => 'sync' | 'async'
   /**
    * Whether this node has durably recorded that it acknowledges early in this term (`early-ack-file.ts`), for all
-   * messages or only for those sent without waiting. If not, the call starts recording it.
+   * messages or only for those sent without waiting, and holds its `EarlyLease`. If not, the call requests both.
    */
   readonly mayBegin: (term: number, all: boolean) => boolean
   readonly clock: Clock

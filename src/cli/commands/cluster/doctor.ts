@@ -20,7 +20,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('doctor')
     .description(
-      'Check name servers, broker groups, advertised addresses, replication, clock skew, CPU throttling and saturation, fsync latency, disk space, unconsumed messages that will be deleted, stuck consumer groups, background tasks, configuration drift, ' +
+      'Check name servers, broker groups, advertised addresses, replication, lost messages, clock skew, CPU throttling and saturation, fsync latency, disk space, unconsumed messages that will be deleted, stuck consumer groups, background tasks, configuration drift, ' +
         'unauthenticated ports and certificates, and say how to fix each finding. Run it as an administrator from a host where clients run, with all ' +
         'name servers in -n. It changes nothing, and exits with code 1 if it finds an error.',
     )

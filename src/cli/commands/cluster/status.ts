@@ -15,7 +15,7 @@ import {
   parseCorruptMessages,
   type CorruptMessagesStatus,
 } from '../../../client/admin/brokers/loss-status.ts'
-import { truncatedQueuesText, lossText, savedMessagesText, corruptMessagesText } from './data-loss-report.ts'
+import { truncatedQueuesText, lossesText, corruptMessagesText } from './data-loss-report.ts'
 import {
   jsonOption,
   namesrvOption,
@@ -189,7 +189,7 @@ export function describeNodes(registered: readonly BrokerNode[]): string {
         .map((node) => (isFormerMember(node, leader) ? { ...node, role: 'not a member' } : node))
       const isRejected = leader === undefined && groupNodes.some(({ role }) => role === 'rejected')
       const head = isRejected ? `${broker}: status request rejected` : heading(broker, leader)
-      const losses = `${lossText(leader)}${savedMessagesText(leader, groupNodes)}${truncatedQueuesText(groupNodes)}${corruptMessagesText(groupNodes)}`
+      const losses = `${lossesText(leader, groupNodes)}${truncatedQueuesText(groupNodes)}${corruptMessagesText(groupNodes)}`
       return `${head}\n${nodeTable(members, leader)}${nodeErrors(members)}${losses}`
     })
     .join('\n')

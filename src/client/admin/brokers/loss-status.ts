@@ -20,6 +20,8 @@ const Loss = objectOf({
   term: count,
   maxBytes: withDefault(integer, Infinity),
   isUnclean: withDefault(flag, false),
+  acknowledgedFromMs: optional(integer),
+  acknowledgedUntilMs: optional(integer),
   found: optional(objectOf({ ...counts, reports: withDefault(listOf(Report), []) })),
 })
 const TruncatedQueue = objectOf({ topic: required(name), queueId: count, consumedQueueOffset: count, end: count })
@@ -32,6 +34,12 @@ export interface LossStatus {
   readonly maxBytes: number
   /** Whether the election was unclean: it depended on possibly incomplete logs. */
   readonly isUnclean: boolean
+  /**
+   * Every lost message was acknowledged between these times, in milliseconds since the epoch on the group's clock. Both
+   * are null if that is unknown, as for an election below feature level 4.
+   */
+  readonly acknowledgedFromMs: number | null
+  readonly acknowledgedUntilMs: number | null
   readonly found: (LossCount & { readonly reports: readonly (LossCount & LossReporter)[] }) | null
 }
 
@@ -79,16 +87,13 @@ export function parseCorruptMessages(text: string | null): CorruptMessagesStatus
 
 /** Parses `raftmq.losses` from a node's runtime information. */
 export function parseLosses(text: string | null): LossStatus[] {
-  return rowsOf(Loss, text).map(({ found, ...loss }) => ({
+  return rowsOf(Loss, text).map(({ found, acknowledgedFromMs = null, acknowledgedUntilMs = null, ...loss }) => ({
     ...loss,
+    acknowledgedFromMs,
+    acknowledgedUntilMs,
     found: found === undefined ? null : { ...withUnrecoverable(found), reports: found.reports.map(withUnrecoverable) },
   }))
 }
-
-/** The nodes that have saved lost messages. */
-export const saversOf = (found: LossStatus['found']): string[] => [
-  ...new Set(found?.reports.flatMap(({ node, messages }) => (messages > 0 ? node : []))),
-]
 
 function withUnrecoverable<Row extends { readonly corruptBytes: number }>({ corruptBytes, ...row }: Row) {
   return { ...row, unrecoverableBytes: corruptBytes }

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { exposureOf, LossReport } from '../../../../src/broker/foundation/group/loss-report.ts'
 import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
+import { Losses } from '../../../../src/broker/foundation/metadata/losses.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import type { EarlyAckState } from '../../../../src/store/directory/early-ack-file.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
@@ -14,6 +15,7 @@ interface Fixture {
   readonly clock: ManualClock
   readonly leadership: { isReady: boolean; term: number }
   readonly early: { value: EarlyAckState }
+  readonly featureLevel: { current: number }
   failures: number
   /** How many times the quarantined messages were counted. */
   reads: number
@@ -23,6 +25,7 @@ interface Fixture {
 
 function setup(earlyTerm: number, exposure: { maxBytes: number; isUnclean: boolean } | undefined): Fixture {
   const clock = new ManualClock()
+  const startMs = clock.monotonicMs()
   const proposed: Command[] = []
   const declared: number[] = []
   const leadership = { isReady: false, term: 0 }
@@ -39,6 +42,7 @@ function setup(earlyTerm: number, exposure: { maxBytes: number; isUnclean: boole
     clock,
     leadership,
     early,
+    featureLevel: { current: 3 },
     failures: 0,
     reads: 0,
     logSettled: () => Promise.resolve(),
@@ -60,6 +64,10 @@ function setup(earlyTerm: number, exposure: { maxBytes: number; isUnclean: boole
     },
     flushLog: () => fixture.logSettled(),
     exposure: () => exposure,
+    interval: () => ({ acknowledgedFromMs: 10, acknowledgedUntilMs: 20 + clock.monotonicMs() - startMs }),
+    leaseMs: 1_000,
+    losses: new Losses(),
+    featureLevel: fixture.featureLevel,
     onDeclared: () => declared.push(leadership.term),
     clock,
     log: silentLog,
@@ -107,6 +115,26 @@ test('retries the declaration for an election with possibly incomplete logs unti
   fixture.clock.advance(250)
   await flushPromises()
   expect(fixture.declared).toEqual([5])
+})
+
+test('a retried declaration keeps the interval of the election', async () => {
+  const fixture = setup(0, { maxBytes: 64, isUnclean: true })
+  fixture.featureLevel.current = 4
+  fixture.failures = 1
+  Object.assign(fixture.leadership, { isReady: true, term: 5 })
+  fixture.report.settle()
+  await flushPromises()
+  fixture.clock.advance(250)
+  expect(fixture.proposed).toEqual([{ table: 'losses', op: 'declare', args: [5, 64, true, 1_000, 10, 20] }])
+})
+
+test('a leader declares that nothing was lost once its group reaches level 4', () => {
+  const { report, proposed, leadership, featureLevel } = setup(0, undefined)
+  Object.assign(leadership, { isReady: true, term: 5 })
+  report.settle()
+  featureLevel.current = 4
+  report.levelChanged()
+  expect(proposed).toEqual([{ table: 'losses', op: 'declare', args: [5, 0, false, 1_000] }])
 })
 
 test('a leader re-elected in the next term declares no loss', async () => {

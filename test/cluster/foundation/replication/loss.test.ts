@@ -1,6 +1,7 @@
 /** Async replication on real nodes: messages lost in a failover are saved, counted and reported. */
 import { expect, test } from 'vitest'
 import type { Cluster, ClusterNode } from '../../../../src/index.ts'
+import { parseLosses } from '../../../../src/client/admin/brokers/loss-status.ts'
 import { Producer } from '../../../../src/client/index.ts'
 import { LostMessages } from '../../../../src/store/recovery/lost-messages.ts'
 import { nodeFileSystem } from '../../../../src/store/fs/node-file-system.ts'
@@ -50,7 +51,7 @@ test('a former leader saves the acknowledged messages that it truncates and repo
   await producer.close()
 
   const { next, losses } = await lossOfNext(cluster, others)
-  expect(losses).toContain('"maxBytes":67108864,"isUnclean":false}')
+  expect(parseLosses(losses)).toMatchObject([{ maxBytes: 67_108_864, isUnclean: false, found: null }])
 
   await cluster.restart(leader)
   const found = await until('the loss is counted', async () => {
@@ -116,5 +117,5 @@ test('declares a possible loss of WAIT=false messages in sync replication, even 
   await producer.close()
 
   const { losses } = await lossOfNext(cluster, others)
-  expect(losses).toContain('"maxBytes":67108864,"isUnclean":false}')
+  expect(parseLosses(losses)).toMatchObject([{ maxBytes: 67_108_864, isUnclean: false, found: null }])
 })

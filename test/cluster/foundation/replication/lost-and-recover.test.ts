@@ -88,13 +88,13 @@ test('messages lost in an async failover are listed, resent and marked individua
   const next = await waitForLeader(group, 'replication async', 2)
   expect(next.id).not.toBe(old.id)
   expect(await output(group, 'status')).toMatch(
-    /the election in term \d+ may have lost up to 67 MB of acknowledged messages/,
+    /Messages acknowledged between .* may be lost .* unknown until the former leader rejoins/,
   )
   old.start()
   const counted = await until('the loss is counted', async () =>
-    (await output(group, 'status')).split('\n').find((line) => line.includes('saved on')),
+    (await output(group, 'status')).split('\n').find((line) => line.includes('all are saved')),
   )
-  expect(counted).toContain(`up to 3 messages (15 B), counting unacknowledged ones: saved on ${old.id}`)
+  expect(counted).toContain('Their number is at most 3')
   const directory = join(old.plan.dir, 'store')
   await expect
     .poll(() => output(group, 'status'))
@@ -158,7 +158,7 @@ test('`recover` lets two nodes with untrusted logs elect a leader without the th
   expect(done.errors()).toContain('n0, n1 will now elect the node with the most complete log')
   await waitForLeader(group, 'flush async, replication sync', 2)
   expect(await output(group, 'status')).toMatch(
-    /may have lost up to 67 MB of acknowledged messages \(the voters had possibly incomplete logs\)/,
+    /Messages acknowledged between .* may be lost .* cannot be known, because the logs may be incomplete/,
   )
   const late = recover('--unsafe', '--yes')
   expect(await late.exit).toBe(1)

@@ -143,7 +143,9 @@ test('one surviving node recovers all acknowledged messages, and the group grows
   await cluster.ready()
   expect(await rolesIn(cluster)).toEqual({ n0: 'voter' })
   await until('an unbounded loss is declared', async () =>
-    (await runtimeInfo(survivor)).get('raftmq.losses')?.includes('"maxBytes":null,"isUnclean":true'),
+    (await runtimeInfo(survivor))
+      .get('raftmq.losses')
+      ?.includes('"maxBytes":null,"isUnclean":true,"acknowledgedFromMs":'),
   )
   const after = numbered('later', 50)
   await send(cluster.namesrv, after)
