@@ -132,7 +132,7 @@ export class FeatureLoad {
         group: `${name}_readers`,
         onMessage: ({ body }) => void bodies.push(body),
       })
-      driver.guard(() => run.checkStored(topic, bodies, true))
+      driver.guard(() => run.checkStored(topic, bodies))
     }
     await run.check().catch((error: unknown) =>
       driver.guard(() => {

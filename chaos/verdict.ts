@@ -1,6 +1,8 @@
 /** Verifies a run from its history, the final read and the nodes' logs. */
 import type { LossStatus } from '../src/client/admin/brokers/loss-status.ts'
 import type { ProcessCluster } from '../src/local-cluster/process-cluster.ts'
+import { systemClock } from '../src/lib/clock.ts'
+import { allowedLossOf } from '../src/tools/history/allowed-losses.ts'
 import { checkHistory, type Report } from '../src/tools/history/checker.ts'
 import type { HistoryEvent } from '../src/tools/history/events.ts'
 import { readHistory } from '../src/tools/load/history.ts'
@@ -18,6 +20,9 @@ import type { WorkloadName } from './traffic.ts'
 
 /** Whether a kill also discards unsynced writes. */
 export const isPowerLoss = ({ discardUnsynced = false }: Pick<Scenario, 'discardUnsynced'>): boolean => discardUnsynced
+
+/** The nodes run on this machine, whose wall clock may drift against its monotonic one during a run. */
+const CLOCK_DRIFT_MS = 10
 
 export interface Verdict {
   readonly reasons: readonly string[]
@@ -48,12 +53,18 @@ export async function verify(deps: {
   const bound = lossBound(mode, isPowerLoss(scenario))
   // A power failure may then lose committed messages, and their positions are reused.
   const includesCommitted = isPowerLoss(scenario) && mode.flush === 'async'
+  const originMs = systemClock.nowMs() - systemClock.monotonicMs()
+  const allowedLosses = (bound.ms === 0 ? [] : declared).map((loss) =>
+    allowedLossOf(
+      { ...loss, isUnclean: loss.isUnclean && includesCommitted },
+      { bodyBytes: BODY_BYTES, originMs, skewMs: CLOCK_DRIFT_MS },
+    ),
+  )
   const report = await checkHistory(everything({ historyPath, logs: compared, run }), {
     isComplete: true,
     isIdempotent: workload === 'own',
     hasRetention: scenario.deletesOldMessages === true,
-    // `beyondBound` checks the size of the loss for each round.
-    allowedLoss: bound.ms === 0 ? undefined : { maxBytes: Infinity, bodyBytes: BODY_BYTES, includesCommitted },
+    allowedLosses,
   })
   const losses = await roundLosses({ events: readHistory(historyPath), lost: report.lost, rounds, declared })
   const unanswered = report.failed + report.indeterminate

@@ -40,7 +40,6 @@ export function realDriver({ namesrv, access, ...deps }: RealDriverDeps): RealDr
     // Features run only in scenarios and modes that keep every guarantee.
     exemptions: {
       isTimeShifted: false,
-      wasAsync: false,
       wasReplicationAsync: false,
       mayHaveLostCommitted: false,
       isExpired: () => false,

@@ -162,12 +162,12 @@ export class Operator {
     const hadBlackout = cluster.counts.of(BLACKOUT) > 0
     for (const group of cluster.modes.wasAsync.replication || hadBlackout ? this.#groups : []) {
       const read = () => host.admin.runtimeInfo(addressOf(present(cluster.leaderOf(group), 'a leader')))
-      this.#losses.set(group, declaredLossOf(await host.retryForever(async () => read())))
+      this.#losses.set(group, declaredLossOf(await host.retryForever(async () => read()), cluster.wallClocks))
     }
     const losses = [...this.#losses.values()]
     return {
       ...noLoss,
-      maxBytes: losses.reduce((sum, { maxBytes }) => sum + maxBytes, 0),
+      losses: losses.flatMap((declared) => declared.losses).filter(({ isUnclean }) => hadBlackout || !isUnclean),
       isUntrusted: hadBlackout && losses.some(({ isUntrusted }) => isUntrusted),
     }
   }

@@ -6,7 +6,7 @@ import { clearFaults, scheduleFaults } from '../node/fault-schedule.ts'
 import { tearDown } from '../node/harness.ts'
 import { nameOf } from '../node/machine.ts'
 import { readQueue } from '../node/read-queue.ts'
-import { expectDelivered, expectDrained, runWithTimeout } from '../node/recovery-phase.ts'
+import { expectDeliveredUnlessLost, expectDrained, runWithTimeout } from '../node/recovery-phase.ts'
 import { reportOf } from '../node/run-seed.ts'
 import { type SeedReport, type SeedRequest, SEEDS_WITH } from '../seed-run.ts'
 import { BLACKOUT, METADATA_BLACKOUT } from './blackouts.ts'
@@ -34,8 +34,7 @@ export async function runClusterSeed(request: SeedRequest): Promise<SeedReport> 
     }
     request.trace?.(line)
   }
-  // The feature workloads suspend their checks once committed entries may be lost, so they would add nothing to
-  // blackouts.
+  // The node scope runs the feature workloads through losses of committed entries.
   const skipped = hasBlackouts ? new Set([...without, ...WORKLOAD_STEPS]) : without
   const harness = createHarness({ ...request, without: skipped, trace }, modes, hasBlackouts)
   const { cluster, messages, offsets, metadata, features } = harness
@@ -90,10 +89,7 @@ async function bootstrap({ operator, messages, offsets, metadata, features }: Ha
 
 async function expectRecovery(harness: Harness): Promise<void> {
   const { cluster, operator, messages, offsets, metadata, features } = harness
-  // After a blackout, the offset of a consumer may be past the end of its queue, so it need not receive every later
-  // message.
-  const hadBlackout = (): boolean => cluster.counts.of(BLACKOUT) > 0
-  if (!hadBlackout()) messages.history.healed(WRITES_MS + SETTLE_MS)
+  messages.history.healed(WRITES_MS + SETTLE_MS)
   await runWithTimeout(cluster, WRITES_MS, 'a send succeeds', waitForSend(harness))
   for (const workload of [messages, offsets, ...features]) workload.stop()
   const isDelivered = (): boolean => features.every((feature) => feature.undelivered().length === 0)
@@ -103,11 +99,11 @@ async function expectRecovery(harness: Harness): Promise<void> {
   await runWithTimeout(cluster, SETTLE_MS, 'every move has finished', operator.waitForMoves())
   const agreement = metadata.stop().then(() => metadata.waitForAgreement())
   await runWithTimeout(cluster, SETTLE_MS, 'all groups accept changes and have the same metadata', agreement)
-  await expectDelivered(harness)
+  await expectDeliveredUnlessLost(harness, () => operator.declaredLoss())
   await runWithTimeout(cluster, SETTLE_MS, 'the replicas of each group converge', waitForConvergence(harness))
   messages.history.beginAudit()
   await runWithTimeout(cluster, SETTLE_MS, 'the audit completes', audit(harness))
-  if (!hadBlackout()) await expectDrained(harness, messages.history)
+  await expectDrained(harness, messages.history)
 }
 
 async function waitForSend({ host, messages }: Harness): Promise<void> {
@@ -126,9 +122,10 @@ async function waitForConvergence({ cluster, host, operator }: Harness): Promise
  * Every node must serve every queue: those of its home from their own logs, and the others by passing the requests on.
  */
 async function audit(harness: Harness): Promise<void> {
-  const { host, operator, blackouts, messages, offsets, metadata, features } = harness
+  const { cluster, host, operator, blackouts, messages, offsets, metadata, features } = harness
   blackouts.runDeferredChecks()
   const declared = await operator.declaredLoss()
+  cluster.declared = declared
   for (const machine of operator.machines) {
     for (let queueId = 0; queueId < QUEUES; queueId++) {
       const queue = { topic: TOPIC, queueId }
@@ -141,7 +138,7 @@ async function audit(harness: Harness): Promise<void> {
     const machine = operator.randomMachine(group)
     await metadata.check(machine)
     await offsets.check(machine)
-    for (const feature of features) await feature.check(machine, { isSettled: true, declared })
+    for (const feature of features) await feature.check(machine, { declared })
   }
 }
 

@@ -123,7 +123,7 @@ export async function runDeletionSeed({
     await runWithTimeout(cluster, SETTLE_MS, 'the promotion completes', promoted)
     feature.stop()
     await expectDelivered({ cluster, features: [feature] })
-    const audited = feature.check(pick(cluster.machines, random), { isSettled: true, declared: noLoss })
+    const audited = feature.check(pick(cluster.machines, random), { declared: noLoss })
     await runWithTimeout(cluster, SETTLE_MS, 'the audit completes', audited)
     if (!isMirrored && stepRandom(seed, ELECTIONS_STEP).next() < 0.4 && !without.has(ELECTIONS_STEP)) {
       await runWithTimeout(cluster, ELECTIONS_MS, 'the lock of a dead client is released', repeatElections())

@@ -183,7 +183,7 @@ async function audit(
     compareLogs(cluster.machinesOf(site))
   }
   const machineOf = (site: string): Machine => pick(cluster.machinesOf(site), host.random)
-  for (const feature of features) await feature.check(machineOf(sites.active), { isSettled: true, declared: noLoss })
+  for (const feature of features) await feature.check(machineOf(sites.active), { declared: noLoss })
   await sites.unfence()
   for (const topic of used.flatMap(({ topics }) => topics)) {
     const queue = { topic, queueId: 0 }

@@ -20,6 +20,7 @@ import { settle } from '../runtime/settle.ts'
 import { Trace } from '../runtime/trace.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import { ReplicaCountChecker } from './replica-count-checker.ts'
+import type { DeclaredLoss } from './declared-loss.ts'
 import { Disk } from './disk.ts'
 import { simulatedSandbox } from './simulated-sandbox.ts'
 import { DiskView } from './disk-view.ts'
@@ -87,6 +88,8 @@ export class Cluster {
   readonly copies: ReplicaCountChecker
   readonly expired: ExpiredMessages
   readonly wallClocks: WallClocks
+  /** What the groups have declared. Undefined until the faults have ended, and in scopes that allow no loss. */
+  declared: DeclaredLoss | undefined
   /** Ids of machines that have lost power at least once. */
   readonly lostPower = new Set<string>()
   readonly memory: MemoryBounds

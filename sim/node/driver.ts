@@ -1,9 +1,12 @@
 /** The simulator's side of the workloads in `testkit/workloads`. */
 import { present } from '../../src/lib/assert.ts'
+import type { AllowedLoss } from '../../src/tools/history/allowed-losses.ts'
 import type { Driver, PendingSend } from '../../testkit/workloads/driver.ts'
+import { BODY_BYTES } from '../../testkit/workloads/workload.ts'
 import { WALL_START_MS } from '../runtime/process-clock.ts'
 import type { ClientHost } from './client-host.ts'
 import type { Cluster } from './cluster.ts'
+import { allowedLossesOf } from './declared-loss.ts'
 import { addressOf, BROKER } from './machine.ts'
 import { mayHaveLostCommitted } from './untrusted-logs.ts'
 
@@ -19,14 +22,16 @@ export function simulatedDriver(cluster: Cluster, host: ClientHost): Driver {
       get isTimeShifted() {
         return cluster.isTimeShifted
       },
-      get wasAsync() {
-        return cluster.modes.wasAsync.flush || cluster.modes.wasAsync.replication
-      },
       get wasReplicationAsync() {
         return cluster.modes.wasAsync.replication
       },
       get mayHaveLostCommitted() {
         return mayHaveLostCommitted(cluster)
+      },
+      get losses() {
+        const { declared, modes } = cluster
+        const isAllowed = ({ includesCommitted }: AllowedLoss) => includesCommitted || modes.wasAsync.replication
+        return declared && allowedLossesOf(declared, BODY_BYTES, 0).filter(isAllowed)
       },
       isExpired: (id) => cluster.expired.has(id),
     },

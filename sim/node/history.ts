@@ -2,9 +2,9 @@
  * Feeds one workload's sends, deliveries and replica contents to the history checker, and turns its findings into
  * violations.
  *
- * A message acknowledged while the group may have been in an async mode may be lost, within the bound that the group
- * declares. Consumed messages must still survive, except under async flush after an election with untrusted logs. The
- * time window of a declared loss is not checked.
+ * A message acknowledged while the group may have been in an async mode may be lost, within the interval and the
+ * bound of one loss that the group declares. Consumed messages must still survive, unless untrusted logs decided that
+ * election.
  */
 import { present } from '../../src/lib/assert.ts'
 import { HistoryChecker, type Report } from '../../src/tools/history/checker.ts'
@@ -12,7 +12,7 @@ import type { HistoryEvent, MessageId } from '../../src/tools/history/events.ts'
 import type { FindingKind } from '../../src/tools/history/findings.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import { idOf } from '../../testkit/workloads/bodies.ts'
-import { type DeclaredLoss, noLoss } from './declared-loss.ts'
+import { allowedLossesOf, type DeclaredLoss, noLoss } from './declared-loss.ts'
 import type { ModeTracker } from './mode-tracker.ts'
 import type { Queue } from './read-queue.ts'
 
@@ -154,10 +154,10 @@ export class History {
 
   #check(isDrained: boolean): Report {
     const { modes, bodyBytes } = this.#deps
-    const { isUntrusted, maxBytes } = this.#declared
-    const isDeclared = isUntrusted || (maxBytes > 0 && modes.wasAsync.replication)
-    const allowedLoss = isDeclared ? { maxBytes, bodyBytes, includesCommitted: isUntrusted } : undefined
-    const report = this.#checker.report({ isComplete: true, isDrained, isIdempotent: true, allowedLoss })
+    const allowedLosses = allowedLossesOf(this.#declared, bodyBytes).filter(
+      ({ includesCommitted }) => includesCommitted || modes.wasAsync.replication,
+    )
+    const report = this.#checker.report({ isComplete: true, isDrained, isIdempotent: true, allowedLosses })
     const [finding] = report.findings
     if (finding !== undefined) throw new Violation(RULES[finding.kind] ?? finding.kind, finding.text)
     return report

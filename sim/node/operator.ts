@@ -97,7 +97,7 @@ export class Operator {
       const flush = runtime.get('raftmq.mode.flush')
       const replication = runtime.get('raftmq.mode.replication')
       // An election with untrusted logs may undo a change of the operator.
-      const own = declaredLossOf(runtime).isUntrusted ? undefined : modes.known
+      const own = declaredLossOf(runtime, this.#cluster.wallClocks).isUntrusted ? undefined : modes.known
       const isOwn = own === undefined || (own.flush === flush && own.replication === replication)
       if (isOwn && !runtime.has('raftmq.mode.returnsTo')) return
       if (scheduler.nowMs > endMs) {
@@ -178,7 +178,11 @@ export class Operator {
     }
   }
 
-  async declaredLoss(machine: Machine): Promise<DeclaredLoss> {
-    return declaredLossOf(await this.#host.retryForever(() => this.#host.admin.runtimeInfo(addressOf(machine))))
+  /** As `machine` reports it, or by default the leader. */
+  async declaredLoss(machine?: Machine): Promise<DeclaredLoss> {
+    const read = async () =>
+      this.#host.admin.runtimeInfo(addressOf(machine ?? present(this.#cluster.leader, 'a leader')))
+    const runtime = await this.#host.retryForever(read)
+    return declaredLossOf(runtime, this.#cluster.wallClocks)
   }
 }

@@ -19,6 +19,7 @@ const OPERATOR_MS = 5_000
 const CONVERGE_MS = 30_000
 const SETTLE_MS = 30_000
 const RETRY_MS = 20
+const LOSSES_POLL_MS = 1_000
 /** Allows for one slow fsync still in flight from the fault phase, plus the fsync that follows it. */
 const LAST_SYNCS_MS = 2_000
 
@@ -36,8 +37,7 @@ export async function expectRecovery(
   const { cluster, messages, tables, features, operator, victim } = harness
   const startMs = cluster.scheduler.nowMs
   const histories = [messages, ...features].flatMap(({ history }) => history ?? [])
-  // A group whose offsets are past the end of a truncated queue may never resume.
-  if (!mayHaveLostCommitted(cluster)) for (const history of histories) history.healed(WRITES_MS + SETTLE_MS)
+  for (const history of histories) history.healed(WRITES_MS + SETTLE_MS)
   const written = waitForWrites(harness)
   scheduleUnsafeRecovery(harness, written)
   await runWithTimeout(cluster, WRITES_MS, 'a send and an offset commit succeed', written)
@@ -48,18 +48,15 @@ export async function expectRecovery(
   messages.stop()
   tables.stop()
   for (const feature of features) feature.stop()
-  // After an election with untrusted logs truncates a queue, consumer offsets may be past its end.
-  const isSettled = !mayHaveLostCommitted(cluster)
-  if (isSettled) await expectDelivered(harness)
-  else await runWithTimeout(cluster, SETTLE_MS, 'no topic deletion is in flight', waitForDeletions(harness))
+  await expectDeliveredUnlessLost(harness, () => operator.declaredLoss())
   await onDelivered?.(harness)
   const converged = await runWithTimeout(cluster, CONVERGE_MS, 'replicas converge', waitForConvergence(harness))
   cluster.log(`recovered after ${Math.round(cluster.scheduler.nowMs - startMs)} ms`)
   compareLogs(converged.members)
   await expectFlushed(cluster, converged.members)
   for (const history of histories) history.beginAudit()
-  await runWithTimeout(cluster, CONVERGE_MS, 'the audit completes', audit(harness, { ...converged, isSettled }))
-  if (!mayHaveLostCommitted(cluster)) for (const history of histories) await expectDrained(harness, history)
+  await runWithTimeout(cluster, CONVERGE_MS, 'the audit completes', audit(harness, converged))
+  for (const history of histories) await expectDrained(harness, history)
 }
 
 /** Follows the audit, which determines the messages that were legitimately lost and need not be delivered. */
@@ -126,8 +123,27 @@ export async function expectDelivered({ cluster, features }: Pick<Harness, 'clus
   }
 }
 
-async function waitForDeletions({ host, features }: Harness): Promise<void> {
-  while (features.some(({ mayDeleteTopics }) => mayDeleteTopics === true)) await host.sleep(RETRY_MS)
+/** Like `expectDelivered`, but also waits for messages of the async modes, except those that a declared loss covers. */
+export async function expectDeliveredUnlessLost(
+  harness: Pick<Harness, 'cluster' | 'features' | 'host'>,
+  readDeclared: () => Promise<DeclaredLoss>,
+): Promise<void> {
+  const { cluster, host } = harness
+  const { flush, replication } = cluster.modes.wasAsync
+  if (!flush && !replication && !mayHaveLostCommitted(cluster)) return expectDelivered(harness)
+  const read = async (): Promise<void> => {
+    cluster.declared = await readDeclared()
+  }
+  await runWithTimeout(cluster, SETTLE_MS, 'the declared losses are known', read())
+  // A former leader may still report a loss, and a change of the members may cause another election.
+  const reading = { isNeeded: true }
+  const keepReading = async (): Promise<void> => {
+    for (; reading.isNeeded; await host.sleep(LOSSES_POLL_MS)) await read()
+  }
+  keepReading().catch(() => undefined)
+  await expectDelivered(harness).finally(() => {
+    reading.isNeeded = false
+  })
 }
 
 /** Checks that an idle log is still flushed within `maxUnflushedMs`. */
@@ -154,10 +170,7 @@ async function waitForConvergence({ host, operator }: Harness): Promise<Converge
   }
 }
 
-async function audit(
-  harness: Harness,
-  { members, index, isSettled }: ConvergedState & { isSettled: boolean },
-): Promise<void> {
+async function audit(harness: Harness, { members, index }: ConvergedState): Promise<void> {
   const { cluster, host, messages, tables, operator, features } = harness
   const minimums = new MinOffsetChecker()
   for (const machine of members) {
@@ -166,6 +179,7 @@ async function audit(
       await host.sleep(RETRY_MS)
       declared = await operator.declaredLoss(machine)
     }
+    cluster.declared = declared
     expectUntrustedElectionJustified(cluster, declared)
     await operator.expectOwnMode(machine)
     const starts = await readAll(host, machine, { members, index }, messages.history)
@@ -174,7 +188,7 @@ async function audit(
     expectLostMessagesSaved(cluster, messages.history.checkReplicas(declared))
     // An election with untrusted logs may lose committed entries.
     if (!declared.isUntrusted) await tables.check(addressOf(machine))
-    for (const feature of features) await feature.check(machine, { isSettled, declared })
+    for (const feature of features) await feature.check(machine, { declared })
   }
 }
 

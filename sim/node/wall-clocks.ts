@@ -2,13 +2,17 @@
  * Injects and reverts wall clock jumps. A due time is computed from the clock of the node that accepted the message, so
  * a clock that was ahead delays delivery by the same amount.
  */
+import type { LossStatus } from '../../src/client/admin/brokers/loss-status.ts'
 import type { ProcessClock } from '../runtime/process-clock.ts'
 import type { Scheduler } from '../runtime/scheduler.ts'
+
+type Interval = Pick<LossStatus, 'acknowledgedFromMs' | 'acknowledgedUntilMs'>
 
 export class WallClocks {
   readonly #scheduler: Scheduler
   readonly #skewed = new Set<ProcessClock>()
   #furthestAheadMs = 0
+  #largestSkewMs = 0
   /** Time by which all messages delayed by clock skew were due; 0 if no clock was ahead. */
   dueSinceMs = 0
 
@@ -22,6 +26,16 @@ export class WallClocks {
     clock.jump(byMs)
     this.#skewed.add(clock)
     this.#furthestAheadMs = Math.max(this.#furthestAheadMs, clock.aheadMs)
+    this.#largestSkewMs = Math.max(this.#largestSkewMs, Math.abs(clock.aheadMs))
+  }
+
+  /** The true times that an interval on the clock of any node may stand for. */
+  trueInterval({ acknowledgedFromMs, acknowledgedUntilMs }: Interval): Interval {
+    const skewMs = this.#largestSkewMs
+    return {
+      acknowledgedFromMs: acknowledgedFromMs === null ? null : acknowledgedFromMs - skewMs,
+      acknowledgedUntilMs: acknowledgedUntilMs === null ? null : acknowledgedUntilMs + skewMs,
+    }
   }
 
   restore(): void {

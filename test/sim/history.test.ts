@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest'
 import { bodyOf } from '../../testkit/workloads/bodies.ts'
-import { noLoss } from '../../sim/node/declared-loss.ts'
+import { type DeclaredLoss, noLoss } from '../../sim/node/declared-loss.ts'
 import { History } from '../../sim/node/history.ts'
 import { ModeTracker } from '../../sim/node/mode-tracker.ts'
+import { WALL_START_MS } from '../../sim/runtime/process-clock.ts'
 
 const sync = { flush: 'sync', replication: 'sync' } as const
 const asyncFlush = { flush: 'async', replication: 'sync' } as const
@@ -24,7 +25,10 @@ function historyOf(modes: ModeTracker) {
   }
 }
 
-const declared = (maxBytes: number, isUntrusted = false) => ({ ...noLoss, maxBytes, isUntrusted })
+function declared(maxBytes: number, isUntrusted = false, fromMs = 0): DeclaredLoss {
+  const interval = { acknowledgedFromMs: WALL_START_MS + fromMs, acknowledgedUntilMs: WALL_START_MS + fromMs + 100 }
+  return { ...noLoss, isUntrusted, losses: [{ term: 2, maxBytes, isUnclean: isUntrusted, found: null, ...interval }] }
+}
 
 test('rejects any loss under sync flush and sync replication, even if declared', () => {
   const { history, acknowledge } = historyOf(new ModeTracker(sync))
@@ -37,7 +41,8 @@ test('requires a loss under async replication to be declared and within the decl
   acknowledge(m1, 0)
   acknowledge(m2, 1)
   expect(() => history.checkReplicas(noLoss)).toThrow(`loss: ${m1}`)
-  expect(() => history.checkReplicas(declared(150))).toThrow('loss-bound: 200 acknowledged bytes were lost')
+  expect(() => history.checkReplicas(declared(150))).toThrow('loss-bound: 2 messages were lost')
+  expect(() => history.checkReplicas(declared(200, false, 2))).toThrow('outside every declared loss')
   expect(history.checkReplicas(declared(200))).toEqual([m1, m2])
   expect(history.isDrained).toBe(true)
 })

@@ -12,10 +12,6 @@ export class DueTimeChecker {
     if (!this.#dueMs.has(id)) this.#dueMs.set(id, dueMs)
   }
 
-  isScheduled(id: string): boolean {
-    return this.#dueMs.has(id)
-  }
-
   /** @param nowMs undefined if wall clocks were changed, so that delivery times cannot be judged. */
   checkDelivery(id: string, nowMs: number | undefined): void {
     const dueMs = this.#dueMs.get(id)

@@ -1,4 +1,5 @@
 /** Checks POP visibility guarantees. All times come from one clock shared by brokers and clients. */
+import { type AllowedLoss, mayBeUndone } from '../../src/tools/history/allowed-losses.ts'
 import { Violation } from './violation.ts'
 
 /** An invisibility period, during which the broker must not redeliver the message. */
@@ -17,6 +18,8 @@ interface History {
   readonly holds: InvisiblePeriod[]
   /** When an acknowledgement succeeded within the invisibility period. */
   acknowledgedMs: number | undefined
+  /** The start of the invisibility period in which that happened. */
+  acknowledgedFromMs: number
 }
 
 /** Broker timestamps have millisecond resolution. */
@@ -44,15 +47,24 @@ export class PopChecker {
 
   /** Records an acknowledgement that was confirmed at `nowMs`. */
   acknowledged(id: string, period: InvisiblePeriod, nowMs: number): void {
-    if (nowMs < period.untilMs) this.#historyFor(id).acknowledgedMs ??= nowMs
+    const history = this.#historyFor(id)
+    if (nowMs >= period.untilMs || history.acknowledgedMs !== undefined) return
+    history.acknowledgedMs = nowMs
+    history.acknowledgedFromMs = period.fromMs
   }
 
-  /** Checks the messages that are known to be stored exactly once. */
-  check(isStoredOnce: (id: string) => boolean): void {
-    for (const [id, { pops, holds: periods, acknowledgedMs }] of this.#histories) {
+  /**
+   * Checks the messages that are known to be stored exactly once. A pop, an extension or an acknowledgement that one of
+   * `losses` may have undone does not bind later pops.
+   */
+  check(isStoredOnce: (id: string) => boolean, losses: readonly AllowedLoss[] = []): void {
+    for (const [id, { pops, holds, acknowledgedMs, acknowledgedFromMs }] of this.#histories) {
       if (!isStoredOnce(id)) continue
+      const periods = holds.filter((period) => !mayBeUndone(losses, period))
+      const isFinal =
+        acknowledgedMs !== undefined && !mayBeUndone(losses, { fromMs: acknowledgedFromMs, untilMs: acknowledgedMs })
       for (const { requestedMs, fromMs } of pops) {
-        if (acknowledgedMs !== undefined && requestedMs > acknowledgedMs) {
+        if (isFinal && requestedMs > acknowledgedMs) {
           throw new Violation('pop', `${id} was popped at ${fromMs} after it was acknowledged at ${acknowledgedMs}`)
         }
         const overlap = periods.find((period) => period.fromMs < fromMs && fromMs + ROUNDING_MS < period.untilMs)
@@ -67,7 +79,7 @@ export class PopChecker {
   }
 
   #historyFor(id: string): History {
-    const history = this.#histories.get(id) ?? { pops: [], holds: [], acknowledgedMs: undefined }
+    const history = this.#histories.get(id) ?? { pops: [], holds: [], acknowledgedMs: undefined, acknowledgedFromMs: 0 }
     this.#histories.set(id, history)
     return history
   }

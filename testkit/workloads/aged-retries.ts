@@ -28,14 +28,12 @@ export const isAgedRetryTopic = (topic: string): boolean => topic.startsWith(ret
 export class AgedRetries {
   readonly #run: WorkloadContext
   readonly #connection: AdminConnection
-  readonly #isExempt: () => boolean
   readonly #acknowledgedMs = new Map<string, number>()
   #loops = 0
 
-  constructor(run: WorkloadContext, connection: AdminConnection, isExempt: () => boolean) {
+  constructor(run: WorkloadContext, connection: AdminConnection) {
     this.#connection = connection
     this.#run = run
-    this.#isExempt = () => isExempt() || run.driver.exemptions.isTimeShifted
   }
 
   get isBusy(): boolean {
@@ -99,16 +97,17 @@ export class AgedRetries {
     const { driver } = this.#run
     const origin = { offset, originMessageId: messageId, originTopic: AGED, brokerName: driver.brokerName }
     const request = { group: RETURNERS, delayLevel: FIRST_LEVEL.delayLevel, maxReconsumeTimes: 16, ...origin }
-    // After a loss, the offset may be that of another message.
-    if (!this.#isExempt()) await sendBack(driver.invoke, driver.nodeAddress(), request).catch(() => undefined)
+    if (!driver.exemptions.isTimeShifted)
+      await sendBack(driver.invoke, driver.nodeAddress(), request).catch(() => undefined)
   }
 
   #checkAge({ body, reconsumeTimes }: ReceivedMessage, requestedMs: number): void {
     const id = this.#run.idOf(body) ?? ''
     const ageMs = Math.round(requestedMs - (this.#acknowledgedMs.get(id) ?? Infinity))
     this.#run.driver.note(`retry ${reconsumeTimes} of ${id} is delivered at an age of ${ageMs} ms`)
-    this.#run.driver.guard(() => {
-      if (ageMs > MAX_AGE_MS + TOLERANCE_MS && !this.#isExempt()) {
+    // If the acknowledged copy was lost, a delayed attempt may have stored a younger one.
+    this.#run.guardUnlessLost(this.#run.sinceSend(id), () => {
+      if (ageMs > MAX_AGE_MS + TOLERANCE_MS && !this.#run.driver.exemptions.isTimeShifted) {
         throw new Violation('retry', `retry ${reconsumeTimes} of ${id} was delivered at an age of ${ageMs} ms`)
       }
     })
@@ -117,8 +116,8 @@ export class AgedRetries {
   #checkSkipped(id: string | undefined): void {
     const { driver, sends } = this.#run
     const ageMs = Math.round(driver.nowMs() - (sends.all.get(id ?? '')?.startedMs ?? -Infinity))
-    driver.guard(() => {
-      if (ageMs < MAX_AGE_MS - TOLERANCE_MS && !this.#isExempt()) {
+    this.#run.guardUnlessUndone(this.#run.sinceSend(id ?? ''), () => {
+      if (ageMs < MAX_AGE_MS - TOLERANCE_MS && !driver.exemptions.isTimeShifted) {
         throw new Violation('removal', `a retry of ${id} was skipped at an age of ${ageMs} ms`)
       }
     })

@@ -35,7 +35,6 @@ import { HistoryChecker } from '../../src/tools/history/checker.ts'
 import { FOREIGN, type MessageId, type Position } from '../../src/tools/history/events.ts'
 import { DueTimeChecker } from '../checkers/due-times.ts'
 import { KeyOrderChecker } from '../checkers/key-order.ts'
-import { checkStoredOnce } from '../checkers/stored-once.ts'
 import { TransactionChecker } from '../checkers/transactions.ts'
 import { Violation } from '../checkers/violation.ts'
 import { bodyOf, idOf } from './bodies.ts'
@@ -371,7 +370,7 @@ export class CombinedWorkload implements Workload {
       if (transaction) this.#transactions.checkDelivery(id)
       this.#dueTimes.checkDelivery(id, driver.exemptions.isTimeShifted ? undefined : driver.nowMs())
       if ((consumer === 'ordered' || consumer === 'lite') && this.#hasKeys && !delay && !transaction) {
-        this.#order.checkDelivery(id, (earlier) => run.sends.isDeliverable(earlier))
+        run.checkOrder(this.#order, id)
       }
     })
     // Few, because each failure holds up an ordered key for a second.
@@ -404,22 +403,17 @@ export class CombinedWorkload implements Workload {
 
   #judge(reader: string, stored: readonly string[], isDrained: boolean): void {
     const { kind, retention, delay, transaction } = this.combination
-    checkStoredOnce({
+    this.#run.sends.checkStored({
       where: `${this.topic} as read from ${reader}`,
       stored,
-      sent: this.#run.sends.all,
       isExpected: (id) => !transaction || this.#transactions.willCommit(id),
       // Nothing waits for a message that the filter rejects, so it may still be on its way to the topic.
       isOptional: (id) =>
         retention === 'age' || this.#superseded.has(id) || ((delay || transaction) && this.#filtered.has(id)),
     })
     const isComplete = kind !== 'compacted' && retention !== 'age'
-    // Async replication may lose messages. As in the other feature workloads, the size of that loss is not checked
-    // here. The simulator checks the declared bound on the messages of its base workload.
-    const allowedLoss = this.#run.driver.exemptions.wasReplicationAsync
-      ? { maxBytes: Infinity, bodyBytes: 0, includesCommitted: false }
-      : undefined
-    const [finding] = this.#history.report({ isComplete, isDrained, isIdempotent: true, allowedLoss }).findings
+    const allowedLosses = this.#run.driver.exemptions.losses
+    const [finding] = this.#history.report({ isComplete, isDrained, isIdempotent: true, allowedLosses }).findings
     if (finding !== undefined) throw new Violation(finding.kind, finding.text)
   }
 

@@ -32,7 +32,7 @@ export const compaction: Workload = {
   pauseFactor: 0.5,
   async start(run) {
     const { driver, sends } = run
-    const { admin, exemptions, random } = driver
+    const { admin, random } = driver
     const createTopic = driver.createTopic ?? ((options) => admin.createTopic(options))
     const settings = { topic, queues: QUEUES, cleanupPolicy: 'COMPACTION', deleteRetentionMs: MARKER_GRACE_MS } as const
     await driver.retry(() => createTopic(settings))
@@ -41,7 +41,7 @@ export const compaction: Workload = {
     await run.consume({ topic, group: 'compacted_readers' }, (id) => run.finish(id))
 
     const writes = new Map<string, Write[]>()
-    const isDurable = (id: string): boolean => sends.all.get(id)?.isDurable === true
+    const isDurable = (id: string): boolean => sends.isOwed(id)
     let compactAtMs = 0
     let finalCompaction: 'running' | 'done' | undefined
 
@@ -135,7 +135,6 @@ export const compaction: Workload = {
         return finalCompaction !== 'done'
       },
       async check(address) {
-        if (exemptions.mayHaveLostCommitted) return
         const all = await driver.retry(() => read(address))
         for (const [key, sent] of writes) {
           checkKey(

@@ -8,17 +8,21 @@ import type { ClientOptions } from '../../src/client/core/options.ts'
 import type { PushConsumerOptions } from '../../src/client/consumer/consumer-options.ts'
 import type { ProducerOptions } from '../../src/client/producer/producer-options.ts'
 import type { Random } from '../../src/lib/prng.ts'
+import type { AllowedLoss } from '../../src/tools/history/allowed-losses.ts'
 
 /** The faults so far that suspend a guarantee. A flag never becomes false again. */
 export interface Exemptions {
   /** The wall clock of a node has jumped, so due times cannot be judged by `Driver.nowMs`. */
   readonly isTimeShifted: boolean
-  /** The group may have used async flush or async replication. */
-  readonly wasAsync: boolean
   /** The group may have used async replication, in which a failover can lose an acknowledged write. */
   readonly wasReplicationAsync: boolean
   /** An election may have relied on untrusted logs. */
   readonly mayHaveLostCommitted: boolean
+  /**
+   * The losses that the group has declared, by `Driver.nowMs`. They are known once the faults have ended. The two
+   * flags above only postpone a check until then, and these decide it.
+   */
+  readonly losses?: readonly AllowedLoss[] | undefined
   /**
    * When the clients last moved to a promoted mirror. Queue locks, and the receipts of POP retries, do not come along.
    */

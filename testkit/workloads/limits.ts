@@ -12,6 +12,7 @@
 import { AdminConnection } from '../../src/client/admin/base/connection.ts'
 import { pullStored } from '../../src/client/admin/messages/messages.ts'
 import { TransactionProducer, type TransactionState } from '../../src/client/index.ts'
+import { mayBeUndone } from '../../src/tools/history/allowed-losses.ts'
 import { Violation } from '../checkers/violation.ts'
 import { AGED, AgedRetries } from './aged-retries.ts'
 import { bodyOf } from './bodies.ts'
@@ -45,17 +46,16 @@ export const limits: Workload = {
     for (const [topic, chosen] of Object.entries(settings)) {
       await driver.retry(() => admin.createTopic({ topic, broker, queues: topic === TRIMMED ? 2 : 1, limits: chosen }))
     }
-    const isExempt = (): boolean => exemptions.wasAsync || exemptions.mayHaveLostCommitted
     const connection = run.own(new AdminConnection(driver.clientOptions()))
     const producer = await run.producer('limited')
     const outcomes = new Map<string | undefined, TransactionState>()
     const check = ({ body }: { readonly body: Buffer }): TransactionState => outcomes.get(run.idOf(body)) ?? 'unknown'
     const teller = run.own(new TransactionProducer({ ...driver.producerOptions(), group: 'limited_tellers', check }))
     await teller.start()
-    const aged = new AgedRetries(run, connection, isExempt)
+    const aged = new AgedRetries(run, connection)
     const hasAged = await aged.start()
     const queue = { topic: BOUNDED, brokerName: broker, queueId: 0 }
-    let purgedTo = 0
+    let purged = { queueOffset: 0, fromMs: 0, untilMs: 0 }
     /** As of the last check after sending has stopped. */
     let pendingMessages: number | undefined
 
@@ -73,14 +73,16 @@ export const limits: Workload = {
 
     /** It purges only messages that it has seen. */
     async function checkAndPurge(): Promise<void> {
-      const floor = purgedTo
+      const purge = purged
+      const floor = purge.queueOffset
       if (run.isStopped) pendingMessages = (await admin.topicStorage(BOUNDED))[0]?.pendingMessages
       const { minOffset, maxOffset } = (await admin.topicStats(BOUNDED))[0] ?? { minOffset: floor, maxOffset: floor }
-      driver.guard(() => {
-        if (isExempt()) return
+      run.guardUnlessUndone(purge, () => {
         if (minOffset < floor) {
           throw new Violation('rollback', `${BOUNDED} starts at ${minOffset} after a purge to ${floor}`)
         }
+      })
+      run.guardUnlessUndone(run.setUp, () => {
         if (maxOffset - minOffset > BACKLOG_MESSAGES) {
           throw new Violation('quota', `${BOUNDED} has ${maxOffset - minOffset} messages, above its backlog limit`)
         }
@@ -91,9 +93,10 @@ export const limits: Workload = {
       if (last === undefined) return
       // Protected messages keep the log from expiring, so the last purge leaves none.
       const queueOffset = run.isStopped ? last.queueOffset + 1 : random.integer(minOffset, last.queueOffset + 1)
+      const fromMs = driver.nowMs()
       await admin.purgeTopic(BOUNDED, { broker, queueId: 0, queueOffset })
       driver.note(`the purge of ${BOUNDED} to ${queueOffset} is acknowledged`)
-      purgedTo = Math.max(purgedTo, queueOffset)
+      if (queueOffset >= purged.queueOffset) purged = { queueOffset, fromMs, untilMs: driver.nowMs() }
     }
 
     let dueMs = 0
@@ -137,11 +140,11 @@ export const limits: Workload = {
         purgeIfDue()
         return isPurging || aged.isBusy
       },
-      unfinished: () =>
-        pendingMessages === 0 || isExempt() ? [] : [`${pendingMessages} pending messages of ${BOUNDED}`],
+      unfinished: () => (pendingMessages === 0 ? [] : [`${pendingMessages} pending messages of ${BOUNDED}`]),
       async check(address) {
-        if (isExempt()) return
-        const floor = purgedTo
+        const { losses = [] } = exemptions
+        if (mayBeUndone(losses, run.setUp)) return
+        const floor = mayBeUndone(losses, purged) ? 0 : purged.queueOffset
         const [first] = await driver.retry(() => pullStored(connection, address ?? driver.nodeAddress(), queue, 0, 1))
         if (first !== undefined && first.queueOffset < floor) {
           throw new Violation(

@@ -57,11 +57,8 @@ export const lite: Workload = {
         return producer.send({ topic, liteTopic, body: bodyOf(id) })
       },
       check() {
-        // An election with untrusted logs may lose acknowledgements.
-        const { isTimeShifted, mayHaveLostCommitted } = driver.exemptions
-        if (!isTimeShifted && !mayHaveLostCommitted) {
-          for (const { pops } of groups) pops.check((id) => run.sends.all.has(id))
-        }
+        const { isTimeShifted, losses } = driver.exemptions
+        if (!isTimeShifted) for (const { pops } of groups) pops.check((id) => run.sends.all.has(id), losses)
       },
     }
   },
@@ -135,7 +132,7 @@ class Group {
     const hold = { fromMs: popped.popTimeMs, untilMs: popped.popTimeMs + INVISIBLE_MS }
     driver.note(`${id} of ${popped.message.liteTopic} is popped by ${this.#name}, invisible until ${hold.untilMs}`)
     this.pops.popped(id, requestedMs, hold)
-    if (!driver.exemptions.mayHaveLostCommitted) void this.#checkOrder(id)
+    void this.#checkOrder(id)
     if (!run.isStopped && random.next() < 0.03) return
     await driver.sleep(random.next() * (!run.isStopped && random.next() < 0.03 ? 2 * INVISIBLE_MS : 30))
     // The request may take effect even if its response is lost.

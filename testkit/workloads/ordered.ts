@@ -20,17 +20,17 @@ export const ordered: Workload = {
   // If a consumer fails to release a queue lock, the next one waits for the lease of 60 s and for its own next attempt.
   stallMs: 80_000,
   async start(run) {
-    const { driver, sends } = run
+    const { driver } = run
     const { exemptions, random } = driver
     const order = new KeyOrderChecker()
 
     async function handle(id: string, _message: ReceivedMessage, context: MessageContext): Promise<void> {
-      // After a loss of committed entries, consumer offsets may lie past the end of their queues.
-      if (!exemptions.mayHaveLostCommitted) {
-        driver.guard(() => order.checkDelivery(id, (earlier) => sends.isDeliverable(earlier)))
-        // A queue lock can expire early after a clock jump, and can be lost in an async mode.
-        const isMoving = driver.nowMs() - (exemptions.promotedMs ?? -Infinity) < LOCK_RENEWAL_MS
-        if (!exemptions.isTimeShifted && !exemptions.wasAsync && !isMoving) driver.guard(() => order.handlerStarted(id))
+      run.checkOrder(order, id)
+      const nowMs = driver.nowMs()
+      const isMoving = nowMs - (exemptions.promotedMs ?? -Infinity) < LOCK_RENEWAL_MS
+      // A queue lock can expire early after a clock jump. A consumer relies on a lost one until its next renewal.
+      if (!exemptions.isTimeShifted && !isMoving) {
+        run.guardUnlessUndone({ fromMs: nowMs - LOCK_RENEWAL_MS, untilMs: nowMs }, () => order.handlerStarted(id))
       }
       await driver.sleep(random.next() * LONGEST_HANDLER_MS)
       order.handlerEnded(id)

@@ -32,9 +32,8 @@ export const pops: Workload = {
     return {
       send: (id) => producer.send({ topic, body: bodyOf(id) }),
       check() {
-        // An election with untrusted logs may lose acknowledgements.
-        const { isTimeShifted, mayHaveLostCommitted } = driver.exemptions
-        if (!isTimeShifted && !mayHaveLostCommitted) checker.check((id) => run.sends.all.has(id))
+        const { isTimeShifted, losses } = driver.exemptions
+        if (!isTimeShifted) checker.check((id) => run.sends.all.has(id), losses)
       },
     }
   },

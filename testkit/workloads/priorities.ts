@@ -36,8 +36,8 @@ export const priorities: Workload = {
         if (id === undefined) return
         const { priority, reconsumeTimes } = one.message
         driver.note(`${id} of priority ${priority} is popped after ${reconsumeTimes} retries`)
-        // An election with untrusted logs may undo pops.
-        if (!driver.exemptions.mayHaveLostCommitted) driver.guard(() => deliver(id, reconsumeTimes > 0))
+        // A message whose pop was undone is delivered again, as if for the first time.
+        run.guardUnlessUndone(run.sinceSend(id), () => deliver(id, reconsumeTimes > 0))
         if (!run.isStopped && driver.random.next() < 0.05) return
         run.finish(id)
         await client.acknowledge(one)

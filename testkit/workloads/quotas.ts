@@ -9,6 +9,7 @@
  */
 import { mayBeStored } from '../../src/client/core/errors.ts'
 import { AuditPage } from '../../src/domain/audit.ts'
+import { mayBeUndone } from '../../src/tools/history/allowed-losses.ts'
 import { Violation } from '../checkers/violation.ts'
 import { bodyOf } from './bodies.ts'
 import type { Driver } from './driver.ts'
@@ -58,11 +59,11 @@ export const quotas: Workload = {
       async check() {
         const phantom = [...rejected].find((id) => delivered.has(id))
         if (phantom !== undefined) throw new Violation('phantom', `${phantom} was delivered although it was rejected`)
-        if (driver.exemptions.wasAsync) return
+        if (mayBeUndone(driver.exemptions.losses ?? [], run.setUp)) return
         // Each new leader allows a burst of one second, and an election takes time too, so twice the quota is never
         // reached.
         const seconds = (driver.nowMs() - startedMs) / 1_000
-        const stored = [...sends.all.values()].filter(({ isDurable }) => isDurable).length
+        const stored = [...sends.all.values()].filter(({ acknowledgedMs }) => acknowledgedMs !== undefined).length
         if (stored > 2 * PER_SECOND * (seconds + 1)) {
           const message = `${stored} sends succeeded in ${Math.round(seconds)} s with a quota of ${PER_SECOND}/s`
           throw new Violation('quota', message)
@@ -85,6 +86,8 @@ class ChangingQuota {
   /** Rates that a request with an unknown outcome may have set, even after a later one. */
   readonly #uncertainRates = new Set<unknown>()
   #rate: number | undefined
+  /** When `#rate` was set. */
+  #change = { fromMs: 0, untilMs: 0 }
   #dueMs = 0
   #isChanging = false
 
@@ -102,8 +105,8 @@ class ChangingQuota {
   }
 
   async check(): Promise<void> {
-    if (this.#rate === undefined) return
     const driver = this.#driver
+    if (this.#rate === undefined || mayBeUndone(driver.exemptions.losses ?? [], this.#change)) return
     const { type, name } = this.#subject
     const all = await driver.retry(() => driver.admin.quotas())
     const rate = all.find((quota) => quota.type === type && quota.name === name)?.messagesPerSecond
@@ -126,10 +129,12 @@ class ChangingQuota {
     const isNew = !this.#uncertainRates.has(messagesPerSecond)
     this.#uncertainRates.add(messagesPerSecond)
     this.#isChanging = true
+    const fromMs = this.#driver.nowMs()
     try {
       await this.#driver.admin.setQuota({ ...this.#subject, messagesPerSecond })
       this.#driver.note(`the quota of ${messagesPerSecond} messages per second is acknowledged`)
       this.#rate = messagesPerSecond
+      this.#change = { fromMs, untilMs: this.#driver.nowMs() }
       if (isNew) this.#uncertainRates.delete(messagesPerSecond)
     } catch {
       // The outcome is unknown.

@@ -184,10 +184,7 @@ export class RecoveryLoad {
       const ids = expected.map(({ id }) => id)
       await this.#expectAll('loss', 'acknowledged messages were not delivered', ids, found)
       this.#found = [...found.keys()]
-      // A consumer can be ahead of a queue that has lost committed messages.
-      if (!driver.exemptions.mayHaveLostCommitted) {
-        await this.#expectAll('skipped', `messages never reached ${LIVE_GROUP}`, this.#found, this.#consumed)
-      }
+      await this.#expectAll('skipped', `messages never reached ${LIVE_GROUP}`, this.#found, this.#consumed)
       const late = all.find(({ id, sentMs }) => sentMs > sentUntilMs && found.has(id))
       if (late !== undefined) {
         throw new Violation('too-recent', `${late.id} was sent ${late.sentMs - sentUntilMs} ms too late to exist`)

@@ -34,13 +34,9 @@ export const retries: Workload = {
 
     function checkDelivery(id: string, reconsumeTimes: number): void {
       const retry = `${id} retry ${reconsumeTimes}`
-      // After a loss of committed entries, a consumer's offsets may name other messages or lie past their queues.
-      const isIntact = !exemptions.mayHaveLostCommitted
       if (reconsumeTimes > maxReconsumeTimes) throw new Violation('retry', `${id} was retried ${reconsumeTimes} times`)
-      if (reconsumeTimes > 0 && (isIntact || dueTimes.isScheduled(retry))) {
-        dueTimes.checkDelivery(retry, exemptions.isTimeShifted ? undefined : driver.nowMs())
-      }
-      if (isIntact) order.checkDelivery(id, (earlier) => sends.isDeliverable(earlier))
+      if (reconsumeTimes > 0) dueTimes.checkDelivery(retry, exemptions.isTimeShifted ? undefined : driver.nowMs())
+      run.checkOrder(order, id)
     }
 
     function handle(id: string, { reconsumeTimes }: ReceivedMessage, context: MessageContext): void {
@@ -50,7 +46,7 @@ export const retries: Workload = {
       // The broker cannot take back a message that retention has deleted.
       if (reconsumeTimes >= (failures.get(id) ?? 0) || sends.isExpired(id)) return run.finish(id)
       // The copy for the retry is acknowledged like a send, so a failover may lose it.
-      if (exemptions.wasReplicationAsync) run.finish(id)
+      if (exemptions.wasReplicationAsync) run.finishIfLost(id)
       dueTimes.schedule(`${id} retry ${reconsumeTimes + 1}`, driver.nowMs() + FIRST_LEVEL.delayMs)
       context.delayLevel = FIRST_LEVEL.delayLevel
       throw new Error('injected handler failure')
@@ -61,9 +57,7 @@ export const retries: Workload = {
     await run.consume({ topic: dlqTopic(group), group: 'dead_letter_readers', rebalanceIntervalMs }, (id) => {
       run.finish(id)
       driver.guard(() => {
-        if (failures.get(id) !== Infinity && !exemptions.mayHaveLostCommitted) {
-          throw new Violation('retry', `${id} was dead-lettered with retries left`)
-        }
+        if (failures.get(id) !== Infinity) throw new Violation('retry', `${id} was dead-lettered with retries left`)
       })
     })
     return {

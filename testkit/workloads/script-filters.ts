@@ -26,7 +26,7 @@ export const scriptFilters: Workload = {
   senders: 3,
   async start(run) {
     const { driver } = run
-    const { exemptions, random } = driver
+    const { random } = driver
     const filters = new ScriptFilters(run.own(new AdminConnection(driver.clientOptions())))
     const setFilter = async (version: string): Promise<void> => {
       await filters.set(group, `${SOURCE} // ${version}`)
@@ -36,8 +36,8 @@ export const scriptFilters: Workload = {
     const producer = await run.producer('screened')
     await run.consume({ topic, group }, (id, { tag }) => {
       run.finish(id)
-      driver.guard(() => {
-        if (tag === String(Verdict.rejected) && !exemptions.wasAsync) {
+      run.guardUnlessUndone(run.setUp, () => {
+        if (tag === String(Verdict.rejected)) {
           throw new Violation('phantom', `${id} was delivered although the filter rejects it`)
         }
       })
@@ -54,12 +54,12 @@ export const scriptFilters: Workload = {
         return producer.send({ topic, body: bodyOf(id), tag: String(verdict) })
       },
       async check() {
-        if (exemptions.wasAsync) return
         const listed = await driver.retry(() => filters.list(group))
         // A request whose outcome was unknown may take effect after a later one, so any version is valid.
-        if (listed.filters.length === 0) {
+        if (listed.filters.length > 0) return
+        run.guardUnlessUndone(run.setUp, () => {
           throw new Violation('rollback', `the acknowledged filter of ${group} is missing`)
-        }
+        })
       },
     }
   },

@@ -1,12 +1,16 @@
 /** Records the sends of a workload and their outcomes. */
 import { errorCode } from '../../src/lib/errors.ts'
-import type { SentMessage } from '../checkers/stored-once.ts'
+import { exceededBounds, mayBeLost, mayBeUndone, type Period } from '../../src/tools/history/allowed-losses.ts'
+import { checkStoredOnce, type SentMessage, type TopicContents } from '../checkers/stored-once.ts'
+import { Violation } from '../checkers/violation.ts'
 import type { Driver, Stored } from './driver.ts'
 
 export interface SendRecord extends SentMessage {
   readonly id: string
   /** By `Driver.nowMs`. */
   readonly startedMs: number
+  /** Undefined unless the send was acknowledged. */
+  acknowledgedMs?: number
   isPending: boolean
 }
 
@@ -22,9 +26,39 @@ export class SendHistory {
     return this.#all
   }
 
-  /** Sends that must be delivered: those still pending, and durable ones not deleted by retention. */
+  /** Sends that must be delivered: those still pending, and those that are owed and not deleted by retention. */
   get expected(): readonly SendRecord[] {
-    return [...this.#all.values()].filter(({ id, isPending }) => isPending || this.isDeliverable(id))
+    return [...this.#all.values()].filter(({ id, isPending }) => isPending || (this.isOwed(id) && !this.isExpired(id)))
+  }
+
+  /** Whether the send is durable, or was acknowledged outside every declared loss. Ask only after the faults. */
+  isOwed(id: string): boolean {
+    const { losses } = this.#driver.exemptions
+    const send = this.#periodOf(id)
+    return (
+      this.#all.get(id)?.isDurable === true || (send !== undefined && losses !== undefined && !mayBeLost(losses, send))
+    )
+  }
+
+  /** Whether a declared loss of committed entries ended after the send had begun. */
+  mayBeUndone(id: string): boolean {
+    const fromMs = this.#all.get(id)?.startedMs ?? -Infinity
+    return mayBeUndone(this.#driver.exemptions.losses ?? [], { fromMs, untilMs: Infinity })
+  }
+
+  /**
+   * Checks that no message is stored twice, and that each acknowledged one is stored or was lost within the interval
+   * and the bound of a declared loss. Throws a `Violation`.
+   */
+  checkStored(contents: Omit<TopicContents, 'sent'>): void {
+    const ids = [...this.#all.keys()]
+    checkStoredOnce({ ...contents, sent: new Map(ids.map((id) => [id, { isDurable: this.isOwed(id) }])) })
+    const stored = new Set(contents.stored)
+    const isLost = (id: string): boolean =>
+      !stored.has(id) && contents.isExpected?.(id) !== false && contents.isOptional?.(id) !== true
+    const sends = ids.filter(isLost).flatMap((id) => this.#periodOf(id) ?? [])
+    const [excess] = exceededBounds(this.#driver.exemptions.losses ?? [], sends)
+    if (excess !== undefined) throw new Violation('loss-bound', `${contents.where}: ${excess}`)
   }
 
   /** Whether the message is certain to be in its topic. */
@@ -57,6 +91,7 @@ export class SendHistory {
     driver.note(`${id} is sent`)
     try {
       const stored = await work()
+      sent.acknowledgedMs = driver.nowMs()
       driver.note(`${id} is acknowledged`)
       driver.guard(() => pending.acknowledged(stored))
     } catch (error) {
@@ -64,5 +99,11 @@ export class SendHistory {
     }
     sent.isPending = false
     return sent
+  }
+
+  /** Undefined unless the send was acknowledged. */
+  #periodOf(id: string): Period | undefined {
+    const sent = this.#all.get(id)
+    return sent?.acknowledgedMs === undefined ? undefined : { fromMs: sent.startedMs, untilMs: sent.acknowledgedMs }
   }
 }

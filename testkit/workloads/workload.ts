@@ -6,7 +6,8 @@ import type { PushConsumerOptions } from '../../src/client/consumer/consumer-opt
 import { type MessageContext, Producer, PushConsumer, type ReceivedMessage } from '../../src/client/index.ts'
 import type { ProducerOptions } from '../../src/client/producer/producer-options.ts'
 import { present } from '../../src/lib/assert.ts'
-import { checkStoredOnce } from '../checkers/stored-once.ts'
+import { mayBeLost, mayBeUndone, type Period } from '../../src/tools/history/allowed-losses.ts'
+import { type KeyOrderChecker, orderViolation } from '../checkers/key-order.ts'
 import { idFor, idOf } from './bodies.ts'
 import type { Driver, Stored } from './driver.ts'
 import { SendHistory } from './send-history.ts'
@@ -46,7 +47,20 @@ export interface StartedWorkload {
 
 export type WorkloadContext = Pick<
   WorkloadRun,
-  'driver' | 'sends' | 'isStopped' | 'finish' | 'idOf' | 'own' | 'producer' | 'consume'
+  | 'driver'
+  | 'sends'
+  | 'isStopped'
+  | 'finish'
+  | 'finishIfLost'
+  | 'guardUnlessUndone'
+  | 'guardUnlessLost'
+  | 'checkOrder'
+  | 'sinceSend'
+  | 'setUp'
+  | 'idOf'
+  | 'own'
+  | 'producer'
+  | 'consume'
 >
 
 interface Closeable {
@@ -59,7 +73,13 @@ export class WorkloadRun {
   readonly workload: Workload
   readonly driver: Driver
   readonly sends: SendHistory
+  /** When the topics and the clients were prepared. */
+  readonly setUp = { fromMs: -Infinity, untilMs: Infinity }
   readonly #finished = new Set<string>()
+  /** By id, the time from which a loss may take the message. */
+  readonly #exposedMs = new Map<string, number>()
+  /** Checks that only the declared losses can decide. */
+  readonly #postponed: (() => void)[] = []
   readonly #clients: Closeable[] = []
   #started: StartedWorkload | undefined
   #senders: readonly Promise<void>[] = []
@@ -87,7 +107,12 @@ export class WorkloadRun {
 
   /** What must still finish before the audit. */
   get unfinished(): readonly string[] {
-    const ids = this.sends.expected.map(({ id }) => id).filter((id) => !this.#finished.has(id))
+    const { losses = [] } = this.driver.exemptions
+    const isExcused = (id: string): boolean => {
+      const fromMs = this.#exposedMs.get(id)
+      return fromMs !== undefined && mayBeLost(losses, { fromMs, untilMs: Infinity })
+    }
+    const ids = this.sends.expected.map(({ id }) => id).filter((id) => !this.#finished.has(id) && !isExcused(id))
     ids.push(...(this.#started?.unfinished?.() ?? []))
     return this.#started?.isBusy?.() === true ? [...ids, `the work on ${this.workload.topics.join(' and ')}`] : ids
   }
@@ -100,6 +125,7 @@ export class WorkloadRun {
       await driver.retry(() => createTopic({ topic, queues, ...this.workload.topicSettings }))
     }
     this.#started = await this.workload.start(this)
+    this.setUp.untilMs = driver.nowMs()
   }
 
   /** Starts sending. */
@@ -114,24 +140,21 @@ export class WorkloadRun {
     await Promise.all(this.#senders)
   }
 
-  /**
-   * Checks the bodies that one replica holds in one of the topics. Throws a `Violation`.
-   * @param isSettled false if missing messages may still arrive, or may have been lost legitimately.
-   */
-  checkStored(where: string, bodies: readonly Buffer[], isSettled: boolean): void {
+  /** Checks the bodies that one replica holds in one of the topics. Throws a `Violation`. */
+  checkStored(where: string, bodies: readonly Buffer[]): void {
     const ids = bodies.map(idOf)
-    checkStoredOnce({
+    this.sends.checkStored({
       where,
       stored: this.workload.allowsDuplicates === true ? [...new Set(ids)] : ids,
-      sent: this.sends.all,
       isExpected: this.#started?.isExpected,
-      isOptional: (id) => !isSettled || this.sends.isExpired(id),
+      isOptional: (id) => this.sends.isExpired(id),
     })
   }
 
   /** Runs the workload's own final checks. Throws a `Violation`. */
   async check(address?: string): Promise<void> {
     await this.#started?.check?.(address)
+    for (const check of this.#postponed.splice(0)) check()
   }
 
   /** Closes all clients, even if one of them fails to close. */
@@ -144,6 +167,41 @@ export class WorkloadRun {
   /** Records that a message needs no further delivery: it was consumed, filtered out, rolled back or dead-lettered. */
   finish(id: string): void {
     this.#finished.add(id)
+  }
+
+  /** Records that a request about the message begins now, whose loss would end its deliveries. */
+  finishIfLost(id: string): void {
+    this.#exposedMs.set(id, this.driver.nowMs())
+  }
+
+  /** From the start of a send until now. */
+  sinceSend(id: string): Period {
+    return { fromMs: this.sends.all.get(id)?.startedMs ?? -Infinity, untilMs: this.driver.nowMs() }
+  }
+
+  /** Like `Driver.guard`, for a check that relies on entries which were committed during `period`. */
+  guardUnlessUndone(period: Period, check: () => void): void {
+    const { exemptions } = this.driver
+    this.#guard(check, exemptions.mayHaveLostCommitted, () => mayBeUndone(exemptions.losses ?? [], period))
+  }
+
+  /** Like `Driver.guard`, for a check that relies on a send which was acknowledged during `period`. */
+  guardUnlessLost(period: Period, check: () => void): void {
+    const { exemptions } = this.driver
+    const isInDoubt = exemptions.mayHaveLostCommitted || exemptions.wasReplicationAsync
+    this.#guard(check, isInDoubt, () => mayBeLost(exemptions.losses ?? [], period))
+  }
+
+  /** Checks that the earlier messages of the key were consumed first, unless they were lost or have expired. */
+  checkOrder(order: KeyOrderChecker, id: string): void {
+    const { sends } = this
+    this.driver.guard(() => order.checkDelivery(id, (earlier) => sends.isDeliverable(earlier)))
+    const doubtful = order.unconsumedBefore(id).filter((earlier) => sends.all.get(earlier)?.isDurable === false)
+    if (doubtful.length === 0) return
+    this.#postponed.push(() => {
+      const skipped = doubtful.find((earlier) => sends.isOwed(earlier) && !sends.isExpired(earlier))
+      if (skipped !== undefined) throw orderViolation(id, skipped)
+    })
   }
 
   /** The id of a delivered message. Undefined, with a violation recorded, if the body was changed. */
@@ -179,6 +237,17 @@ export class WorkloadRun {
       this.driver.note(`${id} is delivered to ${options.group} after ${message.reconsumeTimes} retries`)
       return handle(id, message, context)
     })
+  }
+
+  #guard(check: () => void, isInDoubt: boolean, isExcused: () => boolean): void {
+    if (!isInDoubt) return this.driver.guard(check)
+    try {
+      check()
+    } catch (error) {
+      this.#postponed.push(() => {
+        if (!isExcused()) throw error
+      })
+    }
   }
 
   async #sendAll(started: StartedWorkload, sender: number): Promise<void> {

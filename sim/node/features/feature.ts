@@ -8,8 +8,6 @@ import type { Machine } from '../machine.ts'
 import type { WorkloadFixture } from './workload-fixture.ts'
 
 export interface AuditContext {
-  /** The recovery phase waited for all pending deliveries. */
-  readonly isSettled: boolean
   /** Data loss reported by the audited node. */
   readonly declared: DeclaredLoss
 }
@@ -25,8 +23,6 @@ export interface Feature {
   stop(): void
   /** Messages that are still to be delivered. The recovery phase polls this until it is empty. */
   undelivered(): readonly string[]
-  /** A topic may still be deleted after `stop`, which would invalidate the audit. */
-  readonly mayDeleteTopics?: boolean
   /** Audits the final state of `machine`. Throws on a violation. */
   check(machine: Machine, context: AuditContext): Promise<void>
 }

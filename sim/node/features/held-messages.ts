@@ -12,6 +12,7 @@ import type { OperationName, RequestOf, ResultOf } from '../../../testkit/operat
 import { WALL_START_MS } from '../../runtime/process-clock.ts'
 import { Violation } from '../../../testkit/checkers/violation.ts'
 import { bodyOf, idFor, idOf } from '../../../testkit/workloads/bodies.ts'
+import { allowedLossesOf } from '../declared-loss.ts'
 import type { Machine } from '../machine.ts'
 import type { Feature, FeatureDeps, AuditContext } from './feature.ts'
 import { SendHistory } from '../../../testkit/workloads/send-history.ts'
@@ -68,10 +69,13 @@ export class HeldMessagesWorkload implements Feature {
     return this.#sends.expected.map(({ id }) => id).filter((id) => !jms.has(id) || !pop.has(id))
   }
 
-  check(_machine: Machine, { isSettled }: AuditContext): Promise<void> {
-    const isTimed = isSettled && !this.#deps.cluster.isTimeShifted
+  check(_machine: Machine, { declared }: AuditContext): Promise<void> {
+    const isTimed = !this.#deps.cluster.isTimeShifted
     const violation =
-      this.#violation ?? (isTimed ? this.#checker.findViolation((id) => this.#sends.isExpired(id)) : undefined)
+      this.#violation ??
+      (isTimed
+        ? this.#checker.findViolation((id) => this.#sends.isExpired(id), allowedLossesOf(declared, BODY_BYTES))
+        : undefined)
     return violation === undefined ? Promise.resolve() : Promise.reject(new Violation('pop', violation))
   }
 

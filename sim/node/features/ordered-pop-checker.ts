@@ -1,4 +1,5 @@
 /** Checks the history of one queue consumed with ordered POP. All times are simulation times. */
+import { type AllowedLoss, mayBeUndone } from '../../../src/tools/history/allowed-losses.ts'
 
 export interface Delivery {
   readonly queueOffset: number
@@ -56,19 +57,29 @@ export class OrderedPopChecker {
     return this.#ackSentMs.has(queueOffset)
   }
 
-  /** Describes the first violation, if any. Messages deleted by retention (`isExpired`) may be skipped. */
-  findViolation(isExpired: (id: string) => boolean): string | undefined {
+  /**
+   * Describes the first violation, if any. Messages deleted by retention (`isExpired`) may be skipped. A pop binds no
+   * later one if a loss may have undone it, its extension or its acknowledgement.
+   */
+  findViolation(isExpired: (id: string) => boolean, losses: readonly AllowedLoss[] = []): string | undefined {
+    const binding = this.#batches.filter(({ requestedMs, respondedMs, deliveries }) => {
+      const endsMs = deliveries.map(({ untilMs, ackConfirmedMs }) => Math.min(untilMs, ackConfirmedMs))
+      return !mayBeUndone(losses, { fromMs: requestedMs, untilMs: Math.max(respondedMs, ...endsMs) })
+    })
     const positions = this.#positions.filter(({ id }) => !isExpired(id))
     for (const batch of this.#batches) {
-      const offending = this.#findEarlyPop(batch) ?? this.#findSkipped(batch, positions) ?? this.#findRedelivery(batch)
+      const offending =
+        this.#findEarlyPop(batch, binding) ??
+        this.#findSkipped(batch, positions) ??
+        this.#findRedelivery(batch, binding)
       if (offending !== undefined) return offending
     }
     return undefined
   }
 
   /** Detects a pop while an earlier message was invisible and unacknowledged. */
-  #findEarlyPop({ fromMs, deliveries: [first] }: Batch): string | undefined {
-    for (const { deliveries, fromMs: heldMs } of this.#batches) {
+  #findEarlyPop({ fromMs, deliveries: [first] }: Batch, binding: readonly Batch[]): string | undefined {
+    for (const { deliveries, fromMs: heldMs } of binding) {
       if (heldMs >= fromMs) continue
       const held = deliveries.find(({ untilMs, ackSentMs }) => fromMs + ROUNDING_MS < Math.min(untilMs, ackSentMs))
       if (held === undefined) continue
@@ -90,9 +101,9 @@ export class OrderedPopChecker {
     return `queueOffset ${first} was popped at ${respondedMs} before ${offending.queueOffset} was acknowledged`
   }
 
-  #findRedelivery({ requestedMs, deliveries }: Batch): string | undefined {
+  #findRedelivery({ requestedMs, deliveries }: Batch, binding: readonly Batch[]): string | undefined {
     for (const { queueOffset } of deliveries) {
-      for (const batch of this.#batches) {
+      for (const batch of binding) {
         const done = batch.deliveries.find(
           (delivery) => delivery.queueOffset === queueOffset && delivery.ackConfirmedMs < requestedMs,
         )

@@ -14,6 +14,7 @@ import { PopClient } from '../../../testkit/workloads/pop-client.ts'
 import { WALL_START_MS } from '../../runtime/process-clock.ts'
 import { Violation } from '../../../testkit/checkers/violation.ts'
 import { bodyOf, idFor, idOf } from '../../../testkit/workloads/bodies.ts'
+import { allowedLossesOf } from '../declared-loss.ts'
 import type { Machine } from '../machine.ts'
 import type { Feature, FeatureDeps, AuditContext } from './feature.ts'
 import { OrderedPopChecker, type Delivery } from './ordered-pop-checker.ts'
@@ -85,10 +86,10 @@ export class OrderedPopWorkload implements Feature {
     return this.#sends.expected.map(({ id }) => id).filter(isPending)
   }
 
-  check(_machine: Machine, { isSettled }: AuditContext): Promise<void> {
-    if (!isSettled || this.#deps.cluster.isTimeShifted) return Promise.resolve()
+  check(_machine: Machine, { declared }: AuditContext): Promise<void> {
+    if (this.#deps.cluster.isTimeShifted) return Promise.resolve()
     for (const [queueId, checker] of this.#checkers.entries()) {
-      const violation = checker.findViolation((id) => this.#sends.isExpired(id))
+      const violation = checker.findViolation((id) => this.#sends.isExpired(id), allowedLossesOf(declared, BODY_BYTES))
       if (violation !== undefined) return Promise.reject(new Violation('pop', `queue ${queueId}: ${violation}`))
     }
     return Promise.resolve()

@@ -12,7 +12,7 @@ import { DEDUPLICATION_WINDOW_MAX_MS } from '../../../src/domain/topic-flags.ts'
 import { bodyOf, idFor } from '../../../testkit/workloads/bodies.ts'
 import { WALL_START_MS } from '../../runtime/process-clock.ts'
 import type { Machine } from '../machine.ts'
-import type { Feature, FeatureDeps, AuditContext } from './feature.ts'
+import type { Feature, FeatureDeps } from './feature.ts'
 import { expectStoredOnce } from './stored-once.ts'
 import { type SendRecord, SendHistory } from '../../../testkit/workloads/send-history.ts'
 import { WorkloadFixture } from './workload-fixture.ts'
@@ -72,14 +72,13 @@ export class RecallWorkload implements Feature {
     return this.#sends.expected.filter(isPending).map(({ id }) => id)
   }
 
-  async check(machine: Machine, { isSettled }: AuditContext): Promise<void> {
+  async check(machine: Machine): Promise<void> {
     const { isTimeShifted } = this.#deps.cluster
     await expectStoredOnce(this.#deps.host, machine, {
       topic: this.#topic,
       queues: QUEUES,
       sends: this.#sends,
-      isSettled,
-      isExpected: (id) => isTimeShifted || this.#recalls.get(id) !== 'confirmed',
+      isExpected: (id) => isTimeShifted || this.#recalls.get(id) !== 'confirmed' || this.#sends.mayBeUndone(id),
       isOptional: (id) => this.#recalls.has(id),
     })
   }

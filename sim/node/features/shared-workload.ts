@@ -19,14 +19,14 @@ export function sharedWorkload(workload: Workload, { host, driver }: FeatureDeps
     start: () => run.start(),
     stop: () => void run.stop(),
     undelivered: () => run.unfinished,
-    async check(machine, { isSettled }) {
+    async check(machine) {
       for (const topic of workload.topics) {
         const bodies: Buffer[] = []
         for (let queueId = 0; queueId < run.queues; queueId++) {
           const { messages } = await readQueue(host, machine, { topic, queueId })
           bodies.push(...messages.map(({ body }) => body))
         }
-        run.checkStored(`${topic} on ${nameOf(machine)}`, bodies, isSettled)
+        run.checkStored(`${topic} on ${nameOf(machine)}`, bodies)
       }
       await run.check(addressOf(machine))
     },

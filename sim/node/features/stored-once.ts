@@ -1,5 +1,4 @@
 /** Checks that every durable message is stored in its topic exactly once. */
-import { checkStoredOnce } from '../../../testkit/checkers/stored-once.ts'
 import { idOf } from '../../../testkit/workloads/bodies.ts'
 import type { ClientHost } from '../client-host.ts'
 import type { Machine } from '../machine.ts'
@@ -10,8 +9,6 @@ export interface StoredOnceOptions {
   readonly topic: string
   readonly queues: number
   readonly sends: SendHistory
-  /** If false, missing messages may still arrive. */
-  readonly isSettled: boolean
   /** Whether the message may be present. Default: true. */
   readonly isExpected?: (id: string) => boolean
   /** Whether the message may be missing. Default: false. */
@@ -27,7 +24,7 @@ export async function expectStoredOnce(
   machine: Machine,
   deps: StoredOnceOptions,
 ): Promise<ReadonlyMap<string, number>> {
-  const { topic, queues, sends, isSettled, isExpected, isOptional = () => false } = deps
+  const { topic, queues, sends, isExpected, isOptional = () => false } = deps
   const stored: string[] = []
   const minimums = new Map<string, number>()
   for (let queueId = 0; queueId < queues; queueId++) {
@@ -35,12 +32,11 @@ export async function expectStoredOnce(
     minimums.set(`${topic}/${queueId}`, minimum)
     for (const { body } of messages) stored.push(idOf(body))
   }
-  checkStoredOnce({
+  sends.checkStored({
     where: `${topic} on ${machine.id}`,
     stored,
-    sent: sends.all,
     isExpected,
-    isOptional: (id) => !isSettled || isOptional(id) || sends.isExpired(id),
+    isOptional: (id) => isOptional(id) || sends.isExpired(id),
   })
   return minimums
 }

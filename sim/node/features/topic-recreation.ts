@@ -17,7 +17,7 @@ import { Violation } from '../../../testkit/checkers/violation.ts'
 import { bodyOf, idFor, idOf } from '../../../testkit/workloads/bodies.ts'
 import type { Machine } from '../machine.ts'
 import { MinOffsetChecker } from '../min-offset-checker.ts'
-import type { Feature, FeatureDeps, AuditContext } from './feature.ts'
+import type { Feature, FeatureDeps } from './feature.ts'
 import { TopicGenerations } from './topic-generations.ts'
 import { expectStoredOnce } from './stored-once.ts'
 import { SendHistory } from '../../../testkit/workloads/send-history.ts'
@@ -88,23 +88,17 @@ export class TopicRecreationWorkload implements Feature {
     this.#isStopped = true
   }
 
-  get mayDeleteTopics(): boolean {
-    return !this.#isSettled
-  }
-
   undelivered(): readonly string[] {
     if (!this.#isSettled) return ['the final topic creation']
     const isPending = (id: string): boolean => this.#generations.isInCurrentGeneration(id) && !this.#seen.has(id)
     return this.#sends.expected.map(({ id }) => id).filter(isPending)
   }
 
-  async check(machine: Machine, { isSettled }: AuditContext): Promise<void> {
-    if (!isSettled) return
+  async check(machine: Machine): Promise<void> {
     const minimums = await expectStoredOnce(this.#deps.host, machine, {
       topic: this.#name,
       queues: QUEUES,
       sends: this.#sends,
-      isSettled,
       isExpected: (id) => !this.#generations.isDeleted(id),
       isOptional: (id) => !this.#generations.isInCurrentGeneration(id),
     })

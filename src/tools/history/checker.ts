@@ -4,9 +4,10 @@
  * `findings.ts` lists the rules. Message bodies are not checked.
  */
 import { present } from '../../lib/assert.ts'
+import { type AllowedLoss, exceededBounds, mayBeLost, mayBeUndone, periodText } from './allowed-losses.ts'
 import { Column, entryOf } from './column.ts'
 import { type EventOf, FOREIGN, type HistoryEvent, type MessageId, type Position } from './events.ts'
-import { type Finding, type FindingKind, Findings } from './findings.ts'
+import { type Finding, type FindingKind, Findings, type RevocableFinding } from './findings.ts'
 import { GroupChecker } from './group-checker.ts'
 import { type Message, MessageFlag, Messages, PositionFlag, positionText, type Queue } from './messages.ts'
 
@@ -14,15 +15,6 @@ export interface CheckerOptions {
   /** Findings to keep of each kind. Default 100. */
   readonly maxFindings?: number
   readonly nameOf?: (id: MessageId) => string
-}
-
-/** The loss that the durability mode allows and the cluster has declared. It never covers a durable send. */
-export interface AllowedLoss {
-  readonly maxBytes: number
-  /** The size of each message. */
-  readonly bodyBytes: number
-  /** Committed entries may be lost too, so consumed positions may be reused. */
-  readonly includesCommitted: boolean
 }
 
 export interface ReportOptions {
@@ -34,7 +26,7 @@ export interface ReportOptions {
   readonly isIdempotent?: boolean
   /** Retention may have deleted what precedes a reader's first message in a queue. */
   readonly hasRetention?: boolean
-  readonly allowedLoss?: AllowedLoss | undefined
+  readonly allowedLosses?: readonly AllowedLoss[] | undefined
 }
 
 export interface Totals {
@@ -99,7 +91,7 @@ export class HistoryChecker {
   readonly #groups = new Map<string, GroupChecker>()
   /** Findings that no later event can explain. */
   readonly #definite: Findings
-  readonly #revocable: Findings
+  readonly #revocable: RevocableFinding[] = []
   /** Acknowledged messages that no reader or consumer has seen. */
   readonly #unseen = new Set<Message>()
   /** Messages that were seen at more than one position. */
@@ -120,7 +112,6 @@ export class HistoryChecker {
     this.#messages = new Messages((id) => (id.producer === FOREIGN.producer ? 'a foreign message' : nameOf(id)))
     this.#foreign = this.#messages.numberOf(FOREIGN)
     this.#definite = new Findings(maxFindings)
-    this.#revocable = new Findings(maxFindings)
   }
 
   get totals(): Totals {
@@ -144,8 +135,7 @@ export class HistoryChecker {
 
   /** The acknowledged messages that `group` has yet to receive, except those that it is known never to receive. */
   *backlog(group: string): Generator<MessageId> {
-    const checker = this.#group(group)
-    for (const message of checker.backlog()) if (!checker.isBehindGroup(message)) yield this.#messages.idOf(message)
+    for (const message of this.#group(group).backlog()) yield this.#messages.idOf(message)
   }
 
   /** Returns the conflict that the event reveals, if any, for callers that stop at once. `report` includes it. */
@@ -156,13 +146,16 @@ export class HistoryChecker {
       case 'failed':
       case 'indeterminate': {
         const flags = { sent: 0, failed: MessageFlag.failed, indeterminate: MessageFlag.mayBeDuplicate }[event.type]
-        messages.flags.mark(messages.numberOf(event), MessageFlag.sent | flags)
+        const message = messages.numberOf(event)
+        messages.send(message, event.atMs)
+        messages.flags.mark(message, flags)
         this.#totals[event.type] += 1
         break
       }
       case 'acknowledged':
         return this.#acknowledged(event)
       case 'passed':
+        messages.deliver(this.#foreign, event.atMs)
         return this.#place(this.#foreign, event, 0, event.group)
       case 'received':
         return this.#received(event)
@@ -196,26 +189,21 @@ export class HistoryChecker {
 
   /** Judges the history so far, in time proportional to its length. More events may follow. */
   report(options: ReportOptions): Report {
-    const { isComplete, isDrained = isComplete, allowedLoss } = options
-    const mayRewind = allowedLoss?.includesCommitted === true
+    const { isComplete, isDrained = isComplete, allowedLosses = [] } = options
     const findings = new Findings(this.#maxFindings)
     const excused = new Findings(this.#maxFindings)
-    const revocable = mayRewind ? excused : findings
+    const judge = ({ kind, text, period }: RevocableFinding): void =>
+      (mayBeUndone(allowedLosses, period) ? excused : findings).add(kind, text)
     const lost = new Set<Message>()
     for (const reader of this.#readers.values()) this.#checkReader(reader, options, findings, lost)
     // Readers of an empty topic record no events, so check an empty reader, which misses every acknowledged message.
     if (this.#readers.size === 0) this.#checkReader(newReader('every reader'), options, findings, lost)
-    const lostBytes = lost.size * (allowedLoss?.bodyBytes ?? 0)
-    if (allowedLoss !== undefined && lostBytes > allowedLoss.maxBytes) {
-      const text = `${lostBytes} acknowledged bytes were lost, but at most ${allowedLoss.maxBytes} were declared`
-      findings.add('overBound', text)
-    }
+    const lostSends = Array.from(lost, (message) => this.#messages.sendOf(message))
+    for (const text of exceededBounds(allowedLosses, lostSends)) findings.add('overBound', text)
     findings.addAll(this.#definite)
-    revocable.addAll(this.#revocable)
+    this.#revocable.forEach(judge)
     const allowedDuplicates = this.#checkQueues(options, findings, lost)
-    const isLossAllowed = allowedLoss !== undefined
-    const context = { lost, isLossAllowed, isDrained, mayRewind }
-    for (const group of this.#groups.values()) group.report(findings, revocable, context)
+    for (const group of this.#groups.values()) group.report(findings, judge, { lost, allowedLosses, isDrained })
     return {
       findings: findings.list,
       counts: findings.counts,
@@ -237,7 +225,7 @@ export class HistoryChecker {
     this.#totals.acknowledged += 1
     messages.acknowledge(message, event)
     const how = (mayBeDuplicate ? MessageFlag.mayBeDuplicate : 0) | (isDurable ? MessageFlag.durable : 0)
-    messages.flags.mark(message, MessageFlag.sent | how | (this.#isAuditing ? MessageFlag.late : 0))
+    messages.flags.mark(message, how | (this.#isAuditing ? MessageFlag.late : 0))
     if (!messages.flags.has(message, MessageFlag.seen)) this.#unseen.add(message)
     for (const group of this.#groups.values()) group.acknowledged(message)
     // A message acknowledged by the leader alone may be replaced until it is committed, so its position is recorded
@@ -249,6 +237,7 @@ export class HistoryChecker {
   #delivered(event: EventOf<'delivered'>): Conflict | undefined {
     const { group, queue, queueOffset } = event
     const message = this.#see(event)
+    this.#messages.deliver(message, event.atMs)
     this.#totals[this.#group(group).delivered(message, event) ? 'delivered' : 'redelivered'] += 1
     if (queue === undefined || queueOffset === undefined) return undefined
     return this.#place(message, { queue, queueOffset }, PositionFlag.required, group)
@@ -289,9 +278,12 @@ export class HistoryChecker {
         text: `${positionText(queue, queueOffset)} held ${messages.nameOf(holder)}, then ${messages.nameOf(message)} for ${witness}`,
         isRevocable: !queue.flags.has(queueOffset, PositionFlag.final),
       }
-      ;(conflict.isRevocable ? this.#revocable : this.#definite).add('changed', conflict.text)
-      if (!conflict.isRevocable) return conflict
-      queue.flags.set(queueOffset, PositionFlag.reused)
+      if (!conflict.isRevocable) {
+        this.#definite.add('changed', conflict.text)
+        return conflict
+      }
+      this.#revocable.push({ kind: 'changed', text: conflict.text, period: messages.storageOf(holder) })
+      queue.flags.set(queueOffset, 0)
     }
     if (holder !== message && message !== this.#foreign) {
       if (messages.flags.has(message, MessageFlag.placed)) this.#repeated.add(message)
@@ -303,7 +295,7 @@ export class HistoryChecker {
   }
 
   #checkReader(reader: Reader, options: ReportOptions, findings: Findings, lost: Set<Message>): void {
-    const { isComplete, isIdempotent = false, hasRetention = false, allowedLoss } = options
+    const { isComplete, isIdempotent = false, hasRetention = false, allowedLosses = [] } = options
     const messages = this.#messages
     const foundAt = (queue: Queue, queueOffset: number): number =>
       reader.queues.get(queue)?.positions.get(queueOffset) ?? 0
@@ -324,8 +316,10 @@ export class HistoryChecker {
         findings.add('moved', `${text} is elsewhere for ${reader.name}`)
       } else if ((!isFound || isIdempotent) && isExpected(queue, queueOffset)) {
         lost.add(message)
-        const isAllowed = allowedLoss !== undefined && (flags & MessageFlag.durable) === 0
-        if (!isAllowed) findings.add('lost', `${text} is missing for ${reader.name}`)
+        if (this.#mayBeLost(message, allowedLosses)) return
+        const isUnreported = allowedLosses.length > 0 && (flags & MessageFlag.durable) === 0
+        const detail = `, and was sent ${periodText(messages.sendOf(message))}, outside every declared loss`
+        findings.add('lost', `${text} is missing for ${reader.name}${isUnreported ? detail : ''}`)
       }
     })
     for (const queue of isComplete ? messages.queues : []) {
@@ -336,21 +330,27 @@ export class HistoryChecker {
         }
         previous = queueOffset
       })
-      if (allowedLoss?.includesCommitted === true) continue
       queue.flags.forEach((queueOffset, flags) => {
         if ((flags & PositionFlag.required) === 0 || foundAt(queue, queueOffset) !== 0) return
         const message = queue.messages.get(queueOffset)
         // Skip a message that was already reported as lost. With an allowed loss it may not have been, and that
         // allowance does not cover consumed messages, so it is reported here.
-        if (!isExpected(queue, queueOffset) || (lost.has(message) && allowedLoss === undefined)) return
+        if (!isExpected(queue, queueOffset) || (lost.has(message) && !this.#mayBeLost(message, allowedLosses))) return
+        if (mayBeUndone(allowedLosses, messages.storageOf(message))) return
         const text = `${messages.nameOf(message)}, seen at ${positionText(queue, queueOffset)}, is missing for ${reader.name}`
         findings.add('changed', text)
       })
     }
   }
 
+  #mayBeLost(message: Message, losses: readonly AllowedLoss[]): boolean {
+    const messages = this.#messages
+    return !messages.flags.has(message, MessageFlag.durable) && mayBeLost(losses, messages.sendOf(message))
+  }
+
   /** Checks what the queues hold. Returns the number of allowed duplicates. */
-  #checkQueues({ isIdempotent, allowedLoss }: ReportOptions, findings: Findings, lost: ReadonlySet<Message>): number {
+  #checkQueues(options: ReportOptions, findings: Findings, lost: ReadonlySet<Message>): number {
+    const { isIdempotent, allowedLosses = [] } = options
     const messages = this.#messages
     const firstCopies = new Map<Message, string>()
     const allowed = new Set<Message>()
@@ -358,7 +358,7 @@ export class HistoryChecker {
       let latest: Message = 0
       queue.messages.forEach((queueOffset, message) => {
         const isFinal = queue.flags.has(queueOffset, PositionFlag.final)
-        if (message === this.#foreign || (!isFinal && allowedLoss?.includesCommitted === true)) return
+        if (message === this.#foreign || (!isFinal && mayBeUndone(allowedLosses, messages.storageOf(message)))) return
         const flags = messages.flags.get(message)
         const at = (): string => positionText(queue, queueOffset)
         if ((flags & MessageFlag.sent) === 0) {
@@ -377,7 +377,7 @@ export class HistoryChecker {
         // Lost messages are exempt from the order check: their positions are reused, and a copy from another attempt
         // may be stored at any time.
         if ((flags & MessageFlag.acknowledged) === 0 || !isFinal || lost.has(message)) return
-        if (messages.mayBeReplacement(message) && allowedLoss !== undefined) return
+        if (messages.mayBeReplacement(message) && this.#mayBeLost(message, allowedLosses)) return
         const ack = messages.ackOf(message)
         if (ack.queue !== queue || ack.queueOffset !== queueOffset) return
         if (messages.precedes(message, latest)) {

@@ -1,9 +1,10 @@
 /** The rules of the history checker, and the violations that it finds. */
+import type { Period } from './allowed-losses.ts'
 
 export const NO_FINDINGS = {
   /** Acknowledged, but missed by a reader that read everything, and not covered by a declared loss. */
   lost: 0,
-  /** More bytes were lost than the cluster declared. */
+  /** More was lost in the interval of a declared loss than its bound allows. */
   overBound: 0,
   /** Stored at two positions although it was sent once, or by an idempotent producer. */
   duplicated: 0,
@@ -37,6 +38,11 @@ export interface Finding {
   readonly kind: FindingKind
   /** Identifies the message and position. */
   readonly text: string
+}
+
+/** A finding, unless the entry that was written during `period` was undone by a declared loss of committed entries. */
+export interface RevocableFinding extends Finding {
+  readonly period: Period
 }
 
 /** Counts all findings, and keeps the first ones of each kind. */

@@ -1,7 +1,8 @@
 /** The rules for one live consumer group. Delivery is at least once, so only first deliveries count. */
+import { type AllowedLoss, mayBeLost, mayBeUndone } from './allowed-losses.ts'
 import { Column, entryOf } from './column.ts'
 import type { EventOf } from './events.ts'
-import type { FindingKind, Findings } from './findings.ts'
+import type { Findings, RevocableFinding } from './findings.ts'
 import { type Message, MessageFlag, type Messages, PositionFlag, positionText, type Queue } from './messages.ts'
 
 const DELIVERED = 1
@@ -9,21 +10,26 @@ const DELIVERED = 1
 const ANYWHERE = 2
 
 class Progress {
-  /** By queueOffset. */
-  readonly delivered = new Column(Uint8Array)
+  /** queueOffset → the message that was last delivered from there. */
+  readonly delivered = new Column(Uint32Array)
   /** The queueOffset after the highest one that was delivered. */
   deliveredTo = 0
+  /** The message that was delivered from the position before `deliveredTo`. */
+  furthest: Message = 0
   /** The highest committed offset that was reported, and the highest one that was not provisional. */
   committedTo = 0
   committedFloor = 0
+  /** When the last offset was reported, and the period in which `committedFloor` was committed. */
+  reportedMs = -Infinity
+  floorPeriod = { fromMs: -Infinity, untilMs: -Infinity }
   /** The part of `committedFloor` that even a power loss with async flush must keep. */
   flushedFloor = 0
   /** producer → its last message that was delivered. */
   readonly latest = new Map<number, Message>()
 }
 
-interface LateDelivery {
-  readonly kind: FindingKind
+/** Its period is that of the message which was delivered too early. */
+interface LateDelivery extends RevocableFinding {
   readonly message: Message
   readonly queue: Queue
   readonly queueOffset: number
@@ -32,7 +38,6 @@ interface LateDelivery {
    * sent later.
    */
   readonly isInQueueOrder: boolean
-  readonly text: string
 }
 
 /** Further late deliveries add nothing to the diagnosis. */
@@ -42,8 +47,7 @@ export class GroupChecker {
   readonly #subscription: EventOf<'subscribed'>
   readonly #messages: Messages
   readonly #findings: Findings
-  /** Findings that the loss of committed entries would explain. */
-  readonly #revocable: Findings
+  readonly #revocable: RevocableFinding[]
   /** The first message that the group must receive. */
   readonly #first: Message
   /** By message. */
@@ -56,7 +60,12 @@ export class GroupChecker {
   /** The queues that have not resumed since the faults ended. */
   readonly #waiting = new Map<Queue, EventOf<'healed'>>()
 
-  constructor(subscription: EventOf<'subscribed'>, messages: Messages, findings: Findings, revocable: Findings) {
+  constructor(
+    subscription: EventOf<'subscribed'>,
+    messages: Messages,
+    findings: Findings,
+    revocable: RevocableFinding[],
+  ) {
     this.#subscription = subscription
     this.#messages = messages
     this.#findings = findings
@@ -87,21 +96,28 @@ export class GroupChecker {
       this.#resume(place.queue, event.atMs)
       if (message >= this.#first) this.#checkOrder(message, event.producer, place, progress)
     }
-    progress.delivered.set(place.queueOffset, DELIVERED)
+    progress.delivered.set(place.queueOffset, message)
+    if (place.queueOffset + 1 >= progress.deliveredTo) progress.furthest = message
     progress.deliveredTo = Math.max(progress.deliveredTo, place.queueOffset + 1)
     return isFirst
   }
 
-  committed({ group, queue, queueOffset, isProvisional = false, mayBeUnflushed = false }: EventOf<'committed'>): void {
+  committed(event: EventOf<'committed'>): void {
+    const { group, queue, queueOffset, atMs, isProvisional = false, mayBeUnflushed = false } = event
     const progress = this.#progressOf(this.#messages.queue(queue))
     const before = progress.committedFloor
     if (queueOffset < before) {
-      const findings = queueOffset < progress.flushedFloor ? this.#findings : this.#revocable
-      findings.add('regressed', `the offset of ${group} in ${queue} went back from ${before} to ${queueOffset}`)
+      const text = `the offset of ${group} in ${queue} went back from ${before} to ${queueOffset}`
+      if (queueOffset < progress.flushedFloor) this.#findings.add('regressed', text)
+      else this.#revocable.push({ kind: 'regressed', text, period: progress.floorPeriod })
     }
     progress.committedTo = Math.max(progress.committedTo, queueOffset)
     // Lower the floors after a regression, so that each regression is reported only once.
-    if (!isProvisional || queueOffset < before) progress.committedFloor = queueOffset
+    if (isProvisional ? queueOffset < before : queueOffset !== before) {
+      progress.committedFloor = queueOffset
+      progress.floorPeriod = { fromMs: progress.reportedMs, untilMs: atMs }
+    }
+    progress.reportedMs = atMs
     if ((!isProvisional && !mayBeUnflushed) || queueOffset < progress.flushedFloor) progress.flushedFloor = queueOffset
   }
 
@@ -124,46 +140,38 @@ export class GroupChecker {
     }
   }
 
-  /** Whether the group had consumed the position of an acknowledged message before a loss freed it for that message. */
-  isBehindGroup(message: Message): boolean {
-    const { queue, queueOffset } = this.#messages.ackOf(message)
-    return queue.flags.has(queueOffset, PositionFlag.reused) && queueOffset < this.#progressOf(queue).deliveredTo
-  }
-
   /**
    * Adds the findings that depend on the rest of the history. Those that the loss of committed entries would explain go
-   * to `revocable`. `lost` is reported by the rules for the store.
+   * to `judge`. `lost` is reported by the rules for the store.
    */
   report(
     findings: Findings,
-    revocable: Findings,
+    judge: (finding: RevocableFinding) => void,
     context: {
       readonly lost: ReadonlySet<Message>
-      readonly isLossAllowed: boolean
+      readonly allowedLosses: readonly AllowedLoss[]
       readonly isDrained: boolean
-      readonly mayRewind: boolean
     },
   ): void {
-    const { lost, isLossAllowed, isDrained, mayRewind } = context
+    const { lost, allowedLosses, isDrained } = context
     const { group } = this.#subscription
     const messages = this.#messages
-    for (const { kind, message, queue, queueOffset, isInQueueOrder, text } of this.#late) {
+    for (const late of this.#late) {
+      const { kind, message, queue, queueOffset, isInQueueOrder } = late
       // The acknowledged copy is gone, so this one is from another attempt, which may be stored at any time.
       if (kind === 'reordered' && lost.has(message)) continue
-      if (isInQueueOrder && isLossAllowed && messages.mayBeReplacement(message)) continue
-      if (queueOffset >= queue.minOffset) revocable.add(kind, text)
+      if (isInQueueOrder && messages.mayBeReplacement(message) && mayBeLost(allowedLosses, messages.sendOf(message)))
+        continue
+      if (queueOffset >= queue.minOffset) judge(late)
     }
     if (!isDrained) return
     const miss = (message: Message, queue: Queue, queueOffset: number): void => {
       if (lost.has(message)) return
-      // After committed entries are lost, their positions are reused. A group that had already consumed past them
-      // misses the new messages there.
-      const target = queue.flags.has(queueOffset, PositionFlag.reused) ? revocable : findings
       const { deliveredTo, committedTo } = this.#progressOf(queue)
       const passedTo = Math.max(deliveredTo, committedTo)
       const text = `${group} never received ${messages.nameOf(message)} at ${positionText(queue, queueOffset)}`
-      if (queueOffset < passedTo) target.add('skipped', `${text}, although it advanced to ${passedTo}`)
-      else if (this.#backlog.has(message)) target.add('undelivered', text)
+      if (queueOffset < passedTo) findings.add('skipped', `${text}, although it advanced to ${passedTo}`)
+      else if (this.#backlog.has(message)) findings.add('undelivered', text)
     }
     for (const message of this.backlog()) {
       const { queue, queueOffset } = messages.ackOf(message)
@@ -172,9 +180,10 @@ export class GroupChecker {
     // A message that was stored without an acknowledgement must not be skipped either.
     for (const [queue, { delivered }] of this.#progress) {
       queue.messages.forEach((queueOffset, message) => {
-        if (message < this.#first || queueOffset < queue.minOffset || delivered.get(queueOffset) !== 0) return
+        if (message < this.#first || queueOffset < queue.minOffset || delivered.get(queueOffset) === message) return
         if (!messages.flags.has(message, MessageFlag.sent) || this.#backlog.has(message)) return
-        if (mayRewind && !queue.flags.has(queueOffset, PositionFlag.final)) return
+        const isFinal = queue.flags.has(queueOffset, PositionFlag.final)
+        if (!isFinal && mayBeUndone(allowedLosses, messages.storageOf(message))) return
         if (!this.#deliveries.has(message, ANYWHERE)) miss(message, queue, queueOffset)
       })
     }
@@ -199,7 +208,7 @@ export class GroupChecker {
     message: Message,
     producer: number,
     { queue, queueOffset }: { readonly queue: Queue; readonly queueOffset: number },
-    { latest, deliveredTo }: Progress,
+    { latest, deliveredTo, furthest }: Progress,
   ): void {
     const { group, order } = this.#subscription
     if (order === 'none') return
@@ -212,6 +221,8 @@ export class GroupChecker {
     if (this.#late.length >= MAX_LATE_DELIVERIES) return
     const before = isReordered ? messages.nameOf(later) : `queueOffset ${deliveredTo - 1}`
     const text = `${group} received ${before} before ${messages.nameOf(message)} at ${positionText(queue, queueOffset)}`
-    this.#late.push({ kind: isReordered ? 'reordered' : 'skipped', message, queue, queueOffset, isInQueueOrder, text })
+    const period = messages.storageOf(isReordered ? later : furthest)
+    const kind = isReordered ? 'reordered' : 'skipped'
+    this.#late.push({ kind, period, message, queue, queueOffset, isInQueueOrder, text })
   }
 }

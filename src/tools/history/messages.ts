@@ -1,5 +1,6 @@
-/** What a history has revealed about each message and each position, in about 35 bytes per message. */
+/** What a history has revealed about each message and each position, in about 60 bytes per message. */
 import { present } from '../../lib/assert.ts'
+import type { Period } from './allowed-losses.ts'
 import { Column, entryOf } from './column.ts'
 import type { MessageId, Position } from './events.ts'
 
@@ -25,8 +26,6 @@ export const PositionFlag = {
   final: 1,
   /** Consumed or durably acknowledged before the audit, so every replica must have it. */
   required: 2,
-  /** Has held another message. */
-  reused: 4,
 } as const
 
 export class Queue {
@@ -57,6 +56,9 @@ export class Messages {
   readonly #ackOffsets = new Column(Float64Array)
   /** The last message that had been sent when this one was acknowledged. */
   readonly #sentBeforeAck = new Column(Uint32Array)
+  readonly #sentMs = new Column(Float64Array)
+  readonly #acknowledgedMs = new Column(Float64Array)
+  readonly #deliveredMs = new Column(Float64Array)
   readonly #nameOf: (id: MessageId) => string
   #last: Message = 0
 
@@ -95,7 +97,33 @@ export class Messages {
     })
   }
 
-  acknowledge(message: Message, { queue, queueOffset }: Position): void {
+  /** The first event of a send dates its start. */
+  send(message: Message, atMs: number): void {
+    if (!this.flags.has(message, MessageFlag.sent)) this.#sentMs.set(message, atMs)
+    this.flags.mark(message, MessageFlag.sent)
+  }
+
+  deliver(message: Message, atMs: number): void {
+    this.#deliveredMs.set(message, Math.max(atMs, this.#deliveredMs.get(message)))
+  }
+
+  /** From the start of the send until its acknowledgement. */
+  sendOf(message: Message): Period {
+    return { fromMs: this.#sentMs.get(message), untilMs: this.#acknowledgedMs.get(message) }
+  }
+
+  /**
+   * The period in which the copies that consumers have seen were stored. It can end after the acknowledgement, because
+   * a timer, a transaction or a delayed attempt stores a message later.
+   */
+  storageOf(message: Message): Period {
+    const untilMs = Math.max(this.#acknowledgedMs.get(message), this.#deliveredMs.get(message))
+    return { fromMs: this.#sentMs.get(message), untilMs }
+  }
+
+  acknowledge(message: Message, { queue, queueOffset, atMs }: Position & { readonly atMs: number }): void {
+    this.send(message, atMs)
+    this.#acknowledgedMs.set(message, atMs)
     this.flags.mark(message, MessageFlag.acknowledged)
     this.#ackQueues.set(message, this.queue(queue).number)
     this.#ackOffsets.set(message, queueOffset)

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import type { AllowedLoss } from '../../../src/tools/history/allowed-losses.ts'
 import { checkHistory, HistoryChecker, type ReportOptions } from '../../../src/tools/history/checker.ts'
 import { type DeliveryOrder, FOREIGN, type HistoryEvent } from '../../../src/tools/history/events.ts'
 import type { FindingKind } from '../../../src/tools/history/findings.ts'
@@ -37,8 +38,11 @@ const audit: HistoryEvent = { type: 'audit', atMs: 0 }
 const expired = (queueOffset: number): HistoryEvent => ({ type: 'expired', atMs: 0, queue, queueOffset })
 /** Messages that were sent one after the other, and are all in the store. */
 const stored = (count: number): HistoryEvent[] => Array.from({ length: count }, (_, n) => [ack(n), read(n)]).flat()
+const between = (fromMs: number, untilMs: number, maxMessages: number, includesCommitted = false): AllowedLoss => {
+  return { fromMs, untilMs, maxMessages, includesCommitted }
+}
 const loss = (maxBytes: number, includesCommitted = false) => ({
-  allowedLoss: { maxBytes, bodyBytes: 100, includesCommitted },
+  allowedLosses: [between(0, 0, Math.floor(maxBytes / 100), includesCommitted)],
 })
 
 const check = (events: readonly HistoryEvent[], options: Partial<ReportOptions> = {}) =>
@@ -126,12 +130,65 @@ describe('a declared loss', () => {
     ['a loss beyond the bound', ['overBound'], [...failover, ...after], loss(199)],
     ['the loss of a durable send', ['lost'], [ack(0, 0, { isDurable: true })], loss(200, true)],
     ['the loss of a consumed message', ['changed', 'skipped'], consumed, loss(200)],
-    ['the loss of a consumed message if it includes committed entries', [], consumed, loss(200, true)],
+    ['a successor that the consumer of a lost committed message misses', ['skipped'], consumed, loss(200, true)],
+    [
+      'the loss of a consumed message if it includes committed entries',
+      [],
+      [...failover, deliver(0), deliver(1), deliver(3, 1), read(0), read(3, 1)],
+      loss(200, true),
+    ],
     [
       'a surviving message that was not delivered',
       ['undelivered'],
       [...failover, deliver(0), read(0), read(3, 1)],
       loss(200, true),
+    ],
+  ])
+})
+
+describe('the interval of a declared loss', () => {
+  const at = (atMs: number, event: HistoryEvent): HistoryEvent => ({ ...event, atMs })
+  const lostAt = (...timesMs: number[]) => timesMs.map((atMs, n) => at(atMs, ack(n)))
+  const within = (...allowedLosses: AllowedLoss[]) => ({ allowedLosses })
+  const powerLoss = within(between(100, 200, 9, true))
+  /** A consumer has received a message that is then replaced. */
+  const replacedAt = (atMs: number) => [
+    subscribe(),
+    at(atMs, sent(0)),
+    at(atMs, deliver(0)),
+    ...[ack(1, 0), deliver(1, 0), read(1, 0)].map((event) => at(300, event)),
+  ]
+  const undoneAt = (atMs: number) => [
+    subscribe(),
+    at(atMs - 1, commit(0, true)),
+    at(atMs, unflushedCommit(5)),
+    at(300, commit(3, true)),
+  ]
+  run([
+    ['losses at both of its ends', [], lostAt(100, 200), within(between(100, 200, 2))],
+    ['a loss just before it', ['lost'], lostAt(99, 100), within(between(100, 200, 2))],
+    ['a loss just after it', ['lost'], lostAt(200, 201), within(between(100, 200, 2))],
+    ['a send that began in it', [], [at(200, sent(0)), at(900, ack(0))], within(between(100, 200, 1))],
+    ['a loss between two of them', ['lost'], lostAt(250), within(between(100, 200, 9), between(300, 400, 9))],
+    [
+      'one message beyond its bound, although another loss has room',
+      ['overBound'],
+      lostAt(100, 150, 200),
+      within(between(100, 200, 2), between(300, 400, 9)),
+    ],
+    ['two that overlap and are both full', [], lostAt(150, 250), within(between(100, 300, 1), between(100, 200, 1))],
+    ['a consumed message that is replaced in it', [], replacedAt(150), powerLoss],
+    ['a consumed message that is replaced before it', ['changed'], replacedAt(99), powerLoss],
+    ['a consumed message that is replaced after it', ['changed'], replacedAt(201), powerLoss],
+    ['a consumed message that disappears after it', ['changed'], [...replacedAt(201).slice(0, 3)], powerLoss],
+    ['an offset that was committed in it and goes back', [], undoneAt(150), powerLoss],
+    ['an offset that was committed before it and goes back', ['regressed'], undoneAt(99), powerLoss],
+    ['an offset that was committed after it and goes back', ['regressed'], undoneAt(202), powerLoss],
+    [
+      'a message that a consumer misses at the position of a lost one',
+      ['skipped'],
+      [...replacedAt(150).slice(0, 4), at(300, read(1, 0))],
+      powerLoss,
     ],
   ])
 })
@@ -200,7 +257,7 @@ describe('live consumers', () => {
     ],
     [
       'a message that is missed where a power loss removed one of another run',
-      [],
+      ['skipped'],
       [subscribe(), passed(0), ...stored(2), deliver(1)],
       loss(100, true),
     ],
@@ -263,23 +320,17 @@ test('tracks verified, replaced and duplicated messages while the load runs', ()
 })
 
 test('counts what a power loss excuses, so that verify reports it', async () => {
-  const events = [subscribe(), passed(0), unflushedCommit(1), commit(0, true), ...stored(2), deliver(1)]
+  const events = [subscribe(), passed(0), unflushedCommit(1), commit(0, true), ...stored(2), deliver(0), deliver(1)]
   const report = await check(events, loss(100, true))
-  expect(report).toMatchObject({ findings: [], excused: { changed: 1, skipped: 1, regressed: 1 } })
+  expect(report).toMatchObject({ findings: [], excused: { changed: 1, skipped: 0, regressed: 1 } })
   const evidence = { silentBrokers: [], nodes: 3, missingNodes: 0, readError: null }
   const { safety } = judge({ ...evidence, report, sends: { acknowledged: 2, unacknowledged: 0 } })
   expect(safety.status).toBe('passed')
-  expect(safety.checks.find(({ name }) => name === 'skipped')).toMatchObject({ found: '1', result: 'reported' })
+  expect(safety.checks.find(({ name }) => name === 'overwritten')).toMatchObject({ found: '1', result: 'reported' })
   expect(excusedText(report.excused)).toBe(
-    ' Consumers noticed the loss too, as the report explains: 1 overwritten, 1 skipped, 1 offset regressions.',
+    ' Consumers noticed the loss too, as the report explains: 1 overwritten, 1 offset regressions.',
   )
   expect(excusedText((await check(events)).excused)).toBe('')
-})
-
-test('has no backlog at the reused positions that a group has passed', () => {
-  const checker = new HistoryChecker()
-  for (const event of [subscribe(), deliver(8, 0), deliver(9, 1), ...stored(3)]) checker.append(event)
-  expect([...checker.backlog(group)]).toEqual([{ producer: 1, sequence: 2 }])
 })
 
 test('finds one skipped message among 200,000, at offsets beyond 32 bits', async () => {

@@ -15,7 +15,7 @@ const EARLY_KEY = 'early'
 /** Key of the row for the last declaration. */
 const DECLARED_KEY = 'declared'
 /** Only the newest rows are kept. */
-const ROWS_MAX = 32
+export const LOSS_ROWS_MAX = 32
 /** Only a row's newest reports are kept, but its totals include the older ones. */
 const REPORTS_MAX = 32
 const NO_ROW = { maxBytes: 0, isUnclean: false, found: undefined }
@@ -240,8 +240,8 @@ export class Losses implements ReplicatedTable {
 
   #put(row: Loss): void {
     this.#rows = [...this.#rows.filter(({ term }) => term !== row.term), row].sort((a, b) => a.term - b.term)
-    for (const { term } of this.#rows.slice(0, -ROWS_MAX)) this.#dropped.push(term)
-    this.#rows = this.#rows.slice(-ROWS_MAX)
+    for (const { term } of this.#rows.slice(0, -LOSS_ROWS_MAX)) this.#dropped.push(term)
+    this.#rows = this.#rows.slice(-LOSS_ROWS_MAX)
     this.#isChanged = true
   }
 }
