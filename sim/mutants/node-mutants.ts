@@ -39,6 +39,16 @@ export const nodeMutants: readonly Mutant[] = [
     reference: 'DLedger T4: a consumed message is truncated and its offset reused',
   },
   {
+    name: 'consumers are not guarded after a loss of committed entries',
+    seed: 23,
+    file: 'broker/messaging/consume/recoveries',
+    find: '!replica.status().electedUncleanly',
+    replace: 'true',
+    scope: 'node',
+    modes: { flush: 'async', replication: 'sync' },
+    reference: 'Kafka KIP-320: a consumer that is ahead of a truncated log skips the messages that reuse its offsets',
+  },
+  {
     name: 'sync flush skips fsync',
     seed: 1,
     file: 'store/commitlog/log-files',

@@ -368,8 +368,10 @@ export class QueueFeed implements Feed {
     const { log } = this.#deps.options
     const moved = { queue: this.queue, from: messages.pulledTo, to: response.nextOffset }
     if (messages.pulledTo >= response.minOffset && messages.pulledTo <= response.maxOffset) {
-      log.info(moved, 'the offset was reset by an administrator')
-      return this.override(response.nextOffset)
+      log.info(moved, 'the offset was reset, or the broker has lost messages')
+      // If the broker has lost the group's offset too, it cannot know which earlier messages are still unsettled.
+      const isRewound = response.nextOffset < messages.pulledTo
+      return this.override(isRewound ? Math.min(response.nextOffset, messages.commitOffset) : response.nextOffset)
     }
     log.info(moved, 'offset is out of range; continuing at the offset returned by the broker')
     if (response.nextOffset >= messages.pulledTo) return messages.append([], response.nextOffset)

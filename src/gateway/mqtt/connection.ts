@@ -93,6 +93,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   outbox: OutgoingMessages | undefined
   /** Monotonic time at which the connection got its session. */
   establishedAtMs = Infinity
+  /** As of the connect. After a later recovery, the positions of this connection are void. */
+  recoveryTerm: number | undefined
   readonly #deps: ConnectionDeps
   readonly #socket: MeteredSocket
   readonly #channel: Channel
@@ -265,7 +267,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
 
   send(sequence: number, actions: readonly MqttAction[]): Promise<UpdateResult> {
     const { link, gateway } = this.#deps
-    return link.call(mqttOperations.mqttUpdate, { gateway, token: this.token, sequence, actions }, this.#context)
+    const { token, recoveryTerm } = this
+    return link.call(mqttOperations.mqttUpdate, { gateway, token, sequence, actions, recoveryTerm }, this.#context)
   }
 
   onError(error: Error): void {
@@ -480,6 +483,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     this.#release = { discardsWill: true }
     try {
       const state = await connecting
+      this.recoveryTerm = state.recoveryTerm
       this.#replaces?.replaced()
       this.#replaces = undefined
       const unsupported = refusalOfShards(state.shards?.list)
@@ -721,8 +725,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     // After a failed update, omit the cursors, which may be past deliveries that were not stored. If `mqttDisconnect`
     // fails, a later poll finds the session and releases it.
     const cursors = this.#updates.hasFailed ? undefined : release?.cursors
+    const { token, recoveryTerm } = this
     const released =
-      release && link.call(mqttOperations.mqttDisconnect, { ...release, cursors, gateway, token: this.token })
+      release && link.call(mqttOperations.mqttDisconnect, { ...release, cursors, gateway, token, recoveryTerm })
     await released?.catch(() => undefined)
     this.close()
     if (this.#isSocketClosed) onEnded(this)

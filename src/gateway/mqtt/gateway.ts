@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto'
 import type { RequestOf } from '../../broker/foundation/api/operation.ts'
 import { mqttOperations } from '../../broker/extensions/mqtt/operations.ts'
-import type { MqttEvents } from '../../broker/extensions/mqtt/shapes.ts'
+import { hasRecovered, type MqttEvents } from '../../broker/extensions/mqtt/shapes.ts'
 import { refusalOfShards } from '../../broker/extensions/protocol-state/placement-table.ts'
 import type { GatewayConnection } from '../../broker/foundation/api/shapes.ts'
 import { oncePerTurn, sleep, type Timer, withKeepAlive } from '../../lib/clock.ts'
@@ -64,6 +64,8 @@ export class MqttGateway implements ProtocolGateway {
    * proxy's own clock may be wrong.
    */
   #groupOffsetMs: number | undefined
+  /** As of the last poll. */
+  #recoveryTerm: number | undefined
   #isClosing = false
 
   constructor(deps: ProtocolGatewayDeps) {
@@ -196,6 +198,7 @@ export class MqttGateway implements ProtocolGateway {
         if (events.nowMs !== undefined) this.#groupOffsetMs = events.nowMs - clock.monotonicMs()
         const unsupported = refusalOfShards(events.shards?.list)
         if (unsupported !== undefined) throw unsupported
+        this.#closeStale(events)
         this.#dispatch(events)
         if (events.owned === undefined) continue
         this.#reconcile(new Set(events.owned), startedAtMs)
@@ -208,6 +211,20 @@ export class MqttGateway implements ProtocolGateway {
         this.#failAll(new ProtocolError('serverUnavailable', errorMessage(error)))
         receipt = undefined
         await sleep(clock, RETRY_MS)
+      }
+    }
+  }
+
+  /**
+   * After a recovery, new messages reuse the queueOffsets that the connections from before it have passed. Their
+   * clients must reconnect, to continue from what their sessions have stored.
+   */
+  #closeStale({ recoveryTerm }: MqttEvents): void {
+    if (recoveryTerm === this.#recoveryTerm) return
+    this.#recoveryTerm = recoveryTerm
+    for (const connection of this.#connections.values()) {
+      if (hasRecovered(connection.recoveryTerm, recoveryTerm)) {
+        connection.fail(new ProtocolError('serverUnavailable', 'the log was truncated'))
       }
     }
   }
@@ -250,6 +267,6 @@ export class MqttGateway implements ProtocolGateway {
       outbox.storedCursor = cursor
       tokens.push(token)
     }
-    return tokens.length === 0 ? undefined : { tokens, cursor }
+    return tokens.length === 0 ? undefined : { tokens, cursor, recoveryTerm: this.#recoveryTerm }
   }
 }

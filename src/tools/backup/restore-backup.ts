@@ -10,7 +10,17 @@ import { createHash } from 'node:crypto'
 import { join, relative } from 'node:path'
 import type { BrokerOptions } from '../../broker/foundation/config/options.ts'
 import { supportedLevelOf } from '../../broker/foundation/node/replicated-state.ts'
-import { frameIndex, FrameKind, frameKind, frameTerm, rechainFrame } from '../../message/entry-frame.ts'
+import { encodeCommand } from '../../broker/foundation/metadata/command-codec.ts'
+import { deletedQueueCommands, RESTORED_KEY } from '../../broker/messaging/consume/stale-range-table.ts'
+import {
+  entryLength,
+  frameIndex,
+  FrameKind,
+  frameKind,
+  frameTerm,
+  rechainFrame,
+  writeEntry,
+} from '../../message/entry-frame.ts'
 import { withoutEmpty } from '../../raft/membership/memberships.ts'
 import type { Membership } from '../../raft/protocol/types.ts'
 import { type NodeState, openDataDirectory, openNodeState } from '../../server/node-state.ts'
@@ -184,6 +194,7 @@ async function fill(
       },
     })
     if (checksum !== backup.checksum) throw refused(`${path} changed during the restore`)
+    if (backup.featureLevel >= 2) await markRestored(log)
     await stableStore.save({ ...hardState, term: log.end.term, isSynced: true })
   } catch (error) {
     await state.abandon()
@@ -199,6 +210,27 @@ function append(log: CommitLog, frame: Buffer): void {
   const index = frameIndex(frame, 0)
   const entry = { first: index, last: index }
   log.appendFrames({ ...entry, bytes: [frame] }, [{ ...entry, term: frameTerm(frame, 0) }])
+}
+
+/**
+ * Tells the first leader that consumers may have read beyond the backup (`recoveries.ts`). Every node must append the
+ * same bytes, so the entry depends on neither the clock nor the options.
+ */
+function markRestored(log: CommitLog): Promise<void> {
+  const command = encodeCommand(deletedQueueCommands.record([], [[RESTORED_KEY, 0, 0, 0]]))
+  const draft = { records: [], queueOffsets: [], command }
+  const { index, term, offset, timestampMs, crc: previousCrc } = log.end
+  const frame = Buffer.alloc(entryLength(draft))
+  writeEntry(draft, frame, 0, frame.length, {
+    index: index + 1,
+    term,
+    offset,
+    timestampMs,
+    previousCrc,
+    endsSegment: false,
+  })
+  append(log, frame)
+  return log.flush()
 }
 
 function clusterIdOf({ checksum }: VerifiedBackup, { voters }: Membership): string {

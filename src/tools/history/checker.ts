@@ -133,7 +133,7 @@ export class HistoryChecker {
     return Array.from(this.#repeated, (message) => this.#messages.idOf(message))
   }
 
-  /** The acknowledged messages that `group` has yet to receive, except those that it is known never to receive. */
+  /** The acknowledged messages that `group` has yet to receive, except those that are known to be gone. */
   *backlog(group: string): Generator<MessageId> {
     for (const message of this.#group(group).backlog()) yield this.#messages.idOf(message)
   }

@@ -27,6 +27,7 @@ import { migration } from './migration.ts'
 import { oldClients } from './old-clients.ts'
 import { orderedPop, orderedPopFailover } from './ordered-pop.ts'
 import { pop, popFailover } from './pop.ts'
+import { powerLoss } from './power-loss.ts'
 import { priority } from './priority.ts'
 import { produce } from './produce.ts'
 import { programs } from './programs.ts'
@@ -105,6 +106,7 @@ export const exclusive: readonly Scenario[] = [
   ...orderly,
   ...requestsOverTwoNodes,
   ...returningConsumers,
+  ...powerLoss,
 ]
 
 /** These measure client stalls under load, so no other scenario may run at the same time. */

@@ -8,9 +8,10 @@ import { DEFERRED } from '../../foundation/api/operation.ts'
 import { keysOf } from '../../foundation/common/scopes.ts'
 import type { StateMachine } from '../../foundation/replication/state-machine.ts'
 import type { MqttHandlers } from './operations.ts'
-import { hasIdempotencyKey, type MqttAction } from './shapes.ts'
+import { hasIdempotencyKey, hasRecovered, type MqttAction } from './shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Admitted, WritePath } from '../../messaging/produce/write-path.ts'
+import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { DueSessions } from './expiry.ts'
 import { GatewayRegistry, type GatewayRegistryDeps } from './gateways.ts'
@@ -37,6 +38,7 @@ export type MqttServicesDeps = MqttQueueDeps &
     readonly leadership: Pick<Leadership, 'isReady'>
     readonly writePath: WritePath
     readonly placements: Placements
+    readonly recoveries: Pick<Recoveries, 'all'>
     readonly owners: Pick<RowOwners, 'ownerOf'>
   }
 
@@ -176,7 +178,8 @@ export class MqttServices implements Lifecycle {
         const subscriptions = [...session.subscriptions.values()]
         const inflight = [...session.inflight.values()]
         const generation = [placements.holderOf('mqtt').epoch, this.#deps.machine.appliedIndex] as const
-        return { username, isResumed, expirySeconds, cursor, subscriptions, inflight, generation, end: queue.end }
+        const positions = { cursor, end: queue.end, recoveryTerm: this.#recoveryTerm }
+        return { username, isResumed, expirySeconds, subscriptions, inflight, generation, ...positions }
       },
 
       mqttUpdate: (request, context, done) => {
@@ -203,8 +206,8 @@ export class MqttServices implements Lifecycle {
             isKeyed,
             owner: ownerOf(context),
             bytes: bytes + (1 + publishes) * (clientId?.length ?? 0),
-            plan(entry) {
-              if (clientId === undefined) throw takenOver()
+            plan: (entry) => {
+              if (clientId === undefined || this.#isStale(request)) throw takenOver()
               rules.update(entry, request, context)
             },
             done: (error) => {
@@ -249,7 +252,9 @@ export class MqttServices implements Lifecycle {
         placements.require('mqtt', 'write')
         const session = table.sessionOf(request)
         if (session === undefined) return leadership.readBarrier().then(() => undefined)
-        await this.#submit(session.clientId, 0, (entry) => rules.disconnect(entry, request))
+        await this.#submit(session.clientId, 0, (entry) =>
+          rules.disconnect(entry, this.#isStale(request) ? { ...request, cursors: undefined } : request),
+        )
         return undefined
       },
 
@@ -275,14 +280,14 @@ export class MqttServices implements Lifecycle {
       mqttPoll: ({ gateway, receipt, waitMs, idle }, context) =>
         placements.reading('mqtt', async () => {
           if (receipt === undefined) await queue.create()
-          if (idle !== undefined) {
+          if (idle !== undefined && !this.#isStale(idle)) {
             const { tokens, cursor } = idle
             const plan = ({ changes }: Entry): unknown => changes.push(['advance', gateway, tokens, cursor])
             this.#sequencer.submit({ clientId: undefined, bytes: 4 * tokens.length, plan, done: () => {} })
           }
           const events = await this.#gateways.poll(gateway, receipt, pollDeadline(context, waitMs, clock.monotonicMs()))
           this.#updateSweeper()
-          return { end: queue.end, nowMs: clock.nowMs(), ...events }
+          return { end: queue.end, nowMs: clock.nowMs(), recoveryTerm: this.#recoveryTerm, ...events }
         }),
     }
   }
@@ -307,6 +312,15 @@ export class MqttServices implements Lifecycle {
       }
       this.#sequencer.submit({ clientId, owner, bytes: bytes + ownBytes, plan, done })
     })
+  }
+
+  get #recoveryTerm(): number {
+    return this.#deps.recoveries.all[0]?.term ?? 0
+  }
+
+  /** Whether the positions of a request may be those of lost messages. */
+  #isStale({ recoveryTerm }: { readonly recoveryTerm?: number | undefined }): boolean {
+    return hasRecovered(recoveryTerm, this.#recoveryTerm)
   }
 
   get #isLeading(): boolean {

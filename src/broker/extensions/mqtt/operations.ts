@@ -30,6 +30,7 @@ import {
   MqttSessionState,
   MqttStart,
   positions,
+  recoveryTerm,
   seconds,
 } from './shapes.ts'
 
@@ -59,6 +60,7 @@ export const mqttOperations = defineOperations({
       ...mqttConnection,
       sequence: isCount,
       actions: arrayOf(MqttAction, 4_096),
+      recoveryTerm,
     }),
     result: shape({
       rejections: pairs(isCount, MqttRejection),
@@ -114,6 +116,7 @@ export const mqttOperations = defineOperations({
       expirySeconds: maybe(seconds),
       /** The session's cursor. It is a list because 0.2.0 had one for each shard. */
       cursors: maybe(positions),
+      recoveryTerm,
     }),
     result: none,
     runsOn: 'leader',
@@ -128,7 +131,7 @@ export const mqttOperations = defineOperations({
       gateway: field.name,
       receipt: maybe(field.shortText),
       waitMs: isInteger,
-      idle: maybe(shape({ tokens: arrayOf(isCount, 1_048_576), cursor: isCount })),
+      idle: maybe(shape({ tokens: arrayOf(isCount, 1_048_576), cursor: isCount, recoveryTerm })),
     }),
     result: MqttEvents,
     runsOn: 'leader',

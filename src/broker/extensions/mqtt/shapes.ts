@@ -29,6 +29,16 @@ export const positions = arrayOf(isCount, SHARDS_MAX + 1)
 /** Identifies a connection: one run of a gateway, and a number that this run never uses again. */
 export const mqttConnection = { gateway: field.name, token: isCount }
 
+/**
+ * The term of the group's latest recovery (`recoveries.ts`), or 0. A gateway repeats the one that it was told, and the
+ * leader believes its positions only if there has been none since. Release 0.3.0 neither sends nor reads it.
+ */
+export const recoveryTerm = maybe(isCount)
+
+/** Whether there has been a recovery since `known` was the latest one. */
+export const hasRecovered = (known: number | undefined, latest = 0): boolean =>
+  known !== undefined && latest !== 0 && latest !== known
+
 /** An Application Message (MQTT 5 §1.2). */
 export const MqttMessage = shape({
   topic: field.mqttString,
@@ -132,6 +142,7 @@ export const MqttSessionState = shape({
   shards: maybe(MqttShards),
   /** The end of the queue. */
   end: isCount,
+  recoveryTerm,
 })
 export type MqttSessionState = Guarded<typeof MqttSessionState>
 
@@ -151,5 +162,6 @@ export const MqttEvents = shape({
   end: isCount,
   /** The group's time, by which messages expire. Release 0.1.0 neither sends nor reads it. */
   nowMs: maybe(isNumber),
+  recoveryTerm,
 })
 export type MqttEvents = Guarded<typeof MqttEvents>

@@ -38,7 +38,7 @@ export interface TopicAdminDeps extends DependentsDeps {
   readonly offsets: ConsumerOffsets
   readonly commits: Pick<OffsetCommits, 'flushed'>
   readonly clients: Pick<Clients, 'consumerGroups'>
-  readonly positions: Pick<ConsumerPositions, 'prepareDeletion' | 'deletionCommand'>
+  readonly positions: Pick<ConsumerPositions, 'prepareDeletion' | 'deletionCommand' | 'recovery'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'term' | 'reportBarrier'>
   readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
@@ -143,7 +143,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
       ].sort()
     },
 
-    async getTopicStats({ topic }) {
+    async getTopicStats({ topic }, context) {
       await leadership.reportBarrier()
       const config = consumableTopic(topics, topic)
       if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
@@ -151,6 +151,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
       const offsetTable = []
       for (let queueId = 0; queueId < Math.max(config.writeQueueNums, config.readQueueNums); queueId++) {
         const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+        deps.positions.recovery.answering({ topic, queueId }, max, context)
         const lastMs = max === 0 ? 0 : await store.timeOfQueueOffset(topic, queueId, max - 1, true)
         offsetTable.push([
           { brokerName: identity.brokerName, queueId, topic },

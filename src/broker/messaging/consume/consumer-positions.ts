@@ -1,6 +1,6 @@
 /**
  * The owner of consumer positions (docs/concepts/positions.md). A consumer keeps its position in memory and sends only
- * that number, which a reset, a recreated topic or a resync makes stale.
+ * that number, which a reset, a recreated topic or a resync makes stale. `RecoveryGuard` covers the loss of messages.
  *
  * Until the group has passed the positions that may be stale (`StaleRanges`), only a *reader* may use them: a
  * connection that has since pulled at a safe position, or has asked where to start. Other pulls are redirected to the
@@ -29,12 +29,16 @@ import { fromPeer } from '../../foundation/peers/peer-wire.ts'
 import type { PeerServices } from '../../foundation/peers/peers.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
 import { GroupQueueMap } from './group-queue-map.ts'
-import type { GroupOffset, OffsetCommits } from './offset-commits.ts'
+import type { GroupOffset, OffsetCommits, OwnedOffset } from './offset-commits.ts'
 import { OffsetResetNotifier, type OffsetResetNotifierDeps } from './offset-reset-notifier.ts'
 import type { PullOffsets } from './pull-offsets.ts'
+import { RecoveryGuard, type RecoveryGuardDeps } from './recovery-guard.ts'
 import { queueKey, RANGES_MAX, StaleRanges, type StaleRangesDeps, topicKey } from './stale-ranges.ts'
 
-export interface ConsumerPositionsDeps extends StaleRangesDeps, OffsetResetNotifierDeps {
+export interface ConsumerPositionsDeps
+  extends StaleRangesDeps,
+    OffsetResetNotifierDeps,
+    Pick<RecoveryGuardDeps, 'recoveries'> {
   readonly topics: Pick<Topics, 'commands' | 'get' | 'has' | 'version'>
   readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic' | 'isMoved'>
   readonly commits: Pick<OffsetCommits, 'pending' | 'forget'>
@@ -75,6 +79,7 @@ const addressOf = ({ remoteHost, remotePort }: Omit<Connection, 'isForwarded'>):
 
 export class ConsumerPositions implements Lifecycle {
   readonly notifier: OffsetResetNotifier
+  readonly recovery: RecoveryGuard
   readonly #deps: ConsumerPositionsDeps
   readonly #ranges: StaleRanges
   readonly #readers: GroupQueueMap<GroupQueue & { readonly addresses: readonly string[] }>
@@ -89,17 +94,19 @@ export class ConsumerPositions implements Lifecycle {
   constructor(deps: ConsumerPositionsDeps) {
     this.#deps = deps
     this.notifier = new OffsetResetNotifier(deps, deps.budgets.stalePositions)
+    this.recovery = new RecoveryGuard(deps)
     this.#ranges = new StaleRanges(deps)
     this.#readers = new GroupQueueMap(deps.budgets.offsetResets, ({ addresses }) => READER_BYTES * addresses.length)
     deps.deletedQueues.offsetReset = (queue) => this.#applyingReset(queue)
-    deps.peers.handle(METHOD, (_from, meta) => {
+    deps.peers.handle(METHOD, async (_from, meta) => {
       const { from, ...pull } = fromPeer(FollowerPull, meta, 'pull position')
       const { owner, ...connection } = from ?? UNNAMED
+      await this.recovery.prepare(pull)
       // A follower that has not applied a deletion yet serves the old queue, so its pull proves nothing.
       const isCurrent = from === undefined || from.topicsVersion >= this.#topicsVersion
-      const isChecked = deps.leadership.isReady && isCurrent && this.isGuarded(pull)
+      const isChecked = deps.leadership.isReady && isCurrent
       const target = isChecked ? this.#check(pull, { ...connection, isForwarded: false }, owner) : undefined
-      return Promise.resolve({ meta: target ?? null })
+      return { meta: target ?? null }
     })
   }
 
@@ -118,6 +125,13 @@ export class ConsumerPositions implements Lifecycle {
    * commits and must therefore know the readers. Without an answer, the next pull asks again.
    */
   checkPull(pull: GroupOffset, context: RequestContext): number | undefined | Promise<number | undefined> {
+    const preparing = this.recovery.prepare(pull)
+    return preparing === undefined
+      ? this.#checkPull(pull, context)
+      : preparing.then(() => this.#checkPull(pull, context))
+  }
+
+  #checkPull(pull: GroupOffset, context: RequestContext): number | undefined | Promise<number | undefined> {
     const { leadership, locator, peers, topics } = this.#deps
     const { session } = context
     const isOfMissingTopic = this.notifier.takeMissing(pull, session)
@@ -125,7 +139,8 @@ export class ConsumerPositions implements Lifecycle {
       // A broadcasting group never commits, so its reset stays pending. Recording a reader keeps the reset from
       // applying again to a later pull that arrives before the consumer's heartbeat.
       if (this.#awaitsFirstReader(pull)) this.#addReader(pull, session, ownerOf(context))
-      return isOfMissingTopic ? 0 : undefined
+      if (isOfMissingTopic) return 0
+      if (!this.recovery.isGuarded(pull, session)) return undefined
     }
     const owner = ownerOf(context)
     const target = this.#check(pull, session, owner)
@@ -136,16 +151,17 @@ export class ConsumerPositions implements Lifecycle {
     const from = { remoteHost, remotePort, owner, topicsVersion: topics.version.counter }
     const meta = { topic, group, queueId, queueOffset, from }
     // This node may apply a deletion while it waits.
-    const checkAgain = () => (this.isGuarded(pull) ? this.#check(pull, session, owner) : undefined)
+    const checkAgain = () => this.#check(pull, session, owner)
     return peers
       .sendRequest(leader.id, { method: METHOD, meta, timeoutMs: ASK_TIMEOUT_MS })
       .then((answer) => (isCount(answer.meta) ? answer.meta : checkAgain()), checkAgain)
   }
 
-  isStaleCommit(commit: GroupOffset, session: Connection): boolean {
+  isStaleCommit(commit: OwnedOffset, session: Connection): boolean {
     const changing = this.#changing
     if (changing.size > 0 && [commit, { ...commit, group: '' }].some((one) => changing.has(queueKey(one)))) return true
-    return this.isGuarded(commit) && this.#isStale(commit, session, true)
+    if (this.isGuarded(commit) && this.#isStale(commit, session, true)) return true
+    return this.recovery.isStaleCommit(commit, session, commit.owner ?? BROKER_OWNER)
   }
 
   /**
@@ -153,6 +169,7 @@ export class ConsumerPositions implements Lifecycle {
    * anyone may query the offset, so only a pull shows that a consumer has followed the reset.
    */
   starting(queue: GroupQueue, context: RequestContext): void {
+    this.recovery.starting(queue, context)
     const hasOffset = this.#deps.offsets.get(queue.topic, queue.group, queue.queueId) !== undefined
     if (this.isGuarded(queue) && !(hasOffset && this.#awaitsFirstReader(queue))) {
       this.#addReader(queue, context.session, ownerOf(context))
@@ -261,6 +278,7 @@ export class ConsumerPositions implements Lifecycle {
 
   roleChanged(): void {
     this.#readers.takeAll()
+    this.recovery.roleChanged()
     if (!this.#deps.leadership.isReady) this.#changing.clear()
     this.#topicsVersion = this.#deps.topics.version.counter
     this.notifier.roleChanged()
@@ -298,9 +316,11 @@ export class ConsumerPositions implements Lifecycle {
   }
 
   #check(pull: GroupOffset, connection: Connection, owner: string): number | undefined {
-    if (this.#isStale(pull, connection, false)) return this.#committed(pull)
-    this.#addReader(pull, connection, owner)
-    return undefined
+    const isGuarded = this.isGuarded(pull)
+    if (isGuarded && this.#isStale(pull, connection, false)) return this.#committed(pull)
+    const target = this.recovery.checkPull(pull, connection, owner)
+    if (isGuarded && target === undefined) this.#addReader(pull, connection, owner)
+    return target
   }
 
   #isStale(position: GroupOffset, connection: Connection, isCommit: boolean): boolean {

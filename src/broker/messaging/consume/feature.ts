@@ -20,6 +20,7 @@ import { offsetHandlers, type OffsetHandlersDeps } from './offsets.ts'
 import { consumeOperations } from './operations.ts'
 import { PullOffsets, type PullOffsetsDeps } from './pull-offsets.ts'
 import { type PullDeps, pullHandlers, SUBSCRIPTIONS } from './pull.ts'
+import { Recoveries, type RecoveriesDeps } from './recoveries.ts'
 import { TopicQueues, type TopicQueuesDeps } from './topic-queues.ts'
 import { TruncatedQueues } from './truncated-queues.ts'
 import { pullConsumers, type PullConsumersDeps } from './consumer-kind.ts'
@@ -30,7 +31,8 @@ type ConsumeDeps = Pick<BasicDeps, 'listen'> &
   OffsetInheritanceDeps &
   LockLeasesDeps &
   DeliveriesDeps &
-  Omit<ConsumerPositionsDeps, 'commits' | 'pullOffsets'> &
+  RecoveriesDeps &
+  Omit<ConsumerPositionsDeps, 'commits' | 'pullOffsets' | 'recoveries'> &
   Omit<PullConsumersDeps, 'commits' | 'pullOffsets'> &
   Omit<OffsetCommitsDeps, 'options'> &
   Omit<TopicQueuesDeps, 'brokerName'> & {
@@ -41,13 +43,13 @@ type ConsumeDeps = Pick<BasicDeps, 'listen'> &
     readonly relay: Pick<ClientRelay, 'reportPullOffsets' | 'onPullOffsets'>
     readonly budgets: Pick<RegistryBudgets, 'deliveries' | 'pullOffsets'>
     readonly leadership: Pick<Leadership, 'term'>
-    readonly replica: { status(): { readonly electedUncleanly: boolean } }
   }
 
 const OFFSET_COMMIT_OPTIONS = { periodMs: 200, maxPending: 200_000 }
 
 function consumeServices(deps: ConsumeDeps) {
   const { listen, leadership, budgets, relay, options } = deps
+  const recoveries = listen(new Recoveries(deps))
   const commits = listen(new OffsetCommits({ ...deps, options: OFFSET_COMMIT_OPTIONS }))
   const inheritance = listen(new OffsetInheritance(deps))
   const report: PullOffsetsDeps['report'] = (positions) => relay.reportPullOffsets(positions)
@@ -68,8 +70,9 @@ function consumeServices(deps: ConsumeDeps) {
     commits,
     inheritance,
     pullOffsets,
+    recoveries,
     deliveries: listen(new Deliveries(deps, budgets.deliveries)),
-    positions: listen(new ConsumerPositions({ ...deps, commits, pullOffsets })),
+    positions: listen(new ConsumerPositions({ ...deps, commits, pullOffsets, recoveries })),
     lockLeases: listen(new LockLeases(deps)),
     truncatedQueues: new TruncatedQueues({ ...deps, isElectedUncleanly: () => deps.replica.status().electedUncleanly }),
     topicQueues: new TopicQueues({ ...deps, brokerName: options.brokerName }),

@@ -34,9 +34,9 @@ export interface OffsetHandlersDeps {
   readonly inheritance: Pick<OffsetInheritance, 'isUndecided'>
   readonly groupSubscriptions: GroupSubscriptions
   readonly deliveries: Pick<Deliveries, 'interrupt'>
-  readonly positions: Pick<ConsumerPositions, 'starting' | 'isStaleCommit'>
+  readonly positions: Pick<ConsumerPositions, 'starting' | 'isStaleCommit' | 'recovery'>
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
   readonly store: Pick<MessageStore, 'isRecentQueue' | 'queueBounds' | 'queueOffsetByTime' | 'earliestTime'>
 }
 
@@ -102,31 +102,42 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
         )
       }
       const offset = { topic, group, queueId, queueOffset, owner: ownerOf(context) }
-      if (deps.positions.isStaleCommit(offset, context.session)) return { wasReset: true }
-      deps.truncatedQueues.observe({
-        topic,
-        queueId,
-        consumedQueueOffset: queueOffset,
-        end: boundsOf(topic, queueId).max,
-      })
-      if (isBestEffort === true) {
-        commits.offer(offset)
-        return { wasReset: false }
+      const commit = (): void => {
+        const end = boundsOf(topic, queueId).max
+        deps.truncatedQueues.observe({ topic, queueId, consumedQueueOffset: queueOffset, end })
+        if (deps.positions.isStaleCommit(offset, context.session)) return done(undefined, { wasReset: true })
+        if (isBestEffort === true) {
+          commits.offer(offset)
+          return done(undefined, { wasReset: false })
+        }
+        commits.commit(offset, (error, wasReset = false) =>
+          error === undefined ? done(undefined, { wasReset }) : fail(done, error),
+        )
       }
-      commits.commit(offset, (error, wasReset = false) =>
-        error === undefined ? done(undefined, { wasReset }) : fail(done, error),
-      )
+      const preparing = deps.positions.recovery.prepare(offset)
+      if (preparing === undefined) commit()
+      else {
+        preparing
+          .then(() => {
+            if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
+            commit()
+          })
+          .catch((error: unknown) => fail(done, error))
+      }
       return DEFERRED
     },
 
-    async searchOffset({ topic, queueId, timestampMs, boundary }) {
+    async searchOffset({ topic, queueId, timestampMs, boundary }, context) {
       await leadership.readBarrier()
-      return store.queueOffsetByTime(topic, queueId, timestampMs, boundary)
+      const queueOffset = await store.queueOffsetByTime(topic, queueId, timestampMs, boundary)
+      deps.positions.recovery.answering({ topic, queueId }, queueOffset, context)
+      return queueOffset
     },
 
-    async getQueueBounds({ topic, queueId }) {
+    async getQueueBounds({ topic, queueId }, context) {
       await leadership.readBarrier()
       const { min, max } = boundsOf(topic, queueId)
+      deps.positions.recovery.answering({ topic, queueId }, max, context)
       return { min, max }
     },
 

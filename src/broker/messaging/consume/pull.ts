@@ -62,7 +62,7 @@ export interface PullDeps {
   readonly polls: LongPolls
   readonly pullOffsets: Pick<PullOffsets, 'record' | 'recordMember' | 'lastMaxQueueOffset'>
   readonly deliveries: Pick<Deliveries, 'record'>
-  readonly positions: Pick<ConsumerPositions, 'checkPull' | 'isStaleCommit' | 'isGuarded' | 'notifier'>
+  readonly positions: Pick<ConsumerPositions, 'checkPull' | 'isStaleCommit' | 'isGuarded' | 'notifier' | 'recovery'>
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly offsets: Pick<ConsumerOffsets, 'get'>
   readonly commits: Pick<OffsetCommits, 'isOpen' | 'offer' | 'pending'>
@@ -242,6 +242,10 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     const resetTo = redirectTo ?? resumeTarget(request)
     if (resetTo !== undefined) {
       const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+      deps.truncatedQueues.observe({ topic, queueId, consumedQueueOffset: request.queueOffset, end: max })
+      if (resetTo < request.queueOffset && deps.positions.recovery.ignoresRedirect(request, pull.context.session)) {
+        return run({ ...pull, request: { ...request, queueOffset: resetTo }, queueOffset: resetTo }, mayPark)
+      }
       return complete(pull, emptyResult('tooSmall', resetTo, min, max), OFFSET_RESET)
     }
     const maxCount = Math.max(1, Math.min(countFor(request), options.maxTransferCountOnMessageInMemory))
@@ -435,10 +439,11 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
   /**
    * Consumers that are far behind are sent to a follower, which keeps the leader's page cache for those that keep up.
    */
-  function suggestBroker({ group, request }: Pull, { slices: [first] }: StoreResult): number {
+  function suggestBroker({ group, request, context }: Pull, { slices: [first] }: StoreResult): number {
     // While the queue may have stale positions, a position is accepted only on the connection of its reader, so the
     // consumer is not sent to a follower.
     if (!options.slaveReadEnable || deps.positions.isGuarded(request)) return LEADER_ID
+    if (deps.positions.recovery.isGuarded(request, context.session)) return LEADER_ID
     const isFarBehind = first !== undefined && store.endOffset - recordOffset(first, 0) > options.slowPullBytes
     const brokerId = isFarBehind ? group.whichBrokerWhenConsumeSlowly : group.brokerId
     return brokerId === LEADER_ID ? brokerId : deps.members.followerFor(brokerId)

@@ -33,6 +33,15 @@ const ROWS_MAX = 20_000
  */
 export const ROWS_KEPT = ROWS_MAX - 2_000
 
+/**
+ * The keys of the rows of `Recoveries`. They name no queue, so a build that does not know them keeps and ignores them.
+ * A recovery has its log offset in `first` and its time in `last`.
+ */
+export const RECOVERY_PREFIX = '@@recovery '
+export const RETURN_PREFIX = '@@return '
+/** Written by a restore. The first leader replaces it with a recovery. */
+export const RESTORED_KEY = '@@restored'
+
 const isStored = tupleOf<[number, number, number, number]>(isCount, isCount, isCount, isCount)
 
 export const deletedQueueCommands = defineCommands(TABLE, {
@@ -52,6 +61,12 @@ export const widened = (range: PositionRange, other: PositionRange = range): Pos
 export class DeletedQueues extends RowTable<Row> implements ReplicatedTable {
   readonly name = TABLE
   readonly budget = EXEMPTION
+  /** The keys of `Recoveries`, by their prefix. */
+  readonly recoveryKeys = this.stored.indexBy((_row, key) =>
+    [RECOVERY_PREFIX, RETURN_PREFIX].find((prefix) => key.startsWith(prefix)),
+  )
+  /** Changes whenever the rows may have. */
+  version = 0
   onRecorded: (key: string, range: PositionRange) => void = () => {}
   offsetReset: NonNullable<ReplicatedTable['offsetReset']> = () => {}
   readonly #deps: Pick<TableDeps, 'applying'>
@@ -81,9 +96,15 @@ export class DeletedQueues extends RowTable<Row> implements ReplicatedTable {
     return this.stored.get(key)
   }
 
+  override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    this.version++
+    super.load(rows)
+  }
+
   readonly apply = commandHandlers(deletedQueueCommands, {
     record: ([passed, ranges]) => {
       const { index } = this.#deps.applying()
+      this.version++
       for (const key of passed) this.stored.delete(key)
       for (const [key, first, last, openUntilMs] of ranges) {
         const row = { index, ...widened({ first, last, openUntilMs }, this.stored.get(key)) }

@@ -1,7 +1,7 @@
 /**
  * Detects queues that end before an offset that consumers have read. This can happen after a power loss, if the leader
- * was elected from incomplete logs: committed messages are lost and new ones reuse their offsets. A warning lets
- * operators investigate.
+ * was elected from incomplete logs: committed messages are lost and new ones reuse their offsets. `RecoveryGuard`
+ * sends those consumers back, and a warning tells operators that they have handled messages which no longer exist.
  */
 import type { Log } from '../../../lib/log.ts'
 
@@ -53,7 +53,7 @@ export class TruncatedQueues {
     this.#queues.set(key, queue)
     log.warn(
       { ...queue },
-      `queue ${queueId} of ${topic} was consumed up to queueOffset ${consumedQueueOffset} but ends at ${end}: consumed messages were lost, and new messages will reuse their offsets`,
+      `queue ${queueId} of ${topic} was consumed up to queueOffset ${consumedQueueOffset} but ends at ${end}: consumed messages were lost. New messages reuse their offsets, so the consumer is sent back`,
     )
   }
 }

@@ -9,6 +9,7 @@ import type { MessageStore } from '../../../store/index.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import type { Receipt } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { Recoveries } from '../consume/recoveries.ts'
 import type { TruncatedQueues } from '../consume/truncated-queues.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
 import { consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
@@ -34,6 +35,7 @@ export interface AckDeps {
   readonly prefetch: Pick<Prefetch, 'settled'>
   readonly deliveries: Pick<Deliveries, 'holders' | 'acknowledged'>
   readonly polls: LongPolls
+  readonly recoveries: Pick<Recoveries, 'all'>
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
   readonly store: Pick<MessageStore, 'queueBounds'>
@@ -158,8 +160,10 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
       const created = isMoved ? checkpoints.get(checkpointKey(queue, offset, movedMs)) : undefined
       const holder = { address: context.session.remoteAddress, isPostponed: true }
       if (created !== undefined) deps.deliveries.holders.set(created, holder)
-      // A repeated request must return the receipt that the first one produced.
-      const moved = (isMoved ? undefined : checkpoints.movedTo(queue, offset, popTimeMs)) ?? {
+      // A repeated request must return the receipt that the first one produced. After a recovery, the checkpoint at that
+      // queueOffset may hold another message, which the client would then acknowledge.
+      const mayBeRepeated = !isMoved && deps.recoveries.all.every(({ atMs }) => popTimeMs >= atMs)
+      const moved = (mayBeRepeated ? checkpoints.movedTo(queue, offset, popTimeMs) : undefined) ?? {
         popTimeMs: movedMs,
         invisibleMs,
       }

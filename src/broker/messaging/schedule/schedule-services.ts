@@ -36,6 +36,7 @@ export interface ScheduleServicesDeps {
   readonly halfMessages: PendingHalfMessages
   readonly topics: Topics
   readonly messageHomes: MessageHomes
+  readonly recoveries: TransactionsDeps['recoveries']
   readonly store: DelayScheduleDeps['store'] & TransactionsDeps['store']
   readonly timerIndex: TimerScheduleDeps['timers']
   readonly proposals: Proposals

@@ -15,6 +15,7 @@ import type { MessageStore } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Recoveries } from '../consume/recoveries.ts'
 import type { MessageHomes } from '../outbox/homes.ts'
 import type { Claims } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
@@ -30,6 +31,7 @@ export interface TransactionsDeps {
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly topics: Pick<Topics, 'get'>
+  readonly recoveries: Pick<Recoveries, 'recent'>
   readonly messageHomes: Pick<MessageHomes, 'place'>
   /** Routes a message to its topic or, if it is delayed, to a schedule topic. */
   readonly schedule: (draft: RecordDraft) => RecordDraft
@@ -101,6 +103,18 @@ export class Transactions {
     }
     const { clock, options } = this.#deps
     const customImmunityMs = immunityMs(half)
+    // A request without the unique key names only a position, which a lost half message may have had. The broker asks
+    // again in a transaction check, and the answer to that is believed once a check can have been sent.
+    const isAmbiguous =
+      this.#deps.recoveries.recent.some((recovery) => offset >= recovery.offset) &&
+      (messageId === undefined || messageId !== findProperty(half.properties, PropertyName.UNIQ_KEY))
+    const mayBeChecked = clock.nowMs() - beginMsOf(half) >= (customImmunityMs ?? options.transactionTimeOut)
+    if (isAmbiguous && !(isFromCheck && mayBeChecked)) {
+      throw brokerError(
+        'BROKER_REJECTED',
+        `the half message at offset ${offset} may have replaced a lost one; send its unique key, or wait for the transaction check`,
+      )
+    }
     const isLate =
       customImmunityMs !== undefined &&
       clock.nowMs() - beginMsOf(half) > Math.max(customImmunityMs, options.transactionTimeOut)

@@ -99,6 +99,7 @@ export function createHarness(
   const log = new MemoryLog(clock)
   const proposals = overrides.proposals?.(log) ?? log
   const store = new MemoryStore(log, overrides.beforeRead)
+  const onLeadershipChange: (() => void)[] = []
   const leadership = {
     isReady: true,
     isAlone: false,
@@ -106,7 +107,7 @@ export function createHarness(
     isServing: true,
     term: 1,
     view: { role: 'leader' },
-    onChange: () => undefined,
+    onChange: (listener: () => void) => void onLeadershipChange.push(listener),
     readBarrier: () => Promise.resolve(),
     reportBarrier: (): Promise<void> => leadership.readBarrier(),
   }
@@ -396,6 +397,13 @@ export function createHarness(
     turn,
     /** Simulates a leadership change on this node. */
     elected: () => services.emit('roleChanged'),
+    /** Simulates an election that may have lost everything after the present end of the log. */
+    async recover(): Promise<void> {
+      leadership.term++
+      for (const listener of onLeadershipChange) listener()
+      services.emit('roleChanged')
+      await turn(5)
+    },
   }
 }
 

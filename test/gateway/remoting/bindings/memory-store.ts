@@ -94,6 +94,12 @@ export class MemoryStore {
     )
   }
 
+  readonly logStart = 0
+
+  queueOffsetAt(topic: string, queueId: number, offset: number): Promise<number> {
+    return Promise.resolve(this.#log.messages(topic, queueId).filter((message) => message.offset < offset).length)
+  }
+
   get endOffset(): number {
     return this.#log.all().reduce((bytes, { length }) => bytes + length, 0)
   }

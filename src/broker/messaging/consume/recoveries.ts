@@ -1,0 +1,216 @@
+/**
+ * The recent *recoveries* of the group: the elections that may have lost committed entries, and restores from a backup.
+ * The positions of the lost messages are used again, so whatever a client holds from before a recovery may now name
+ * another message (docs/concepts/positions.md).
+ *
+ * A recovery is one row of `DeletedQueues`, however many queues there are. The new leader proposes it before anything
+ * else, so every node applies it before the first new message. At feature level 1, it is kept in memory.
+ */
+import type { Clock } from '../../../lib/clock.ts'
+import { isLmq } from '../../../message/logical-queues.ts'
+import type { MessageStore } from '../../../store/index.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
+import { lossCommands } from '../../foundation/metadata/losses.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import {
+  deletedQueueCommands,
+  type DeletedQueues,
+  type KeyedRange,
+  type PositionRange,
+  RECOVERY_PREFIX,
+  RESTORED_KEY,
+  RETURN_PREFIX,
+} from './stale-range-table.ts'
+
+export interface Recovery {
+  /** The term of its leader. */
+  readonly term: number
+  /** The end of the log that survived. */
+  readonly offset: number
+  readonly atMs: number
+}
+
+export interface RecoveriesDeps {
+  readonly deletedQueues: DeletedQueues
+  readonly featureLevel: Pick<FeatureLevel, 'current'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term' | 'onChange'>
+  readonly replica: { status(): { readonly electedUncleanly: boolean } }
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly store: Pick<MessageStore, 'endOffset' | 'logStart' | 'queueBounds' | 'queueOffsetAt' | 'queueOffsetByTime'>
+  readonly tasks: Pick<Tasks, 'every'>
+  readonly clock: Clock
+  readonly options: { readonly fileReservedTime: number }
+}
+
+const HOUR_MS = 3_600_000
+/** A recovery is remembered for this long, or for as long as messages are retained. */
+const KEPT_MIN_MS = 30 * 24 * HOUR_MS
+/** How long a consumer that has returned may need to replace its stored position. */
+const RETURN_MS = 600_000
+export const RECOVERIES_MAX = 16
+/** With the ranges of topics and hashes, these rows must stay below `ROWS_KEPT`, because they are never merged. */
+export const RETURNS_MAX = 4_096
+const ENDS_MAX = 262_144
+const KEYS_PER_COMMAND = 1_000
+const RECORDING = { name: 'recoveries', periodMs: 1_000, isLeaderOnly: true, startsStopped: true }
+
+/** The full stop keeps a client id from giving the key the ending of a topic's key. */
+const returnKey = ({ term }: Recovery, consumer: string): string => `${RETURN_PREFIX}${term} ${consumer} .`
+/** Both kinds of key continue with the term. */
+const termOf = (key: string): number => Number.parseInt(key.slice(key.indexOf(' ')), 10)
+
+export class Recoveries implements Lifecycle {
+  readonly #deps: RecoveriesDeps
+  readonly #task: PeriodicTask
+  readonly #unrecorded = new Map<string, PositionRange>()
+  /** The results of `findEnd`. */
+  readonly #ends = new Map<string, number | Promise<number>>()
+  #known: readonly Recovery[] = []
+  /** The version of the table from which `#known` was derived. */
+  #version: number | undefined
+  #checkedTerm = 0
+
+  constructor(deps: RecoveriesDeps) {
+    this.#deps = deps
+    this.#task = deps.tasks.every({ ...RECORDING, isDue: () => this.#isDue }, () => this.#record())
+    // This listener runs before any service hears of the new role. The row thus also precedes the declaration of the
+    // loss, until which every election is unclean, so a leader that fails now leaves the row to its successor.
+    deps.leadership.onChange(() => this.#leadershipChanged())
+  }
+
+  /** Latest first. */
+  get all(): readonly Recovery[] {
+    const { deletedQueues, clock, options } = this.#deps
+    if (this.#version !== deletedQueues.version) {
+      this.#version = deletedQueues.version
+      const unrecorded = [...this.#unrecorded.keys()].filter((key) => key.startsWith(RECOVERY_PREFIX))
+      this.#known = [...new Set([...deletedQueues.recoveryKeys.get(RECOVERY_PREFIX), ...unrecorded])]
+        .map((key) => ({ term: termOf(key), offset: this.#row(key)?.first ?? 0, atMs: this.#row(key)?.last ?? 0 }))
+        .sort((a, b) => b.term - a.term)
+    }
+    if (this.#known.length === 0) return this.#known
+    const sinceMs = clock.nowMs() - Math.max(KEPT_MIN_MS, options.fileReservedTime * HOUR_MS)
+    return this.#known.filter(({ atMs }) => atMs > sinceMs)
+  }
+
+  /** The recoveries of the last hour, latest first. Meanwhile, no client is assumed to be new. */
+  get recent(): readonly Recovery[] {
+    return this.all.filter(({ atMs }) => this.#deps.clock.nowMs() < atMs + HOUR_MS)
+  }
+
+  /** Where the queue ended at the recovery, if `findEnd` has found that. */
+  endOf(recovery: Recovery, { topic, queueId }: Queue): number | undefined {
+    const end = this.#ends.get(`${topic}@${queueId}@${recovery.term}`)
+    return end instanceof Promise ? undefined : end
+  }
+
+  /** Where the queue ended at the recovery, or its start if that is later. Rejects if the queue cannot be read. */
+  findEnd(recovery: Recovery, { topic, queueId }: Queue): number | Promise<number> {
+    const { store } = this.#deps
+    const key = `${topic}@${queueId}@${recovery.term}`
+    const known = this.#ends.get(key)
+    if (known !== undefined) return known
+    if (this.#ends.size >= ENDS_MAX) this.#ends.clear()
+    const bounds = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    // A node that rebuilds its queues from a snapshot knows the recovery before it has reached it.
+    if (store.endOffset < recovery.offset) return bounds.max
+    // The offset is exact, but only the time finds a message of a logical queue, or one that has left the log.
+    const found =
+      recovery.offset < store.logStart || isLmq(topic)
+        ? store.queueOffsetByTime(topic, queueId, recovery.atMs, 'lower')
+        : store.queueOffsetAt(topic, queueId, recovery.offset, bounds)
+    const finding: Promise<number> = found.then(
+      (end) => {
+        if (this.#ends.get(key) === finding) this.#ends.set(key, end)
+        return end
+      },
+      (error: unknown) => {
+        this.#ends.delete(key)
+        throw error
+      },
+    )
+    this.#ends.set(key, finding)
+    return finding
+  }
+
+  /** Whether `consumer` has read correctly since the recovery, and has had the time to store its new position. */
+  hasReturned(recovery: Recovery, consumer: string): boolean {
+    return (this.#row(returnKey(recovery, consumer))?.openUntilMs ?? Infinity) <= this.#deps.clock.nowMs()
+  }
+
+  /** On the leader. Beyond `RETURNS_MAX` it does nothing, so the consumer stays guarded. */
+  returning(recovery: Recovery, consumer: string): void {
+    const { deletedQueues, clock } = this.#deps
+    const key = returnKey(recovery, consumer)
+    const count = deletedQueues.recoveryKeys.count(RETURN_PREFIX) + this.#unrecorded.size
+    if (this.#row(key) !== undefined || count >= RETURNS_MAX) return
+    this.#unrecorded.set(key, { first: 0, last: 0, openUntilMs: Math.ceil(clock.nowMs()) + RETURN_MS })
+    this.#task.start()
+  }
+
+  applied(command: Command): void {
+    if (this.#deps.featureLevel.current >= 2) return
+    const [term, , isUnclean] = lossCommands.open.argsOf(command) ?? []
+    if (term !== undefined && isUnclean === true) this.#add(term)
+  }
+
+  topicDeleted(): void {
+    this.#ends.clear()
+  }
+
+  #leadershipChanged(): void {
+    const { leadership, replica, deletedQueues } = this.#deps
+    if (!leadership.isReady || leadership.term === this.#checkedTerm) return
+    this.#checkedTerm = leadership.term
+    if (!replica.status().electedUncleanly && deletedQueues.get(RESTORED_KEY) === undefined) return
+    this.#add(leadership.term)
+    // The task repeats a proposal that fails.
+    this.#record().catch(() => undefined)
+  }
+
+  #add(term: number): void {
+    const { store, clock } = this.#deps
+    const key = `${RECOVERY_PREFIX}${term}`
+    if (this.#row(key) !== undefined) return
+    this.#unrecorded.set(key, { first: store.endOffset, last: Math.floor(clock.nowMs()), openUntilMs: 0 })
+    this.#version = undefined
+    this.#task.start()
+  }
+
+  #row(key: string): PositionRange | undefined {
+    return this.#deps.deletedQueues.get(key) ?? this.#unrecorded.get(key)
+  }
+
+  get #isDue(): boolean {
+    return this.#unrecorded.size > 0 && this.#deps.featureLevel.current >= 2
+  }
+
+  async #record(): Promise<void> {
+    if (!this.#isDue) return
+    const isRecovery = (key: string): number => Number(key.startsWith(RECOVERY_PREFIX))
+    const added = [...this.#unrecorded]
+      .sort(([a], [b]) => isRecovery(b) - isRecovery(a))
+      .slice(0, KEYS_PER_COMMAND)
+      .map(([key, { first, last, openUntilMs }]): KeyedRange => [key, first, last, openUntilMs])
+    await this.#deps.proposals.command(deletedQueueCommands.record([RESTORED_KEY, ...this.#obsoleteKeys()], added))
+    for (const [key] of added) this.#unrecorded.delete(key)
+  }
+
+  /**
+   * The rows of expired recoveries, and of those beyond `RECOVERIES_MAX`. The oldest recovery stays and stands for the
+   * latter. It loses its returns, because a consumer that returned after it may have missed them.
+   */
+  #obsoleteKeys(): string[] {
+    const { recoveryKeys } = this.#deps.deletedQueues
+    const terms = this.all.map(({ term }) => term)
+    const latest = terms.length > RECOVERIES_MAX ? terms.slice(0, RECOVERIES_MAX - 1) : terms
+    return [
+      ...recoveryKeys.get(RECOVERY_PREFIX).filter((key) => ![...latest, terms.at(-1)].includes(termOf(key))),
+      ...recoveryKeys.get(RETURN_PREFIX).filter((key) => !latest.includes(termOf(key))),
+    ]
+  }
+}
