@@ -6,7 +6,7 @@ import type { ClientHost } from '../node/client-host.ts'
 import type { Cluster } from '../node/cluster.ts'
 import { CommittedOffsets } from '../node/committed-offsets.ts'
 import { addressOf, type Machine, nameOf } from '../node/machine.ts'
-import type { Blackouts } from './blackouts.ts'
+import { BLACKOUT, type Blackouts } from './blackouts.ts'
 import type { Operator } from './operator.ts'
 
 /** Each offset is committed only for a while, because a later commit would hide that a move has lost it. */
@@ -66,7 +66,9 @@ export class OffsetsWorkload {
         const acknowledged = committed.begin(queueOffset)
         const startMs = this.#cluster.scheduler.nowMs
         try {
-          await updateOffset(host.invoke, addressOf(machine), { group, queue, queueOffset })
+          const isStored = await updateOffset(host.invoke, addressOf(machine), { group, queue, queueOffset })
+          // This client has not read the queue, so after a blackout the broker takes its position for a stale one.
+          if (!isStored && this.#cluster.counts.of(BLACKOUT) > 0) continue
           this.#blackouts.unlessUndone(startMs, acknowledged)
           this.#cluster.log(`${nameOf(machine)} acknowledges offset ${queueOffset} of ${group} in queue ${queueId}`)
         } catch {

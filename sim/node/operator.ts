@@ -1,4 +1,5 @@
 /** A simulated operator: changes modes and membership, transfers leadership and reads loss reports. */
+import { present } from '../../src/lib/assert.ts'
 import { errorCode } from '../../src/lib/errors.ts'
 import { RaftmqCode, RequestCode } from '../../src/remoting/codes.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'

@@ -1,8 +1,9 @@
 /** Recovery phase of a run: with all faults removed, checks liveness and audits the final state. */
 import { Violation } from '../../testkit/checkers/violation.ts'
+import { BODY_BYTES } from '../../testkit/workloads/workload.ts'
 import { compareLogs, convergedIndex, readAll } from './audit.ts'
 import type { Cluster } from './cluster.ts'
-import type { DeclaredLoss } from './declared-loss.ts'
+import { allowedLossesOf, type DeclaredLoss } from './declared-loss.ts'
 import { untrustedLogs, isDamaged, mayHaveLostCommitted } from './untrusted-logs.ts'
 import { addressOf, type Machine, nameOf } from './machine.ts'
 import { flushBounds } from './node-options.ts'
@@ -186,8 +187,7 @@ async function audit(harness: Harness, { members, index }: ConvergedState): Prom
     minimums.check(machine.id, starts)
     cluster.expired.checkMinimums(starts)
     expectLostMessagesSaved(cluster, messages.history.checkReplicas(declared))
-    // An election with untrusted logs may lose committed entries.
-    if (!declared.isUntrusted) await tables.check(addressOf(machine))
+    await tables.check(addressOf(machine), allowedLossesOf(declared, BODY_BYTES))
     for (const feature of features) await feature.check(machine, { declared })
   }
 }

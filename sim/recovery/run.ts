@@ -12,9 +12,7 @@ import { runWithTimeout } from '../node/recovery-phase.ts'
 import { reportOf } from '../node/run-seed.ts'
 import type { SeedReport, SeedRequest } from '../seed-run.ts'
 
-export interface RecoveryRunOptions extends Pick<RecoveryLoadOptions, 'onAcknowledged' | 'mayBeLost'> {
-  readonly mayHaveLostCommitted?: () => boolean
-}
+export type RecoveryRunOptions = Pick<RecoveryLoadOptions, 'onAcknowledged' | 'mayBeLost'>
 
 /** Longer than a node keeps the backup of a client that has vanished. */
 const TIMEOUT_MS = 90_000
@@ -29,19 +27,12 @@ export class RecoveryRun {
   #rounds = 0
   #lastStep = 0
 
-  constructor(cluster: Cluster, request: SeedRequest, { mayHaveLostCommitted, ...options }: RecoveryRunOptions = {}) {
+  constructor(cluster: Cluster, request: SeedRequest, options: RecoveryRunOptions = {}) {
     this.cluster = cluster
     this.#request = request
     this.host = new ClientHost(cluster)
     this.operator = new Operator(cluster, this.host)
-    const base = simulatedDriver(cluster, this.host)
-    const exemptions = {
-      ...base.exemptions,
-      get mayHaveLostCommitted() {
-        return mayHaveLostCommitted?.() === true
-      },
-    }
-    this.driver = { ...base, pauseMs: 200, exemptions }
+    this.driver = { ...simulatedDriver(cluster, this.host), pauseMs: 200 }
     this.load = new RecoveryLoad(this.driver, { longestDelayMs: 10_000, patienceMs: 15_000, ...options })
   }
 

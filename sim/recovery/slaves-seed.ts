@@ -110,7 +110,6 @@ export function runSlavesSeed(request: SeedRequest): Promise<SeedReport> {
   const mayHaveLostCommitted = (): boolean => flush === 'async' && cluster.lostPower.has(master.id)
   const run = new RecoveryRun(cluster, request, {
     onAcknowledged: checkCopies,
-    mayHaveLostCommitted,
     mayBeLost: (id, result) =>
       mayHaveLostCommitted() &&
       cluster.scheduler.nowMs < lostUntilMs &&
@@ -141,6 +140,9 @@ export function runSlavesSeed(request: SeedRequest): Promise<SeedReport> {
     const healedMs = driver.nowMs()
     await run.until('a send returns SEND_OK', () => load.lastConfirmedMs > healedMs)
     await run.complete('the load stops', load.stop())
+    if (mayHaveLostCommitted()) {
+      cluster.declared = await run.complete('the declared losses are known', operator.declaredLoss(master))
+    }
     await run.verify({ acknowledgedBeforeMs: driver.nowMs() + 1 })
     lostUntilMs = cluster.scheduler.nowMs
     await run.until('the slaves have the messages of the master', haveSlavesCaughtUp)

@@ -13,6 +13,7 @@ import {
   TransactionProducer,
   type TransactionState,
 } from '../../src/client/index.ts'
+import { mayBeUndone } from '../../src/tools/history/allowed-losses.ts'
 import { Violation } from '../checkers/violation.ts'
 import { bodyOf, idFor, idOf } from './bodies.ts'
 import type { Driver } from './driver.ts'
@@ -276,9 +277,10 @@ export class RecoveryLoad {
     for (const offsets of this.#offsets) {
       const { group, commits } = offsets
       const found = await driver.retry(() => queryOffset(driver.invoke, driver.nodeAddress(), offsets))
-      const oldest = driver.exemptions.mayHaveLostCommitted
-        ? -1
-        : commits.findLastIndex(({ acknowledgedMs }) => acknowledgedMs < acknowledgedBeforeMs)
+      const oldest = commits.findLastIndex(
+        ({ sentMs: fromMs, acknowledgedMs: untilMs }) =>
+          untilMs < acknowledgedBeforeMs && !mayBeUndone(driver.exemptions.losses ?? [], { fromMs, untilMs }),
+      )
       const allowed = commits.slice(Math.max(0, oldest)).filter(({ sentMs }) => sentMs <= sentUntilMs)
       if (found === undefined ? oldest >= 0 : !allowed.some(({ queueOffset }) => queueOffset === found)) {
         const range = `${allowed[0]?.queueOffset} to ${allowed.at(-1)?.queueOffset}`

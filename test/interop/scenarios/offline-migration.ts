@@ -109,7 +109,10 @@ async function move(context: Context, { rocksDb, returns = false, ...options }: 
     await application.start(namesrv)
     await application.sendRound()
     assert.deepEqual(await application.verify(), [], 'messages were delivered again')
-    assert.ok(application.sent.every(({ outcome }) => outcome !== 'unknown'))
+    assert.deepEqual(
+      application.sent.filter(({ outcome }) => outcome === 'unknown'),
+      [],
+    )
     if (!returns) return
 
     // The way back: a new RocketMQ broker takes over once the lagging consumer has emptied the group.
@@ -127,7 +130,10 @@ async function move(context: Context, { rocksDb, returns = false, ...options }: 
     await application.start(namesrv)
     await application.sendRound()
     assert.deepEqual(await application.verify(), [])
-    assert.ok(application.sent.every(({ outcome }) => outcome !== 'unknown'))
+    assert.deepEqual(
+      application.sent.filter(({ outcome }) => outcome === 'unknown'),
+      [],
+    )
     await back.stop()
 
     // The source is still usable. Keys 0 and 4 have each sent three messages to this queue in two rounds.

@@ -31,6 +31,8 @@ export interface SentMessage {
   /** `unknown`: the send failed, so the message may or may not be delivered. */
   readonly outcome: 'acknowledged' | 'rolledBack' | 'unknown'
   readonly notBeforeMs?: number
+  /** Why the outcome is unknown. */
+  readonly failure?: string | undefined
 }
 
 export interface Delivery extends Pick<Received, 't'> {
@@ -174,13 +176,16 @@ export class Application {
     isRolledBack = false,
   ): Promise<void> {
     const id = op === 'send' ? 'plain' : 'transactions'
+    let failure: string | undefined
     const results = await this.#driver
       .call<Sent | Sent[]>(op, { id, topic: message.topic, body: message.body, ...values })
       .catch((error: unknown) => {
         if (!(error instanceof ClientError)) throw error
+        failure = error.message
       })
-    const isAcknowledged = [results].flat()[0]?.status === 'SEND_OK'
-    this.sent.push({ ...message, outcome: isRolledBack ? 'rolledBack' : isAcknowledged ? 'acknowledged' : 'unknown' })
+    const status = [results].flat()[0]?.status
+    const outcome = isRolledBack ? 'rolledBack' : status === 'SEND_OK' ? 'acknowledged' : 'unknown'
+    this.sent.push({ ...message, outcome, failure: failure ?? status })
   }
 }
 

@@ -316,7 +316,7 @@ test('tracks verified, replaced and duplicated messages while the load runs', ()
   expect(checker.progress).toEqual({ verified: 1, replaced: 0, storedTwice: 0 })
   append(deliver(3, 1), ack(3, 1), deliver(0, 3))
   expect(checker.progress).toEqual({ verified: 2, replaced: 1, storedTwice: 1 })
-  expect([...checker.backlog(group)]).toEqual([0, 1, 2].map((sequence) => ({ producer: 1, sequence })))
+  expect([...checker.backlog(group)]).toEqual([{ producer: 1, sequence: 2 }])
 })
 
 test('counts what a power loss excuses, so that verify reports it', async () => {
