@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, mkdtempSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -14,6 +14,24 @@ const cache = join(checkout, 'node_modules/.cache/raftmq/interop')
 export function cacheDirectory(name: string): string {
   const directory = join(cache, name)
   mkdirSync(directory, { recursive: true })
+  return directory
+}
+
+/**
+ * A directory of the cache that `fill` has completed. It is renamed into place, because another scenario or process may
+ * need it at the same time, and an interrupted run must not leave half of it.
+ */
+export async function filledDirectory(name: string, fill: (directory: string) => Promise<unknown>): Promise<string> {
+  const directory = join(cacheDirectory(name), 'complete')
+  if (existsSync(directory)) return directory
+  const staging = mkdtempSync(`${directory}-`)
+  try {
+    await fill(staging)
+    renameSync(staging, directory)
+  } catch (error) {
+    rmSync(staging, { recursive: true, force: true })
+    if (!existsSync(directory)) throw error
+  }
   return directory
 }
 

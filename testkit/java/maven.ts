@@ -1,10 +1,10 @@
 import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { basename, delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
 import { SHORT_LIVED } from './jvm.ts'
-import { cacheDirectory, javaSources } from '../paths.ts'
+import { cacheDirectory, filledDirectory, javaSources } from '../paths.ts'
 import { shaped } from '../json.ts'
 
 const run = promisify(execFile)
@@ -80,19 +80,9 @@ export async function programClassPath(release: Release, source: string, ...shar
     .update(jars)
     .digest('hex')
     .slice(0, 12)
-  const directory = cacheDirectory(join('driver', `${release}-${basename(source, '.java')}-${digest}`))
-  // Rename the output into place, because another scenario or process may be compiling the same program.
-  const classes = join(directory, 'classes')
-  if (!existsSync(classes)) {
-    const staging = mkdtempSync(join(directory, 'made-'))
-    const jvm = SHORT_LIVED.map((option) => `-J${option}`)
-    await run('javac', [...jvm, '-nowarn', '-encoding', 'UTF-8', '-d', staging, '-cp', jars, ...sources])
-    try {
-      renameSync(staging, classes)
-    } catch (error) {
-      if (!existsSync(classes)) throw error
-      rmSync(staging, { recursive: true })
-    }
-  }
+  const jvm = SHORT_LIVED.map((option) => `-J${option}`)
+  const classes = await filledDirectory(join('driver', `${release}-${basename(source, '.java')}-${digest}`), (output) =>
+    run('javac', [...jvm, '-nowarn', '-encoding', 'UTF-8', '-d', output, '-cp', jars, ...sources]),
+  )
   return classes + delimiter + jars
 }

@@ -1,9 +1,9 @@
 import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { cacheDirectory, checkout } from '../../../testkit/paths.ts'
+import { cacheDirectory, checkout, filledDirectory } from '../../../testkit/paths.ts'
 
 const run = promisify(execFile)
 const isWindows = process.platform === 'win32'
@@ -23,12 +23,13 @@ type Program = 'go' | 'go-grpc'
 async function goProgram(directory: Program): Promise<string> {
   const sources = join(checkout, 'test/interop', directory)
   const hash = createHash('sha256')
-  for (const name of readdirSync(sources).sort()) hash.update(readFileSync(join(sources, name)))
-  const program = join(cacheDirectory(`go-${hash.digest('hex').slice(0, 12)}`), isWindows ? 'client.exe' : 'client')
-  if (existsSync(program)) return program
+  for (const file of readdirSync(sources).sort()) hash.update(readFileSync(join(sources, file)))
+  const name = isWindows ? 'client.exe' : 'client'
   // go.sum pins every dependency.
-  await run('go', ['build', '-mod=readonly', '-o', program, '.'], { cwd: sources, maxBuffer: 16 << 20 })
-  return program
+  const built = await filledDirectory(`go-${hash.digest('hex').slice(0, 12)}`, (output) =>
+    run('go', ['build', '-mod=readonly', '-o', join(output, name), '.'], { cwd: sources, maxBuffer: 16 << 20 }),
+  )
+  return join(built, name)
 }
 
 /** Runs a Go client and resolves with its output. Rejects on failure or timeout. */

@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process'
-import { existsSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { cacheDirectory, checkout } from '../../../testkit/paths.ts'
+import { checkout, filledDirectory } from '../../../testkit/paths.ts'
 
 const run = promisify(execFile)
 
@@ -15,16 +15,15 @@ const clients = {
 type ClientName = keyof typeof clients
 
 /** Installs a client into the cache and returns its directory. */
-async function installed(name: ClientName): Promise<string> {
+function installed(name: ClientName): Promise<string> {
   const { version } = clients[name]
-  const directory = cacheDirectory(`${name}-${version}`)
-  if (existsSync(join(directory, 'node_modules', name, 'package.json'))) return directory
-  writeFileSync(join(directory, 'package.json'), `{"name":"interop-${name}","private":true}\n`)
-  await run('npm', ['install', '--no-audit', '--no-fund', `${name}@${version}`], {
-    cwd: directory,
-    shell: process.platform === 'win32',
+  return filledDirectory(`${name}-${version}`, (directory) => {
+    writeFileSync(join(directory, 'package.json'), `{"name":"interop-${name}","private":true}\n`)
+    return run('npm', ['install', '--no-audit', '--no-fund', `${name}@${version}`], {
+      cwd: directory,
+      shell: process.platform === 'win32',
+    })
   })
-  return directory
 }
 
 /** Runs a client's program and resolves with its last output line. Rejects on failure or timeout. */

@@ -1,9 +1,9 @@
 import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { existsSync, readFileSync, renameSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { cacheDirectory, checkout } from '../../../testkit/paths.ts'
+import { cacheDirectory, checkout, filledDirectory } from '../../../testkit/paths.ts'
 
 const run = promisify(execFile)
 const sources = join(checkout, 'test/interop/python')
@@ -17,17 +17,12 @@ export async function pythonSkipReason(): Promise<string | undefined> {
 }
 
 /** Installs the pinned requirements into the cache and returns their directory. */
-async function installed(): Promise<string> {
+function installed(): Promise<string> {
   const requirements = join(sources, 'requirements.txt')
-  const cache = cacheDirectory(
-    `python-${createHash('sha256').update(readFileSync(requirements)).digest('hex').slice(0, 12)}`,
+  const digest = createHash('sha256').update(readFileSync(requirements)).digest('hex').slice(0, 12)
+  return filledDirectory(`python-${digest}`, (directory) =>
+    run('python3', ['-m', 'pip', 'install', '--quiet', '--target', directory, '-r', requirements]),
   )
-  const staging = join(cache, 'staging')
-  const packages = join(cache, 'packages')
-  if (existsSync(packages)) return packages
-  await run('python3', ['-m', 'pip', 'install', '--quiet', '--upgrade', '--target', staging, '-r', requirements])
-  renameSync(staging, packages)
-  return packages
 }
 
 /** Runs the Python gRPC client and resolves with its output. Rejects on failure or timeout. */
