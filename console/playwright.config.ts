@@ -17,7 +17,8 @@ export default defineConfig({
     launchOptions: { executablePath: process.env['CHROMIUM_PATH'] ?? '', args: ['--disable-gpu', '--disable-quic'] },
   },
   projects: [
-    { name: 'tests', testMatch: '*.spec.ts' },
+    { name: 'tests', testMatch: '*.spec.ts', grepInvert: /@matrix/ },
+    { name: 'verdicts', testMatch: 'verdicts.spec.ts' },
     { name: 'page-load', testMatch: 'page-load.task.ts', timeout: 900_000 },
     { name: 'screenshots', testMatch: 'screenshots.task.ts', timeout: 900_000 },
   ],

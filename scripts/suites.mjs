@@ -144,7 +144,7 @@ export const SUITES = {
   },
   console: {
     steps: { tests: 'npm test -- console' },
-    covers: ['console/', 'src/http-api/', 'src/tools/chaos-panel/'],
+    covers: ['console/', 'src/http-api/', ...under('src/tools', 'chaos-panel/', 'faults/', 'load/', 'verify/')],
   },
   // The next three judge real durations, so they need an idle machine.
   timing: {
@@ -267,6 +267,12 @@ export const CAMPAIGNS = {
       'cost-of-three-nodes': 'npm run chaos -- cost --seconds 600 --nodes 3 --turn-ms 500',
       abuse: 'npm run chaos -- abuse',
       'two-tenants': 'PROPERTY_SEED=random TENANT_RUNS=10000 npm test -- test/broker/foundation/auth/two-tenants',
+    },
+  },
+  verdicts: {
+    steps: {
+      idle: 'npm test -- console --project=verdicts',
+      busy: 'BUSY_LOOPS=8 npm test -- console --project=verdicts',
     },
   },
   wine: { steps: { tests: 'npm test -- wine' } },

@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        campaign: [long-tests, long-simulation, long-chaos, chaos-modes, endurance, upgrade, long-abuse, wine]
+        campaign: [long-tests, long-simulation, long-chaos, chaos-modes, endurance, upgrade, long-abuse, verdicts, wine]
     steps:
       - uses: actions/checkout@v6
         with:

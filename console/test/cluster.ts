@@ -11,6 +11,12 @@ export * as client from '../../dist/packages/client/index.js'
 
 export const ADMIN = { username: 'admin', password: 'a-long-test-password' }
 
+/** A part of `verify.json`. The code that declares all of it does not compile with the types of the browser. */
+interface Verification {
+  readonly violations: readonly string[]
+  readonly rounds: readonly { readonly boundMs: number }[]
+}
+
 export class TestCluster {
   url = ''
   namesrv = ''
@@ -57,6 +63,15 @@ export class TestCluster {
     this.url = JSON.parse(ready.output()).console
     this.#headers = { authorization: `Basic ${btoa(`${ADMIN.username}:${ADMIN.password}`)}` }
     await this.healthy()
+  }
+
+  /** Runs `raftmq verify` against the cluster of `up`, whether or not it passes. */
+  async verify(...args: string[]): Promise<Verification> {
+    const run = new PackageProcesses().raftmq(this.#dir, ['verify', '-n', this.namesrv, '--json', ...args])
+    this.#runs.push(run)
+    await run.exit
+    if (run.output() === '') throw new Error(`raftmq verify has no result: ${run.errors()}`)
+    return JSON.parse(run.output())
   }
 
   async #run(args: string[], ready: string | RegExp): Promise<Run> {

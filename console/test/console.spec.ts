@@ -447,7 +447,7 @@ test('the chaos panel shows an election and verifies that nothing was lost', asy
   await expect(row(page, 'Kill broker-a')).toContainText(/replicationn\d[\d.]+ m?s/)
   await button(page, 'Heal').click()
   await button(page, 'Stop and verify').click()
-  await expect(page.getByRole('alert').filter({ hasText: 'Safety: Passed' })).toContainText('Recovery: ')
+  await expect(page.getByRole('alert').filter({ hasText: 'Safety: Passed' })).toContainText('Recovery: Passed')
   await expect(stat(page, 'Lost')).toHaveText('0')
 
   await shared.healthy()

@@ -81,7 +81,6 @@ test('the chaos panel in the README', async ({ page, own }) => {
   await own.up()
   await page.goto(`${own.url}/chaos`)
   await button(page, 'Start load').click()
-  // The charts show one minute.
   for (let kills = 0; kills < 2; kills++) {
     await sleep(19_000)
     await act(page, 'Kill leader')

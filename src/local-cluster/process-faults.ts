@@ -4,7 +4,14 @@ import type { Clock } from '../lib/clock.ts'
 import { platformHas } from '../lib/platform.ts'
 import { type NodePlan, planErrors } from './cluster-plan.ts'
 import type { NodeProcess } from './node-process.ts'
-import { isSimulated, type NodeFaults, simulate, type SimulatedFault, SIMULATIONS } from './faults/node-faults.ts'
+import {
+  type Exposure,
+  isSimulated,
+  type NodeFaults,
+  simulate,
+  type SimulatedFault,
+  SIMULATIONS,
+} from './faults/node-faults.ts'
 
 /** `kill` is SIGKILL, after which the node stays down. `pause` is SIGSTOP, which Windows does not have. */
 export type ProcessFault = 'kill' | 'pause' | SimulatedFault
@@ -47,10 +54,10 @@ export class ProcessFaults {
    * Acts on all `nodes` at the same moment, and resolves when the fault is in effect.
    * @throws the errors of `check`, before it changes anything.
    */
-  async inject(nodes: readonly NodePlan[], fault: ProcessFault): Promise<void> {
+  async inject(nodes: readonly NodePlan[], fault: ProcessFault, exposure?: Exposure): Promise<void> {
     for (const node of nodes) this.check(node, fault)
     const processes = nodes.map((node) => this.#processOf(node))
-    const done = this.#apply(processes, fault)
+    const done = this.#apply(processes, fault, exposure)
     const isFatal = fault === 'kill' || (isSimulated(fault) && SIMULATIONS[fault].steps !== undefined)
     for (const node of nodes) {
       this.#active.set(node, { fault, exited: isFatal ? done : undefined })
@@ -86,7 +93,7 @@ export class ProcessFaults {
     }
   }
 
-  async #apply(processes: readonly NodeProcess[], fault: ProcessFault): Promise<void> {
+  async #apply(processes: readonly NodeProcess[], fault: ProcessFault, exposure?: Exposure): Promise<void> {
     if (fault === 'pause') {
       for (const one of processes) one.signal('SIGSTOP')
       return
@@ -94,7 +101,7 @@ export class ProcessFaults {
     if (isSimulated(fault)) {
       const set = (faults: NodeFaults): Promise<unknown> =>
         Promise.all(processes.flatMap((one) => (one.pid === undefined ? [] : one.setFaults(faults))))
-      await simulate(fault, this.#deps.clock, set)
+      await simulate(fault, this.#deps.clock, set, exposure)
       if (SIMULATIONS[fault].steps === undefined) return
     }
     // A node that outlived another by a moment would see its connection close, and flush at once.

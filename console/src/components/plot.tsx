@@ -20,7 +20,9 @@ const FORMATS = { count: compact, bytes, duration, ratio: percent }
 
 /** Ticks at round times, so that they scroll with the data. */
 function timeTicks(fromMs: number, toMs: number): number[] {
-  const stepMs = 1_000 * ([15, 30, 60].find((seconds) => seconds * 5_000 >= toMs - fromMs) ?? 180)
+  const minSeconds = (toMs - fromMs) / 5_000
+  const seconds = [5, 15, 30, 60, 180, 600, 1_800].find((step) => step >= minSeconds)
+  const stepMs = 1_000 * (seconds ?? Math.ceil(minSeconds / 3_600) * 3_600)
   const ticks = []
   for (let atMs = Math.ceil(fromMs / stepMs) * stepMs; atMs <= toMs; atMs += stepMs) ticks.push(atMs)
   return ticks
@@ -96,8 +98,15 @@ export default function Plot({ points, lines, fromMs, toMs, quantity, minTop, ma
           x={atMs}
           stroke={MARK}
           strokeDasharray="3 3"
-          // Neighbors alternate between two lines, so that their labels do not overlap.
-          label={{ value: label, position: 'insideTopRight', dy: (at % 2) * 13, fill: MARK, fontSize: 11 }}
+          label={{
+            value: label,
+            // A label near the start would be cut off on the left of its line.
+            position: atMs - fromMs < (toMs - fromMs) / 3 ? 'insideTopLeft' : 'insideTopRight',
+            // Neighbors alternate between two lines, so that their labels do not overlap.
+            dy: (at % 2) * 13,
+            fill: MARK,
+            fontSize: 11,
+          }}
         />
       ))}
     </AreaChart>

@@ -243,8 +243,8 @@ export const zh = {
   Durability: '持久性',
   'Durability mode of {broker}': '{broker} 的持久化模式',
   'Duration in seconds': '持续时间（秒）',
-  'Each fault is listed with its election time and the gap in acknowledgements.':
-    '每次故障的选举耗时和确认中断时长会显示在这里。',
+  'Each fault is listed with its election time, its gaps, and its loss beside the bound of the mode.':
+    '每次故障的选举耗时、中断时长、丢失量及该模式的上限会显示在这里。',
   Edit: '编辑',
   'Edit the rule for {resource}': '编辑 {resource} 的规则',
   'Edit {name}': '编辑 {name}',
@@ -299,8 +299,23 @@ export const zh = {
   'Cut power': '断电',
   'All nodes': '所有节点',
   simulated: '模拟',
-  'Simulated: nothing reaches the followers for 200 ms, and then the process is killed. With async replication, this loses messages.':
-    '模拟：Follower 在 200 ms 内收不到任何数据，随后进程被杀死。异步复制时会丢失消息。',
+  Automatic: '自动',
+  'May lose': '允许丢失',
+  nothing: '无',
+  'load of {count}/s': '负载 {count} 条/秒',
+  unknown: '未知',
+  'last {duration}': '最后 {duration}',
+  'not tested': '未测试',
+  'not yet counted': '尚未统计',
+  'beyond the bound': '超出上限',
+  '{count} in {duration}': '{duration} 内 {count} 条',
+  '{count} faults together': '{count} 个故障合计',
+  '{lost} of {acknowledged} acknowledged messages were lost, within the bound of the mode':
+    '{acknowledged} 条已确认的消息中丢失了 {lost} 条，未超出该模式的上限',
+  'The loss was not tested: no acknowledged message was at risk when the fault struck':
+    '未测试到丢失：故障发生时没有已确认的消息处于风险之中',
+  'Simulated: nothing reaches the followers for at least 200 ms, and then the process is killed. With async replication, this loses messages.':
+    '模拟：Follower 在至少 200 ms 内收不到任何数据，随后进程被杀死。异步复制时会丢失消息。',
   'Simulated: the writes of the node hang. A leader hands over to another node.':
     '模拟：节点的写入被挂起。Leader 会移交给其他节点。',
   'Simulated: the processes are killed, and lose what they have not flushed. With async flush, this loses messages.':
@@ -594,8 +609,8 @@ export const zh = {
   Slave: '从节点',
   'Slowest follower': '最慢的 Follower',
   'Source addresses': '来源地址',
-  'Start a load, break the leader, and check that every acknowledged message survives.':
-    '启动负载，让 Leader 发生故障，验证每条已确认的消息都没有丢失。',
+  'Start a load, break the leader, and check that no more is lost than the mode allows.':
+    '启动负载，让 Leader 发生故障，验证丢失量没有超出该模式允许的范围。',
   'Start load': '启动负载',
   State: '状态',
   'Stop and verify': '停止并校验',

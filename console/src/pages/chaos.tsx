@@ -31,7 +31,8 @@ import { DataTable } from '../components/table.tsx'
 import { clock, count, duration, modeLabel, NONE } from '../format.ts'
 import { t } from '../i18n/index.ts'
 
-const CHART_MS = 60_000
+/** The charts show the whole run, and at least this much while it runs. */
+const MIN_CHART_MS = 60_000
 
 export function ChaosPage({ isAvailable }: { readonly isAvailable: boolean }) {
   const query = useApi('getChaos', {}, { pollMs: 1_000, enabled: isAvailable })
@@ -40,7 +41,7 @@ export function ChaosPage({ isAvailable }: { readonly isAvailable: boolean }) {
   return (
     <Page
       title={t('Chaos')}
-      description={t('Start a load, break the leader, and check that every acknowledged message survives.')}
+      description={t('Start a load, break the leader, and check that no more is lost than the mode allows.')}
       actions={<BrokerSelect brokers={cluster?.brokers} />}
     >
       {isAvailable ? (
@@ -65,20 +66,22 @@ const faultLabel = (fault: ChaosEvent['fault']): string =>
   })[fault]
 
 function Experiment({ state, broker, nowMs }: { state: ChaosState; broker: Broker | undefined; nowMs: number }) {
-  const { phase, counts, series, events } = state
+  const { phase, counts, series, events, ratePerSecond } = state
   const control = useMutation({
     mutationFn: (request: () => Promise<ChaosState>) => request(),
     onSettled: () => queryClient.invalidateQueries({ queryKey: ['getChaos'] }),
   })
   const isRunning = phase === 'running'
-  const toMs = isRunning ? nowMs : (series.at(-1)?.atMs ?? nowMs)
+  const endMs = phase === 'done' ? (series.at(-1)?.atMs ?? nowMs) : nowMs
+  const fromMs = state.startedAtMs ?? endMs - MIN_CHART_MS
+  const toMs = phase === 'done' && series.length > 0 ? endMs : Math.max(endMs, fromMs + MIN_CHART_MS)
   const marks = events.map(({ atMs, healedAtMs, fault, node }) => ({
     atMs,
-    untilMs: healedAtMs ?? toMs,
+    untilMs: healedAtMs ?? endMs,
     label: `${faultLabel(fault)} ${node}`,
   }))
-  const plot = { points: series, fromMs: toMs - CHART_MS, toMs, marks, minTop: 4 }
-  const number = { type: 'number', size: 'xs', w: 150, required: true, withAsterisk: false, disabled: isRunning }
+  const plot = { points: series, fromMs, toMs, marks: marks.filter(({ atMs }) => atMs <= toMs), minTop: 4 }
+  const number = { type: 'number', size: 'xs', w: 150, disabled: isRunning }
   return (
     <>
       <ErrorAlert error={control.error} />
@@ -90,7 +93,8 @@ function Experiment({ state, broker, nowMs }: { state: ChaosState; broker: Broke
             onSubmit={(event) => {
               event.preventDefault()
               const fields = fieldsOf(event.currentTarget)
-              const load = { messagesPerSecond: fields.number('rate'), bodyBytes: fields.number('size') }
+              const messagesPerSecond = fields.optional('rate') === undefined ? undefined : fields.number('rate')
+              const load = { messagesPerSecond, bodyBytes: fields.number('size') }
               control.mutate(() => (isRunning ? call('stopChaosLoad', {}) : call('startChaosLoad', load)))
             }}
           >
@@ -100,16 +104,19 @@ function Experiment({ state, broker, nowMs }: { state: ChaosState; broker: Broke
               min={1}
               max={20_000}
               label={t('Messages per second')}
-              defaultValue={state.load?.messagesPerSecond ?? 500}
+              placeholder={isRunning ? String(ratePerSecond) : t('Automatic')}
+              defaultValue={state.load?.messagesPerSecond}
             />
             <TextInput
               {...number}
+              required
+              withAsterisk={false}
               w={100}
               name="size"
               min={64}
               max={65_536}
               label={t('Body bytes')}
-              defaultValue={state.load?.bodyBytes ?? 256}
+              defaultValue={state.load?.bodyBytes ?? 128}
             />
             <Button
               type="submit"
@@ -143,13 +150,13 @@ function Experiment({ state, broker, nowMs }: { state: ChaosState; broker: Broke
       </div>
       <Verdict {...state} />
       <div className="stats">
-        <Stat label={t('Acknowledged')} value={count(counts.acknowledged)} />
-        <Stat label={t('Read back')} value={count(counts.verified)} />
         <Stat
-          label={t('Lost')}
-          value={count(counts.lost)}
-          tone={counts.lost > 0 ? 'bad' : counts.verified > 0 ? 'good' : undefined}
+          label={t('Acknowledged')}
+          value={count(counts.acknowledged)}
+          note={ratePerSecond === null ? undefined : t('load of {count}/s', { count: ratePerSecond })}
         />
+        <Stat label={t('Read back')} value={count(counts.verified)} />
+        <LostStat {...state} />
         <Stat
           label={t('Duplicated')}
           value={count(counts.duplicated)}
@@ -193,11 +200,13 @@ function Experiment({ state, broker, nowMs }: { state: ChaosState; broker: Broke
             <Empty
               icon={Zap}
               title={t('No faults yet')}
-              hint={t('Each fault is listed with its election time and the gap in acknowledgements.')}
+              hint={t(
+                'Each fault is listed with its election time, its gaps, and its loss beside the bound of the mode.',
+              )}
             />
           }
           columns={[
-            { header: t('Time'), cell: ({ atMs }) => clock(atMs) },
+            { header: t('Time'), kind: 'nowrap', cell: ({ atMs }) => clock(atMs) },
             {
               header: t('Fault'),
               cell: ({ fault, broker, node, isSimulated }) => (
@@ -212,6 +221,8 @@ function Experiment({ state, broker, nowMs }: { state: ChaosState; broker: Broke
             { header: t('Election'), kind: 'number', cell: ({ electionMs }) => duration(electionMs) },
             { header: t('Send gap'), kind: 'number', cell: ({ gapMs }) => duration(gapMs) },
             { header: t('Delivery gap'), kind: 'number', cell: ({ deliveryGapMs }) => duration(deliveryGapMs) },
+            { header: t('Lost'), kind: 'number', cell: ({ loss }) => lossText(loss, phase) },
+            { header: t('May lose'), kind: 'number', cell: ({ loss }) => boundText(loss) },
             { header: t('Healed'), kind: 'number', cell: ({ healedAtMs }) => clock(healedAtMs) },
           ]}
         />
@@ -220,15 +231,56 @@ function Experiment({ state, broker, nowMs }: { state: ChaosState; broker: Broke
   )
 }
 
-/** Shows the two results of `raftmq verify`, and is green only if both have passed. */
-function Verdict({ verdict, counts: { acknowledged, lost } }: ChaosState) {
+function lossText(loss: ChaosEvent['loss'], phase: ChaosState['phase']): string {
+  if (loss === null) return NONE
+  const { messages, lostMs, isTested, overlapping, excess } = loss
+  if (messages === null) return phase === 'done' ? t('unknown') : t('not yet counted')
+  if (!isTested) return t('not tested')
+  const notes = [
+    ...(overlapping > 1 && messages > 0 ? [t('{count} faults together', { count: overlapping })] : []),
+    ...(excess === null ? [] : [t('beyond the bound')]),
+  ]
+  const amount = lostMs ? t('{count} in {duration}', { count: messages, duration: duration(lostMs) }) : count(messages)
+  return notes.length === 0 ? amount : `${amount} (${notes.join(', ')})`
+}
+
+function boundText(loss: ChaosEvent['loss']): string {
+  if (loss === null) return NONE
+  return loss.boundMs === 0 ? t('nothing') : t('last {duration}', { duration: duration(loss.boundMs) })
+}
+
+/** Only reading back finds a lost message that the consumers had received, so an earlier count is a lower bound. */
+function LostStat({ phase, counts: { lost, verified }, events, verdict }: ChaosState) {
+  const losses = events.flatMap(({ loss }) => loss ?? [])
+  const open = losses.find(({ boundMs, messages, isTested }) => (boundMs > 0 && messages === null) || !isTested)
+  if (open !== undefined && lost === 0) return <Stat label={t('Lost')} value={NONE} note={lossText(open, phase)} />
+  const isAllowed = verdict === null ? open !== undefined : verdict.safety.status !== 'failed'
+  const tone = lost > 0 ? (isAllowed ? 'warning' : 'bad') : verified > 0 ? 'good' : undefined
+  return <Stat label={t('Lost')} value={`${open?.messages === null ? '≥ ' : ''}${count(lost)}`} tone={tone} />
+}
+
+/** Shows the two results of `raftmq verify`. It is green only if both have passed, and nothing was lost or untested. */
+function Verdict({ verdict, events, counts: { acknowledged, lost } }: ChaosState) {
   if (verdict === null) return null
   const { safety, recovery } = verdict
   const hasFailed = safety.status === 'failed' || recovery.status === 'failed'
   const hasPassed = safety.status === 'passed' && recovery.status === 'passed'
   const statuses = { passed: t('Passed'), failed: t('Failed'), inconclusive: t('Inconclusive') }
+  const isTested = events.every(({ loss }) => loss?.isTested !== false)
+  const success = (): string => {
+    if (lost > 0) {
+      return t('{lost} of {acknowledged} acknowledged messages were lost, within the bound of the mode', {
+        lost,
+        acknowledged,
+      })
+    }
+    if (!isTested) return t('The loss was not tested: no acknowledged message was at risk when the fault struck')
+    return t('Nothing was lost: all {acknowledged} acknowledged messages were read back', { acknowledged })
+  }
   const failure = (): string => {
-    if (lost > 0) return t('{lost} of {acknowledged} acknowledged messages were lost', { lost, acknowledged })
+    if (lost > 0 && safety.status === 'failed') {
+      return t('{lost} of {acknowledged} acknowledged messages were lost', { lost, acknowledged })
+    }
     if (safety.status === 'failed') return t('A delivery or consistency check failed')
     return hasFailed ? t('The cluster did not serve the load well enough') : t('The run proves nothing')
   }
@@ -238,18 +290,14 @@ function Verdict({ verdict, counts: { acknowledged, lost } }: ChaosState) {
   ] as const
   return (
     <Alert
-      color={hasPassed ? 'teal' : hasFailed ? 'red' : 'yellow'}
+      color={hasPassed ? (lost === 0 && isTested ? 'teal' : 'blue') : hasFailed ? 'red' : 'yellow'}
       icon={hasPassed ? <CircleCheck size={18} /> : <TriangleAlert size={18} />}
-      title={
-        hasPassed
-          ? t('Nothing was lost: all {acknowledged} acknowledged messages were read back', { acknowledged })
-          : failure()
-      }
+      title={hasPassed ? success() : failure()}
     >
       {results.map(([name, { status, problems }]) => (
         <div key={name}>
           <b>{`${name}: ${statuses[status]}`}</b>
-          {problems.length > 0 && ` (${problems.join('; ')})`}
+          {problems.length > 0 && ` (${problems.join('; ').replace(/^inconclusive: /, '')})`}
         </div>
       ))}
     </Alert>
@@ -276,7 +324,7 @@ function InjectFault({ fault, broker }: { readonly fault: ChaosEvent['fault']; r
         Hourglass,
         t('Kill with lag'),
         t(
-          'Simulated: nothing reaches the followers for 200 ms, and then the process is killed. With async replication, this loses messages.',
+          'Simulated: nothing reaches the followers for at least 200 ms, and then the process is killed. With async replication, this loses messages.',
         ),
       ],
       stall: [
@@ -315,7 +363,7 @@ function InjectFault({ fault, broker }: { readonly fault: ChaosEvent['fault']; r
       }}
     >
       <Group grow>
-        <NativeSelect name="node" label={t('Node')} data={[byDefault, ...nodes]} />
+        <NativeSelect name="node" label={t('Node')} data={fault === 'lag-kill' ? [byDefault] : [byDefault, ...nodes]} />
         <TextInput
           name="seconds"
           type="number"

@@ -5,15 +5,23 @@ import { Mode } from './schemas.ts'
 const count = z.number()
 
 export const ChaosLoad = z.object({
-  messagesPerSecond: z.int().min(1).max(20_000).default(500),
-  bodyBytes: z.int().min(64).max(65_536).default(256),
+  messagesPerSecond: z
+    .int()
+    .min(1)
+    .max(20_000)
+    .optional()
+    .describe('Default: a quarter of what the cluster sustains, up to 500.'),
+  bodyBytes: z.int().min(64).max(65_536).default(128),
 })
 export type ChaosLoad = z.infer<typeof ChaosLoad>
 
 export const ChaosFault = z.object({
   fault: z.enum(['kill', 'pause', 'isolate', 'stall', 'lag-kill', 'power-off']),
   broker: z.string().optional().describe('Default: the first broker group.'),
-  node: z.string().optional().describe('Default: the leader, and for `power-off` all nodes of the group.'),
+  node: z
+    .string()
+    .optional()
+    .describe('Default: the leader, and for `power-off` all nodes of the group. `lag-kill` is only for the leader.'),
   durationMs: z.int().min(100).max(60_000).default(5_000).describe('Time until the node is restored.'),
 })
 export type ChaosFault = z.infer<typeof ChaosFault>
@@ -30,6 +38,21 @@ export const ChaosEvent = z.object({
   gapMs: z.number().nullable().describe('The longest time without an acknowledged send after the fault.'),
   deliveryGapMs: z.number().nullable().describe('The longest time without a delivery after the fault.'),
   mode: Mode.nullable(),
+  loss: z
+    .object({
+      boundMs: z
+        .number()
+        .describe('The longest period of acknowledged messages that this mode may lose in this fault.'),
+      messages: count.nullable().describe('Acknowledged messages that were lost. Null until they have been read back.'),
+      lostMs: z.number().nullable().describe('The period in which they were acknowledged.'),
+      isTested: z
+        .boolean()
+        .describe('False if the fault should have lost messages in this mode, but none was at risk.'),
+      overlapping: count.describe('The number of overlapping faults that share this loss, including this one.'),
+      excess: z.string().nullable().describe('How the loss exceeded the bound, or what the group declared.'),
+    })
+    .nullable()
+    .describe('Null for a fault without a load.'),
 })
 export type ChaosEvent = z.infer<typeof ChaosEvent>
 
@@ -38,6 +61,7 @@ const Result = z.object({ status: z.enum(['passed', 'failed', 'inconclusive']), 
 export const ChaosState = z.object({
   phase: z.enum(['idle', 'running', 'verifying', 'done']),
   load: ChaosLoad.nullable(),
+  ratePerSecond: count.nullable().describe('As requested, or as chosen from what the cluster sustained.'),
   topic: z.string().nullable(),
   startedAtMs: z.number().nullable(),
   counts: z.object({
@@ -52,7 +76,9 @@ export const ChaosState = z.object({
     .object({ safety: Result, recovery: Result })
     .nullable()
     .describe('The results of `raftmq verify`, once the load is done. The run has passed only if both have.'),
-  series: z.array(z.object({ atMs: z.number(), acknowledgedPerSecond: count, p99Ms: z.number().nullable() })),
+  series: z
+    .array(z.object({ atMs: z.number(), acknowledgedPerSecond: count, p99Ms: z.number().nullable() }))
+    .describe('The whole run. The longer it is, the longer each point.'),
   events: z.array(ChaosEvent),
   error: z.string().nullable(),
 })
@@ -61,7 +87,7 @@ export type ChaosState = z.infer<typeof ChaosState>
 /** The engine behind the chaos endpoints. An error with the code `CLUSTER_INVALID` is reported as a conflict (409). */
 export interface ChaosController {
   state(): ChaosState
-  /** Starts a recorded load and resets the counts. */
+  /** Measures what the cluster sustains, starts a recorded load and resets the counts. */
   start(load: ChaosLoad): Promise<void>
   /** Stops the load and restores all nodes. Verification may continue in the phase `verifying`. */
   stop(): Promise<void>

@@ -23,6 +23,15 @@ interface Simulation {
 /** Below the shortest election timeout, so that the followers have not given up on their leader when it dies. */
 export const LAG_MS = 200
 
+/** How long a fault waits for its `Exposure`. With the default bounds, no mode acknowledges anything after that. */
+const MAX_EXPOSURE_MS = 2_000
+
+/**
+ * Called when a fault that ends in a kill has begun to hold data back. Resolves when the load has messages at risk,
+ * which can take longer than any fixed time on a busy machine.
+ */
+export type Exposure = () => Promise<unknown>
+
 export type SimulatedFault = 'isolate' | 'stall' | 'lag-kill' | 'power-off'
 
 /** The faults that need the agent, and a disk that is not `plain`. */
@@ -34,7 +43,7 @@ export const SIMULATIONS: Readonly<Record<SimulatedFault, Simulation>> = {
   },
   'lag-kill': {
     steps: [{ faults: { network: { holdsPeerWrites: true } }, forMs: LAG_MS }],
-    text: `nothing reaches its peers for ${LAG_MS} ms; then SIGKILL and a restart`,
+    text: `nothing reaches its peers for at least ${LAG_MS} ms; then SIGKILL and a restart`,
   },
   'power-off': {
     steps: [
@@ -43,7 +52,7 @@ export const SIMULATIONS: Readonly<Record<SimulatedFault, Simulation>> = {
       // Otherwise one of the nodes has often just flushed, and async flush would look as safe as sync flush.
       { faults: { disk: [{ on: 'sync', hangs: true }] }, forMs: LAG_MS },
     ],
-    text: `SIGKILL ${LAG_MS} ms into an fsync, which loses unsynced writes; then a restart`,
+    text: `SIGKILL at least ${LAG_MS} ms into an fsync, which loses unsynced writes; then a restart`,
   },
 }
 
@@ -52,12 +61,15 @@ export async function simulate(
   fault: SimulatedFault,
   clock: Clock,
   set: (faults: NodeFaults) => Promise<unknown> | void,
+  exposure?: Exposure,
 ): Promise<void> {
   const { faults, steps = [] } = SIMULATIONS[fault]
   if (faults !== undefined) await set(faults)
   for (const step of steps) {
     await set(step.faults)
-    await sleep(clock, step.forMs)
+    // The kill must follow even if the process with the load hangs or has ended.
+    const exposed = step === steps.at(-1) ? exposure?.().catch(() => undefined) : undefined
+    await Promise.all([sleep(clock, step.forMs), exposed && Promise.race([exposed, sleep(clock, MAX_EXPOSURE_MS)])])
   }
 }
 

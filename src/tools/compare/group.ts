@@ -25,13 +25,16 @@ export const comparedGroupErrors = defineErrors({
 /** How long a step that has failed waits for its sends in flight, which could otherwise recreate its topic. */
 export const ABANDON_SENDS_MS = 3_000
 
+/** The consumer group that reads a topic back after the faults. */
+export const readerGroup = (topic: string): string => `${topic}-reader`
+
 /** What a step contributes to `runRounds`. The group knows the rest. */
 export type StepRounds = Pick<RoundsDeps, 'rounds' | 'monitor' | 'timeoutMs' | 'holdMs' | 'onRound'>
 
 export interface Group {
   readonly access: ClusterAccess
   readonly broker: string
-  /** Exists and is empty. The consumer group that reads it has the same name. */
+  /** Exists and is empty. The group of its live consumers has the same name. */
   readonly topic: string
   /** Aborts when the comparison does, and when the group leaves the mode of the step. */
   readonly signal: AbortSignal

@@ -96,7 +96,7 @@ function methodLines({ parameters, results }: Comparison): readonly string[] {
     ),
     ...only(
       kills > 0 && isSimulated('power', parameters),
-      `Kill with lag: what the leader sends to its followers in its last ${LAG_MS} ms waits in a queue, as on a congested link, and is lost with the leader. The loss is proportional to the lag.`,
+      `Kill with lag: what the leader sends to its followers in its last ${LAG_MS} ms, or longer on a busy machine, waits in a queue, as on a congested link, and is lost with the leader. The loss is proportional to the lag.`,
       'Power loss: all nodes keep their unsynced writes in memory for a second, and are killed during an fsync. ' +
         'The simulation drops whole writes; it does not produce torn writes.',
     ),

@@ -5,7 +5,7 @@ import { isHigher, isLower, MIN_DIFFERENCE, MIN_ROUNDS, type Ratio } from './noi
 import { remaining } from './plan.ts'
 import type { Comparison } from './results.ts'
 import { type Fault, modeName, untestedFaults } from './setups.ts'
-import { findViolations, summaries, type SetupSummary, speedRatio, worstFault } from './summary.ts'
+import { findViolations, summaries, type SetupSummary, speedRatio, testedFaults, worstFault } from './summary.ts'
 
 export interface Recommendation {
   readonly headline: string
@@ -78,7 +78,7 @@ function alternative(summary: SetupSummary, speed: Speed): string {
     summary.faults.length === 0
       ? 'It'
       : lost === 0
-        ? untestedFaults(summary.setup, summary.faults).length > 0
+        ? untestedFaults(summary.setup, testedFaults(summary)).length > 0
           ? 'It was not tested with every fault in which it loses messages, and'
           : 'It happened to lose nothing in this run, but'
         : `It lost ${formatNumber(lost)} acknowledged ${lost === 1 ? 'message' : 'messages'} when ${WHEN[fault]}, and`

@@ -46,6 +46,10 @@ export interface FaultOutcome {
   readonly acknowledged: number
   /** How many of those are missing from the topic afterwards. */
   readonly lost: number
+  /** False if a count of 0 proves nothing, because the fault struck while no acknowledged message was at risk. */
+  readonly isTested: boolean
+  /** Whether the loss was larger than the mode allows, or than the group declared. */
+  readonly exceedsBound: boolean
   /** The time between the oldest lost acknowledgement and the fault; 0 if nothing was lost. */
   readonly oldestLostMs: number
   /** The bounds that leaders reported after the fault. */
@@ -61,7 +65,7 @@ export interface FaultsResult extends Step {
   readonly outcomes: readonly FaultOutcome[]
   /** Sends with an unknown outcome: they failed, but may have been stored. */
   readonly indeterminate: number
-  /** Checker findings other than lost messages. Empty for a correct run. */
+  /** The checks of `raftmq verify` that failed. Empty for a correct run. */
   readonly violations: readonly string[]
 }
 
@@ -78,5 +82,5 @@ export interface Comparison {
   readonly results: readonly StepResult[]
 }
 
-export const FORMAT = 4
+export const FORMAT = 5
 export const TIMELINE = { fromMs: -500, toMs: 3_000, stepMs: 50 } as const

@@ -19,7 +19,7 @@ import { AdminConnection } from '../../client/admin/base/connection.ts'
 import { BrokerStats } from '../../client/admin/brokers/broker-stats.ts'
 import { abandonedTopics, TOPIC_PREFIX } from './abandoned-topics.ts'
 import { checkDisks, type DiskPolicy, diskPolicyOf, diskText } from './disks.ts'
-import { comparedGroupErrors, type Group, type Groups, type StepRounds } from './group.ts'
+import { comparedGroupErrors, type Group, type Groups, readerGroup, type StepRounds } from './group.ts'
 import { pollNodes, type Runtime } from './runtime.ts'
 import {
   type Fault,
@@ -116,13 +116,12 @@ export async function inspectGroup(
       ),
       ...faultLines,
     ]
-    const { maxUnflushedMs, maxUnreplicatedMs } = limits
     return {
       ...faults,
       broker,
       nodes,
       size,
-      bounds: { maxUnflushedMs, maxUnreplicatedMs },
+      bounds: limits,
       diskPolicy,
       abandoned,
       lines,
@@ -238,7 +237,7 @@ class RunningGroup implements Group {
     await this.#poll((leader, all) => isComplete(leader, all) || undefined)
     for (const name of abandoned) await this.#delete(name)
     await this.#retry(() => this.#admin.createTopic({ topic, queues: 4, broker: inspection.broker }))
-    await this.#retry(() => this.#admin.createGroup(topic))
+    for (const group of [topic, readerGroup(topic)]) await this.#retry(() => this.#admin.createGroup(group))
     await retryUntilSuccess(clock, () => this.#admin.topicStats(topic), signal)
     await this.#begin()
   }
@@ -255,12 +254,12 @@ class RunningGroup implements Group {
   runRounds(fault: Fault, rounds: StepRounds): Promise<RoundsResult> {
     const { clock, target, inspection } = this.#deps
     const { access, broker, signal } = this
-    const inject: FaultTarget['inject'] = async (action, nodes) => {
+    const inject: FaultTarget['inject'] = async (action, nodes, exposure) => {
       // Renew the mode first, because the fault counts only if the mode has lasted until now.
       const hold = present(this.#hold, 'a temporary mode')
       await this.#ask('renewTemporaryMode', hold)
       hold.expectsElection = true
-      await target.inject(action, nodes)
+      await target.inject(action, nodes, exposure)
     }
     return runRounds({
       ...rounds,
@@ -300,14 +299,14 @@ class RunningGroup implements Group {
     admin.close()
   }
 
-  /** Also deletes the consumer group of that name. */
+  /** Also deletes its consumer groups. */
   #delete(topic: string): Promise<void> {
     const admin = this.#admin
     return retryUntilSuccess(this.#deps.clock, async () => {
-      for (const name of [topic, retryTopic(topic)]) {
+      for (const name of [topic, retryTopic(topic), retryTopic(readerGroup(topic))]) {
         if ((await admin.route(name)) !== undefined) await admin.deleteTopic(name)
       }
-      await admin.deleteGroup(topic)
+      for (const group of [topic, readerGroup(topic)]) await admin.deleteGroup(group)
     })
   }
 

@@ -1,5 +1,7 @@
 /** The setups to compare: a replicated group in each mode, and a single node. */
-import type { Fault as InjectedFault } from '../faults/plan.ts'
+import { exposes, type Fault as InjectedFault } from '../faults/plan.ts'
+import { DEFAULT_LIMITS } from '../verify/round-losses.ts'
+import { faultBound } from '../verify/round-results.ts'
 
 export type SyncMode = 'sync' | 'async'
 
@@ -62,14 +64,9 @@ export function faultsOf({ nodes }: Pick<Setup, 'nodes'>, { kills, running }: Su
 export const isSimulated = (fault: Fault, { running }: Pick<Subject, 'running'>): boolean =>
   running?.simulated.includes(fault) ?? fault !== 'kill'
 
-/** The faults that would show what this mode can lose, and that the target of a running group does not have. */
-export function untestedFaults({ flush, replication }: Setup, tested: readonly Fault[]): readonly Fault[] {
-  const telling = [
-    ...(replication === 'async' ? (['lag'] as const) : []),
-    ...(flush === 'async' ? (['power'] as const) : []),
-  ]
-  return telling.filter((fault) => !tested.includes(fault))
-}
+/** The faults that would show what this mode can lose, and that are not among those `tested`. */
+export const untestedFaults = (setup: Setup, tested: readonly Fault[]): readonly Fault[] =>
+  FAULTS.filter((fault) => exposes(INJECTED[fault], setup) && !tested.includes(fault))
 
 /** The loss bounds of local processes. They equal the broker defaults (docs/reference/options.md). */
 export const BOUNDS = { maxUnflushedMs: 500, maxUnreplicatedMs: 1_000 } as const satisfies Bounds
@@ -107,10 +104,8 @@ export function shortName({ nodes, flush, replication }: Setup): string {
  * means that no loss is allowed.
  */
 export function lossWindowMs({ nodes, flush, replication }: Setup, fault: Fault, bounds: Bounds = BOUNDS): number {
-  const unreplicated = nodes > 1 && replication === 'async' ? bounds.maxUnreplicatedMs : 0
-  // A process crash does not lose writes that are in the page cache.
-  const unflushed = fault === 'power' && flush === 'async' ? bounds.maxUnflushedMs : 0
-  return unreplicated + unflushed
+  const mode = { flush, replication: nodes > 1 ? replication : 'sync' }
+  return faultBound({ fault: INJECTED[fault], mode }, { ...DEFAULT_LIMITS, ...bounds }).ms
 }
 
 /** Describes the condition for acknowledging a send. */

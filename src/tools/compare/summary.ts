@@ -1,6 +1,5 @@
 /** Aggregates the results of each setup. */
 import { median } from '../report/statistics.ts'
-import { formatNumber } from '../report/text.ts'
 import { type ByRound, type Ratio, ratioOf } from './noise.ts'
 import type { Comparison, FaultOutcome, FaultsResult, LoadStats, SpeedResult, StepResult } from './results.ts'
 import {
@@ -28,6 +27,8 @@ export interface LossSummary {
   /** The number of faults that lost messages without a leader reporting it. */
   readonly undeclared: number
   readonly exceedsBound: boolean
+  /** Whether any of the faults could have lost messages. */
+  readonly isTested: boolean
   readonly violations: readonly string[]
 }
 
@@ -139,7 +140,8 @@ function lossSummary(setup: Setup, fault: Fault, results: readonly StepResult[],
     worst: max(({ lost }) => lost),
     oldestLostMs: max(({ oldestLostMs }) => oldestLostMs),
     undeclared: lossyFaults.filter(({ declared }) => declared.length === 0).length,
-    exceedsBound: lossyFaults.some(({ oldestLostMs }) => allowedMs === 0 || oldestLostMs > allowedMs),
+    exceedsBound: outcomes.some(({ exceedsBound }) => exceedsBound),
+    isTested: outcomes.some(({ isTested }) => isTested),
     violations: matching.flatMap(({ violations }) => violations),
   }
 }
@@ -174,17 +176,14 @@ export function worstFault(summary: SetupSummary): {
   return { fault, lost: summary[fault].worst, windowMs: Math.max(...FAULTS.map((each) => summary[each].windowMs)) }
 }
 
+export const testedFaults = (summary: SetupSummary): readonly Fault[] =>
+  summary.faults.filter((fault) => summary[fault].isTested)
+
 /** One line per violated guarantee. */
 export function findViolations(all: readonly SetupSummary[]): readonly string[] {
   return all.flatMap((summary) =>
-    FAULTS.flatMap((fault) => {
-      const { exceedsBound, windowMs, undeclared, violations } = summary[fault]
-      const allowed = windowMs === 0 ? 'none' : `last ${formatNumber(windowMs)} ms`
-      return [
-        ...(exceedsBound ? [`exceeded the allowed loss (${allowed})`] : []),
-        ...(undeclared > 0 ? [`${undeclared} losses were not reported`] : []),
-        ...violations,
-      ].map((text) => `${setupName(summary.setup)}, ${FAULT_NAMES[fault]}: ${text}`)
-    }),
+    FAULTS.flatMap((fault) =>
+      summary[fault].violations.map((text) => `${setupName(summary.setup)}, ${FAULT_NAMES[fault]}: ${text}`),
+    ),
   )
 }

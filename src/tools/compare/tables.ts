@@ -83,10 +83,10 @@ export function lossRows(all: readonly SetupSummary[], parameters: Parameters): 
     ...all.map((summary) => [
       setupName(summary.setup),
       ...faults.map((fault) => {
-        const isTested = summary.faults.includes(fault)
-        if (!isTested && parameters.running === undefined) return 'no followers'
-        const { outcomes, worst, windowMs, exceedsBound } = summary[fault]
-        const observed = !isTested ? 'not tested' : outcomes.length === 0 ? '–' : formatNumber(worst)
+        const isPlanned = summary.faults.includes(fault)
+        if (!isPlanned && parameters.running === undefined) return 'no followers'
+        const { outcomes, worst, windowMs, exceedsBound, isTested } = summary[fault]
+        const observed = isTested ? formatNumber(worst) : isPlanned && outcomes.length === 0 ? '–' : 'not tested'
         return `${observed} (bound ${formatNumber(messagesIn(windowMs, ratePerSecond))})${exceedsBound ? ' VIOLATION' : ''}`
       }),
     ]),
@@ -120,7 +120,8 @@ function faultCells(loss: LossSummary): readonly string[] {
   return [
     formatNumber(outcomes.length),
     outcomes.length === 0 ? '' : `${formatNumber(Math.max(...outcomes.map(({ gapMs }) => gapMs)))} ms`,
-    ...[lossyFaults, acknowledged, lost].map(formatNumber),
+    ...[lossyFaults, acknowledged].map(formatNumber),
+    loss.isTested || outcomes.length === 0 ? formatNumber(lost) : 'not tested',
     lost === 0 ? '' : `${formatNumber(Math.round(oldestLostMs))} ms`,
     windowMs === 0 ? 'nothing' : `last ${formatNumber(windowMs)} ms`,
     lost === 0 ? '' : reported,

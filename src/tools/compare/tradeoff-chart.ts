@@ -6,7 +6,7 @@ import { spreadOf } from '../report/statistics.ts'
 import { formatNumber } from '../report/text.ts'
 import type { Parameters } from './plan.ts'
 import { messagesIn, modeName, untestedFaults } from './setups.ts'
-import { type SetupSummary, worstFault } from './summary.ts'
+import { type SetupSummary, testedFaults, worstFault } from './summary.ts'
 
 const BACKGROUND = 'var(--page, #fff)'
 /** Keeps a label legible where it crosses a line. */
@@ -25,7 +25,7 @@ export function tradeoffChart(all: readonly SetupSummary[], { nodes, ratePerSeco
       const bound = messagesIn(windowMs, ratePerSecond)
       const latency = spreadOf(summary.p50Ms)
       const isUntested =
-        summary.faults.length === 0 || (lost === 0 && untestedFaults(summary.setup, summary.faults).length > 0)
+        summary.faults.length === 0 || (lost === 0 && untestedFaults(summary.setup, testedFaults(summary)).length > 0)
       const observed = isUntested ? 'loss not tested' : `lost ${formatNumber(lost)}`
       const loss = `${observed}, may lose ${bound === 0 ? 'none' : formatNumber(bound)}`
       const label = [modeName(summary.setup), `${formatNumber(latency.median)} ms; ${loss}`]

@@ -19,6 +19,7 @@ import { RequestCode } from '../../remoting/codes.ts'
 import { RetentionReport } from '../../broker/extensions/topic-limits/operations.ts'
 import { callOperation, checkedResult } from '../../client/admin/base/cluster.ts'
 import { isUnsupported, STUCK_AFTER_MS, stuckQueues } from '../../client/admin/messages/message-status.ts'
+import { type ClockOffset, clockOffsetOf } from '../faults/clock-offset.ts'
 import type { ObservedRetention } from './retention.ts'
 import type { ObservedStuckQueues } from './stuck-groups.ts'
 
@@ -37,12 +38,6 @@ export interface ObservedNamesrv extends ObservedServer {
   readonly groups: ReadonlyMap<string, number>
   readonly rejected: NamesrvReport['rejected']
   readonly tls?: NamesrvReport['tls']
-}
-
-/** The node's clock minus the local clock lies between these bounds, which differ by the round-trip time. */
-export interface ClockOffset {
-  readonly minMs: number
-  readonly maxMs: number
 }
 
 export interface ObservedNode extends BrokerNode, ObservedServer {
@@ -182,10 +177,8 @@ async function observeRoutes(options: Options): Promise<Omit<ObservedNamesrv, ke
   }
 }
 
-/** Cristian's algorithm: the node read its clock between the request and the response. */
 async function clockOffset(admin: Admin, address: string, clock: Clock): Promise<ClockOffset | undefined> {
   const sentMs = clock.nowMs()
   const runtime = await admin.runtimeInfo(address).catch(() => undefined)
-  const nodeMs = Number(runtime?.get('raftmq.nowMs'))
-  return Number.isNaN(nodeMs) ? undefined : { minMs: nodeMs - clock.nowMs(), maxMs: nodeMs - sentMs }
+  return clockOffsetOf(runtime, sentMs, clock.nowMs())
 }

@@ -7,6 +7,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { KvTable } from '../../remoting/bodies/broker.ts'
 import { RequestCode } from '../../remoting/codes.ts'
+import { type ClockOffset, clockOffsetOf, groupOffsetOf } from './clock-offset.ts'
 
 interface Watched {
   /** The last response. */
@@ -16,6 +17,8 @@ interface Watched {
   /** Why a later request failed. */
   error: string | undefined
   pending: Promise<void> | undefined
+  /** Against the monotonic clock, from the last response. */
+  clockOffset?: ClockOffset | undefined
   /** For a stock node: when it is next asked for its runtime information. Infinity while that request is pending. */
   refreshMs?: number
 }
@@ -58,6 +61,11 @@ export class GroupWatcher {
   /** The last response of the node, when it was requested, and why a later request failed. */
   lastOf(address: string): Pick<Watched, 'runtime' | 'askedMs' | 'error'> | undefined {
     return this.#nodes.get(address)
+  }
+
+  /** The group's clock against the monotonic one. Undefined for stock RocketMQ. */
+  get clockOffset(): ClockOffset | undefined {
+    return groupOffsetOf([...this.#nodes.values()].flatMap(({ clockOffset }) => clockOffset ?? []))
   }
 
   /** The group according to the requests since `sinceMs`, as if the processes in `ignored` had not responded. */
@@ -116,10 +124,13 @@ export class GroupWatcher {
 
   async #runtime(address: string, node: Watched): Promise<Runtime> {
     const options = node.runtime?.has('raftmq.role') === true ? {} : { timeoutMs: STOCK_TIMEOUT_MS }
+    const askedMs = this.#clock.monotonicMs()
     node.refreshMs = Infinity
     try {
       const response = await this.#connection.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }, options)
-      return decodeResponse(KvTable, succeeded(response).body).table
+      const runtime = decodeResponse(KvTable, succeeded(response).body).table
+      node.clockOffset = clockOffsetOf(runtime, askedMs, this.#clock.monotonicMs())
+      return runtime
     } finally {
       node.refreshMs = this.#clock.monotonicMs() + STOCK_REFRESH_MS
     }

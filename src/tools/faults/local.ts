@@ -9,7 +9,7 @@ import { connect, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { between, shape, stringOf } from '../../lib/guards.ts'
 import { HOST, type NodePlan } from '../../local-cluster/cluster-plan.ts'
-import { isSimulated, SIMULATIONS } from '../../local-cluster/faults/node-faults.ts'
+import { type Exposure, isSimulated, SIMULATIONS } from '../../local-cluster/faults/node-faults.ts'
 import type { LocalCluster } from '../../local-cluster/local-cluster.ts'
 import { nodeTextFiles } from '../../namesrv/text-files.ts'
 import { Channel, method, remoteTarget, targetMethods } from './channel.ts'
@@ -39,13 +39,13 @@ export function processTarget(cluster: Pick<LocalCluster, 'nodes' | 'faults'>): 
       cluster.faults.check(planOf(node), action)
       return isSimulated(action) ? `${SIMULATED}${SIMULATIONS[action].text}` : SIGNALS[action]
     },
-    async inject(action, nodes) {
+    async inject(action, nodes, exposure) {
       const plans = nodes.map(planOf)
       // Check before recording the nodes as affected. If another client has injected a fault into one, this client must
       // not heal it.
       for (const plan of plans) cluster.faults.check(plan, action)
       affected.push(...plans)
-      await cluster.faults.inject(plans, action)
+      await cluster.faults.inject(plans, action, exposure)
     },
     async heal() {
       await Promise.all(affected.splice(0).map((plan) => cluster.faults.restore(plan)))
@@ -61,9 +61,11 @@ export async function serveLocalTarget(
   const sockets = new Set<Socket>()
   const server = createServer({ noDelay: true }, (socket) => {
     const target = processTarget(cluster)
-    const methods = Object.entries(targetMethods(target))
+    const inject: FaultTarget['inject'] = (action, nodes) =>
+      target.inject(action, nodes, () => channel.call('exposure'))
+    const methods = Object.entries(targetMethods({ ...target, inject }))
     let isLoggedIn = false
-    const channel = new Channel('the client', socket, socket, {
+    const channel: Channel = new Channel('the client', socket, socket, {
       login: method(Login, (login) => {
         isLoggedIn = timingSafeEqual(Buffer.from(login.token), Buffer.from(token))
         if (isLoggedIn) socket.setTimeout(0)
@@ -105,13 +107,14 @@ export const hasLocalTarget = (dir: string): boolean => existsSync(join(dir, CON
 export function localTarget(dir: string): FaultTarget & { close(): void } {
   let socket: Socket | undefined
   let opened: Promise<Channel> | undefined
+  let exposure: Exposure | undefined
   const open = async (): Promise<Channel> => {
     try {
       const control: unknown = JSON.parse(readFileSync(join(dir, CONTROL_FILE), 'utf8'))
       if (!Control(control)) throw new Error(`${CONTROL_FILE} is corrupt`)
       const own = connect({ host: HOST, port: control.port, noDelay: true })
       socket = own.setTimeout(LOGIN_TIMEOUT_MS, () => own.destroy())
-      const channel = new Channel('raftmq up', own, own, {})
+      const channel = new Channel('raftmq up', own, own, { exposure: async () => void (await exposure?.()) })
       await channel.call('login', { token: control.token })
       own.setTimeout(0)
       return channel
@@ -120,8 +123,13 @@ export function localTarget(dir: string): FaultTarget & { close(): void } {
       throw new Error(`no raftmq up is running in ${dir}; set --target to ${others}`, { cause: error })
     }
   }
+  const remote = remoteTarget(async (name, request) => (await (opened ??= open())).call(name, request))
   return {
-    ...remoteTarget(async (name, request) => (await (opened ??= open())).call(name, request)),
+    ...remote,
+    inject(action, nodes, own) {
+      exposure = own
+      return remote.inject(action, nodes)
+    },
     close: () => void socket?.destroy(),
   }
 }

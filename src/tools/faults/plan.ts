@@ -16,7 +16,12 @@ export const FAULTS = [
   'isolate-leader',
   'kill-lagging',
   'stall-disk',
+  'power-loss-leader',
   'kill-follower',
+  'pause-follower',
+  'isolate-follower',
+  'stall-follower',
+  'power-loss-follower',
   'restart-all',
   'power-loss',
 ] as const
@@ -31,15 +36,44 @@ export const EFFECTS: Readonly<
   'isolate-leader': { action: 'isolate', on: 'leader' },
   'kill-lagging': { action: 'lag-kill', on: 'leader' },
   'stall-disk': { action: 'stall', on: 'leader' },
+  'power-loss-leader': { action: 'power-off', on: 'leader' },
   'kill-follower': { action: 'kill', on: 'follower' },
+  'pause-follower': { action: 'pause', on: 'follower' },
+  'isolate-follower': { action: 'isolate', on: 'follower' },
+  'stall-follower': { action: 'stall', on: 'follower' },
+  'power-loss-follower': { action: 'power-off', on: 'follower' },
   'restart-all': { action: 'kill', on: 'all' },
   'power-loss': { action: 'power-off', on: 'all' },
 }
+
+/** Undefined if the action cannot be aimed at those nodes. */
+export const faultOf = (action: FaultAction, on: 'leader' | 'follower' | 'all'): Fault | undefined =>
+  FAULTS.find((fault) => EFFECTS[fault].action === action && EFFECTS[fault].on === on)
+
+/**
+ * Whether the fault is meant to lose messages in this mode, because it strikes while acknowledged ones are unreplicated
+ * or unflushed. If it then loses none, it has not tested the mode.
+ */
+export const exposes = (fault: Fault, mode: Mode | null): boolean =>
+  fault === 'power-loss'
+    ? mode?.flush === 'async'
+    : mode?.replication === 'async' && (fault === 'kill-lagging' || fault === 'isolate-leader')
 
 /** The first poll only finds the nodes. One late response does not make a group degraded. */
 const MAX_POLLS = 4
 
 export type LossLimits = Readonly<Record<`max${'Unflushed' | 'Unreplicated'}${'Ms' | 'Bytes'}`, number>>
+
+/** The limits in the configuration of a broker group. */
+export function lossLimits(config: ReadonlyMap<string, string>): LossLimits {
+  const limit = (key: keyof LossLimits): number => Number(config.get(key)) || durability[key].default
+  return {
+    maxUnflushedMs: limit('maxUnflushedMs'),
+    maxUnflushedBytes: limit('maxUnflushedBytes'),
+    maxUnreplicatedMs: limit('maxUnreplicatedMs'),
+    maxUnreplicatedBytes: limit('maxUnreplicatedBytes'),
+  }
+}
 
 export interface FaultPlan {
   readonly broker: string
@@ -114,14 +148,7 @@ export async function planFaults({ clock, access, target, faults, ...deps }: Pla
     if (mode?.replication === 'async' || (mode?.flush === 'async' && faults.includes('power-loss'))) {
       lines.push('In this mode, the faults can also lose acknowledged messages of other clients.')
     }
-    const limit = (key: keyof LossLimits): number => Number(config.get(key)) || durability[key].default
-    const limits = {
-      maxUnflushedMs: limit('maxUnflushedMs'),
-      maxUnflushedBytes: limit('maxUnflushedBytes'),
-      maxUnreplicatedMs: limit('maxUnreplicatedMs'),
-      maxUnreplicatedBytes: limit('maxUnreplicatedBytes'),
-    }
-    return { broker, faults, simulated, size: nodes.length, mode, limits, lines }
+    return { broker, faults, simulated, size: nodes.length, mode, limits: lossLimits(config), lines }
   } finally {
     connection.close()
   }

@@ -5,6 +5,7 @@
  */
 import { AdminConnection } from '../../client/admin/base/connection.ts'
 import { type LossStatus, parseLosses } from '../../client/admin/brokers/loss-status.ts'
+import type { Mode } from '../../http-api/api/schemas.ts'
 import type { BrokerView } from '../../http-api/core/broker-view.ts'
 import { present } from '../../lib/assert.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
@@ -12,9 +13,10 @@ import { errorMessage } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
 import type { LoadMonitor, Watch } from '../load/load-monitor.ts'
 import type { ClusterAccess } from '../load/topic-follower.ts'
+import type { ClockOffset } from './clock-offset.ts'
 import { StallEvidence } from './stall-evidence.ts'
 import { GroupWatcher, processOf } from './group-watcher.ts'
-import { degradation, EFFECTS, type Fault, type FaultPlan, type LossLimits, targetNodes } from './plan.ts'
+import { degradation, EFFECTS, exposes, type Fault, type FaultPlan, type LossLimits, targetNodes } from './plan.ts'
 import { endsProcess, type FaultAction, type FaultTarget, nodeName, type TargetNode } from './target.ts'
 
 export interface FaultRounds {
@@ -57,6 +59,8 @@ export interface RoundsDeps extends FaultedGroupDeps, Pick<FaultRounds, 'rounds'
 export interface Hold {
   /** Heals the fault. */
   readonly until: AbortSignal
+  /** Another fault has begun, so this round ends without waiting for a recovery. They are judged together. */
+  readonly superseded: AbortSignal
   readonly onInjected: () => void
   /** Called repeatedly until the group has recovered. The gaps are 0 without a load. */
   readonly onProgress: (progress: Progress) => void
@@ -68,6 +72,8 @@ type Progress = Pick<ObservedRound, 'newLeader' | 'electionMs' | 'sendGapMs' | '
 export interface ObservedRound {
   readonly fault: Fault
   readonly nodes: readonly string[]
+  /** The group's mode when the fault began. Null for stock RocketMQ. */
+  readonly mode: Mode | null
   /** On the monotonic clock: before the fault, and after the recovery. */
   readonly startMs: number
   readonly endMs: number
@@ -75,6 +81,8 @@ export interface ObservedRound {
   readonly struckMs: number
   /** The group's term at `endMs`. */
   readonly lastTerm: number
+  /** The group's clock, on which it declares its losses, against the monotonic one. Undefined for stock RocketMQ. */
+  readonly clockOffset: ClockOffset | undefined
   readonly newLeader: string | null
   /**
    * From the last response of the old leader, or from the command that isolated or stalled it, until another one led.
@@ -102,6 +110,7 @@ export interface RoundsResult {
 /** The resolution of election times. */
 const FAST_POLL_MS = 25
 const POLL_MS = 200
+const EXPOSURE_POLL_MS = 5
 /** A node or a load must be in one state for this long before the state counts. */
 const STABLE_MS = 1_000
 const DEFAULT_HOLD_MS = 2_000
@@ -140,7 +149,7 @@ export async function runRounds(deps: RoundsDeps): Promise<RoundsResult> {
       const victims = victimsOf(fault, view, at)
       deps.onRound(at + 1, fault, victims.map(nodeName))
       await deps.probe?.beforeFault()
-      const round = { fault, ...(await group.round(fault, EFFECTS[fault].action, victims)) }
+      const round = await group.round(fault, victims)
       rounds.push(round)
       if (round.problem !== null) break
     }
@@ -167,8 +176,8 @@ function victimsOf(fault: Fault, view: BrokerView, round: number): readonly Targ
 
 /** The processes that a fault is aimed at, and what has become of their leadership. */
 interface Strike {
-  /** What messages call the fault. */
-  readonly name: string
+  readonly fault: Fault
+  readonly mode: Mode | null
   readonly action: FaultAction
   readonly victims: readonly TargetNode[]
   readonly processes: readonly string[]
@@ -184,8 +193,8 @@ interface Strike {
 }
 
 export class FaultedGroup {
-  /** As the leader last reported them. */
-  losses: readonly LossStatus[] = []
+  /** By term. A group lists only its newest losses, and a run may have more rounds than that. */
+  readonly #losses = new Map<number, LossStatus>()
   readonly #deps: FaultedGroupDeps
   readonly #connection: AdminConnection
   readonly #watcher: GroupWatcher
@@ -195,6 +204,11 @@ export class FaultedGroup {
     this.#deps = deps
     this.#connection = new AdminConnection({ ...access, clock, log: silentLog })
     this.#watcher = new GroupWatcher(clock, this.#connection, plan.broker)
+  }
+
+  /** Each as a leader last reported it. */
+  get losses(): readonly LossStatus[] {
+    return [...this.#losses.values()]
   }
 
   close(): void {
@@ -225,11 +239,12 @@ export class FaultedGroup {
     let goal: number | undefined
     const problem = await this.#waitFor(strike, () => {
       view = viewNow()
+      if (strike?.hold?.superseded.aborted === true) return null
       const problems = degradation(view, plan.size)
       if (problems.length > 0) return problems.join('; ')
       const nodes = targetNodes(view)
       const leader = this.#runtimeOf(nodes.find((node) => nodeName(node) === view.leader))
-      this.losses = parseLosses(leader?.get('raftmq.losses') ?? null)
+      for (const loss of parseLosses(leader?.get('raftmq.losses') ?? null)) this.#losses.set(loss.term, loss)
       goal ??= positionOf(leader)
       const behind = nodes.find((node) => positionOf(this.#runtimeOf(node)) < (goal ?? 0))
       if (behind !== undefined) return `${nodeName(behind)} has not caught up`
@@ -243,21 +258,18 @@ export class FaultedGroup {
    * Injects one fault into nodes that `steady` or `find` has just seen, heals it, and waits for the recovery.
    * @throws if the fault cannot be injected, confirmed or healed.
    */
-  async round(
-    name: string,
-    action: FaultAction,
-    victims: readonly TargetNode[],
-    hold?: Hold,
-  ): Promise<Omit<ObservedRound, 'fault'>> {
+  async round(fault: Fault, victims: readonly TargetNode[], hold?: Hold): Promise<ObservedRound> {
+    const { action } = EFFECTS[fault]
     const { clock, plan, target, monitor } = this.#deps
     const runtimes = victims.map((node) => ({ ...node, runtime: present(this.#runtimeOf(node), 'a response') }))
-    const { leader } = this.#watcher.view(-Infinity)
+    const { leader, mode } = this.#watcher.view(-Infinity)
     const startMs = clock.monotonicMs()
     const totals = (): LoadMonitor['totals'] => monitor?.totals ?? { acknowledged: 0, unacknowledged: 0 }
     const before = totals()
     const flow = monitor?.watch(plan.broker)
     const strike: Strike = {
-      name,
+      fault,
+      mode,
       action,
       victims,
       processes: runtimes.map(({ address, runtime }) => processOf(address, runtime)),
@@ -282,19 +294,23 @@ export class FaultedGroup {
       if ('error' in outcome) throw outcome.error
       const { view, problem: unrecovered } = await this.steady(strike)
       const survivor = victims.find((node) => this.#isVictim(strike, node))
-      if (unrecovered === null && endsProcess(action) && survivor !== undefined) {
-        throw new Error(`${name} did not happen: the process of ${nodeName(survivor)} is still the same`)
+      const hasRecovered = unrecovered === null && hold?.superseded.aborted !== true
+      if (hasRecovered && endsProcess(action) && survivor !== undefined) {
+        throw new Error(`${fault} did not happen: the process of ${nodeName(survivor)} is still the same`)
       }
       const endMs = clock.monotonicMs()
       const { acknowledged, unacknowledged } = totals()
       return {
+        fault,
         nodes: victims.map(nodeName),
+        mode,
         startMs,
         endMs,
         struckMs: Math.min(strike.injectedMs, flow?.sendGapStartMs() ?? Infinity),
         lastTerm: view.term ?? 0,
+        clockOffset: this.#watcher.clockOffset,
         ...progressOf(strike),
-        recoveryMs: unrecovered === null ? Math.round(endMs - healingMs) : null,
+        recoveryMs: hasRecovered ? Math.round(endMs - healingMs) : null,
         acknowledged: acknowledged - before.acknowledged,
         unacknowledged: unacknowledged - before.unacknowledged,
         problem:
@@ -314,8 +330,10 @@ export class FaultedGroup {
   /** Holds the fault until the rest of the group serves the load. Resolves with the reason if it does not. */
   async #inject(strike: Strike): Promise<string | null> {
     const { clock, plan, target, monitor, timeoutMs, holdMs = DEFAULT_HOLD_MS, healsAtOnce = false } = this.#deps
-    const { name, action, victims, hold } = strike
-    await this.#observeDuring(strike, target.inject(action, victims))
+    const { fault, action, victims, hold } = strike
+    const injected = new AbortController()
+    const injecting = target.inject(action, victims, () => this.#exposure(strike, injected.signal))
+    await this.#observeDuring(strike, injecting).finally(() => injected.abort())
     const injectedMs = clock.monotonicMs()
     strike.injectedMs = injectedMs
     if (hold !== undefined) {
@@ -329,7 +347,7 @@ export class FaultedGroup {
     let isInEffect = false
     let wasInEffect = false
     const unconfirmed = (): Error =>
-      new Error(`${name} did not happen: its command succeeded, but ${victims.map(nodeName).join(', ')} carried on`)
+      new Error(`${fault} did not happen: its command succeeded, but ${victims.map(nodeName).join(', ')} carried on`)
     const problem = await this.#waitFor(strike, () => {
       const elapsedMs = clock.monotonicMs() - injectedMs
       isInEffect = (action === 'stall' && this.#showsStall(strike, stall)) || this.#isInEffect(strike, expectsService)
@@ -345,6 +363,19 @@ export class FaultedGroup {
     if (!isInEffect) throw unconfirmed()
     if (problem === null && flow !== undefined) await this.#deps.probe?.beforeHealing(this.#deps.signal)
     return problem
+  }
+
+  /**
+   * The fault is holding data back, so whatever is sent from now on is at risk. A mode that is safe from the fault
+   * acknowledges none of it.
+   */
+  async #exposure({ fault, mode }: Strike, injected: AbortSignal): Promise<void> {
+    const { clock, plan, monitor } = this.#deps
+    const flow = monitor?.watch(plan.broker)
+    if (flow === undefined) return
+    const evidence = exposes(fault, mode) ? 'hasAcknowledgedNew' : 'hasSent'
+    while (!flow[evidence] && !injected.aborted) await sleep(clock, EXPOSURE_POLL_MS)
+    flow.close()
   }
 
   #isInEffect(strike: Strike, expectsService: boolean): boolean {

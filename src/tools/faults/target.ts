@@ -1,6 +1,7 @@
 /** What a deployment must be able to do so that faults can be injected into it. */
 import { either, between, type Guarded, literal, shape, stringOf } from '../../lib/guards.ts'
 import { withoutBrackets } from '../../lib/hosts.ts'
+import type { Exposure } from '../../local-cluster/faults/node-faults.ts'
 
 /**
  * - `kill`: the process ends without a chance to hand anything over, and is started again
@@ -34,8 +35,11 @@ export interface FaultTarget {
    * @throws if the target does not have the node or cannot do the action.
    */
   describe(action: FaultAction, node: TargetNode): Promise<string>
-  /** Acts on all `nodes` at once. It may have had an effect even if it rejects, so `heal` must follow in any case. */
-  inject(action: FaultAction, nodes: readonly TargetNode[]): Promise<void>
+  /**
+   * Acts on all `nodes` at once. It may have had an effect even if it rejects, so `heal` must follow in any case. Only
+   * a target that decides the moment of a simulated kill calls `exposure`.
+   */
+  inject(action: FaultAction, nodes: readonly TargetNode[], exposure?: Exposure): Promise<void>
   /** Ends the faults that this object injected, if any. */
   heal(): Promise<void>
 }

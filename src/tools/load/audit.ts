@@ -29,6 +29,8 @@ export interface AuditDeps {
 const READER = 'the reader'
 /** A node that is down must not hold up the result for long. */
 const REPLICA_TIMEOUT_MS = 15_000
+/** A user's topic may hold any number of messages, and the load can run before they are consumed. */
+const CATCH_UP_MS = 15_000
 
 export class Audit {
   readonly #deps: AuditDeps
@@ -46,6 +48,11 @@ export class Audit {
   /** The last error of the live consumers, which explains a group that receives nothing. */
   get consumerError(): string | undefined {
     return this.#live.lastError
+  }
+
+  /** Lets the live consumers pass the earlier messages of the topic, which would otherwise compete with the load. */
+  catchUp(): Promise<void> {
+    return this.#live.catchUp(CATCH_UP_MS, this.#closed.signal)
   }
 
   /**

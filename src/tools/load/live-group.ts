@@ -3,10 +3,10 @@
  * joins and leaves repeatedly, so that faults meet rebalances.
  */
 import { AdminConnection } from '../../client/admin/base/connection.ts'
-import { queryOffset } from '../../client/core/broker-client.ts'
+import { maxOffset, queryOffset } from '../../client/core/broker-client.ts'
 import { queueKey } from '../../client/core/message-queue.ts'
-import { leaderOf } from '../../client/core/topic-route.ts'
-import { PushConsumer } from '../../client/index.ts'
+import { leaderOf, type TopicRoute } from '../../client/core/topic-route.ts'
+import { type MessageQueue, PushConsumer } from '../../client/index.ts'
 import { type Clock, sleep, type Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
@@ -39,6 +39,8 @@ export class LiveGroup {
   readonly #connection: AdminConnection
   readonly #first: Member
   readonly #timer: Timer
+  /** queue → the queueOffset after the last message that any member has handled. */
+  readonly #reached = new Map<string, number>()
   #second: Member | undefined
   #ticking: Promise<void> | undefined
   #ticks = 0
@@ -70,6 +72,24 @@ export class LiveGroup {
     return this.#lastError
   }
 
+  /** Resolves when the group has consumed what the topic holds now, or after `timeoutMs`. */
+  async catchUp(timeoutMs: number, signal: AbortSignal): Promise<void> {
+    const { clock, topic } = this.#deps
+    const deadlineMs = clock.monotonicMs() + timeoutMs
+    try {
+      const route = await this.#connection.requireRoute(topic)
+      for (const queue of route.readQueues) {
+        const end = await maxOffset(this.#connection.invoke, addressOf(route, queue), queue)
+        while ((this.#reached.get(queueKey(queue)) ?? 0) < end) {
+          if (clock.monotonicMs() >= deadlineMs) return
+          await sleep(clock, POLL_INTERVAL_MS, signal)
+        }
+      }
+    } catch (error) {
+      this.#noteError(error)
+    }
+  }
+
   /** Keeps the current members, so that rebalances do not delay catching up. */
   stopRebalancing(): void {
     this.#isRebalancing = false
@@ -98,6 +118,7 @@ export class LiveGroup {
       .run((message) => {
         workload.delivered(group, message)
         handled.set(queueKey(message), message.queueOffset)
+        this.#reached.set(queueKey(message), message.queueOffset + 1)
       })
       .catch(this.#noteError)
     return { consumer, handled }
@@ -130,8 +151,7 @@ export class LiveGroup {
       })
     const route = await this.#connection.requireRoute(topic)
     for (const queue of route.readQueues) {
-      const address = leaderOf(route.brokers.get(queue.brokerName))
-      if (address === undefined) throw new Error(`${queue.brokerName} has no leader`)
+      const address = addressOf(route, queue)
       record(queueKey(queue), (await queryOffset(this.#connection.invoke, address, { group, queue })) ?? 0, true)
     }
     const { consumer, handled } = this.#first
@@ -146,6 +166,12 @@ export class LiveGroup {
       }
     }
   }
+}
+
+function addressOf({ brokers }: TopicRoute, { brokerName }: MessageQueue): string {
+  const address = leaderOf(brokers.get(brokerName))
+  if (address === undefined) throw new Error(`${brokerName} has no leader`)
+  return address
 }
 
 const keyOf = ({ producer, sequence }: MessageId): string => `${producer}/${sequence}`

@@ -7,6 +7,9 @@ import { GapMeter } from './gap.ts'
 export interface Watch {
   readonly acknowledged: number
   readonly delivered: number
+  /** Whether a message has been sent, to any group, and whether this group has acknowledged one of those. */
+  readonly hasSent: boolean
+  readonly hasAcknowledgedNew: boolean
   /** The longest times without an acknowledgement and without a delivery. */
   gaps(): { readonly sendGapMs: number; readonly deliveryGapMs: number }
   /** When the longest time without an acknowledgement began. */
@@ -16,6 +19,9 @@ export interface Watch {
 
 interface Meters {
   readonly broker: string
+  /** producer → the sequence of its first send. */
+  readonly firstSent: Map<number, number>
+  hasAcknowledgedNew: boolean
   readonly acknowledged: { readonly gap: GapMeter; count: number }
   readonly delivered: { readonly gap: GapMeter; count: number }
 }
@@ -59,6 +65,11 @@ export class LoadMonitor {
       this.#totals.unacknowledged += 1
       this.#lastFailureMs = event.atMs
     }
+    if (event.type === 'sent') {
+      for (const { firstSent } of this.#watches) {
+        if (!firstSent.has(event.producer)) firstSent.set(event.producer, event.sequence)
+      }
+    }
     if (event.type !== 'acknowledged' && event.type !== 'delivered') return
     const broker = brokerOf(event.queue ?? '')
     if (event.type === 'acknowledged') {
@@ -69,12 +80,20 @@ export class LoadMonitor {
       if (meters.broker !== broker) continue
       meters[event.type].count += 1
       meters[event.type].gap.mark(event.atMs)
+      meters.hasAcknowledgedNew ||=
+        event.type === 'acknowledged' && event.sequence >= (meters.firstSent.get(event.producer) ?? Infinity)
     }
   }
 
   watch(broker: string): Watch {
     const meter = () => ({ gap: new GapMeter(this.#clock.monotonicMs()), count: 0 })
-    const meters: Meters = { broker, acknowledged: meter(), delivered: meter() }
+    const meters: Meters = {
+      broker,
+      firstSent: new Map(),
+      hasAcknowledgedNew: false,
+      acknowledged: meter(),
+      delivered: meter(),
+    }
     const longest = (gap: GapMeter): number => Math.round(gap.longest(this.#clock.monotonicMs()).lengthMs)
     this.#watches.add(meters)
     return {
@@ -83,6 +102,12 @@ export class LoadMonitor {
       },
       get delivered() {
         return meters.delivered.count
+      },
+      get hasSent() {
+        return meters.firstSent.size > 0
+      },
+      get hasAcknowledgedNew() {
+        return meters.hasAcknowledgedNew
       },
       gaps: () => ({ sendGapMs: longest(meters.acknowledged.gap), deliveryGapMs: longest(meters.delivered.gap) }),
       sendGapStartMs: () => meters.acknowledged.gap.longest(this.#clock.monotonicMs()).startMs,

@@ -3,12 +3,13 @@
  * `LoadRecord`.
  */
 import { type MessageQueue, Producer } from '../../client/index.ts'
+import { aborted } from '../../client/producer/callbacks.ts'
 import { present } from '../../lib/assert.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { silentLog } from '../../lib/log.ts'
 import type { HistoryWriter } from './history.ts'
 import type { LoadRecord } from './load-record.ts'
-import { SendLoad, type SendLoadDeps, type SendReport } from './send-load.ts'
+import { SendLoad, type SendLoadDeps } from './send-load.ts'
 import type { ClusterAccess } from './topic-follower.ts'
 import { Workload } from './workload.ts'
 
@@ -21,6 +22,9 @@ export interface RecordedLoadDeps extends ClusterAccess {
   readonly ratePerSecond: number
   /** Each of these queues gets an additional producer that sends one message at a time. */
   readonly orderedQueues?: readonly MessageQueue[]
+  /** The total rate of those producers, in addition to `ratePerSecond`. */
+  readonly orderedPerSecond?: number
+  readonly bodyBytes?: number
   readonly history: Pick<HistoryWriter, 'append'>
   readonly record: LoadRecord
 }
@@ -30,7 +34,7 @@ const PRODUCERS = 2
 const IN_FLIGHT = 1024
 /** Ordered producers are numbered from here, in the order of `orderedQueues`. */
 const FIRST_ORDERED = 100
-const ORDERED_PER_SECOND = 100
+export const ORDERED_PER_SECOND = 100
 
 export class RecordedLoad {
   readonly #deps: RecordedLoadDeps
@@ -42,14 +46,15 @@ export class RecordedLoad {
     this.#deps = deps
     // The history records every outcome, so client warnings are redundant.
     const options = { namesrv, tls, accessKey, secretKey, securityToken, group: 'recorded', clock, log: silentLog }
-    this.#producers = Array.from({ length: PRODUCERS }, () => new Producer(options))
+    this.#producers = Array.from({ length: PRODUCERS }, () => new Producer({ ...options, compressOverBytes: Infinity }))
   }
 
   async start(): Promise<void> {
     const { clock, ratePerSecond, run, topic, history, record, orderedQueues = [] } = this.#deps
+    const { orderedPerSecond = ORDERED_PER_SECOND, bodyBytes = BODY_BYTES } = this.#deps
     await Promise.all(this.#producers.map((producer) => producer.start()))
     const queueOf = (producer: number): MessageQueue | undefined => orderedQueues[producer - FIRST_ORDERED]
-    const workload = new Workload({ clock, run, topic, bodyBytes: BODY_BYTES, history, queueOf })
+    const workload = new Workload({ clock, run, topic, bodyBytes, history, queueOf })
     const start = (from: number, options: Pick<SendLoadDeps, 'producers' | 'inFlight' | 'ratePerSecond'>): SendLoad =>
       new SendLoad({
         ...options,
@@ -65,18 +70,23 @@ export class RecordedLoad {
       start(0, { producers: this.#producers, inFlight: IN_FLIGHT, ratePerSecond }),
       ...(inOrder.length === 0
         ? []
-        : [start(FIRST_ORDERED, { producers: inOrder, inFlight: 1, ratePerSecond: ORDERED_PER_SECOND })]),
+        : [start(FIRST_ORDERED, { producers: inOrder, inFlight: 1, ratePerSecond: orderedPerSecond })]),
     ]
   }
 
-  /** Stops sending and waits for the sends in flight. Resolves with undefined if the load never started. */
-  async stop(): Promise<Pick<SendReport, 'acknowledged' | 'failed' | 'indeterminate'> | undefined> {
-    await Promise.all(this.#loads.map((load) => load.stop()))
-    const reports = this.#loads.map((load) => load.report())
-    await Promise.all(this.#producers.map((producer) => producer.close()))
-    if (reports.length === 0) return undefined
-    const sum = (counter: 'acknowledged' | 'failed' | 'indeterminate'): number =>
-      reports.reduce((total, report) => total + report[counter], 0)
-    return { acknowledged: sum('acknowledged'), failed: sum('failed'), indeterminate: sum('indeterminate') }
+  /** The 99th percentile of the latency since the last call. Null if nothing was acknowledged. */
+  takeP99Ms(): number | null {
+    // The ordered producers wait for each response, so their delays only show how far they are behind.
+    const [load] = this.#loads
+    const report = load?.report()
+    load?.resetStats()
+    return report === undefined || report.acknowledged === 0 ? null : report.latencyMs.p99
+  }
+
+  /** Stops sending and waits for the sends in flight, which fail at once if `signal` aborts. Idempotent. */
+  async stop(signal?: AbortSignal): Promise<void> {
+    const stopped = Promise.all(this.#loads.map((load) => load.stop()))
+    await (signal === undefined ? stopped : Promise.race([stopped, aborted(signal)]))
+    await Promise.all(this.#producers.map((producer) => producer.close({ signal })))
   }
 }

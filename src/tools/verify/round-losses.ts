@@ -3,10 +3,9 @@
  * *tail*: the unreplicated end of a leader's log. A round that kills several leaders may lose several tails, each up to
  * the bound.
  */
-import { durability } from '../../broker/foundation/config/options-durability.ts'
 import type { LossStatus } from '../../client/admin/brokers/loss-status.ts'
 import type { Mode } from '../../http-api/api/schemas.ts'
-import type { LossLimits } from '../faults/plan.ts'
+import { type LossLimits, lossLimits } from '../faults/plan.ts'
 import type { HistoryEvent, MessageId } from '../history/events.ts'
 import { BODY_BYTES } from '../load/recorded-load.ts'
 
@@ -42,12 +41,7 @@ interface Tail {
   readonly lastSentMs: number
 }
 
-export const DEFAULT_LIMITS: LossLimits = {
-  maxUnflushedMs: durability.maxUnflushedMs.default,
-  maxUnflushedBytes: durability.maxUnflushedBytes.default,
-  maxUnreplicatedMs: durability.maxUnreplicatedMs.default,
-  maxUnreplicatedBytes: durability.maxUnreplicatedBytes.default,
-}
+export const DEFAULT_LIMITS: LossLimits = lossLimits(new Map())
 
 /** The loss bound of one failure in this mode (docs/concepts/durability.md). */
 export function lossBound({ flush, replication }: Mode, isPowerLoss: boolean, limits = DEFAULT_LIMITS): LossBound {
@@ -67,8 +61,9 @@ export async function roundLosses(deps: {
   readonly lost: readonly MessageId[]
   readonly rounds: readonly RoundBoundary[]
   readonly declared: readonly LossStatus[]
+  readonly bodyBytes?: number
 }): Promise<readonly RoundLoss[]> {
-  const { rounds, declared } = deps
+  const { rounds, declared, bodyBytes = BODY_BYTES } = deps
   const tails = await tailsOf(deps.events, deps.lost)
   return rounds.map(({ startMs, lastTerm }, at) => {
     const fromMs = at === 0 ? -Infinity : startMs
@@ -82,8 +77,8 @@ export async function roundLosses(deps: {
     return {
       lost: own.reduce((sum, { positions }) => sum + positions.size, 0),
       lostMs: Math.round(maxOf((tail) => tail.lastSentMs - tail.firstMs)),
-      lostBytes: maxOf(({ positions }) => positions.size * BODY_BYTES),
-      declared: elections.reduce((sum, election) => sum + maxMessages(election), 0),
+      lostBytes: maxOf(({ positions }) => positions.size * bodyBytes),
+      declared: elections.reduce((sum, election) => sum + maxMessages(election, bodyBytes), 0),
     }
   })
 }
@@ -145,9 +140,9 @@ async function tailsOf(
 }
 
 /** Messages lost in a power failure are in no log and cannot be counted, so only the bound is known. */
-function maxMessages({ isUnclean, maxBytes, found }: LossStatus): number {
-  if (isUnclean || found === null) return Math.floor(maxBytes / BODY_BYTES)
-  return found.messages + Math.ceil(found.unrecoverableBytes / BODY_BYTES)
+function maxMessages({ isUnclean, maxBytes, found }: LossStatus, bodyBytes: number): number {
+  if (isUnclean || found === null) return Math.floor(maxBytes / bodyBytes)
+  return found.messages + Math.ceil(found.unrecoverableBytes / bodyBytes)
 }
 
 const nameOf = ({ producer, sequence }: MessageId): string => `${producer}/${sequence}`

@@ -1,29 +1,18 @@
-/**
- * Runs a recorded load and live consumers against any RocketMQ-compatible cluster, reads it back and checks the
- * history.
- */
+/** `raftmq verify`: runs a `CheckedLoad` and its faults against any RocketMQ-compatible cluster. */
 import { Admin, type MessageQueue } from '../../client/index.ts'
 import { Mode } from '../../http-api/api/schemas.ts'
 import { commandWord } from '../../lib/command-word.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { retryTopic } from '../../message/topic-name.ts'
-import { type FaultRounds, type RoundsResult, runRounds } from '../faults/rounds.ts'
-import { HistoryChecker } from '../history/checker.ts'
-import { Audit } from '../load/audit.ts'
-import { type HistoryWriter, historyWriter, readHistory } from '../load/history.ts'
-import { LoadMonitor } from '../load/load-monitor.ts'
-import { LoadRecord } from '../load/load-record.ts'
-import type { ReplicaRead } from '../load/read-replicas.ts'
-import { BODY_BYTES, RecordedLoad } from '../load/recorded-load.ts'
+import { type FaultRounds, runRounds } from '../faults/rounds.ts'
+import { historyFile } from '../load/history.ts'
+import { BODY_BYTES } from '../load/recorded-load.ts'
+import { chooseRate } from '../load/sustained-rate.ts'
 import { type ClusterAccess, createQueues } from '../load/topic-follower.ts'
-import { Workload } from '../load/workload.ts'
-import { formatNumber } from '../report/text.ts'
 import { StockProbe } from '../stock-probe/probe.ts'
-import { type RecoveryEvidence, watchRecovery } from './recovery.ts'
-import { allowedLoss, boundCheck, roundResults, roundsCheck } from './round-results.ts'
-import { sendStatistics } from './send-statistics.ts'
-import { availabilityCheck, type Check, judge, resultOf } from './verdict.ts'
+import { CheckedLoad, DEFAULT_PER_SECOND, MAX_MESSAGES } from './checked-load.ts'
+import type { GroupFaults } from './round-results.ts'
 import type { Verification } from './verification.ts'
 
 export interface VerifyDeps {
@@ -38,7 +27,8 @@ export interface VerifyDeps {
   /** The duration of a load without `faults`. */
   readonly seconds: number
   readonly faults: FaultRounds | undefined
-  readonly ratePerSecond: number
+  /** If undefined, it is chosen from what the cluster sustains. */
+  readonly ratePerSecond: number | undefined
   readonly maxGapMs: number | undefined
   /** Whether the run passes without recovery. */
   readonly isSafetyOnly: boolean
@@ -55,26 +45,23 @@ export interface VerifyDeps {
   readonly onProgress: (line: string) => void
 }
 
-/** Bounds the history file, which grows by about a kilobyte per message. */
-export const MAX_MESSAGES = 2_000_000
 const PROGRESS_INTERVAL_MS = 5_000
 const POLL_INTERVAL_MS = 50
-const MAX_FINDINGS = 20
 
 /** @throws if the cluster is unreachable or the topic cannot be used. */
 export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
-  const { clock, access, ratePerSecond, maxGapMs, faults, isSafetyOnly, print } = deps
+  const { clock, access, maxGapMs, faults, isSafetyOnly, print } = deps
   const begunAt = new Date(clock.nowMs()).toISOString()
   const admin = new Admin({ ...access, clock })
   try {
     const target = await prepareTarget(deps, admin)
     const { topic } = target
-    const evidence = await gatherEvidence(deps, admin, target)
-    const { window, readError, replicas, modes, probe } = evidence
-    const { verdict, rounds, report, statistics } = await evaluate(deps, evidence, target)
+    const modes = faults ? { [faults.plan.broker]: faults.plan.mode } : await modesOf(admin, target.queues)
+    const { verdict, report, statistics, ...results } = await runLoad(deps, admin, target)
     const violations = [...new Set([...verdict.safety.problems, ...(isSafetyOnly ? [] : verdict.recovery.problems)])]
     const passed = violations.length === 0
-    if (deps.topic === undefined && passed) {
+    // The topic of any other run is kept as evidence.
+    if (deps.topic === undefined && (passed || report.sent === 0)) {
       await removeTarget(admin, target).catch((error) =>
         print(`failed to delete ${topic} or its groups: ${errorMessage(error)}`),
       )
@@ -87,16 +74,11 @@ export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
       namesrv: access.namesrv,
       topic,
       begunAt,
-      ratePerSecond,
-      seconds: Math.round(window.endMs - window.startMs) / 1_000,
       maxGapMs: maxGapMs ?? null,
-      readError: readError ?? null,
-      replicas,
       broker: faults?.plan.broker ?? null,
       mode: faults?.plan.mode ?? null,
       modes,
-      rounds,
-      stockClient: probe.stop(),
+      ...results,
       ...report,
       ...statistics,
     }
@@ -140,44 +122,29 @@ async function removeTarget(admin: Admin, { topic, liveGroup, probeGroup }: Targ
   }
 }
 
-/** Runs the load and its faults, waits for the recovery, and reads the topic back. */
-async function gatherEvidence(deps: VerifyDeps, admin: Admin, { topic, queues, liveGroup, probeGroup }: Target) {
-  const { clock, access, run, historyPath, faults, print } = deps
-  const checker = new HistoryChecker({ maxFindings: MAX_FINDINGS })
-  const monitor = new LoadMonitor(clock)
-  const awaitRecovery = await watchRecovery({ clock, access, queues, monitor })
-  const modes = faults ? { [faults.plan.broker]: faults.plan.mode } : await modesOf(admin, queues)
-  const file = historyWriter(historyPath)
-  const history: HistoryWriter = {
-    ...file,
-    append(event) {
-      file.append(event)
-      checker.append(event)
-      monitor.append(event)
-    },
-  }
-  const workload = new Workload({ clock, run, topic, bodyBytes: BODY_BYTES, history })
-  const probe = new StockProbe({ clock, access, topic, queues, run, broker: faults?.plan.broker, group: probeGroup })
-  const session = { ...deps, topic, queues, history, monitor, probe }
-  const audit = new Audit({ ...session, liveGroup, workload, checker })
-  let window: Window
-  let recovery: RecoveryEvidence
-  let replicas: readonly ReplicaRead[] = []
-  let readError: string | undefined
+async function runLoad(deps: VerifyDeps, admin: Admin, target: Target) {
+  const { clock, access, run, faults, signal, print } = deps
+  const { topic, queues, liveGroup, probeGroup } = target
+  const common = { clock, access, topic, queues, run, bodyBytes: BODY_BYTES }
+  deps.onProgress('measuring what the cluster sustains')
+  const request = { givenPerSecond: deps.ratePerSecond, defaultPerSecond: DEFAULT_PER_SECOND }
+  const rate = await chooseRate({ ...common, ...request, signal }).catch((error: unknown) => {
+    if (!signal.aborted) throw error
+    return { ratePerSecond: 0, problem: 'interrupted' }
+  })
+  const history = historyFile(deps.historyPath)
+  const probe = new StockProbe({ ...common, broker: faults?.plan.broker, group: probeGroup })
+  const load = new CheckedLoad({ ...common, group: deps.group, liveGroup, rate, history })
   try {
-    window = await send(session)
-    // A round that failed has already waited.
-    const hasWaited = window.observed?.rounds.some(({ problem }) => problem !== null) === true
-    recovery = await awaitRecovery(window.endMs, hasWaited ? 0 : deps.recoveryTimeoutMs)
-    try {
-      replicas = await audit.finish(deps.readTimeoutMs)
-    } catch (error) {
-      readError = errorMessage(error)
-    }
+    await load.start()
+    const injected = load.isSending ? await send({ ...deps, topic, load, probe }) : []
+    const stockClient = probe.stop()
+    const { notes, ...outcome } = await load.finish({ ...deps, faults: injected, plannedRounds: faults?.rounds })
+    for (const note of notes) print(note)
+    return { ...outcome, ratePerSecond: rate.ratePerSecond, stockClient }
   } finally {
     probe.stop()
-    await audit.close()
-    history.close()
+    await load.close()
     // Delete the live group. Its offsets would hold every later message of the user's topic.
     if (deps.topic !== undefined) {
       await admin.deleteGroup(liveGroup).catch((error: unknown) => {
@@ -187,52 +154,6 @@ async function gatherEvidence(deps: VerifyDeps, admin: Admin, { topic, queues, l
       })
     }
   }
-  return { window, recovery, replicas, readError, modes, checker, monitor, probe, consumerError: audit.consumerError }
-}
-
-type Evidence = Awaited<ReturnType<typeof gatherEvidence>>
-
-/** Checks the recorded history, and judges safety and recovery. */
-async function evaluate(deps: VerifyDeps, evidence: Evidence, { liveGroup }: Target) {
-  const { maxGapMs, historyPath, faults, print } = deps
-  const { window, recovery, replicas, readError, checker, monitor, consumerError } = evidence
-  const { startMs, endMs, observed } = window
-  const isComplete = readError === undefined
-  const allowed = faults && observed && isComplete ? allowedLoss(faults.plan, observed) : undefined
-  const { lost, ...report } = checker.report({ isComplete, allowedLoss: allowed })
-  for (const { replica, error } of replicas) if (error !== null) print(`${replica} was not compared: ${error}`)
-  if (report.counts.undelivered > 0 && consumerError !== undefined) {
-    print(`the last error of consumer group ${liveGroup}: ${consumerError}`)
-  }
-  const events = () => readHistory(historyPath)
-  const statistics = await sendStatistics(events(), { startMs, endMs, lost })
-  const read = isComplete ? { lost, storedTwice: checker.storedTwice } : undefined
-  const { rounds, lostElsewhere } =
-    faults && observed
-      ? await roundResults({ plan: faults.plan, observed, events, startMs, read })
-      : { rounds: [], lostElsewhere: 0 }
-  const outsideRounds = (key: keyof LoadMonitor['totals']): number =>
-    rounds.reduce((count, round) => count - round[key], monitor.totals[key])
-  const verdict = judge({
-    ...recovery,
-    report,
-    allowedLost: allowed === undefined ? 0 : lost.length,
-    readError: readError ?? null,
-    sends: { acknowledged: outsideRounds('acknowledged'), unacknowledged: outsideRounds('unacknowledged') },
-    doubt: observed?.stopReason ?? null,
-    more: {
-      safety: [...(allowed === undefined ? [] : [boundCheck(rounds, lostElsewhere)]), replicasCheck(replicas)],
-      recovery: [
-        availabilityCheck(
-          Object.entries(statistics.downMs).filter(([broker]) => broker !== faults?.plan.broker),
-          endMs - startMs,
-        ),
-        gapCheck(statistics.gaps[0]?.lengthMs, maxGapMs),
-        ...(faults === undefined ? [] : [roundsCheck(rounds, faults.rounds)]),
-      ],
-    },
-  })
-  return { verdict, rounds, report, statistics }
 }
 
 /** Leaves out a group whose status the user may not read. */
@@ -247,51 +168,26 @@ async function modesOf(admin: Admin, queues: readonly MessageQueue[]): Promise<V
   )
 }
 
-const replicasCheck = (replicas: readonly ReplicaRead[]): Check => ({
-  name: 'replicas compared',
-  found: `${replicas.filter(({ error }) => error === null).length} of ${replicas.length}`,
-  result: 'reported',
-  meaning: 'registered nodes that returned every message',
-})
-
-const gapCheck = (gapMs: number | undefined, maxGapMs: number | undefined): Check => ({
-  name: 'longest send gap',
-  found: gapMs === undefined ? '–' : `${formatNumber(gapMs)} ms`,
-  result: maxGapMs === undefined || gapMs === undefined ? 'reported' : resultOf(gapMs <= maxGapMs),
-  meaning: `a broker group acknowledged nothing${maxGapMs === undefined ? '' : ` (limit ${formatNumber(maxGapMs)} ms)`}`,
-})
-
 interface Session extends VerifyDeps {
   readonly topic: string
-  readonly queues: readonly MessageQueue[]
-  readonly history: HistoryWriter
-  readonly monitor: LoadMonitor
+  readonly load: CheckedLoad
   readonly probe: StockProbe
 }
 
-/** When the load ran, and what its faults did. */
-interface Window {
-  readonly startMs: number
-  readonly endMs: number
-  readonly observed: RoundsResult | undefined
-}
-
-async function send(session: Session): Promise<Window> {
-  const { clock, access, topic, run, queues, history, seconds, faults, ratePerSecond, signal, print } = session
-  const record = new LoadRecord(clock, history)
-  const orderedQueues = queues.filter(({ queueId }) => queueId < 4)
-  const load = new RecordedLoad({ clock, ...access, topic, run, ratePerSecond, orderedQueues, history, record })
-  await load.start()
+/** Lets the load run for its duration, or injects the faults. */
+async function send(session: Session): Promise<readonly GroupFaults[]> {
+  const { clock, topic, load, seconds, faults, signal, print } = session
+  const { record, monitor } = load
   const startMs = clock.monotonicMs()
-  record.resetGap()
   const end = new AbortController()
   const limits = clock.every(POLL_INTERVAL_MS, () => {
     if (signal.aborted) end.abort(new Error('interrupted'))
     if (record.acknowledged >= MAX_MESSAGES) end.abort(new Error(`the load reached ${MAX_MESSAGES} messages`))
   })
-  let observed: RoundsResult | undefined
+  const sending = `sending to ${topic} at ${load.ratePerSecond} messages/s`
+  const injected: GroupFaults[] = []
   if (faults === undefined) {
-    print(`sending to ${topic} for ${seconds} s; inject your faults now (Ctrl-C ends the load and verifies it)`)
+    print(`${sending} for ${seconds} s; inject your faults now (Ctrl-C ends the load and verifies it)`)
     const progress = clock.every(PROGRESS_INTERVAL_MS, () => {
       const gap = `longest gap ${Math.round(record.gap.lengthMs)} ms`
       session.onProgress(
@@ -301,7 +197,7 @@ async function send(session: Session): Promise<Window> {
     await sleep(clock, seconds * 1_000, end.signal).catch(() => undefined)
     progress.cancel()
   } else {
-    print(`sending to ${topic} (Ctrl-C heals the fault, ends the load and verifies it)`)
+    print(`${sending} (Ctrl-C heals the fault, ends the load and verifies it)`)
     const onRound = (number: number, fault: string, nodes: readonly string[]): void => {
       const line = `round ${number} of ${faults.rounds}: ${fault} (${nodes.join(', ')})`
       record.note(line)
@@ -309,13 +205,11 @@ async function send(session: Session): Promise<Window> {
     }
     const timeoutMs = session.recoveryTimeoutMs
     await session.probe.started(end.signal)
-    observed = await runRounds({ ...session, ...faults, timeoutMs, signal: end.signal, onRound })
+    const observed = await runRounds({ ...session, ...faults, monitor, timeoutMs, signal: end.signal, onRound })
     if (observed.stopReason !== null) print(`the rounds ended early: ${observed.stopReason}`)
+    injected.push({ plan: faults.plan, observed })
   }
   limits.cancel()
-  session.probe.stop()
-  const endMs = clock.monotonicMs()
   session.onProgress(`reading the messages back${faults === undefined ? '; end your faults now' : ''} (Ctrl-C aborts)`)
-  await load.stop()
-  return { startMs, endMs, observed }
+  return injected
 }

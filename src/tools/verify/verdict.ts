@@ -1,24 +1,30 @@
 /**
- * The verdict of `raftmq verify` and of the console's chaos panel. *Safety* is about the messages, and *recovery* about
- * whether the cluster serves again. Neither passes without evidence.
+ * The verdict of `raftmq verify`, the console's chaos panel and `raftmq compare`. *Safety* is about the messages, and
+ * *recovery* about whether the cluster serves again. Neither passes without evidence.
  */
 import type { Report } from '../history/checker.ts'
 import type { FindingKind } from '../history/findings.ts'
 import { formatNumber } from '../report/text.ts'
 import { FINAL_WINDOW_MS, type RecoveryEvidence } from './recovery.ts'
 
+/** `unacknowledged` sends failed or have an unknown outcome. */
+export interface Sends {
+  readonly acknowledged: number
+  readonly unacknowledged: number
+}
+
 export interface Evidence extends RecoveryEvidence {
   readonly report: Omit<Report, 'lost'>
-  /** Lost messages that the mode may excuse. `report` does not count them as findings. */
+  /** The lost messages. They are shown if `report` has excused all of them. */
   readonly allowedLost?: number
   /** Why the topic could not be read to its end. Loss, skipped offsets and missed deliveries are then not checked. */
   readonly readError: string | null
   /** The outcomes of the sends, without those during rounds of faults, which are judged by themselves. */
-  readonly sends: { readonly acknowledged: number; readonly unacknowledged: number }
+  readonly sends: Sends
   /** The caller's own checks. */
   readonly more?: { readonly safety: readonly Check[]; readonly recovery: readonly Check[] }
   /** Why the run proves less than it was meant to. */
-  readonly doubt?: string | null
+  readonly doubts?: readonly string[]
 }
 
 export interface Check {
@@ -60,7 +66,7 @@ const RECOVERY = {
   stalled: ['stalled queues', 'the live consumers resumed a queue only after the timeout'],
 } as const
 
-/** The bound of a loss is checked for each round, not by the history checker. */
+/** `boundCheck` reports `overBound`, together with the bounds of each round. */
 const CHECKS: Readonly<Record<Exclude<FindingKind, 'overBound'>, readonly [name: string, meaning: string]>> = {
   ...SAFETY,
   ...RECOVERY,
@@ -69,7 +75,8 @@ const CHECKS: Readonly<Record<Exclude<FindingKind, 'overBound'>, readonly [name:
 /** These checks need the end of the topic. */
 const NEEDS_END: ReadonlySet<string> = new Set<FindingKind>(['lost', 'hole', 'undelivered', 'skipped', 'stalled'])
 
-export const checkName = (kind: FindingKind): string => (kind === 'overBound' ? kind : CHECKS[kind][0])
+export const checkName = (kind: FindingKind): string =>
+  kind === 'overBound' ? 'lost beyond the bound' : CHECKS[kind][0]
 
 /** A sentence, with a leading space, about what passed only because of a declared loss. Empty if nothing did. */
 export function excusedText(excused: Readonly<Record<string, number>>): string {
@@ -79,6 +86,9 @@ export function excusedText(excused: Readonly<Record<string, number>>): string {
   })
   return found.length === 0 ? '' : ` Consumers noticed the loss too, as the report explains: ${found.join(', ')}.`
 }
+
+const isCarried = ({ acknowledged, unacknowledged }: Sends): boolean =>
+  acknowledged * 100 >= (acknowledged + unacknowledged) * MIN_ACKNOWLEDGED_PERCENT
 
 export const resultOf = (isOk: boolean): Check['result'] => (isOk ? 'ok' : 'VIOLATION')
 
@@ -95,12 +105,12 @@ export function availabilityCheck(downMs: readonly (readonly [broker: string, ms
     name: 'groups down during the load',
     found: down.length === 0 ? '0' : down.join(', '),
     result: resultOf(down.length === 0),
-    meaning: `acknowledged nothing for over ${percent}% of the time, not counting the first 3 s of a gap or the group of --fault`,
+    meaning: `acknowledged nothing for over ${percent}% of the time, not counting the first 3 s of a gap or a group with injected faults`,
   }
 }
 
 export function judge(evidence: Evidence): Verdict {
-  const { report, readError, sends, silentBrokers, nodes, missingNodes, more, allowedLost = 0, doubt = null } = evidence
+  const { report, readError, sends, silentBrokers, nodes, missingNodes, more, allowedLost = 0 } = evidence
   const tally: Readonly<Record<string, number>> = report.counts
   const allowed: Readonly<Record<string, number>> = { ...report.excused, lost: allowedLost }
   const findings = (checks: Readonly<Record<string, readonly [string, string]>>): Check[] =>
@@ -115,7 +125,11 @@ export function judge(evidence: Evidence): Verdict {
       return { name, found: formatNumber(count), result: resultOf(count === 0), meaning }
     })
   const total = sends.acknowledged + sends.unacknowledged
-  const doubts = [report.acknowledged === 0 ? 'no message was acknowledged' : [], readError ?? [], doubt ?? []].flat()
+  const doubts = [
+    report.acknowledged === 0 ? 'no message was acknowledged' : [],
+    readError ?? [],
+    evidence.doubts ?? [],
+  ].flat()
   const safety: readonly Check[] = [
     ...findings(SAFETY),
     {
@@ -130,8 +144,8 @@ export function judge(evidence: Evidence): Verdict {
     {
       name: 'sends acknowledged',
       found: `${formatNumber(sends.acknowledged)} of ${formatNumber(total)}`,
-      result: resultOf(total > 0 && sends.acknowledged * 100 >= total * MIN_ACKNOWLEDGED_PERCENT),
-      meaning: `at least ${MIN_ACKNOWLEDGED_PERCENT}% must be, not counting those during a round of --fault`,
+      result: resultOf(total > 0 && isCarried(sends)),
+      meaning: `at least ${MIN_ACKNOWLEDGED_PERCENT}% must be, not counting those that failed before the first injected fault, or during a fault and its recovery`,
     },
     {
       name: 'groups down at the end',
@@ -151,7 +165,7 @@ export function judge(evidence: Evidence): Verdict {
   return { safety: conclude(safety, doubts), recovery: conclude(recovery, doubts) }
 }
 
-function conclude(checks: readonly Check[], doubts: readonly string[]): Result {
+export function conclude(checks: readonly Check[], doubts: readonly string[]): Result {
   const violations = checks.filter(({ result }) => result === 'VIOLATION').map(({ name, found }) => `${name}: ${found}`)
   const status = violations.length > 0 ? 'failed' : doubts.length > 0 ? 'inconclusive' : 'passed'
   return { status, problems: [...violations, ...doubts.map((text) => `inconclusive: ${text}`)], checks }

@@ -1,11 +1,12 @@
 /** The result of `raftmq verify` (`verify.json`) and its tables. */
+import { lossFactsOf } from '../../domain/loss-description.ts'
 import type { Mode } from '../../http-api/api/schemas.ts'
 import type { Report } from '../history/checker.ts'
 import type { ReplicaRead } from '../load/read-replicas.ts'
 import { formatNumber, type Rows } from '../report/text.ts'
 import type { StockReport } from '../stock-probe/probe.ts'
 import { stockCell } from '../stock-probe/text.ts'
-import type { Round } from './round-results.ts'
+import { type Round, untestedText } from './round-results.ts'
 import type { SendStatistics } from './send-statistics.ts'
 import { excusedText, type Result, type Verdict } from './verdict.ts'
 
@@ -15,6 +16,7 @@ export interface Verification extends Omit<Report, 'lost'>, SendStatistics, Verd
   /** The start time in ISO 8601. */
   readonly begunAt: string
   readonly seconds: number
+  /** As given, or as chosen from what the cluster sustained. */
   readonly ratePerSecond: number
   readonly maxGapMs: number | null
   /** Why the topic could not be read to its end. Loss, skipped offsets and missed deliveries are then not checked. */
@@ -29,6 +31,8 @@ export interface Verification extends Omit<Report, 'lost'>, SendStatistics, Verd
   /** The mode of that group or, without `--fault`, of each group of the topic whose status could be read. */
   readonly modes: Readonly<Record<string, Mode | null>>
   readonly rounds: readonly Round[]
+  /** The acknowledged messages that are missing, whether or not their mode allows it. */
+  readonly lost: number
   /** The gaps of a stock Java client. They do not affect the verdict. */
   readonly stockClient: StockReport
   readonly isSafetyOnly: boolean
@@ -81,7 +85,8 @@ export function roundRows({ rounds, stockClient }: Verification): Rows {
   ]
 }
 
-function lossText({ lost, lostMs }: Round): string {
+function lossText({ lost, lostMs, isTested }: Round): string {
+  if (!isTested) return 'not tested'
   if (lost === null) return '–'
   return lost === 0 || lostMs === 0 ? formatNumber(lost) : `${formatNumber(lost)} in ${duration(lostMs)}`
 }
@@ -121,15 +126,14 @@ export const modesText = ({ modes }: Verification): string =>
     )
     .join('; ')
 
-/** Explains why `raftmq status` shows another number than this run. Empty if nothing was lost. */
+/** Explains what `raftmq status` shows instead of this run's count. Empty if nothing was lost. */
 export function lossNote({ rounds }: Verification): string {
   const lost = rounds.reduce((sum, round) => sum + (round.lost ?? 0), 0)
   if (lost === 0) return ''
-  const declared = rounds.flatMap((round) => round.declared)
-  const saved = declared.reduce((sum, { found }) => sum + (found?.messages ?? 0), 0)
-  const isInMessages = declared.every(({ isUnclean, found }) => !isUnclean && found?.unrecoverableBytes === 0)
-  const bound = saved > 0 && isInMessages ? `an upper bound, ${formatNumber(saved)}` : 'an upper bound'
-  return `This run counted ${formatNumber(lost)} lost messages. "raftmq status" shows ${bound}, which includes unacknowledged sends.`
+  const bounds = rounds.flatMap(({ declared }) => declared.map((loss) => lossFactsOf(loss).messages))
+  const bound = bounds.includes(null) ? 0 : bounds.reduce<number>((sum, messages) => sum + (messages ?? 0), 0)
+  const amount = bound === 0 ? '' : `, and an upper bound, ${formatNumber(bound)}, which includes unacknowledged sends`
+  return `This run counted ${formatNumber(lost)} lost messages. "raftmq status" shows when they were acknowledged${amount}.`
 }
 
 export function sendsText({ sent, acknowledged, failed, indeterminate, seconds, errors }: Verification): string {
@@ -152,7 +156,9 @@ export const resultsText = ({ safety, recovery, isSafetyOnly }: Verification): s
   `Safety: ${statusText(safety)}. Recovery: ${statusText(recovery)}${isSafetyOnly ? ', and not required' : ''}.`
 
 export function verdictText({ passed, violations, recovery, rounds, excused }: Verification): string {
-  if (!passed) return `FAILED: ${violations.join('; ')}.`
+  const doubts = violations.flatMap((text) => /^inconclusive: (.*)/s.exec(text)?.[1] ?? [])
+  if (doubts.length < violations.length) return `FAILED: ${violations.join('; ')}.`
+  if (!passed) return `INCONCLUSIVE: ${doubts.join('; ')}.`
   const lost = rounds.reduce((sum, round) => sum + (round.lost ?? 0), 0)
   const safety =
     lost === 0
@@ -161,5 +167,7 @@ export function verdictText({ passed, violations, recovery, rounds, excused }: V
   const faults =
     ['is serving', 'recovered from the fault', 'recovered from both faults'][rounds.length] ??
     `recovered from all ${rounds.length} faults`
-  return `PASSED: ${safety}${recovery.status === 'passed' ? `, and the cluster ${faults}` : ''}.${excusedText(excused)}`
+  const untested = untestedText(rounds)
+  const caveat = untested === '' ? '' : ` The loss was not tested in ${untested}: no acknowledged message was at risk.`
+  return `PASSED: ${safety}${recovery.status === 'passed' ? `, and the cluster ${faults}` : ''}.${excusedText(excused)}${caveat}`
 }

@@ -108,16 +108,27 @@ describe.runIf(process.platform !== 'win32')('a group of three', { timeout: TIME
     const admin = opened(new Admin({ namesrv: cluster.namesrv }))
     await healthy()
     await setGroupMode(admin, 'broker-a', { flush: 'async', replication: 'async' })
-    const args = ['--fault=isolate-leader,stall-disk,power-loss', '--rounds=3', `--target=local:${dir}`]
+    const args = ['--fault=isolate-leader,stall-disk,power-loss,kill-lagging', '--rounds=4', `--target=local:${dir}`]
     const { error, result } = await verify(cluster, args)
     await setGroupMode(admin, 'broker-a', { flush: 'sync', replication: 'sync' })
     expect(error).toBeUndefined()
-    expect(result().rounds).toMatchObject([1_000, 1_000, 1_500].map((boundMs) => ({ boundMs, isSimulated: true })))
+    expect(result().rounds).toMatchObject(
+      [1_000, 1_000, 1_500, 1_000].map((boundMs) => ({ boundMs, isSimulated: true })),
+    )
+    for (const { lost, isTested } of result().rounds.slice(2)) expect(isTested).toBe(lost !== 0)
     // The nodes have noticed that their machine was restarted.
     expect(result().rounds[2]?.declared).toContainEqual(expect.objectContaining({ isUnclean: true }))
     expect(result().safety.checks).toContainEqual(
       expect.objectContaining({ name: 'lost beyond the bound', result: 'ok' }),
     )
+  })
+
+  test('survives the faults of single nodes that the chaos panel has too', async () => {
+    const faults = ['pause-follower', 'isolate-follower', 'stall-follower', 'power-loss-follower', 'power-loss-leader']
+    await healthy()
+    const { error, result } = await verify(cluster, [`--fault=${faults.join()}`, `--target=local:${dir}`])
+    expect(error).toBeUndefined()
+    expect(result().rounds).toMatchObject(faults.map((fault) => ({ fault, lost: 0, boundMs: 0, problem: null })))
   })
 
   test('changes nothing without consent', async () => {
@@ -139,13 +150,13 @@ describe.runIf(process.platform !== 'win32')('a group of three', { timeout: TIME
     const args = ['--fault=kill-leader', commands('kill = true\nstart ='), '--safety-only']
     await healthy()
     const { error, read, result } = await verify(cluster, args, answering('y\n'))
-    expect(error).toMatch(/^FAILED: inconclusive: kill-leader did not happen/)
+    expect(error).toMatch(/^INCONCLUSIVE: kill-leader did not happen/)
     expect(result().rounds).toEqual([])
     expect(read('verify.xml')).toContain('<error message="inconclusive: kill-leader did not happen')
   })
 
   test.each([
-    ['a repeated Ctrl-C', ['SIGINT', 'SIGINT'], 'inconclusive: interrupted'],
+    ['a repeated Ctrl-C', ['SIGINT', 'SIGINT'], 'INCONCLUSIVE: interrupted'],
     ['a closed pipe', [], ''],
   ] as const)('heals on %s', async (_name, signals, verdict) => {
     const processes = new PackageProcesses()

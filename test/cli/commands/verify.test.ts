@@ -33,10 +33,8 @@ async function verify(
     ...at,
     io: { ...at.io, connectionOptions },
   })
-  await Promise.race([
-    running,
-    until('the load starts', () => at.text().notes.includes('sending to'), 120_000).then(meanwhile),
-  ])
+  const hasBegun = (): boolean => /sending to|report: /.test(at.text().notes)
+  await Promise.race([running, until('the load starts', hasBegun, 120_000).then(meanwhile)])
   at.interrupt.abort()
   const outcome = await running
   const read = (name: string): string => readFileSync(join(out, name), 'utf8')
@@ -45,10 +43,11 @@ async function verify(
     result: parseJson<Verification>(read('verify.json')),
     html: read('verify.html'),
     xml: read('verify.xml'),
+    history: read('history.ndjson'),
   }
 }
 
-const isOfLoad = (record: Buffer | string): boolean => !record.includes('stock-probe')
+const isOfLoad = (record: Buffer | string): boolean => !/stock-probe|sustained-rate/.test(record.toString())
 
 async function moreStored(fake: FakeCluster): Promise<void> {
   const goal = fake.bodies('T').length + 100
@@ -86,7 +85,8 @@ test('passes across a leader kill, with TLS and credentials, and deletes its top
     return queues.reduce((sum, { maxOffset }) => sum + maxOffset, 0)
   }
   const killLeader = async (): Promise<void> => {
-    await until('messages are stored', async () => (await stored()) > 100, 120_000)
+    const measured = await stored()
+    await until('messages are stored', async () => (await stored()) > measured + 100, 120_000)
     const leader = present(cluster.leader(), 'a leader')
     cluster.kill(leader)
     await cluster.ready()
@@ -190,6 +190,14 @@ test('ignores the messages of other producers', async () => {
   expect((await verifyFake((fake) => void fake.put('T', 0, 'other'))).error).toBeUndefined()
 })
 
+test('starts the load when the live consumers have passed the earlier messages of the topic', async () => {
+  const fake = await clusterWithTopic()
+  for (let count = 0; count < 500; count++) fake.put('T', 0, 'other')
+  const { history } = await verify(['-n', fake.namesrv, '-t', 'T', '--rate', '40'], () => moreStored(fake))
+  const beforeLoad = history.slice(0, history.indexOf('"type":"sent"'))
+  expect(beforeLoad.split('"type":"passed"').length).toBeGreaterThan(500)
+})
+
 test('fails when a gap exceeds --max-gap-ms', async () => {
   // At this rate, the load itself pauses for longer than the limit.
   const { error } = await verifyFake(() => {}, '--rate', '1', '--max-gap-ms', '1')
@@ -206,7 +214,7 @@ const rejectMost = async (...args: string[]) => {
       rejected += 1
       return { code: ResponseCode.MESSAGE_ILLEGAL }
     }
-    await until('many sends are rejected', () => rejected > fake.bodies('T').length)
+    await until('many sends are rejected', () => rejected > fake.bodies('T').filter(isOfLoad).length)
     fake.fault = undefined
     await moreStored(fake)
   })
@@ -220,6 +228,16 @@ test('fails recovery if most sends are rejected, and passes with --safety-only',
   const lenient = await rejectMost('--safety-only')
   expect(lenient).toMatchObject({ error: undefined, result: { recovery: { status: 'failed' } } })
   expect(lenient.xml).not.toContain('<failure')
+})
+
+test('is inconclusive, and starts no load, if the cluster cannot carry the given rate', async () => {
+  const fake = await clusterWithTopic()
+  fake.fault = ({ code }) => (SENDS.includes(code) ? { code: ResponseCode.MESSAGE_ILLEGAL } : undefined)
+  const { error, result, html, xml } = await verify(['-n', fake.namesrv, '-t', 'T', '--rate', '40'], async () => {})
+  expect(error).toMatch(/^INCONCLUSIVE: the cluster sustains 0 messages\/s, and the load needs 40/)
+  expect(result).toMatchObject({ sent: 0, safety: { status: 'inconclusive' }, recovery: { status: 'inconclusive' } })
+  expect(html).not.toMatch(/NaN|undefined|Infinity/)
+  expect(xml).not.toContain('<failure')
 })
 
 test('fails recovery if a node does not return', async () => {
@@ -242,7 +260,7 @@ test('does not pass, and claims no loss, when the messages cannot be read back',
     '--read-timeout',
     '1',
   )
-  expect(error).toMatch(/^FAILED: inconclusive: cannot read T@/)
+  expect(error).toMatch(/^INCONCLUSIVE: cannot read T@/)
   expect(out).toMatch(/^lost +– +not checked /m)
 })
 

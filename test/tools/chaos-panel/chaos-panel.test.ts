@@ -8,6 +8,7 @@ import { raftmqUp } from '../../support/cluster.ts'
 beforeAll(buildPackage)
 
 const WAIT = { timeout: 120_000, interval: 100 }
+const PASSED = { safety: { status: 'passed', problems: [] }, recovery: { status: 'passed', problems: [] } }
 
 async function panel() {
   const cluster = await raftmqUp({ dir: temporaryDirectory() })
@@ -48,59 +49,52 @@ async function panel() {
   return { cluster, call, until, succeed, moreVerified, failOver, finish }
 }
 
-test('the default mode survives every fault, and async replication loses messages in a partition', async () => {
+test('the default mode survives every fault, and each fault is held to the bound of its own mode', async () => {
   const { cluster, call, until, succeed, moreVerified, failOver, finish } = await panel()
   const faults = ['kill', 'power-off', 'isolate', ...(process.platform === 'win32' ? [] : ['pause'])]
-  await succeed('POST', '/chaos/load', { messagesPerSecond: 300 })
+  await succeed('POST', '/chaos/load', {})
   expect(await call('POST', '/chaos/load', {})).toBe(409)
   expect(await call('POST', '/chaos/faults', { fault: 'kill', node: 'n9' })).toBe(409)
   await moreVerified()
   for (const fault of faults) await failOver(fault)
   const safe = await finish()
   expect(safe).toMatchObject({ error: null, counts: { lost: 0, verified: safe.counts.acknowledged } })
-  expect(safe.verdict?.safety).toEqual({ status: 'passed', problems: [] })
-  // Whether enough sends are acknowledged between the faults depends on the machine.
-  expect(safe.verdict?.recovery.problems.filter((text) => !text.startsWith('sends acknowledged'))).toEqual([])
+  expect(safe.verdict).toEqual(PASSED)
   expect(safe.counts.sent).toBe(safe.counts.acknowledged + safe.counts.failed)
   expect(safe.events.map(({ fault }) => fault)).toEqual(faults)
   expect(safe.events.slice(0, 2)).toMatchObject([{ isSimulated: false }, { isSimulated: true, node: 'n0, n1, n2' }])
-  for (const { node, newLeader, gapMs, electionMs, healedAtMs } of safe.events) {
+  for (const { node, newLeader, gapMs, electionMs, healedAtMs, loss } of safe.events) {
+    expect(loss).toMatchObject({ messages: 0, boundMs: 0, isTested: true })
     expect(newLeader).not.toBe(node)
     expect(Math.min(gapMs ?? 0, electionMs ?? 0, healedAtMs ?? 0)).toBeGreaterThan(0)
   }
 
+  // The mode changes during the run, and is the default again at its end.
+  await succeed('POST', '/chaos/load', {})
+  await moreVerified()
+  await failOver('kill')
   await succeed('PUT', '/brokers/broker-a/mode', { flush: 'sync', replication: 'async' })
-  // A leader that has only just been elected does not acknowledge early, so one attempt may lose nothing.
-  let risky = safe
-  for (let attempt = 0; attempt < 3 && risky.counts.lost === 0; attempt++) {
-    await succeed('POST', '/chaos/load', { messagesPerSecond: 300 })
-    await moreVerified()
-    await failOver('isolate')
-    risky = await finish()
-  }
-  expect(risky.verdict?.safety).toEqual({ status: 'failed', problems: [expect.stringMatching(/^lost: /)] })
-  expect(risky.counts.lost).toBeGreaterThan(0)
-  expect(risky.counts.verified + risky.counts.lost).toBe(risky.counts.acknowledged)
-  expect(risky.events).toMatchObject([{ fault: 'isolate', mode: { replication: 'async' } }])
-
-  // Without a majority, sends fail although nothing is lost.
+  await moreVerified()
+  await failOver('lag-kill')
   await succeed('PUT', '/brokers/broker-a/mode', { flush: 'sync', replication: 'sync' })
-  await succeed('POST', '/chaos/load', { messagesPerSecond: 100 })
+  const risky = await finish()
+  expect(risky.verdict).toEqual(PASSED)
+  expect(risky.counts.verified + risky.counts.lost).toBe(risky.counts.acknowledged)
+  expect(risky.events).toMatchObject([
+    { mode: { replication: 'sync' } },
+    { mode: { replication: 'async' }, loss: { boundMs: 1_000, messages: risky.counts.lost, excess: null } },
+  ])
+  expect(risky.events[1]?.loss?.isTested).toBe(risky.counts.lost > 0)
+
+  // Without a majority, sends fail. A load that is stopped meanwhile continues until the healed group has recovered.
+  await succeed('POST', '/chaos/load', {})
   await moreVerified()
   for (const node of ['n0', 'n1']) {
     await succeed('POST', '/chaos/faults', { fault: 'isolate', node, durationMs: 60_000 })
   }
-  await until(({ counts }) => counts.failed > counts.sent / 2)
-  expect((await finish()).verdict).toMatchObject({ safety: { status: 'passed' }, recovery: { status: 'failed' } })
-
-  // A load that is stopped during an outage continues until the healed group has recovered.
-  await succeed('POST', '/chaos/load', { messagesPerSecond: 100 })
-  await moreVerified()
-  await succeed('POST', '/chaos/faults', { fault: 'power-off', durationMs: 60_000 })
-  await until(({ counts }) => counts.failed > 0)
-  const early = await finish()
-  expect(early.verdict?.recovery.problems.filter((text) => !text.startsWith('sends acknowledged'))).toEqual([])
-  expect(early.events.at(-1)?.newLeader).toEqual(expect.any(String))
+  await until(({ counts }) => counts.failed > counts.sent / 5)
+  const overlapping = { loss: { messages: 0, overlapping: 2 } }
+  expect(await finish()).toMatchObject({ verdict: PASSED, events: [overlapping, overlapping] })
 
   // Stopping ends the faults and the load, so the nodes need not be killed.
   await succeed('POST', '/chaos/load', {})

@@ -17,6 +17,8 @@ const outcome: FaultOutcome = {
   gapMs: 400,
   acknowledged: 3_000,
   lost: 0,
+  isTested: true,
+  exceedsBound: false,
   oldestLostMs: 0,
   declared: [],
   timeline: Array.from({ length: 70 }, () => 100),
@@ -58,7 +60,8 @@ export function comparisonOf(
     }
     const losses = lossesOf(setupName(setup), kind)
     const outcomes = Array.from({ length: parameters.kills }, (_, index) => ({ ...outcome, ...losses[index % 2] }))
-    return { kind, round, setup, outcomes, indeterminate: 0, violations: [] }
+    const violations = outcomes.some(({ exceedsBound }) => exceedsBound) ? ['lost: 2'] : []
+    return { kind, round, setup, outcomes, indeterminate: 0, violations }
   })
   return {
     format: FORMAT,

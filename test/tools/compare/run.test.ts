@@ -60,7 +60,7 @@ function fakeGroups(
           onKill(fake)
           const before = flow.acknowledged
           await until('more sends are acknowledged', () => flow.acknowledged > before + 20)
-          const round = { ...observedRound(INJECTED[fault], startMs, 1), endMs: systemClock.monotonicMs() }
+          const round = { ...observedRound(INJECTED[fault], startMs, 1, setup), endMs: systemClock.monotonicMs() }
           return { rounds: [round], declared: [], stopReason: null }
         },
         close: () => fake.close(),
@@ -151,6 +151,7 @@ describe('a comparison', () => {
     const [sync, async] = summaries(comparison)
     expect(sync?.kill.lost).toBeGreaterThan(0)
     expect(sync?.kill).toMatchObject({ lossyFaults: 1, undeclared: 1, exceedsBound: true })
-    expect(async?.power).toMatchObject({ lossyFaults: 1, undeclared: 1, exceedsBound: false })
+    expect(sync?.kill.violations).toContainEqual(expect.stringMatching(/^lost: /))
+    expect(async?.power.violations).toContainEqual(expect.stringContaining('and the group declared 0'))
   })
 })

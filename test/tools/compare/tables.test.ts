@@ -88,7 +88,7 @@ describe('the recommendation', () => {
   })
 
   test('is withheld after a violation and while steps remain', () => {
-    expect(recommend(comparisonOf(() => [{ lost: 1 }])).headline).toMatch(/^No recommendation: /)
+    expect(recommend(comparisonOf(() => [{ lost: 1, exceedsBound: true }])).headline).toMatch(/^No recommendation: /)
     expect(recommend(comparisonOf(() => [], planSteps(parameters).slice(1))).headline).toMatch(/incomplete/)
   })
 })
@@ -110,21 +110,13 @@ describe('guarantee violations', () => {
     expect(violationsOf(withReportedLoss)).toEqual([])
   })
 
-  test('include any loss in a lossless mode', () => {
-    const violating = comparisonOf((setup, fault) =>
-      setup === '1 node, sync' && fault === 'power' ? [{ lost: 1, oldestLostMs: 0, declared: [reportedLoss] }] : [],
+  test('exclude a fault that found no message at risk, which is shown as not tested', () => {
+    const untested = comparisonOf((setup, fault) =>
+      setup === '3 nodes, async × sync' && fault === 'power' ? [{ isTested: false }, { isTested: false }] : [],
     )
-    expect(violationsOf(violating)).toEqual(['1 node, sync, power loss: exceeded the allowed loss (none)'])
-  })
-
-  test('include a loss outside the window and an unreported loss', () => {
-    const old = comparisonOf((setup, fault) =>
-      setup === '3 nodes, sync × async' && fault === 'kill' ? [{ lost: 1, oldestLostMs: 1_001 }] : [],
-    )
-    expect(violationsOf(old)).toEqual([
-      '3 nodes, sync × async, leader killed: exceeded the allowed loss (last 1,000 ms)',
-      '3 nodes, sync × async, leader killed: 2 losses were not reported',
-    ])
+    expect(violationsOf(untested)).toEqual([])
+    expect(lossRows(summaries(untested), parameters)[2]?.at(-1)).toBe('not tested (bound 1,000)')
+    expect(page(untested)).toContain('loss not tested, may lose 1,000')
   })
 
   test('include other checker findings', () => {
@@ -162,8 +154,8 @@ describe('the HTML report', () => {
 
   test('states whether the guarantees were met', () => {
     expect(page(withReportedLoss)).toContain('All modes met their durability guarantees')
-    const violating = comparisonOf((_, fault) => (fault === 'power' ? [{ lost: 1, oldestLostMs: 1 }] : []))
-    expect(page(violating)).toContain('<li>3 nodes, sync × sync, power loss: exceeded the allowed loss (none)</li>')
+    const violating = comparisonOf((_, fault) => (fault === 'power' ? [{ lost: 1, exceedsBound: true }] : []))
+    expect(page(violating)).toContain('<li>3 nodes, sync × sync, power loss: lost: 2</li>')
   })
 
   test('renders a comparison without results', () => {

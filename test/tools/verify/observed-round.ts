@@ -1,11 +1,23 @@
+import { type LossStatus, parseLosses } from '../../../src/client/admin/brokers/loss-status.ts'
+import { present } from '../../../src/lib/assert.ts'
 import type { ObservedRound } from '../../../src/tools/faults/rounds.ts'
 
+/** The group's clock minus that of the history. */
+export const GROUP_AHEAD_MS = 1_000_000
+
 /** A round of one second that went well. */
-export const observedRound = (fault: ObservedRound['fault'], startMs: number, lastTerm: number): ObservedRound => ({
+export const observedRound = (
+  fault: ObservedRound['fault'],
+  startMs: number,
+  lastTerm: number,
+  mode: ObservedRound['mode'] = { flush: 'sync', replication: 'sync' },
+): ObservedRound => ({
   fault,
+  mode,
   startMs,
   struckMs: startMs,
   lastTerm,
+  clockOffset: { minMs: GROUP_AHEAD_MS - 5, maxMs: GROUP_AHEAD_MS + 5 },
   endMs: startMs + 1_000,
   nodes: ['n0'],
   newLeader: null,
@@ -17,3 +29,7 @@ export const observedRound = (fault: ObservedRound['fault'], startMs: number, la
   unacknowledged: 0,
   problem: null,
 })
+
+/** A loss of at most a megabyte. */
+export const declaredLoss = (term: number, isUnclean: boolean): LossStatus =>
+  present(parseLosses(JSON.stringify([{ term, maxBytes: 1e6, isUnclean }]))[0], 'a loss')

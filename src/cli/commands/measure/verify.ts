@@ -3,9 +3,10 @@ import { join } from 'node:path'
 import { type Command, Option } from 'commander'
 import { type Fault, FAULTS, planFaults } from '../../../tools/faults/plan.ts'
 import { stockText } from '../../../tools/stock-probe/text.ts'
+import { DEFAULT_PER_SECOND, MAX_MESSAGES } from '../../../tools/verify/checked-load.ts'
 import { junitReport } from '../../../tools/verify/junit.ts'
 import { verificationPage } from '../../../tools/verify/page.ts'
-import { MAX_MESSAGES, verifyCluster } from '../../../tools/verify/run.ts'
+import { verifyCluster } from '../../../tools/verify/run.ts'
 import { briefTables, lossNote, resultsText, sendsText, verdictText } from '../../../tools/verify/verification.ts'
 import { argument, directoryArgument, integerArgument, usageError } from '../../support/arguments.ts'
 import { formatTable, jsonOption, namesrvOption, pluralize, print, printStatus } from '../../support/client-io.ts'
@@ -27,7 +28,7 @@ interface VerifyFlags {
   readonly rounds?: number
   readonly broker?: string
   readonly seconds: number
-  readonly rate: number
+  readonly rate?: number
   readonly maxGapMs?: number
   readonly recoveryTimeout: number
   readonly readTimeout: number
@@ -50,7 +51,7 @@ export function register(program: Command, io: ClientIo = faultIo()): void {
   const command = program
     .command('verify')
     .description(
-      'Send and consume a recorded load on a RaftMQ or RocketMQ cluster, read it back from every replica, and check it for lost, skipped, ' +
+      'Measure what a RaftMQ or RocketMQ cluster sustains, send and consume a recorded load, read it back from every replica, and check it for lost, skipped, ' +
         'duplicated and reordered messages. With --fault, inject faults meanwhile, heal them and report each round; without it, inject your own. ' +
         `Ctrl-C heals the current fault, ends the load and still verifies it; so does reaching ${MAX_MESSAGES.toLocaleString('en-US')} messages. ` +
         'Prints the rounds and the checks that did not pass, and writes everything to verify.html, verify.json, verify.xml (JUnit) and history.ndjson in --out. ' +
@@ -73,7 +74,11 @@ export function register(program: Command, io: ClientIo = faultIo()): void {
         .default(60)
         .conflicts('fault'),
     )
-    .option('--rate <n>', 'messages per second, plus 100 that test ordering', integerArgument(1, 100_000), 500)
+    .option(
+      '--rate <n>',
+      `messages per second (default: a quarter of what the cluster sustains, up to ${DEFAULT_PER_SECOND})`,
+      integerArgument(1, 100_000),
+    )
     .option(
       '--max-gap-ms <ms>',
       'fail if a broker group acknowledges nothing for longer',
@@ -108,7 +113,7 @@ async function verify(flags: VerifyFlags, rounds: number, session: FaultSession)
   const { io, access, target, out } = session
   const { clock } = io
   const plan = fault && (await planFaults({ clock, access, target, broker, faults: fault }))
-  const load = `${flags.rate} messages/s to ${topic === undefined ? 'a new topic' : `topic ${topic}`}`
+  const load = `${flags.rate ?? `up to ${DEFAULT_PER_SECOND}`} messages/s to ${topic === undefined ? 'a new topic' : `topic ${topic}`}`
   const lines =
     plan === undefined
       ? [`Plan: ${load} for ${seconds} s, without faults.`]
