@@ -1,5 +1,5 @@
-// Runs `raftmq compare` and writes its results into the documentation. Takes about six minutes; keep the machine idle.
-// Arguments are passed on to the command.
+// Runs `raftmq compare` and writes its results into the documentation. Takes at most three minutes.
+// Keep the machine idle. Arguments are passed on to the command.
 import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'

@@ -20,6 +20,7 @@ import { startCluster } from '../support/cluster.ts'
 import { PATIENT_SENDS } from '../support/tolerate-stalls.ts'
 
 const setup = { nodes: 3, flush: 'async', replication: 'sync' } as const
+const { signal } = new AbortController()
 const raftmq = runWith([register])
 
 async function setUp() {
@@ -47,9 +48,8 @@ async function setUp() {
   }
   const deps = { clock, access, target, isForced: false }
   const inspection = await inspectGroup({ ...deps, broker: undefined, kills: 1 })
-  const { signal } = new AbortController()
   const warnings: string[] = []
-  const groups = new RunningGroups({ ...deps, inspection, run: 'r', signal, warn: (line) => warnings.push(line) })
+  const groups = new RunningGroups({ ...deps, inspection, run: 'r', warn: (line) => warnings.push(line) })
   return { access, admin, flush, groups, inspection, modesAtKills, warnings }
 }
 
@@ -57,7 +57,7 @@ test('kills each leader in the temporary mode, and leaves the group as it was', 
   const { admin, flush, groups, inspection, modesAtKills, warnings } = await setUp()
   expect(inspection.faults).toEqual(['kill'])
   expect(inspection.lines).toContain('Not tested: power loss, because it only kills.')
-  const group = await groups.start(setup)
+  const group = await groups.start(setup, signal)
   const parameters = { kills: 2, ratePerSecond: 40 }
   const result = await injectFaults({ clock, group, setup, fault: 'kill', parameters, print() {} })
   await group.confirmMode?.()
@@ -65,6 +65,17 @@ test('kills each leader in the temporary mode, and leaves the group as it was', 
   expect(result).toMatchObject({ outcomes: [{ lost: 0 }, { lost: 0 }], violations: [] })
   expect([modesAtKills, await flush(), warnings]).toEqual([['async', 'async'], 'sync', []])
   expect(await admin.route(group.topic)).toBeUndefined()
+})
+
+test('switches the group between temporary modes within a step, and leaves it as it was', async () => {
+  const { admin, groups } = await setUp()
+  const group = await groups.start(setup, signal)
+  await group.switchTo({ ...setup, flush: 'sync', replication: 'async' })
+  expect(await groupModes(admin)).toMatchObject([
+    { flush: 'sync', replication: 'async', returnsTo: 'flush sync, replication sync' },
+  ])
+  await group.close()
+  expect(await groupModes(admin)).toMatchObject([{ flush: 'sync', replication: 'sync' }])
 })
 
 test('needs consent, and stops for another producer without failing its send', async () => {
@@ -76,7 +87,7 @@ test('needs consent, and stops for another producer without failing its send', a
   })
   expect((await raftmq(args)).error).toContain('pass --yes')
 
-  const group = await groups.start(setup)
+  const group = await groups.start(setup, signal)
   expect(await flush()).toBe('async')
   const producer = new Producer({ ...access, group: 'bystander', ...PATIENT_SENDS })
   onTestFinished(() => producer.close())

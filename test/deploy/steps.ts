@@ -68,7 +68,9 @@ export function injectOtherFaults(
 /** The README's command that compares the modes, with short measurements. The target has `faultKinds` of its faults. */
 export async function compareModes(target: string, faultKinds = 1): Promise<void> {
   const line = readmeCommand('compare --quick --target').replace(/(?<=--target )\w+/, target)
-  const { results }: Comparison = JSON.parse(await report('compare', `${line} --rounds 1 --seconds 0.5 --rate 200`))
-  expect(results.filter(({ kind }) => kind === 'speed')).toHaveLength(4)
+  const { results }: Comparison = JSON.parse(
+    await report('compare', `${line} --rounds 1 --seconds 0.5 --rate 200 --minutes 60`),
+  )
+  expect(results.flatMap((result) => (result.kind === 'speed' ? result.paced : []))).toHaveLength(4)
   expect(results.flatMap((result) => (result.kind === 'speed' ? [] : result.outcomes))).toHaveLength(4 * faultKinds)
 }

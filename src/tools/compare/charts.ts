@@ -19,11 +19,11 @@ export function comparisonCharts(
     title,
     kind: 'bars',
     categories,
-    x: { label: `flush × replication${running === undefined ? ' ("1:" is the single node)' : ''}`, unit: '' },
+    x: { label: nodes === 1 ? 'flush' : 'flush × replication', unit: '' },
     y,
     series,
   })
-  const group = running?.broker ?? (nodes === 1 ? '1 node' : `${nodes} nodes and 1 node`)
+  const group = running?.broker ?? (nodes === 1 ? '1 node' : `${nodes} nodes`)
   return [
     bars(`Throughput, ${group}`, { label: 'acknowledged', unit: 'messages/s' }, [
       medianSeries('', all, ({ acksPerSecond }) => acksPerSecond),

@@ -1,10 +1,11 @@
 /** The broker groups that `raftmq compare` measures, as real processes with one directory per group. */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { Admin } from '../../client/index.ts'
+import { Admin, setGroupMode } from '../../client/index.ts'
 import { ProcessFaults } from '../../local-cluster/process-faults.ts'
 import { processTarget } from '../faults/local.ts'
 import { type RoundsResult, runRounds } from '../faults/rounds.ts'
+import { retryUntilSuccess } from '../load/retry-until.ts'
 import type { Group, Groups, StepRounds } from './group.ts'
 import type { Conditions } from './profiles.ts'
 import { type Fault, INJECTED, type Setup } from './setups.ts'
@@ -20,7 +21,6 @@ export interface ComparedGroupsDeps {
   /** The compiled package whose programs are run. Default: the build that contains this module. */
   readonly distDir?: string
   readonly clock: Clock
-  readonly signal: AbortSignal
 }
 
 export class ComparedGroups implements Groups {
@@ -33,8 +33,8 @@ export class ComparedGroups implements Groups {
     this.#clear()
   }
 
-  async start(setup: Setup): Promise<Group> {
-    const { dir, conditions, clock, signal, ...build } = this.#deps
+  async start(setup: Setup, signal: AbortSignal): Promise<Group> {
+    const { dir, conditions, clock, ...build } = this.#deps
     this.#count += 1
     const directory = join(dir, String(this.#count))
     const starting = ProcessCluster.start({
@@ -108,6 +108,11 @@ class ComparedGroup implements Group {
       return isSet ? true : undefined
     })
     await this.#admin.createTopic({ topic: this.topic, queues: 4 })
+  }
+
+  switchTo({ flush, replication }: Setup): Promise<void> {
+    const change = (): Promise<void> => setGroupMode(this.#admin, this.broker, { flush, replication })
+    return retryUntilSuccess(this.#deps.clock, change, this.signal)
   }
 
   async bytesWritten(): Promise<{ readonly bytes: number; readonly from: 'system' | 'logs' }> {

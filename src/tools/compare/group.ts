@@ -16,6 +16,10 @@ export const comparedGroupErrors = defineErrors({
     doc: 'The running group has returned to its own mode during a measurement, for example because another producer has appeared.',
     retriable: false,
   },
+  COMPARE_RATE: {
+    doc: 'The comparison is inconclusive, because one of the modes does not sustain the rate.',
+    retriable: false,
+  },
   COMPARE_ELECTION: {
     doc: 'An unplanned election has spoiled a measurement of the running group. The step is attempted three times.',
     retriable: true,
@@ -40,6 +44,8 @@ export interface Group {
   readonly signal: AbortSignal
   /** Total bytes written by all nodes since they started. */
   bytesWritten(): Promise<{ readonly bytes: number; readonly from: 'system' | 'logs' }>
+  /** Resolves when the group is in the mode of `setup`. Rejects as `confirmMode` does. */
+  switchTo(setup: Setup): Promise<void>
   runRounds(fault: Fault, rounds: StepRounds): Promise<RoundsResult>
   /** Called after the measurement. Rejects if the group was not in the mode of the step throughout. */
   confirmMode?(): Promise<void>
@@ -48,6 +54,6 @@ export interface Group {
 }
 
 export interface Groups {
-  /** Resolves when the group is ready for a step. */
-  start(setup: Setup): Promise<Group>
+  /** Resolves when the group is ready for a step, which `signal` aborts. */
+  start(setup: Setup, signal: AbortSignal): Promise<Group>
 }

@@ -9,6 +9,7 @@ import { recommend } from './recommendation.ts'
 import type { Comparison } from './results.ts'
 import { LAG_MS } from '../../local-cluster/faults/node-faults.ts'
 import { isSimulated } from './setups.ts'
+import { SATURATED_LENGTH } from './speed-rounds.ts'
 import { findViolations, summaries } from './summary.ts'
 import {
   acknowledgementRows,
@@ -38,7 +39,7 @@ export function page(comparison: Comparison): string {
   const hasViolations = findViolations(all).length > 0
   const { headline, details } = recommend(comparison)
   const hasFaults = parameters.kills > 0
-  const loss = `<p>${lossCaption(parameters)} ${hasViolations ? '' : NO_VIOLATIONS}</p>\n${renderTable(lossRows(all, parameters))}`
+  const loss = `<p>${lossCaption(parameters)} ${hasViolations || comparison.outOfTime !== undefined ? '' : NO_VIOLATIONS}</p>\n${renderTable(lossRows(all, parameters))}`
   return pageOf({
     title: 'RaftMQ: flush and replication modes compared',
     style: STYLE,
@@ -66,7 +67,7 @@ ${list(methodLines(comparison))}
 const only = (condition: boolean, ...lines: string[]): string[] => (condition ? lines : [])
 
 function methodLines({ parameters, results }: Comparison): readonly string[] {
-  const { ratePerSecond, kills, rounds, seconds, running } = parameters
+  const { ratePerSecond, isRateGiven, kills, seconds, running } = parameters
   const hasIoCounters = results.every((result) => result.kind !== 'speed' || result.bytesFrom === 'system')
   const rate = `${ratePerSecond.toLocaleString('en-US')} messages/s`
   const place =
@@ -75,23 +76,23 @@ function methodLines({ parameters, results }: Comparison): readonly string[] {
       : 'The group was held in each mode temporarily. Latency includes the network between the load generator and the group, and one load generator may not saturate it.'
   return [
     `${place} Message bodies are ${LOAD.bodyBytes} bytes. ` +
-      `The speed of each setup is measured once per round, in a changing order, for ${rounds} ${rounds === 1 ? 'round' : 'rounds'}.`,
+      'Each round switches the same group through all modes, in a changing order, and measures each of them once.',
     ...only(
       running === undefined,
       'Delays are injected with timers inside the nodes, to about 1 ms. They add no jitter, packet loss or bandwidth limit, and clients are not delayed.',
     ),
-    `Throughput: ${LOAD.producers} producers with ${LOAD.inFlight.toLocaleString('en-US')} messages in flight each, for ${seconds} s. ` +
+    `Throughput: ${LOAD.producers} producers with ${LOAD.inFlight.toLocaleString('en-US')} messages in flight each, for ${SATURATED_LENGTH * seconds} s per round. ` +
       'With long delays, this limit on messages in flight bounds the throughput.',
-    `Latency: ${rate} for ${seconds} s, measured from the scheduled send time to avoid coordinated omission. ` +
-      'It is not reported if less than 90% of that rate was acknowledged, or more than 1% of the sends failed.',
-    'Warm-up: each load first runs until its result has stopped improving.',
+    `Latency: ${rate} for ${seconds} s per round, measured from the scheduled send time to avoid coordinated omission. ` +
+      (isRateGiven ? 'Every mode sustained that rate.' : 'The rate was chosen from what the slowest mode sustained.'),
+    'Warm-up: unrecorded rounds at the maximum rate come first, until the throughput has stopped improving or their time is up.',
     `Noise: each setup is compared with the default mode in the same round. A difference in speed counts if it is at least ${MIN_DIFFERENCE * 100}%, ` +
-      `and its 99% confidence interval (a paired t-test over at least ${MIN_ROUNDS} rounds) excludes zero. ` +
+      `and its 99% confidence interval (a sign test over at least ${MIN_ROUNDS} rounds) excludes zero. Two values are about equal if that interval excludes such a difference. ` +
       'Failover times differ if there are four of each and their ranges do not overlap.',
     ...only(
       kills > 0,
-      `Failover: the longest gap between acknowledgements after kill -9 of the leader at ${rate}, ${kills} ${kills === 1 ? 'time' : 'times'}. ` +
-        'A single node is restarted immediately.',
+      `Failover: the longest gap between acknowledgements after kill -9 of the leader at ${rate}, ${kills} ${kills === 1 ? 'time' : 'times'}.` +
+        (parameters.nodes === 1 ? ' A single node is restarted immediately.' : ''),
       'Lost: acknowledged messages that a consumer does not find when it reads the whole topic afterwards.',
     ),
     ...only(

@@ -1,54 +1,73 @@
 /** The parameters of a comparison and its ordered list of steps. */
-import { MIN_ROUNDS, orderInRound } from './noise.ts'
 import { type Conditions, DEFAULT_PROFILE, PROFILES } from './profiles.ts'
-import { faultsOf, setupName, setupsOf, type Fault, type Setup, type Subject } from './setups.ts'
+import { faultsOf, setupName, setupsOf, type Fault, type Setup, type Subject, untestedFaults } from './setups.ts'
 
 export interface Parameters extends Conditions, Subject {
-  /** Speed measurements of each setup. */
+  /** Latency measurements of each setup. */
   readonly rounds: number
-  /** Duration of each measurement. */
+  /** Duration of each latency measurement. */
   readonly seconds: number
   /** Send rate for the latency and fault tests. */
   readonly ratePerSecond: number
+  /** Otherwise the first step replaces `ratePerSecond` with a rate that the slowest setup sustains. */
+  readonly isRateGiven: boolean
 }
 
 /** The load for the throughput test. The latency test uses the same body size. */
 export const LOAD = { bodyBytes: 128, producers: 4, inFlight: 1_024 } as const
 
+/**
+ * The rounds that one step measures on the same processes, a multiple of the number of modes. Each step has a new
+ * group, which bounds the disk space that the load needs.
+ */
+export const ROUNDS_PER_STEP = 24
+
 export const FULL: Parameters = {
   nodes: 3,
-  rounds: 8,
+  rounds: 3 * ROUNDS_PER_STEP,
   kills: 5,
-  seconds: 3,
+  seconds: 0.5,
   ratePerSecond: 2_000,
+  isRateGiven: false,
   ...PROFILES[DEFAULT_PROFILE],
 }
-export const QUICK: Parameters = { ...FULL, rounds: MIN_ROUNDS, kills: 1, seconds: 1 }
+export const QUICK: Parameters = { ...FULL, rounds: ROUNDS_PER_STEP, kills: 1, seconds: 0.25 }
+
+/** The default time limits. The faults of a running group take longer, because its target has to restart the nodes. */
+export const MINUTES = { quick: 3, quickWithTarget: 10, full: 20, fullWithTarget: 60 } as const
 
 export type StepKind = 'speed' | Fault
 
 export interface Step {
-  /** Starts at 1. The faults have only one round. */
+  /** The first round of the step, from 1. The faults have only one round. */
   readonly round: number
+  /** A speed step starts in the default mode, and switches through all of them. */
   readonly setup: Setup
   readonly kind: StepKind
 }
 
 /**
- * Each round measures the speed of the group's modes back to back, so that they meet the same background load, and then
- * that of the single nodes. The faults come last, because a group that is still recovering from one would be slower.
+ * The steps in the order of their importance, because the time limit leaves out the last ones. The speed comes first,
+ * since it determines the rate, and a group that is still recovering from a fault would be slower. Then each setup
+ * meets the fault that says most about it, before any meets a second one.
  */
 export function planSteps(parameters: Parameters): readonly Step[] {
   const setups = setupsOf(parameters)
-  const modes = setups.filter(({ nodes }) => nodes === parameters.nodes)
-  const references = setups.filter(({ nodes }) => nodes !== parameters.nodes)
-  const speeds = Array.from({ length: parameters.rounds }, (_, index) => index + 1).flatMap((round) =>
-    [modes, references]
-      .flatMap((some) => orderInRound(some, round))
-      .map((setup): Step => ({ round, setup, kind: 'speed' })),
-  )
-  const faults = setups.flatMap((setup) => faultsOf(setup, parameters).map((kind): Step => ({ round: 1, setup, kind })))
-  return [...speeds, ...faults]
+  const speeds = setups
+    .slice(0, 1)
+    .flatMap((setup) =>
+      Array.from(
+        { length: Math.ceil(parameters.rounds / ROUNDS_PER_STEP) },
+        (_, index): Step => ({ round: index * ROUNDS_PER_STEP + 1, setup, kind: 'speed' }),
+      ),
+    )
+  const faults = setups.flatMap((setup) => {
+    const available = faultsOf(setup, parameters)
+    const telling = [...untestedFaults(setup, []), 'power', 'kill'] as const
+    const ordered = new Set([...telling.filter((fault) => available.includes(fault)), ...available])
+    return [...ordered].map((kind, rank) => ({ rank, step: { round: 1, setup, kind } }))
+  })
+  return [...speeds, ...faults.toSorted((a, b) => a.rank - b.rank).map(({ step }) => step)]
 }
 
 export const stepKey = ({ round, setup, kind }: Step): string => `${round}/${setupName(setup)}/${kind}`
@@ -65,8 +84,8 @@ export function sameParameters(a: Parameters, b: Parameters): boolean {
 
 /** Formats the parameters as command-line options. */
 export function parametersText(parameters: Parameters): string {
-  const { nodes, rounds, kills, seconds, ratePerSecond, rttMs, fsyncMs, running } = parameters
-  const load = `--rounds ${rounds} --kills ${kills} --seconds ${seconds} --rate ${ratePerSecond}`
+  const { nodes, rounds, kills, seconds, ratePerSecond, isRateGiven, rttMs, fsyncMs, running } = parameters
+  const load = `--rounds ${rounds} --kills ${kills} --seconds ${seconds}${isRateGiven ? ` --rate ${ratePerSecond}` : ''}`
   if (running !== undefined) return `--broker ${running.broker} ${load}`
   return `--nodes ${nodes} ${load} --rtt-ms ${rttMs} --fsync-ms ${fsyncMs}`
 }

@@ -1,10 +1,11 @@
 /** Turns the results into advice on which mode to choose. */
-import { median } from '../report/statistics.ts'
+import { median, percentile } from '../report/statistics.ts'
 import { formatNumber } from '../report/text.ts'
 import { isHigher, isLower, MIN_DIFFERENCE, MIN_ROUNDS, type Ratio } from './noise.ts'
-import { remaining } from './plan.ts'
+import { remaining, type Step } from './plan.ts'
 import type { Comparison } from './results.ts'
-import { type Fault, modeName, untestedFaults } from './setups.ts'
+import { type Fault, FAULT_NAMES, FAULTS, modeName, shortName, untestedFaults } from './setups.ts'
+import { saturatedRounds } from './speed-rounds.ts'
 import { findViolations, summaries, type SetupSummary, speedRatio, testedFaults, worstFault } from './summary.ts'
 
 export interface Recommendation {
@@ -25,12 +26,14 @@ export function recommend(comparison: Comparison): Recommendation {
   const all = summaries(comparison)
   const violations = findViolations(all)
   if (violations.length > 0) return { headline: 'No recommendation: a guarantee was violated.', details: violations }
-  const [safest, ...others] = all.filter(({ setup }) => setup.nodes === parameters.nodes)
-  if (safest === undefined || remaining(parameters, results).length > 0) {
-    return { headline: 'No recommendation yet: the comparison is incomplete.', details: [] }
+  const [safest, ...others] = all
+  const isUnfinished = remaining(parameters, results).length > 0 && comparison.outOfTime === undefined
+  if (safest === undefined || safest.p50Ms.length === 0 || isUnfinished) {
+    const details = isUnfinished ? [] : omissionLines(comparison, safest)
+    return { headline: 'No recommendation yet: the comparison is incomplete.', details }
   }
   const faults = safest.faults.reduce((sum, fault) => sum + safest[fault].outcomes.length, 0)
-  const speeds = others.map((other) => speedOf(other, safest, parameters.rounds))
+  const speeds = others.map((other) => speedOf(other, safest))
   const isUnclear = speeds.some(({ verdict }) => verdict === 'unclear')
   const choice = speeds.some(({ verdict }) => verdict === 'faster')
     ? ', unless you can afford to lose messages'
@@ -42,34 +45,66 @@ export function recommend(comparison: Comparison): Recommendation {
     faults === 0
       ? 'It is the only mode that promises to lose nothing'
       : `It lost nothing in ${faults} ${faults === 1 ? 'fault' : 'faults'}, is the only mode that promises this`
-  const speed =
-    safest.unsustainedRate !== undefined
-      ? `, but did not sustain ${rate} in ${safest.unsustainedRounds} of ${parameters.rounds} rounds: it reached ${formatNumber(safest.unsustainedRate)}`
-      : safest.p50Ms.length > 0
-        ? `, and had a median latency of ${formatNumber(median(safest.p50Ms))} ms`
-        : ''
+  const speed = `, and had a median latency of ${formatNumber(median(safest.p50Ms))} ms at ${rate}`
   return {
     headline: `Use the default, ${modeName(safest.setup)}${choice}. ${safety}${speed}.`,
     details: [
-      ...(all.some(({ unsustainedRate }) => unsustainedRate !== undefined)
-        ? [`A setup that did not sustain ${rate} has no latency. Measure again with a lower --rate.`]
-        : []),
-      ...(all.some(({ wasCold }) => wasCold)
-        ? ['Measurements that were still improving at the end of their warm-up are left out.']
-        : []),
+      ...omissionLines(comparison, safest),
+      ...all
+        .filter(({ failedSends }) => failedSends > 0)
+        .map(
+          ({ setup, failedSends }) =>
+            `The latency of ${modeName(setup)} leaves out ${formatNumber(failedSends)} failed ${failedSends === 1 ? 'send' : 'sends'}.`,
+        ),
       ...(machine.loadBefore > machine.machine.cores
         ? [`The machine was busy (load average ${machine.loadBefore}), so the timings may not hold for an idle one.`]
         : []),
       ...noiseLines(safest, parameters.rounds, isUnclear),
-      ...others.map((other) => alternative(other, speedOf(other, safest, parameters.rounds))),
-      ...(parameters.running === undefined
+      ...others.map((other) => alternative(other, speedOf(other, safest))),
+      ...(parameters.nodes === 1
         ? [
-            `A single node${parameters.nodes > 1 ? ' is listed for reference only. It' : ''} stops while it restarts and loses everything with its disk, which this comparison does not test.`,
+            'A single node stops while it restarts and loses everything with its disk, which this comparison does not test.',
           ]
         : []),
     ],
   }
 }
+
+/** What the time limit has left out. */
+function omissionLines(
+  { parameters, results, outOfTime }: Comparison,
+  safest: SetupSummary | undefined,
+): readonly string[] {
+  const steps = remaining(parameters, results)
+  const rounds = [
+    { name: 'latency', planned: parameters.rounds, measured: safest?.p50Ms.length ?? 0 },
+    { name: 'throughput', planned: saturatedRounds(parameters.rounds), measured: safest?.acksPerSecond.length ?? 0 },
+  ]
+  const omitted = [
+    ...rounds.flatMap(({ name, planned, measured }) =>
+      measured < planned ? `${planned - measured} of ${planned} ${name} rounds` : [],
+    ),
+    ...FAULTS.flatMap((fault) => {
+      const modes = steps.filter(({ kind }) => kind === fault).map(({ setup }) => shortName(setup))
+      return modes.length === 0 ? [] : `${FAULT_NAMES[fault]} (${modes.join(', ')})`
+    }),
+  ]
+  if (omitted.length === 0) return []
+  const canResume = steps.length > 0 && parameters.running === undefined
+  const remedy = `To measure more, raise --minutes${canResume ? ', or repeat the command for the remaining steps' : ''}.`
+  const abandoned = outOfTime?.abandoned
+  return [
+    `Left out to keep to the time limit: ${omitted.join('; ')}. ${remedy}`,
+    ...(abandoned === undefined
+      ? []
+      : [
+          `${stepText(abandoned.step)} had not finished after ${abandoned.seconds} s when the time ran out, so its outcome is unknown.`,
+        ]),
+  ]
+}
+
+const stepText = ({ kind, setup }: Step): string =>
+  kind === 'speed' ? 'The measurement of the speed' : `The fault "${FAULT_NAMES[kind]}" in ${modeName(setup)}`
 
 function alternative(summary: SetupSummary, speed: Speed): string {
   const name = modeName(summary.setup)
@@ -99,13 +134,10 @@ interface Speed {
 const percent = (fraction: number): string => `${formatNumber(Math.round(fraction * 100))}%`
 const times = ({ low, high }: Ratio): string => `${formatNumber(low)}–${formatNumber(high)} times`
 
-function speedOf(summary: SetupSummary, safest: SetupSummary, rounds: number): Speed {
+function speedOf(summary: SetupSummary, safest: SetupSummary): Speed {
   const latency = speedRatio(summary, safest, 'p50Ms')
   const throughput = speedRatio(summary, safest, 'acksPerSecond')
   const gains: string[] = []
-  if (rounds >= MIN_ROUNDS && safest.unsustainedRounds === rounds && summary.unsustainedRounds === 0) {
-    gains.push('sustained the rate in every round')
-  }
   if (latency !== undefined && isLower(latency)) {
     gains.push(`cut the median latency by ${percent(1 - latency.estimate)} (at least ${percent(1 - latency.high)})`)
   }
@@ -128,9 +160,9 @@ function speedOf(summary: SetupSummary, safest: SetupSummary, rounds: number): S
 function noiseLines({ p50Ms, acksPerSecond }: SetupSummary, rounds: number, isUnclear: boolean): readonly string[] {
   if (rounds < MIN_ROUNDS) return [`Advice on speed needs --rounds ${MIN_ROUNDS} or more.`]
   const spreads = Object.entries({ latency: p50Ms, throughput: acksPerSecond }).flatMap(([name, values]) =>
-    values.length < 2 ? [] : `${percent(Math.max(...values) / Math.min(...values) - 1)} in ${name}`,
+    values.length < 2 ? [] : `${percent(percentile(values, 0.75) / percentile(values, 0.25) - 1)} in ${name}`,
   )
   if (spreads.length === 0) return []
   const remedy = isUnclear ? ' To detect smaller differences, use more --rounds or an idle machine.' : ''
-  return [`Noise: the default mode differed from itself by up to ${spreads.join(' and ')} between rounds.${remedy}`]
+  return [`Noise: the middle half of the default mode's rounds differed by ${spreads.join(' and ')}.${remedy}`]
 }

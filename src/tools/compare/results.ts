@@ -2,10 +2,12 @@
 import type { LossStatus } from '../../client/admin/brokers/loss-status.ts'
 import type { MachineFacts } from '../report/machine.ts'
 import type { Parameters, Step } from './plan.ts'
-import type { Fault } from './setups.ts'
+import type { Fault, Setup } from './setups.ts'
 
-/** The measurements of one interval of a load run. */
-export interface LoadStats {
+/** One load in one mode, from its first send until the response to its last one. */
+export interface Measurement {
+  readonly round: number
+  readonly setup: Setup
   readonly seconds: number
   readonly acknowledged: number
   /** Sends that were rejected or have an unknown outcome. */
@@ -19,22 +21,13 @@ export interface LoadStats {
   readonly bytesWritten: number
 }
 
-export interface WarmUp {
-  readonly intervals: readonly LoadStats[]
-  readonly isWarm: boolean
-}
-
 export interface SpeedResult extends Step {
   readonly kind: 'speed'
   /** At maximum throughput. */
-  readonly saturated: readonly LoadStats[]
-  /** At `Parameters.ratePerSecond`. */
-  readonly paced: readonly LoadStats[]
-  /**
-   * The intervals before each measurement. Unless `isWarm`, the results were still improving, and the reports leave
-   * them out.
-   */
-  readonly warmUp: Readonly<Record<'saturated' | 'paced', WarmUp>>
+  readonly saturated: readonly Measurement[]
+  /** At `ratePerSecond`. */
+  readonly paced: readonly Measurement[]
+  readonly ratePerSecond: number
   /** The source of the byte count: `/proc/PID/io`, or log growth if that is unavailable. */
   readonly bytesFrom: 'system' | 'logs'
 }
@@ -80,6 +73,14 @@ export interface Comparison {
   /** The start time in ISO 8601. */
   readonly begunAt: string
   readonly results: readonly StepResult[]
+  /** Present if the time limit has left out steps. */
+  readonly outOfTime?: OutOfTime | undefined
+}
+
+export interface OutOfTime {
+  readonly minutes: number
+  /** The step that was running when the time ran out, and for how long. */
+  readonly abandoned?: { readonly step: Step; readonly seconds: number }
 }
 
 export const FORMAT = 5

@@ -1,5 +1,5 @@
 /**
- * A deployed broker group as the subject of a comparison. Each step holds it in a temporary mode, and has a topic of
+ * A deployed broker group as the subject of a comparison. Each step holds it in temporary modes, and has a topic of
  * its own.
  */
 import { temporaryModeOperations } from '../../broker/management/temporary-mode/operations.ts'
@@ -40,7 +40,6 @@ export interface RunningGroupsDeps {
   readonly isForced: boolean
   readonly inspection: Inspection
   readonly target: FaultTarget
-  readonly signal: AbortSignal
   readonly warn: (line: string) => void
 }
 
@@ -188,8 +187,8 @@ export class RunningGroups implements Groups {
     this.#deps = deps
   }
 
-  async start(setup: Setup): Promise<Group> {
-    const group = new RunningGroup(this.#deps, setup, `${this.#deps.run}-${++this.#count}`)
+  async start(setup: Setup, signal: AbortSignal): Promise<Group> {
+    const group = new RunningGroup(this.#deps, setup, `${this.#deps.run}-${++this.#count}`, signal)
     try {
       await group.prepare(this.#count === 1 ? this.#deps.inspection.abandoned : [])
       return group
@@ -213,21 +212,21 @@ class RunningGroup implements Group {
   readonly topic: string
   readonly signal: AbortSignal
   readonly #deps: RunningGroupsDeps
-  readonly #setup: Setup
   readonly #name: string
   readonly #admin: Admin
   readonly #modeEnded = new AbortController()
+  #setup: Setup
   #hold: Hold | undefined
   #holds = 0
 
-  constructor(deps: RunningGroupsDeps, setup: Setup, name: string) {
+  constructor(deps: RunningGroupsDeps, setup: Setup, name: string, signal: AbortSignal) {
     this.#deps = deps
     this.#setup = setup
     this.#name = name
     this.access = deps.access
     this.broker = deps.inspection.broker
     this.topic = `${TOPIC_PREFIX}${name}`
-    this.signal = AbortSignal.any([deps.signal, this.#modeEnded.signal])
+    this.signal = AbortSignal.any([signal, this.#modeEnded.signal])
     this.#admin = new Admin({ ...deps.access, clock: deps.clock })
   }
 
@@ -239,6 +238,12 @@ class RunningGroup implements Group {
     await this.#retry(() => this.#admin.createTopic({ topic, queues: 4, broker: inspection.broker }))
     for (const group of [topic, readerGroup(topic)]) await this.#retry(() => this.#admin.createGroup(group))
     await retryUntilSuccess(clock, () => this.#admin.topicStats(topic), signal)
+    await this.#begin()
+  }
+
+  async switchTo(setup: Setup): Promise<void> {
+    await this.confirmMode()
+    this.#setup = setup
     await this.#begin()
   }
 

@@ -1,4 +1,4 @@
-/** The setups to compare: a replicated group in each mode, and a single node. */
+/** The setups to compare: a group in each mode. */
 import { exposes, type Fault as InjectedFault } from '../faults/plan.ts'
 import { DEFAULT_LIMITS } from '../verify/round-losses.ts'
 import { faultBound } from '../verify/round-results.ts'
@@ -47,7 +47,7 @@ export interface RunningGroupFacts {
 
 /** What determines the setups and their faults. */
 export interface Subject {
-  /** Size of the replicated group. With local processes, a single node is measured too. */
+  /** Size of the group. */
   readonly nodes: number
   /** Faults of each kind per setup. */
   readonly kills: number
@@ -73,12 +73,10 @@ export const BOUNDS = { maxUnflushedMs: 500, maxUnreplicatedMs: 1_000 } as const
 
 const SYNC_MODES: readonly SyncMode[] = ['sync', 'async']
 
-/** All mode combinations for a group of `nodes`, followed for local processes by both flush modes for a single node. */
-export function setupsOf({ nodes, running }: Pick<Subject, 'nodes' | 'running'>): readonly Setup[] {
-  const singleNode = SYNC_MODES.map((flush): Setup => ({ nodes: 1, flush, replication: 'sync' }))
-  if (nodes === 1) return singleNode
-  const group = SYNC_MODES.flatMap((replication) => SYNC_MODES.map((flush): Setup => ({ nodes, flush, replication })))
-  return running === undefined ? [...group, ...singleNode] : group
+/** All modes of a group of `nodes`, the default first. */
+export function setupsOf({ nodes }: Pick<Subject, 'nodes'>): readonly Setup[] {
+  const replications = nodes === 1 ? (['sync'] as const) : SYNC_MODES
+  return replications.flatMap((replication) => SYNC_MODES.map((flush): Setup => ({ nodes, flush, replication })))
 }
 
 export function setupName({ nodes, flush, replication }: Setup): string {
@@ -96,7 +94,7 @@ export const messagesIn = (windowMs: number, ratePerSecond: number): number =>
 
 /** A compact name for chart axes. */
 export function shortName({ nodes, flush, replication }: Setup): string {
-  return nodes === 1 ? `1: ${flush}` : `${flush}×${replication}`
+  return nodes === 1 ? flush : `${flush}×${replication}`
 }
 
 /**

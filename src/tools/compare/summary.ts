@@ -1,7 +1,6 @@
 /** Aggregates the results of each setup. */
-import { median } from '../report/statistics.ts'
 import { type ByRound, type Ratio, ratioOf } from './noise.ts'
-import type { Comparison, FaultOutcome, FaultsResult, LoadStats, SpeedResult, StepResult } from './results.ts'
+import type { Comparison, FaultOutcome, FaultsResult, Measurement, SpeedResult, StepResult } from './results.ts'
 import {
   FAULT_NAMES,
   FAULTS,
@@ -36,21 +35,12 @@ export type SpeedMetric = 'acksPerSecond' | 'p50Ms' | 'p99Ms'
 
 export interface SetupSummary extends Readonly<Record<Fault, LossSummary>> {
   readonly setup: Setup
-  /** The kinds of fault that the comparison injects into this setup. */
+  /** The kinds of fault that the comparison injects into this setup, without those that its time limit has left out. */
   readonly faults: readonly Fault[]
-  /**
-   * The rate that was reached instead, if half of the rounds did not sustain the fixed rate. Their delays only measure
-   * a backlog, so there are no latencies.
-   */
-  readonly unsustainedRate: number | undefined
-  readonly unsustainedRounds: number
-  /**
-   * Includes the rounds that did not sustain the rate: leaving out a setup's worst rounds would make it look faster.
-   */
   readonly byRound: Readonly<Record<SpeedMetric, ByRound>>
-  /** Whether a round was left out of the throughput or the latency, because it was still warming up. */
-  readonly wasCold: boolean
-  /** One value per round. The latencies are those of the rounds that sustained the rate. */
+  /** Sends that failed while the latency was measured, and so are not part of it. */
+  readonly failedSends: number
+  /** One value per round. */
   readonly acksPerSecond: readonly number[]
   readonly p50Ms: readonly number[]
   readonly p99Ms: readonly number[]
@@ -61,52 +51,40 @@ export interface SetupSummary extends Readonly<Record<Fault, LossSummary>> {
   readonly gapsMs: readonly number[]
 }
 
-/** A load has sustained its rate if this much of it was acknowledged, and hardly any send failed. */
-const SUSTAINED_FRACTION = 0.9
-const FAILED_FRACTION = 0.01
-
 /** One summary per setup, in the order of `setupsOf`. */
 export function summaries({
   parameters,
   results,
-}: Pick<Comparison, 'parameters' | 'results'>): readonly SetupSummary[] {
+  outOfTime,
+}: Pick<Comparison, 'parameters' | 'results' | 'outOfTime'>): readonly SetupSummary[] {
   return setupsOf(parameters).map((setup) => {
     const matching = results.filter((result) => setupName(result.setup) === setupName(setup))
-    const speeds = matching.filter(isSpeed)
-    const medians = (phase: 'saturated' | 'paced', select: (stats: LoadStats) => number): ByRound =>
-      new Map(
-        speeds
-          .filter(({ warmUp }) => warmUp[phase].isWarm)
-          .map((speed) => [speed.round, median(speed[phase].map(select))]),
-      )
+    const measured = (load: 'saturated' | 'paced'): readonly Measurement[] =>
+      results
+        .filter(isSpeed)
+        .flatMap((result) => result[load])
+        .filter((measurement) => setupName(measurement.setup) === setupName(setup))
+    const saturated = measured('saturated')
+    const paced = measured('paced')
     const byRound = {
-      acksPerSecond: medians('saturated', ({ acknowledged, seconds }) => acknowledged / seconds),
-      p50Ms: medians('paced', ({ p50Ms }) => p50Ms),
-      p99Ms: medians('paced', ({ p99Ms }) => p99Ms),
+      acksPerSecond: new Map(saturated.map(({ round, acknowledged, seconds }) => [round, acknowledged / seconds])),
+      p50Ms: new Map(paced.map(({ round, p50Ms }) => [round, p50Ms])),
+      p99Ms: new Map(paced.map(({ round, p99Ms }) => [round, p99Ms])),
     }
-    const unsustained: ByRound = new Map(
-      speeds.flatMap(({ round, paced }) => {
-        const reached = unsustainedRate(paced, parameters.ratePerSecond)
-        return reached === undefined ? [] : [[round, reached] as const]
-      }),
-    )
-    const isSustained = unsustained.size === 0 || 2 * unsustained.size < speeds.length
-    const sustained = (values: ByRound): readonly number[] =>
-      [...values].flatMap(([round, value]) => (isSustained && !unsustained.has(round) ? value : []))
     const lossOf = (fault: Fault): LossSummary => lossSummary(setup, fault, matching, parameters.running?.bounds)
     const kill = lossOf('kill')
     return {
       setup,
-      faults: faultsOf(setup, parameters),
-      unsustainedRate: isSustained ? undefined : Math.round(median([...unsustained.values()])),
-      unsustainedRounds: unsustained.size,
+      faults: faultsOf(setup, parameters).filter(
+        (fault) => outOfTime === undefined || matching.some(({ kind }) => kind === fault),
+      ),
       byRound,
-      wasCold: speeds.some(({ warmUp }) => !warmUp.saturated.isWarm || !warmUp.paced.isWarm),
+      failedSends: paced.reduce((sum, { failed }) => sum + failed, 0),
       acksPerSecond: [...byRound.acksPerSecond.values()],
-      p50Ms: sustained(byRound.p50Ms),
-      p99Ms: sustained(byRound.p99Ms),
-      bytesSaturated: speeds.map((speed) => bytesPerMessage(speed.saturated)),
-      bytesPaced: speeds.map((speed) => bytesPerMessage(speed.paced)),
+      p50Ms: [...byRound.p50Ms.values()],
+      p99Ms: [...byRound.p99Ms.values()],
+      bytesSaturated: saturated.map(bytesPerMessage),
+      bytesPaced: paced.map(bytesPerMessage),
       gapsMs: kill.outcomes.map(({ gapMs }) => gapMs),
       kill,
       lag: lossOf('lag'),
@@ -116,9 +94,8 @@ export function summaries({
   })
 }
 
-/** Undefined if too few rounds have measured both, or if either has no latency. */
+/** Undefined if too few rounds have measured both. */
 export function speedRatio(summary: SetupSummary, baseline: SetupSummary, metric: SpeedMetric): Ratio | undefined {
-  if (summary[metric].length === 0 || baseline[metric].length === 0) return undefined
   return ratioOf(summary.byRound[metric], baseline.byRound[metric])
 }
 
@@ -148,23 +125,7 @@ function lossSummary(setup: Setup, fault: Fault, results: readonly StepResult[],
 
 const isSpeed = (result: StepResult): result is SpeedResult => result.kind === 'speed'
 
-const total = (intervals: readonly LoadStats[], field: keyof LoadStats): number =>
-  intervals.reduce((sum, stats) => sum + stats[field], 0)
-
-const bytesPerMessage = (intervals: readonly LoadStats[]): number =>
-  total(intervals, 'bytesWritten') / total(intervals, 'acknowledged')
-
-function unsustainedRate(intervals: readonly LoadStats[], ratePerSecond: number): number | undefined {
-  const acknowledged = total(intervals, 'acknowledged')
-  const failed = total(intervals, 'failed')
-  const reached = acknowledged / total(intervals, 'seconds')
-  // Check the failed sends first. A load that catches up after a stall can reach more than its rate although part of it
-  // failed.
-  if (failed > FAILED_FRACTION * acknowledged) {
-    return Math.min(reached, (ratePerSecond * acknowledged) / (acknowledged + failed))
-  }
-  return reached < SUSTAINED_FRACTION * ratePerSecond ? reached : undefined
-}
+const bytesPerMessage = ({ bytesWritten, acknowledged }: Measurement): number => bytesWritten / acknowledged
 
 /** The fault that lost the most messages, with the widest loss window of any fault. */
 export function worstFault(summary: SetupSummary): {

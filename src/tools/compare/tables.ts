@@ -2,7 +2,7 @@
 import { machineText } from '../report/machine.ts'
 import { isWithinNoise, median } from '../report/statistics.ts'
 import { formatNumber, markdownTable, type Rows, spreadText } from '../report/text.ts'
-import { isHigher, isLower } from './noise.ts'
+import { isAboutEqual, isHigher, isLower, MIN_DIFFERENCE } from './noise.ts'
 import { parametersText, planSteps, type Parameters } from './plan.ts'
 import { conditionsText } from './profiles.ts'
 import { recommend } from './recommendation.ts'
@@ -24,19 +24,25 @@ type Rate = Pick<Parameters, 'ratePerSecond'>
 
 const SETUP = 'flush × replication'
 
-export const NOISE_NOTE = '≈ marks a difference from the first row that the noise between rounds could explain.'
+export const NOISE_NOTE = `Compared with the first row: ≈ is equal within ${MIN_DIFFERENCE * 100}%, and ? has too much noise or too few samples to tell.`
 
-/** Printed when there are no violations. */
+/** Printed when there are no violations, and no step was left out. */
 export const NO_VIOLATIONS = 'All modes met their durability guarantees, and every loss was reported.'
 
 const rangeCell: Cell = (values, unit) => spreadText({ values, unit })
 
 export const medianCell: Cell = (values, unit) => spreadText({ values: [median(values)], unit })
 
-function differs(summary: SetupSummary, baseline: SetupSummary, metric: SpeedMetric | 'gapsMs'): boolean {
-  if (metric === 'gapsMs') return !isWithinNoise(summary.gapsMs, baseline.gapsMs)
+/** The prefix of a cell, as `NOISE_NOTE` explains it. A value that differs from the baseline has none. */
+function markOf(summary: SetupSummary, baseline: SetupSummary, metric: SpeedMetric | 'gapsMs'): string {
+  if (metric === 'gapsMs') return isWithinNoise(summary.gapsMs, baseline.gapsMs) ? '? ' : ''
   const ratio = speedRatio(summary, baseline, metric)
-  return isLower(ratio) || isHigher(ratio)
+  // The table shows the median of each setup. If the machine changed its speed during the run, their ratio can
+  // contradict the ratios within the rounds, and a mark must be true of both.
+  const estimate = median(summary[metric]) / median(baseline[metric])
+  const shown = { estimate, low: estimate, high: estimate }
+  if (isAboutEqual(ratio) && isAboutEqual(shown)) return '≈ '
+  return (isLower(ratio) && estimate < 1) || (isHigher(ratio) && estimate > 1) ? '' : '? '
 }
 
 /** One row per setup. Pass `medianCell` for a narrow table without ranges. */
@@ -55,14 +61,9 @@ export function speedRows(all: readonly SetupSummary[], parameters: Parameters, 
     ...all.map((summary) => [
       setupName(summary.setup),
       ...metrics.map(([metric, unit]) => {
-        const { unsustainedRate, wasCold } = summary
-        if (metric === 'p50Ms' && unsustainedRate !== undefined) {
-          return `not sustained: ${formatNumber(unsustainedRate)}/s`
-        }
-        if (metric === 'p99Ms' && unsustainedRate !== undefined) return '–'
-        if (summary[metric].length === 0) return wasCold && metric !== 'gapsMs' ? 'not warm' : '–'
-        const isNoise = baseline !== undefined && summary !== baseline && !differs(summary, baseline, metric)
-        return `${isNoise ? '≈ ' : ''}${cell(summary[metric], unit)}`
+        if (summary[metric].length === 0) return '–'
+        const mark = baseline === undefined || summary === baseline ? '' : markOf(summary, baseline, metric)
+        return `${mark}${cell(summary[metric], unit)}`
       }),
     ]),
   ]
@@ -84,7 +85,6 @@ export function lossRows(all: readonly SetupSummary[], parameters: Parameters): 
       setupName(summary.setup),
       ...faults.map((fault) => {
         const isPlanned = summary.faults.includes(fault)
-        if (!isPlanned && parameters.running === undefined) return 'no followers'
         const { outcomes, worst, windowMs, exceedsBound, isTested } = summary[fault]
         const observed = isTested ? formatNumber(worst) : isPlanned && outcomes.length === 0 ? '–' : 'not tested'
         return `${observed} (bound ${formatNumber(messagesIn(windowMs, ratePerSecond))})${exceedsBound ? ' VIOLATION' : ''}`

@@ -12,13 +12,10 @@ const BACKGROUND = 'var(--page, #fff)'
 /** Keeps a label legible where it crosses a line. */
 const HALO = { stroke: BACKGROUND, 'stroke-width': 5, 'stroke-linejoin': 'round', 'paint-order': 'stroke' }
 
-/**
- * Returns an `<svg>` element, or an empty string without data. Single nodes appear only if there is no group, because
- * they would look fast and safe: the fault that hurts them, a lost disk, is not injected.
- */
-export function tradeoffChart(all: readonly SetupSummary[], { nodes, ratePerSecond }: Parameters): string {
+/** Returns an `<svg>` element, or an empty string without data. */
+export function tradeoffChart(all: readonly SetupSummary[], { ratePerSecond }: Parameters): string {
   const modes = all
-    .filter(({ setup, p50Ms }) => setup.nodes === nodes && p50Ms.length > 0)
+    .filter(({ p50Ms }) => p50Ms.length > 0)
     .filter((summary) => summary.faults.every((fault) => summary[fault].outcomes.length > 0))
     .map((summary) => {
       const { lost, windowMs } = worstFault(summary)

@@ -29,6 +29,8 @@ const TINY = [
   '1',
   '--seconds',
   '0.2',
+  '--minutes',
+  '30',
   '--rate',
   '300',
   '--profile',
@@ -45,12 +47,12 @@ function comparison(): Comparison {
 
 test('resumes an interrupted comparison and does not repeat a completed one', async () => {
   const first = processes.raftmq(dir, TINY)
-  await first.waitForOutput('step 2 of 6')
+  await first.waitForOutput('step 2 of 5')
   first.child.kill('SIGINT')
   expect(await first.exit).toBe(130)
   // The signal may arrive during a later step.
   const interrupted =
-    /interrupted after ([1-5]) of 6 steps; results are saved in raftmq-compare\. Repeat the command to resume\n$/
+    /interrupted after ([1-4]) of 5 steps; results are saved in raftmq-compare\. Repeat the command to resume\n$/
   expect(first.errors()).toMatch(interrupted)
   const steps = Number(interrupted.exec(first.errors())?.[1])
   expect(readdirSync(join(dir, 'raftmq-compare')).toSorted()).toEqual([
@@ -65,9 +67,10 @@ test('resumes an interrupted comparison and does not repeat a completed one', as
   const second = processes.raftmq(dir, TINY)
   expect(await second.exit, second.errors()).toBe(0)
   expect(second.errors()).toContain(
-    `resuming from raftmq-compare: ${steps} of 6 steps complete (use --fresh to start over)\n`,
+    `resuming from raftmq-compare: ${steps} of 5 steps complete (use --fresh to start over)\n`,
   )
-  expect(second.output()).toMatch(/^1 node, async {2,}((≈ )?[\d,]+|not warm) {2,}/m)
+  expect(second.output()).toMatch(/^1 node, async {2,}([≈?] )?[\d,]+ {2,}/m)
+  expect(second.errors()).toContain('This takes at most 30 minutes')
   expect(second.output()).toContain('an injected delay of 5 ms per fsync')
   const done = comparison()
   expect(done.parameters).toMatchObject({ rttMs: 0, fsyncMs: 5 })
@@ -85,7 +88,7 @@ test('resumes an interrupted comparison and does not repeat a completed one', as
 
   const third = processes.raftmq(dir, [...TINY, '--json'])
   expect(await third.exit).toBe(0)
-  expect(third.errors()).toContain('already contains all 6 steps; use --fresh to measure again\n')
+  expect(third.errors()).toContain('already contains all 5 steps; use --fresh to measure again\n')
   expect(JSON.parse(third.output())).toEqual(done)
 
   const other = processes.raftmq(dir, [...TINY, '--rate', '400'])

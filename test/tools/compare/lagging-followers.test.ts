@@ -15,11 +15,11 @@ const RTT_MS = 20
 
 async function start(replication: Setup['replication']) {
   const conditions = { rttMs: RTT_MS, fsyncMs: 0 }
-  const groups = new ComparedGroups({ dir: temporaryDirectory(), conditions, distDir, clock, signal })
+  const groups = new ComparedGroups({ dir: temporaryDirectory(), conditions, distDir, clock })
   onTestFinished(() => groups.close())
   const setup: Setup = { nodes: 3, flush: 'sync', replication }
-  const parameters = { kills: 1, seconds: 0.2, ratePerSecond: 400 }
-  return { clock, group: await groups.start(setup), setup, parameters, print() {} }
+  const parameters = { nodes: 3, rounds: 1, kills: 1, seconds: 0.2, ratePerSecond: 400, isRateGiven: false }
+  return { clock, group: await groups.start(setup, signal), setup, parameters, print() {} }
 }
 
 test('async replication loses messages, and reports it, when the leader dies while its followers lag', async () => {
@@ -33,5 +33,7 @@ test('sync replication pays the injected round trip, and loses nothing in the sa
   const deps = await start('sync')
   expect(await injectFaults({ ...deps, fault: 'lag' })).toMatchObject({ outcomes: [{ lost: 0 }], violations: [] })
   // A lower bound holds at any machine speed. Each direction can be one timer tick early.
-  for (const { p50Ms } of (await measureSpeed(deps)).paced) expect(p50Ms).toBeGreaterThan(RTT_MS - 2)
+  const { paced } = await measureSpeed({ ...deps, round: 1, deadlines: { plannedMs: 0, latestMs: Infinity } })
+  const waitForFollowers = paced.filter(({ setup, p50Ms }) => setup.replication === 'sync' && p50Ms > RTT_MS - 2)
+  expect(waitForFollowers).toHaveLength(2)
 })

@@ -1,149 +1,152 @@
-/** Comparisons whose measurements come from a model of a machine with a varying background load. */
+/** The power and the false positives of `compare --quick`, on a model of a machine with a varying background load. */
 import { describe, expect, test } from 'vitest'
-import { type Random, seededRandom } from '../../../src/lib/prng.ts'
+import type { Random } from '../../../src/lib/prng.ts'
 import { orderInRound, ratioOf } from '../../../src/tools/compare/noise.ts'
-import { type Parameters, planSteps } from '../../../src/tools/compare/plan.ts'
 import { recommend } from '../../../src/tools/compare/recommendation.ts'
-import type { Comparison, SpeedResult } from '../../../src/tools/compare/results.ts'
+import type { Comparison } from '../../../src/tools/compare/results.ts'
 import type { Setup } from '../../../src/tools/compare/setups.ts'
 import { summaries } from '../../../src/tools/compare/summary.ts'
-import { speedRows } from '../../../src/tools/compare/tables.ts'
-import { comparisonOf, parameters as base } from './results.ts'
+import { medianCell, speedRows } from '../../../src/tools/compare/tables.ts'
+import { type Background, Machine, type Model } from './machine.ts'
 
-/** Returns by how many times the machine is slower during each step. */
-type Background = (random: Random) => (step: number) => number
+/** A log-normal factor, by the Box-Muller transform. */
+const scatter = (random: Random, sigma: number): number =>
+  Math.exp(sigma * Math.sqrt(-2 * Math.log(1 - random.next())) * Math.cos(2 * Math.PI * random.next()))
 
-const idle: Background = () => () => 1
-/** Another job starts and ends at random, and lasts for about three steps. */
+const quiet: Background = (random) => () => scatter(random, 0.03)
+/**
+ * An idle machine at its worst. Measurements scatter by 25%, and one in twenty meets a stall that makes it up to 100
+ * times slower. The processes start five times slower than they end, and the machine drifts by a third.
+ */
+const idle: Background = (random) => {
+  const phase = random.next() * 2 * Math.PI
+  return (atSeconds) => {
+    const stall = random.next() < 0.05 ? 100 ** random.next() : 1
+    const cold = 1 + 4 * Math.exp(-atSeconds / 8)
+    return scatter(random, 0.25) * stall * cold * (1 + Math.sin(phase + atSeconds / 5) / 3)
+  }
+}
+/** Another job starts and ends at random, and lasts for about three measurements. */
 const bursts: Background = (random) => {
   let isBusy = random.next() < 0.5
   return () => {
     if (random.next() < 0.3) isBusy = !isBusy
-    return isBusy ? 19 : 1
+    return (isBusy ? 19 : 1) * scatter(random, 0.03)
   }
 }
 const erratic: Background = (random) => () => 10 ** random.next()
-const fading: Background = () => (step) => 1 + 20 * 0.8 ** step
-/** Up to five times slower, over about four rounds. */
+/** Each measurement is 20% faster than the previous one, which would favor the last mode in a fixed order. */
+const fading: Background = () => (atSeconds) => 0.5 ** atSeconds
+/** Up to five times slower, over about ten rounds. */
 const swelling: Background = (random) => {
   const phase = random.next() * 2 * Math.PI
-  return (step) => 3 + 2 * Math.sin(phase + step / 8)
+  return (atSeconds) => (3 + 2 * Math.sin(phase + atSeconds / 4)) * scatter(random, 0.03)
 }
 
-interface Model {
-  readonly background: Background
-  readonly rounds: number
-  /** By how many times a setup really is faster. By default, all are the same mode under different names. */
-  readonly speedup?: (setup: Setup) => number
-}
-
-function measured({ background, rounds, speedup = () => 1 }: Model, seed: number): Comparison {
-  const random = seededRandom(seed)
-  const jitter = (): number => 0.95 + 0.1 * random.next()
-  const slowdownAt = background(random)
-  const parameters: Parameters = { ...base, rounds, kills: 0 }
-  const warm = { intervals: [], isWarm: true }
-  const results = planSteps(parameters).map((step, at): SpeedResult => {
-    const slowdown = slowdownAt(at) / speedup(step.setup)
-    const intervals = (rate: () => number) =>
-      Array.from({ length: 4 }, () => {
-        const p50Ms = 4 * slowdown * jitter()
-        const rest = { failed: 0, p99Ms: 2 * p50Ms, p999Ms: 9, maxMs: 20, bytesWritten: 1 }
-        return { seconds: 1, acknowledged: rate(), p50Ms, ...rest }
-      })
-    const loads = { saturated: intervals(() => (100_000 / slowdown) * jitter()), paced: intervals(() => 2_000) }
-    return { ...step, ...loads, kind: 'speed', warmUp: { saturated: warm, paced: warm }, bytesFrom: 'logs' }
-  })
-  return { ...comparisonOf(() => [], []), parameters, results }
-}
-
-const RUNS = 200
+const RUNS = 100
 const adviceOf = (comparison: Comparison): string => Object.values(recommend(comparison)).flat().join('\n')
-const share = (model: Model, pattern: RegExp): number =>
-  Array.from({ length: RUNS }, (_, seed) => adviceOf(measured(model, seed))).filter((advice) => pattern.test(advice))
-    .length / RUNS
-const GAIN = /cut the median|raised the throughput|sustained the rate|unless you can afford/
+const runs = (model: Model): Promise<Comparison[]> =>
+  Promise.all(Array.from({ length: RUNS }, (_, seed) => new Machine(model, seed).compare()))
+const share = async (model: Model, pattern: RegExp): Promise<number> =>
+  (await runs(model)).filter((comparison) => pattern.test(adviceOf(comparison))).length / RUNS
+async function marks(background: Background): Promise<ReadonlySet<string>> {
+  const comparison = await new Machine({ background }).compare()
+  const rows = speedRows(summaries(comparison), comparison.parameters, medianCell).slice(2)
+  return new Set(rows.flatMap((row) => row.slice(1)).map((cell) => cell.charAt(0)))
+}
+const GAIN = /cut the median|raised the throughput|unless you can afford/
 
 describe('a mode that is compared with itself', () => {
-  describe.each(Object.entries({ bursts, erratic, fading, swelling }))('under the load "%s"', (_name, background) => {
-    test.each([4, 8])('with %i rounds, is called faster in fewer than one run in 20', (rounds) => {
-      expect(share({ background, rounds }, GAIN)).toBeLessThan(0.05)
-    })
-  })
+  test.each(Object.entries({ idle, bursts, erratic, fading, swelling }))(
+    'under the load "%s", is called faster in fewer than one run in 20',
+    async (_name, background) => {
+      expect(await share({ background }, GAIN)).toBeLessThan(0.05)
+    },
+  )
 
-  test('is ruled out on an idle machine, and left undecided on a busy one', () => {
-    expect(share({ background: idle, rounds: 4 }, /No other mode was measurably faster/)).toBeGreaterThan(0.9)
-    expect(adviceOf(measured({ background: erratic, rounds: 4 }, 1))).toMatch(
-      /cannot tell whether.*differed from itself by up to \d+% in latency.*may or may not be faster/s,
+  test('is ruled out on a quiet machine, and left undecided on a busy one', async () => {
+    expect(await share({ background: quiet }, /No other mode was measurably faster/)).toBeGreaterThan(0.9)
+    expect(adviceOf(await new Machine({ background: erratic }).compare())).toMatch(
+      /cannot tell whether.*differed by \d+% in latency.*may or may not be faster/s,
     )
   })
 
-  test('is marked as within noise in the table', () => {
-    const comparison = measured({ background: bursts, rounds: 4 }, 1)
-    const cells = speedRows(summaries(comparison), comparison.parameters).slice(2, 5)
-    expect(cells.flatMap((row) => row.slice(1)).filter((cell) => !cell.startsWith('≈'))).toEqual([])
+  test('is marked as about equal on a quiet machine, and as undecided on a busy one', async () => {
+    expect([await marks(quiet), await marks(erratic)]).toEqual([new Set('≈'), new Set('?')])
   })
 })
 
 const speedup = ({ flush, replication }: Setup): number => (flush === 'sync' && replication === 'async' ? 2 : 1)
 
-describe('a mode that is twice as fast', () => {
-  const FOUND = /^Sync flush with async replication (?:cut the median|raised the throughput)/m
+describe('a mode that has half the latency', () => {
+  const FOUND = /^Sync flush with async replication cut the median latency/m
 
-  test('is not called faster after fewer than four rounds', () => {
-    const advice = adviceOf(measured({ background: idle, rounds: 3, speedup }, 1))
-    expect(advice).toContain('needs --rounds 4')
+  test('is not called faster after fewer than eight rounds', async () => {
+    const advice = adviceOf(await new Machine({ speedup, parameters: { rounds: 7 } }).compare())
+    expect(advice).toContain('needs --rounds 8')
     expect(advice).not.toMatch(GAIN)
   })
 
-  test('is found on an idle machine, with the size of its gain', () => {
+  test('is found on a quiet machine, with the size of its gain', async () => {
     expect(
-      share({ background: idle, rounds: 4, speedup }, /replication cut the median latency by (?:4[7-9]|5[0-3])%/),
+      await share({ background: quiet, speedup }, /replication cut the median latency by (?:4[7-9]|5[0-3])%/),
     ).toBe(1)
   })
 
-  test('is found under a load that varies by more than the difference', () => {
-    expect(share({ background: swelling, rounds: 8, speedup }, FOUND)).toBeGreaterThan(0.95)
-  })
+  test.each(Object.entries({ idle, swelling }))(
+    'is found in more than 19 runs of 20 under the load "%s"',
+    async (_name, background) => {
+      expect(await share({ background, speedup }, FOUND)).toBeGreaterThan(0.95)
+    },
+  )
 
   test.each(Object.entries({ bursts, erratic }))(
-    'is hardly ever ruled out under the load "%s"',
-    (_name, background) => {
+    'is never ruled out under the load "%s"',
+    async (_name, background) => {
       const ruledOut = /^Sync flush with async replication was not measurably faster/m
-      expect(share({ background, rounds: 4, speedup }, ruledOut)).toBeLessThanOrEqual(0.01)
+      expect(await share({ background, speedup }, ruledOut)).toBe(0)
     },
   )
 })
 
-test('one round that does not sustain the rate is no advantage for the other modes', () => {
-  const { results, ...rest } = measured({ background: idle, rounds: 4 }, 1)
-  const stalled = results.map((result, at) =>
-    at === 0 && result.kind === 'speed'
-      ? { ...result, paced: result.paced.map((stats) => ({ ...stats, acknowledged: 100, p50Ms: 42_303 })) }
+test('"≈" never stands before a number that differs from the first row by 15% or more', async () => {
+  // The machine is six times slower until the middle of round 13. The ratios within all other rounds are 1, but the
+  // medians of the modes are far apart.
+  const { results, ...rest } = await new Machine({}).compare()
+  const slowed = results.map((result) =>
+    result.kind === 'speed'
+      ? { ...result, paced: result.paced.map((one, at) => ({ ...one, p50Ms: at <= 12 * 4 ? 60 : 10 })) }
       : result,
   )
-  const comparison = { ...rest, results: stalled }
-  expect(adviceOf(comparison)).not.toMatch(GAIN)
-  expect(speedRows(summaries(comparison), rest.parameters).join()).not.toContain('42,303')
+  const [, ...rows] = speedRows(summaries({ ...rest, results: slowed }), rest.parameters, medianCell)
+  expect(rows.map((row) => row[2])).toEqual(['60 ms', '? 35 ms', '? 35 ms', '? 35 ms'])
 })
 
-test('a mode is credited with sustaining the rate if the default fails in every round', () => {
-  const { results, ...rest } = measured({ background: idle, rounds: 4 }, 1)
-  const slow = results.map((result) =>
-    result.kind === 'speed' && result.setup.replication === 'sync'
-      ? { ...result, paced: result.paced.map((stats) => ({ ...stats, acknowledged: 100 })) }
+test('failed sends are reported, because the latency does not include them', async () => {
+  const { results, ...rest } = await new Machine({}).compare()
+  const failing = results.map((result) =>
+    result.kind === 'speed'
+      ? { ...result, paced: result.paced.map((one, at) => ({ ...one, failed: at === 0 ? 7 : 0 })) }
       : result,
   )
-  expect(adviceOf({ ...rest, results: slow }).match(/sustained the rate in every round/g)).toHaveLength(2)
+  expect(adviceOf({ ...rest, results: failing })).toContain(
+    'sync flush with sync replication leaves out 7 failed sends',
+  )
 })
 
-const byRound = (...values: number[]) => new Map(values.entries())
+const byRound = (values: readonly number[]) => new Map(values.entries())
 
-test('the confidence interval is that of a paired t-test', () => {
-  // The logarithms of the ratios are 1, 2, 3 and 4: a mean of 2.5 and a standard error of 0.6455.
-  const ratio = ratioOf(byRound(...[1, 2, 3, 4].map((log, at) => 10 ** at * Math.exp(log))), byRound(1, 10, 100, 1_000))
-  expect(Math.log(ratio?.low ?? 0)).toBeCloseTo(2.5 - 3.77, 2)
-  expect(ratioOf(byRound(1, 1, 1, 1), byRound(2, 2, 2))).toBeUndefined()
+// The ranks are those of the tables of the sign test, for a two-sided level of 1%.
+test.each([
+  [7, undefined],
+  [8, { estimate: 4.5, low: 1, high: 8 }],
+  [12, { estimate: 6.5, low: 2, high: 11 }],
+  [24, { estimate: 12.5, low: 6, high: 19 }],
+  [100, { estimate: 50.5, low: 37, high: 64 }],
+])('the confidence interval of %i rounds is that of the sign test', (rounds, expected) => {
+  const baseline = Array.from({ length: rounds }, (_, at) => 2 ** (at % 5))
+  const values = baseline.map((value, at) => value * (rounds - at))
+  expect(ratioOf(byRound([...values, 1]), byRound(baseline))).toEqual(expected)
 })
 
 test('in four rounds, each of four modes has every position and every predecessor once', () => {

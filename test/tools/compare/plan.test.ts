@@ -9,25 +9,28 @@ import {
   lossWindowMs,
 } from '../../../src/tools/compare/setups.ts'
 
-test('the setups cover every mode of a group and a single node', () => {
+test('the setups cover every mode of a group, or of a single node', () => {
   expect(setupsOf({ nodes: 3 }).map(setupName)).toEqual([
     '3 nodes, sync × sync',
     '3 nodes, async × sync',
     '3 nodes, sync × async',
     '3 nodes, async × async',
-    '1 node, sync',
-    '1 node, async',
   ])
   expect(setupsOf({ nodes: 1 }).map(setupName)).toEqual(['1 node, sync', '1 node, async'])
 })
 
-test('every round measures the speed of each setup once, and the faults come last', () => {
-  const steps = planSteps({ ...FULL, rounds: 2 })
-  expect(steps).toHaveLength(2 * 6 + 4 * 3 + 2 * 2)
+test('the speed comes first, and then the fault that says most about each mode', () => {
+  const steps = planSteps({ ...FULL, rounds: 25 })
+  expect(steps).toHaveLength(2 + 4 * 3)
   expect(new Set(steps.map(stepKey)).size).toBe(steps.length)
-  expect(steps.slice(0, 12).map(({ kind, round }) => `${kind} ${round}`)).toEqual(
-    [1, 2].flatMap((round) => Array.from({ length: 6 }, () => `speed ${round}`)),
-  )
+  expect(steps.slice(0, 6).map(stepKey)).toEqual([
+    '1/3 nodes, sync × sync/speed',
+    '25/3 nodes, sync × sync/speed',
+    '1/3 nodes, sync × sync/power',
+    '1/3 nodes, async × sync/power',
+    '1/3 nodes, sync × async/lag',
+    '1/3 nodes, async × async/lag',
+  ])
 })
 
 test('skips completed steps regardless of result order', () => {
@@ -49,12 +52,18 @@ test('comparisons match only if all parameters are equal', () => {
     { rounds: 9 },
     { kills: 9 },
     { seconds: 9 },
-    { ratePerSecond: 9 },
+    { isRateGiven: true },
     { rttMs: 9 },
     { fsyncMs: 9 },
   ]) {
     expect(sameParameters(QUICK, { ...QUICK, ...other })).toBe(false)
   }
+  const given = { ...QUICK, isRateGiven: true }
+  expect(sameParameters(given, { ...given, ratePerSecond: 9 })).toBe(false)
+})
+
+test('a comparison that has chosen its rate is resumed by the same command', () => {
+  expect(sameParameters(QUICK, { ...QUICK, ratePerSecond: 9 })).toBe(true)
 })
 
 test('the loss windows follow the broker defaults', () => {
@@ -67,8 +76,6 @@ test('the loss windows follow the broker defaults', () => {
     [0, 500],
     [1_000, 1_000],
     [1_000, 1_500],
-    [0, 0],
-    [0, 500],
   ])
-  expect(new Set(setupsOf({ nodes: 3 }).map(acknowledgementCondition)).size).toBe(6)
+  expect(new Set(setupsOf({ nodes: 3 }).map(acknowledgementCondition)).size).toBe(4)
 })

@@ -1,14 +1,15 @@
 /** Fixtures for comparison results. */
 import { planSteps, type Parameters, type Step } from '../../../src/tools/compare/plan.ts'
 import { type Comparison, type FaultOutcome, FORMAT, type StepResult } from '../../../src/tools/compare/results.ts'
-import { setupName, type Fault } from '../../../src/tools/compare/setups.ts'
+import { setupName, setupsOf, type Fault } from '../../../src/tools/compare/setups.ts'
 
 export const parameters: Parameters = {
   nodes: 3,
-  rounds: 4,
+  rounds: 8,
   kills: 4,
   seconds: 5,
   ratePerSecond: 2_000,
+  isRateGiven: true,
   rttMs: 2,
   fsyncMs: 0,
 }
@@ -23,8 +24,6 @@ const outcome: FaultOutcome = {
   declared: [],
   timeline: Array.from({ length: 70 }, () => 100),
 }
-
-const warm = { intervals: [], isWarm: true }
 
 const load = (acknowledged: number, p50Ms: number) => ({
   seconds: 5,
@@ -44,19 +43,16 @@ export function comparisonOf(
 ): Comparison {
   const results = steps.map(({ kind, round, setup }): StepResult => {
     if (kind === 'speed') {
-      // Only async replication is faster by more than the noise.
-      const p50Ms = (setup.replication === 'async' ? 1 : setup.flush === 'async' ? 3.9 : 4) + ((round - 1) % 2) * 0.2
-      const intervals = (acknowledged: number) => Array.from({ length: 4 }, () => load(acknowledged, p50Ms))
-      const saturated = intervals(setup.nodes === 1 ? 500_000 : 251_000 + ((round - 1) % 2) * 1_000)
-      return {
-        kind,
-        round,
-        setup,
-        saturated,
-        paced: intervals(10_000),
-        warmUp: { saturated: warm, paced: warm },
-        bytesFrom: 'system',
-      }
+      const measurements = (acknowledged: number) =>
+        setupsOf(setup).flatMap((mode) =>
+          Array.from({ length: parameters.rounds }, (_, at) => {
+            // Only async replication is faster by more than the noise.
+            const p50Ms = (mode.replication === 'async' ? 1 : mode.flush === 'async' ? 3.9 : 4) + (at % 2) * 0.2
+            return { round: round + at, setup: mode, ...load(acknowledged + (at % 2) * 1_000, p50Ms) }
+          }),
+        )
+      const loads = { saturated: measurements(251_000), paced: measurements(10_000) }
+      return { kind, round, setup, ...loads, ratePerSecond: parameters.ratePerSecond, bytesFrom: 'system' }
     }
     const losses = lossesOf(setupName(setup), kind)
     const outcomes = Array.from({ length: parameters.kills }, (_, index) => ({ ...outcome, ...losses[index % 2] }))

@@ -12,7 +12,16 @@ import { until } from '../../support/until.ts'
 import { observedRound } from '../verify/observed-round.ts'
 import { comparisonOf } from './results.ts'
 
-const parameters: Parameters = { nodes: 1, rounds: 1, kills: 1, seconds: 0.2, ratePerSecond: 400, rttMs: 0, fsyncMs: 0 }
+const parameters: Parameters = {
+  nodes: 1,
+  rounds: 1,
+  kills: 1,
+  seconds: 0.2,
+  ratePerSecond: 400,
+  isRateGiven: false,
+  rttMs: 0,
+  fsyncMs: 0,
+}
 const initial: Comparison = { ...comparisonOf(() => [], []), parameters }
 /** A comparison in which all steps except those at the given indexes are complete. */
 const completeExcept = (...indexes: readonly number[]): Comparison => ({
@@ -30,14 +39,11 @@ afterEach(async () => {
 })
 
 /** Single-node groups backed by a fake broker. `onKill` runs instead of a real kill. */
-function fakeGroups(
-  onKill: (fake: FakeCluster) => void = () => {},
-  signal = new AbortController().signal,
-): Groups & { readonly started: string[] } {
+function fakeGroups(onKill: (fake: FakeCluster) => void = () => {}): Groups & { readonly started: string[] } {
   const started: string[] = []
   return {
     started,
-    async start(setup): Promise<Group> {
+    async start(setup, signal): Promise<Group> {
       started.push(setupName(setup))
       const fake = await FakeCluster.start()
       open.add(fake)
@@ -49,6 +55,7 @@ function fakeGroups(
         broker: 'broker-a',
         topic: 'compare',
         signal,
+        switchTo: () => Promise.resolve(),
         bytesWritten: () => {
           bytes += 1_000
           return Promise.resolve({ bytes, from: 'system' })
@@ -88,6 +95,7 @@ async function run(
     clock: systemClock,
     groups,
     signal,
+    minutes: 60,
     save: (snapshot) => saved.push(snapshot),
     onProgress(progress) {
       lines.push(`${progress.number}/${progress.total} ${progress.text}`)
@@ -102,13 +110,13 @@ describe('a comparison', () => {
     const groups = fakeGroups()
     const { saved, lines, comparison } = await run(initial, groups)
     expect(comparison.results.map(stepKey)).toEqual(planSteps(parameters).map(stepKey))
-    expect(saved.map(({ results }) => results.length)).toEqual([1, 2, 3, 4, 5, 6])
-    expect(groups.started.slice(0, 4)).toEqual(['1 node, sync', '1 node, async', '1 node, sync', '1 node, sync'])
-    expect(lines[0]).toBe('1/6 1 node, sync, speed: starting')
-    // The space left in 80 columns after "step 10 of 54, 16 min left: 3 nodes, async × async, ".
-    for (const line of lines) expect(line.replace(/^.*sync, /, '').length).toBeLessThan(28)
+    expect(saved.map(({ results }) => results.length)).toEqual([1, 2, 3, 4, 5])
+    expect(groups.started.slice(0, 3)).toEqual(['1 node, sync', '1 node, sync', '1 node, async'])
+    expect(lines[0]).toBe('1/5 speed: starting')
+    // The space left in 80 columns after "step 10 of 15, ≤ 16 min left: 3 nodes, async × async, ".
+    for (const line of lines) expect(line.replace(/^.*(?:sync, |speed: )/, '').length).toBeLessThan(26)
     const [sync] = summaries(comparison)
-    expect(comparison.results[0]).toMatchObject({ saturated: { length: 4 }, paced: { length: 4 } })
+    expect(comparison.results[0]).toMatchObject({ saturated: { length: 2 }, paced: { length: 2 } })
     expect(sync?.kill).toMatchObject({ lost: 0, undeclared: 0, exceedsBound: false, violations: [] })
     expect(sync?.kill.acknowledged).toBeGreaterThan(0)
   })
@@ -116,20 +124,21 @@ describe('a comparison', () => {
   test('resumes with the unfinished step after an interrupt', async () => {
     const controller = new AbortController()
     const saved: Comparison[] = []
-    const before = completeExcept(2, 3, 4)
+    const before = completeExcept(1, 2, 3)
     const stopping = runComparison(before, {
       clock: systemClock,
-      groups: fakeGroups(undefined, controller.signal),
+      groups: fakeGroups(),
+      minutes: 60,
       signal: controller.signal,
       save: (snapshot) => saved.push(snapshot),
-      onProgress: ({ number }) => number === 5 && controller.abort(new Error('Ctrl-C')),
+      onProgress: ({ number }) => number === 4 && controller.abort(new Error('Ctrl-C')),
     })
     await expect(stopping).rejects.toThrow('Ctrl-C')
     const [partial = before] = saved.slice(-1)
-    expect(partial.results).toHaveLength(4)
+    expect(partial.results).toHaveLength(3)
     const resumed = await run(partial, fakeGroups())
-    expect(resumed.lines[0]).toBe('5/6 1 node, sync, power losses: starting')
-    expect(resumed.comparison.results.slice(0, 4)).toEqual(partial.results)
+    expect(resumed.lines[0]).toBe('4/5 1 node, async, power losses: starting')
+    expect(resumed.comparison.results.slice(0, 3)).toEqual(partial.results)
     expect(remaining(parameters, resumed.comparison.results)).toEqual([])
   })
 
@@ -137,8 +146,8 @@ describe('a comparison', () => {
     const groups = fakeGroups()
     const spoiled = comparedGroupErrors.create('COMPARE_ELECTION', 'elected')
     const confirmMode = () => (groups.started.length === 1 ? Promise.reject(spoiled) : Promise.resolve())
-    const { saved } = await run(completeExcept(0), {
-      start: async (setup) => ({ ...(await groups.start(setup)), confirmMode }),
+    const { saved } = await run(completeExcept(1), {
+      start: async (setup, signal) => ({ ...(await groups.start(setup, signal)), confirmMode }),
     })
     expect([groups.started.length, saved.length]).toEqual([2, 1])
   })
@@ -147,7 +156,7 @@ describe('a comparison', () => {
     const groups = fakeGroups((fake) => {
       for (const queue of fake.topics.get('compare')?.queues ?? []) queue.splice(-2)
     })
-    const { comparison } = await run(completeExcept(2, 5), groups)
+    const { comparison } = await run(completeExcept(2, 3), groups)
     const [sync, async] = summaries(comparison)
     expect(sync?.kill.lost).toBeGreaterThan(0)
     expect(sync?.kill).toMatchObject({ lossyFaults: 1, undeclared: 1, exceedsBound: true })

@@ -3,6 +3,7 @@ import { page } from '../../../src/tools/compare/page.ts'
 import { planSteps } from '../../../src/tools/compare/plan.ts'
 import { conditionsText, PROFILES } from '../../../src/tools/compare/profiles.ts'
 import { recommend } from '../../../src/tools/compare/recommendation.ts'
+import { setupName } from '../../../src/tools/compare/setups.ts'
 import { findViolations, summaries } from '../../../src/tools/compare/summary.ts'
 import { faultRows, lossRows, markdown, medianCell, speedRows } from '../../../src/tools/compare/tables.ts'
 import { comparisonOf, parameters } from './results.ts'
@@ -37,7 +38,7 @@ describe('the tables', () => {
       '400 (400–400) ms',
     ])
     expect([second?.[2], third?.[2]]).toEqual(['≈ 4 (3.90–4.10) ms', '1.10 (1–1.20) ms'])
-    expect(rest).toHaveLength(3)
+    expect(rest).toHaveLength(1)
   })
 
   test('show only medians in the narrow form', () => {
@@ -47,26 +48,25 @@ describe('the tables', () => {
 
   test('show the observed loss beside the promised bound', () => {
     const rows = lossRows(summaries(withReportedLoss), parameters)
-    expect([rows[1], rows[4], rows[6]]).toEqual([
+    expect([rows[1], rows[4]]).toEqual([
       ['3 nodes, sync × sync', '0 (bound 0)', '0 (bound 0)', '0 (bound 0)'],
       ['3 nodes, async × async', '0 (bound 2,000)', '7 (bound 2,000)', '0 (bound 3,000)'],
-      ['1 node, async', '0 (bound 0)', 'no followers', '0 (bound 1,000)'],
     ])
   })
 
   test('show the oldest loss and whether it was reported', () => {
     const rows = faultRows(summaries(withReportedLoss))
-    expect(rows).toHaveLength(1 + 4 * 3 + 2 * 2)
+    expect(rows).toHaveLength(1 + 4 * 3)
     expect(rows.map((row) => row.join('; '))).toContain(
       '3 nodes, async × async; killed with lag; 4; 400 ms; 2; 12,000; 14; 12 ms; last 1,000 ms; yes',
     )
   })
 
   test('show dashes for missing measurements', () => {
-    const partial = comparisonOf(() => [], planSteps(parameters).slice(0, 1))
+    const partial = comparisonOf(() => [], [])
     expect(rowsOf(partial)[2]?.slice(1)).toEqual(['–', '–', '–', '–'])
     expect(lossRows(summaries(partial), parameters)[1]?.[1]).toBe('– (bound 0)')
-    expect(markdown(partial)).toContain('1 of 40 steps complete')
+    expect(markdown(partial)).toContain('0 of 13 steps complete')
   })
 })
 
@@ -75,10 +75,10 @@ describe('the recommendation', () => {
     const { headline, details } = recommend(withReportedLoss)
     expect(headline).toMatch(/^Use the default, sync flush with sync replication, unless .* nothing in 12 faults/)
     expect(details.slice(0, 4)).toEqual([
-      'Noise: the default mode differed from itself by up to 5% in latency and 0% in throughput between rounds.',
+      "Noise: the middle half of the default mode's rounds differed by 5% in latency and 0% in throughput.",
       'Async flush with sync replication was not measurably faster. It happened to lose nothing in this run, but may lose the last 500 ms of sends. Do not choose it here.',
-      'Sync flush with async replication cut the median latency by 73% (at least 67%). It happened to lose nothing in this run, but may lose the last 1,000 ms of sends.',
-      'Async flush with async replication cut the median latency by 73% (at least 67%). It lost 7 acknowledged messages when the leader was lost while its followers lagged, and may lose the last 1,500 ms of sends.',
+      'Sync flush with async replication cut the median latency by 73% (at least 71%). It happened to lose nothing in this run, but may lose the last 1,000 ms of sends.',
+      'Async flush with async replication cut the median latency by 73% (at least 71%). It lost 7 acknowledged messages when the leader was lost while its followers lagged, and may lose the last 1,500 ms of sends.',
     ])
   })
 
@@ -121,8 +121,8 @@ describe('guarantee violations', () => {
 
   test('include other checker findings', () => {
     const { results, ...rest } = comparisonOf()
-    const withFindings = results.map((result, index) =>
-      index === results.findIndex(({ kind }) => kind === 'kill') && result.kind === 'kill'
+    const withFindings = results.map((result) =>
+      result.kind === 'kill' && setupName(result.setup) === '3 nodes, sync × sync'
         ? { ...result, violations: ['1 hole: x'] }
         : result,
     )
@@ -136,7 +136,7 @@ describe('the HTML report', () => {
     expect(html).not.toMatch(/<script|https?:\/\/|url\(|NaN|undefined|Infinity/)
     expect(html).toContain('Some &lt;CPU&gt;')
     expect(html).toContain(
-      '<code>raftmq compare --nodes 3 --rounds 4 --kills 4 --seconds 5 --rate 2000 --rtt-ms 2 --fsync-ms 0</code>',
+      '<code>raftmq compare --nodes 3 --rounds 8 --kills 4 --seconds 5 --rate 2000 --rtt-ms 2 --fsync-ms 0</code>',
     )
   })
 

@@ -1,6 +1,14 @@
 import { join, resolve } from 'node:path'
 import { type Command, Option } from 'commander'
-import { FULL, parametersText, planSteps, QUICK, remaining, type Parameters } from '../../../tools/compare/plan.ts'
+import {
+  FULL,
+  MINUTES,
+  parametersText,
+  planSteps,
+  QUICK,
+  remaining,
+  type Parameters,
+} from '../../../tools/compare/plan.ts'
 import { MIN_ROUNDS } from '../../../tools/compare/noise.ts'
 import { type Comparison, FORMAT } from '../../../tools/compare/results.ts'
 import { runComparison, type Progress } from '../../../tools/compare/run.ts'
@@ -47,6 +55,7 @@ interface CompareFlags {
   readonly kills?: number
   readonly seconds?: number
   readonly rate?: number
+  readonly minutes: number
   readonly out: string
   readonly fresh?: boolean
   readonly json?: boolean
@@ -62,15 +71,20 @@ export function register(program: Command, io: ClientIo = faultIo()): void {
   const command = program
     .command('compare')
     .description(
-      'Benchmark every combination of flush and replication mode, and a single node, as local processes on ' +
+      'Benchmark every combination of flush and replication mode, as local processes on ' +
         '127.0.0.1 with injected network and disk delays. Measures throughput and latency, then counts the acknowledged messages lost by a ' +
         'leader kill, by a leader kill while the followers lag, and by a simulated power loss. Prints ' +
         'a recommendation and writes compare.html, compare.json and compare.md to --out. An interrupted run resumes when you repeat the command. ' +
-        'Takes about 20 minutes; keep the machine otherwise idle.\n\n' +
+        `Takes at most ${MINUTES.full} minutes, and lists what did not fit in them; keep the machine otherwise idle.\n\n` +
         'With --namesrv, --broker or --target, measure a running group instead, by switching it through the modes temporarily. With ' +
         '--target, each mode also meets every fault that the target can inject. This weakens durability for a while, so the command asks first.',
     )
-    .option('--quick', 'run fewer and shorter rounds (about six minutes; detects only large differences)')
+    .option('--quick', `run fewer and shorter rounds, for at most ${MINUTES.quick} minutes`)
+    .option(
+      '--minutes <n>',
+      `time limit (default: ${MINUTES.full}, or ${MINUTES.quick} with --quick; with --target, ${MINUTES.fullWithTarget} or ${MINUTES.quickWithTarget})`,
+      integerArgument(1, 1_440),
+    )
     .addOption(
       new Option('--profile <name>', 'network and disk delays to inject')
         .choices(Object.keys(PROFILES))
@@ -82,15 +96,19 @@ export function register(program: Command, io: ClientIo = faultIo()): void {
       argument(decimal(0, MAX_CONDITIONS.rttMs)),
     )
     .option('--fsync-ms <ms>', "delay per fsync; overrides the profile's", integerArgument(0, MAX_CONDITIONS.fsyncMs))
-    .option('--nodes <n>', 'nodes in the replicated group', integerArgument(1, MAX_NODES))
+    .option('--nodes <n>', 'nodes in the group', integerArgument(1, MAX_NODES))
     .option(
       '--rounds <n>',
-      `speed measurements of each setup; advice on speed needs ${MIN_ROUNDS}`,
-      integerArgument(1, 100),
+      `latency measurements of each mode; advice on speed needs ${MIN_ROUNDS}`,
+      integerArgument(1, 1_000),
     )
-    .option('--kills <n>', 'faults of each kind per setup; 0 measures only speed', integerArgument(0, 100))
-    .option('--seconds <s>', 'duration of each measurement', positiveArgument)
-    .option('--rate <n>', 'messages per second for the latency and fault tests', integerArgument(1, 100_000))
+    .option('--kills <n>', 'faults of each kind per mode; 0 measures only speed', integerArgument(0, 100))
+    .option('--seconds <s>', 'duration of each latency measurement', positiveArgument)
+    .option(
+      '--rate <n>',
+      'messages per second for the latency and fault tests (default: chosen from what the slowest mode sustains)',
+      integerArgument(1, 100_000),
+    )
     .option(
       '--out <dir>',
       'output directory, in which earlier results move to a subdirectory; also holds the node data during the run',
@@ -107,9 +125,11 @@ export function register(program: Command, io: ClientIo = faultIo()): void {
       'after',
       `\nDefaults: ${parametersText(FULL)}\n--quick:  ${parametersText(QUICK)}\n\nProfiles:${profilesText()}`,
     )
-    .action(async (flags: CompareFlags) => {
+    .action(async (given: Omit<CompareFlags, 'minutes'> & Partial<CompareFlags>) => {
       const version = program.version() ?? ''
       const isGiven = (name: string): boolean => command.getOptionValueSource(name) === 'cli'
+      const limit = MINUTES[`${given.quick === true ? 'quick' : 'full'}${isGiven('target') ? 'WithTarget' : ''}`]
+      const flags = { ...given, minutes: given.minutes ?? limit }
       const isRunning = RUNNING_GROUP_OPTIONS.some(isGiven)
       const misplaced = (isRunning ? LOCAL_ONLY_OPTIONS : RUNNING_ONLY_OPTIONS).find(isGiven)
       if (misplaced !== undefined) {
@@ -155,7 +175,8 @@ async function compareRunning(
     print: (line) => printStatus(io, line),
   })
   const { broker, bounds, faults, simulated, nodes, lines } = inspection
-  if (!(await session.consent(lines, { alwaysAsk: true }))) return
+  const { minutes } = flags
+  if (!(await session.consent([...lines, limitText(minutes)], { alwaysAsk: true }))) return
   const parameters = { ...requested.parameters, nodes, running: { broker, bounds, faults, simulated } }
   const initial = newComparison(out, { ...requested, parameters, clock })
   const signal = io.interrupted()
@@ -164,8 +185,8 @@ async function compareRunning(
     progress.end()
     printStatus(io, `warning: ${line}`)
   }
-  const groups = new RunningGroups({ ...shared, inspection, run: `${clock.nowMs()}-${process.pid}`, signal, warn })
-  const deps = { clock, groups, signal, save: comparisonWriter(out), onProgress: progress.update }
+  const groups = new RunningGroups({ ...shared, inspection, run: `${clock.nowMs()}-${process.pid}`, warn })
+  const deps = { clock, groups, signal, minutes, save: comparisonWriter(out), onProgress: progress.update }
   const comparison = await runComparison(initial, deps)
     .catch((error: unknown) => {
       throw signal.aborted ? new Error(`interrupted; the results of the completed steps are in ${outName}`) : error
@@ -174,11 +195,12 @@ async function compareRunning(
   await printResults(comparison, { ...flags, out: outName }, io)
 }
 
-/** @throws if a mode has broken its guarantee. */
+/** @throws if a mode has broken its guarantee, or nothing was measured. */
 async function printResults(comparison: Comparison, { json, out }: CompareFlags, io: ClientIo): Promise<void> {
   await print(io, json === true ? `${JSON.stringify(comparison)}\n` : report(comparison))
   printStatus(io, `report: ${join(out, 'compare.html')}`)
   if (findViolations(summaries(comparison)).length > 0) throw new Error('a durability guarantee was violated')
+  if (comparison.results.length === 0) throw new Error('inconclusive: no step finished in time; raise --minutes')
 }
 
 async function compareLocally(flags: CompareFlags, io: ClientIo, version: string): Promise<void> {
@@ -190,11 +212,15 @@ async function compareLocally(flags: CompareFlags, io: ClientIo, version: string
     const total = planSteps(parameters).length
     if (existing === undefined) keepEarlier(flags.out, io)
     else printStatus(io, resumeText(existing, flags.out))
-    const initial = existing ?? newComparison(dir, { parameters, version, clock: io.clock })
+    const initial = {
+      ...(existing ?? newComparison(dir, { parameters, version, clock: io.clock })),
+      outOfTime: undefined,
+    }
     const write = comparisonWriter(dir)
     write(initial)
-    const comparison = await run(initial, dir, write, io)
-    if (comparison.results.length < total) return exitInterrupted(comparison, flags.out, io)
+    const comparison = await run(initial, { dir, minutes: flags.minutes }, write, io)
+    const isInterrupted = comparison.results.length < total && comparison.outOfTime === undefined
+    if (isInterrupted) return exitInterrupted(comparison, flags.out, io)
     await printResults(comparison, flags, io)
   } finally {
     await lock.release()
@@ -210,10 +236,14 @@ function parametersOf(flags: CompareFlags): Parameters {
     kills: kills ?? preset.kills,
     seconds: seconds ?? preset.seconds,
     ratePerSecond: rate ?? preset.ratePerSecond,
+    isRateGiven: rate !== undefined,
     rttMs: rttMs ?? PROFILES[profile].rttMs,
     fsyncMs: fsyncMs ?? PROFILES[profile].fsyncMs,
   }
 }
+
+const limitText = (minutes: number): string =>
+  `This takes at most ${minutes} ${minutes === 1 ? 'minute' : 'minutes'} (--minutes). The report lists what did not fit.`
 
 function newComparison(
   dir: string,
@@ -230,17 +260,18 @@ function resumeText({ parameters, results }: Comparison, out: string): string {
   return `resuming from ${out}: ${total - left} of ${total} steps complete (use --fresh to start over)`
 }
 
-/** Resolves with all results, or with the completed ones if interrupted. All child processes have exited by then. */
+/** Resolves with the results of the completed steps, also if interrupted. All child processes have exited by then. */
 async function run(
   initial: Comparison,
-  dir: string,
+  { dir, minutes }: { readonly dir: string; readonly minutes: number },
   write: (comparison: Comparison) => void,
   io: ClientIo,
 ): Promise<Comparison> {
   const { clock } = io
   if (remaining(initial.parameters, initial.results).length === 0) return initial
+  printStatus(io, limitText(minutes))
   const signal = io.interrupted()
-  const groups = new ComparedGroups({ dir: join(dir, 'groups'), conditions: initial.parameters, clock, signal })
+  const groups = new ComparedGroups({ dir: join(dir, 'groups'), conditions: initial.parameters, clock })
   const progress = progressDisplay(io)
   let latest = initial
   const save = (comparison: Comparison): void => {
@@ -251,7 +282,7 @@ async function run(
     signal.addEventListener('abort', () => done(undefined), { once: true }),
   )
   try {
-    const running = runComparison(initial, { clock, groups, signal, save, onProgress: progress.update })
+    const running = runComparison(initial, { clock, groups, signal, minutes, save, onProgress: progress.update })
     // Ignore errors that occur after an interrupt.
     running.catch(() => undefined)
     await Promise.race([running, aborted])
@@ -277,7 +308,7 @@ function report(comparison: Comparison): string {
   const { parameters } = comparison
   const all = summaries(comparison)
   const { headline, details } = recommend(comparison)
-  const verdict = findViolations(all).length === 0 ? `${NO_VIOLATIONS}\n` : ''
+  const verdict = findViolations(all).length === 0 && comparison.outOfTime === undefined ? `${NO_VIOLATIONS}\n` : ''
   return [
     `${conditionsText(parameters)}\n`,
     `${table(speedRows(all, parameters, medianCell))}${NOISE_NOTE}\n`,
@@ -298,8 +329,7 @@ function progressDisplay(io: ClientIo): ProgressDisplay {
   return {
     update(progress) {
       const { number, total, text, secondsLeft } = progress
-      const left = secondsLeft === undefined ? '' : `, ${durationText(secondsLeft)} left`
-      const line = `step ${number} of ${total}${left}: ${text}`
+      const line = `step ${number} of ${total}, ≤ ${durationText(secondsLeft)} left: ${text}`
       if (status.isTerminal) status.show(line)
       else if (number !== last) printStatus(io, line.replace(/: [^:]*$/, ''))
       last = number
@@ -309,5 +339,5 @@ function progressDisplay(io: ClientIo): ProgressDisplay {
 }
 
 function durationText(seconds: number): string {
-  return seconds < 90 ? `${seconds} s` : `${Math.round(seconds / 60)} min`
+  return seconds < 90 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`
 }
