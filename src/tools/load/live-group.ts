@@ -3,13 +3,15 @@
  * joins and leaves repeatedly, so that faults meet rebalances.
  */
 import { AdminConnection } from '../../client/admin/base/connection.ts'
-import { maxOffset, queryOffset } from '../../client/core/broker-client.ts'
+import { maxOffset, queryOffset, succeeded } from '../../client/core/broker-client.ts'
 import { queueKey } from '../../client/core/message-queue.ts'
 import { leaderOf, type TopicRoute } from '../../client/core/topic-route.ts'
 import { type MessageQueue, PushConsumer } from '../../client/index.ts'
 import { type Clock, sleep, type Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
+import { LockBatchRequestBody } from '../../remoting/bodies/queue.ts'
+import { RequestCode } from '../../remoting/codes.ts'
 import type { HistoryChecker } from '../history/checker.ts'
 import type { HistoryEvent, MessageId } from '../history/events.ts'
 import type { ClusterAccess } from './topic-follower.ts'
@@ -42,6 +44,8 @@ export class LiveGroup {
   /** queue → the queueOffset after the last message that any member has handled. */
   readonly #reached = new Map<string, number>()
   #second: Member | undefined
+  /** The client id of the member that left last. */
+  #departed: string | undefined
   #ticking: Promise<void> | undefined
   #ticks = 0
   #isRebalancing = true
@@ -90,7 +94,10 @@ export class LiveGroup {
     }
   }
 
-  /** Keeps the current members, so that rebalances do not delay catching up. */
+  /**
+   * Ends with the first member alone, so that rebalances do not delay catching up. That member can also take back a
+   * queue whose unlock a fault has lost, for which the second one would have to wait until the lock expires.
+   */
   stopRebalancing(): void {
     this.#isRebalancing = false
   }
@@ -126,14 +133,31 @@ export class LiveGroup {
 
   async #tick(): Promise<void> {
     const isDue = this.#isRebalancing && ++this.#ticks % TICKS_PER_REBALANCE === 0
-    const leaving = isDue ? this.#second : undefined
+    const leaving = isDue || !this.#isRebalancing ? this.#second : undefined
     if (isDue) this.#second ??= this.#join()
     await this.#checkOffsets()
+    if (this.#departed !== undefined) await this.#unlockFor(this.#departed)
     // The member leaves only now that the brokers have responded. If it left during an outage, its queue locks would
     // stay held for a minute.
     if (leaving === undefined) return
     this.#second = undefined
+    this.#departed = leaving.consumer.clientId
     await leaving.consumer.close()
+  }
+
+  /** Repeats the unlock of a member that has left. If a fault has lost it, its queues would wait for a minute. */
+  async #unlockFor(clientId: string): Promise<void> {
+    const route = await this.#connection.requireRoute(this.#deps.topic)
+    for (const address of new Set(route.readQueues.map((queue) => addressOf(route, queue)))) {
+      const mqSet = route.readQueues.filter((queue) => addressOf(route, queue) === address)
+      const body = LockBatchRequestBody.encode({
+        clientId,
+        consumerGroup: this.#deps.group,
+        mqSet,
+        onlyThisBroker: false,
+      })
+      succeeded(await this.#connection.invoke(address, { code: RequestCode.UNLOCK_BATCH_MQ, body }))
+    }
   }
 
   /** A leader also reports offsets that it has not replicated yet, so only an acknowledged commit must survive. */
