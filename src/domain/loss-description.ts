@@ -105,12 +105,13 @@ export function describeLoss(facts: LossFacts, { translate, formatTime } = ENGLI
     fromMs === null || untilMs === null ? undefined : { from: formatTime(fromMs), until: formatTime(untilMs) }
   const amount = amountOf(facts)
   const summary = [say(interval === undefined ? 'noInterval' : 'interval', interval), say(amount, { count: messages })]
-  const steps: LossDescription['steps'][number][] = facts.savedOn.flatMap(({ node, directory }) =>
-    (['list', 'resend'] as const).map((action) => ({
-      text: say(action, { node }),
-      command: `raftmq lost ${action} --dir ${commandWord(directory ?? 'DATA_DIRECTORY')}`,
-    })),
-  )
+  const steps: LossDescription['steps'][number][] = facts.savedOn.flatMap(({ node, directory }) => {
+    const path = commandWord(directory ?? 'DATA_DIRECTORY')
+    return [
+      { text: say('list', { node }), command: `raftmq lost list --dir ${path}` },
+      { text: say('resend', { node }), command: `raftmq lost resend --dir ${path}` },
+    ]
+  })
   if (amount === 'unreported') steps.push({ text: say('startLeader') })
   if (amount !== 'bounded') {
     if ((savedMessages ?? 0) > 0) summary.push(say('partlySaved', { count: savedMessages }))
