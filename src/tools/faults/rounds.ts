@@ -36,6 +36,11 @@ export interface FaultedGroupDeps {
   readonly timeoutMs: number
   /** Ends the rounds, and gives the `stopReason`. The current fault is healed. */
   readonly signal: AbortSignal
+  /**
+   * In an async mode, `signal` then only heals the fault, and its round still waits for the recovery. Without the
+   * round, the messages that the fault was allowed to lose would count as violations.
+   */
+  readonly completesInterrupted?: boolean
   /** A fault lasts at least this long, and so does the load between faults. Default: 2 s. */
   readonly holdMs?: number
   /** For a group that is too small to fail over: each fault is healed as soon as it shows. */
@@ -137,6 +142,7 @@ export async function runRounds(deps: RoundsDeps): Promise<RoundsResult> {
   const rounds: ObservedRound[] = []
   let stopReason: string | null = null
   let firstTerm = Infinity
+  let isCutShort = false
   try {
     for (let at = 0; ; at++) {
       if (at < deps.rounds) await deps.beforeRound?.()
@@ -151,6 +157,10 @@ export async function runRounds(deps: RoundsDeps): Promise<RoundsResult> {
       await deps.probe?.beforeFault()
       const round = await group.round(fault, victims)
       rounds.push(round)
+      if (signal.aborted) {
+        isCutShort = true
+        signal.throwIfAborted()
+      }
       if (round.problem !== null) break
     }
   } catch (error) {
@@ -158,7 +168,7 @@ export async function runRounds(deps: RoundsDeps): Promise<RoundsResult> {
   } finally {
     group.close()
   }
-  const isComplete = rounds.length === deps.rounds
+  const isComplete = rounds.length === deps.rounds && !isCutShort
   return {
     rounds,
     declared: group.losses.filter(({ term }) => term > firstTerm),
@@ -182,6 +192,8 @@ interface Strike {
   readonly victims: readonly TargetNode[]
   readonly processes: readonly string[]
   readonly hitsLeader: boolean
+  /** Ends the wait for the recovery. */
+  readonly signal: AbortSignal | undefined
   readonly hold: Hold | undefined
   readonly flow: Watch | undefined
   readonly startMs: number
@@ -237,7 +249,7 @@ export class FaultedGroup {
     const viewNow = (): BrokerView => this.#watcher.view(Math.max(sinceMs, clock.monotonicMs() - FRESH_MS))
     let view = viewNow()
     let goal: number | undefined
-    const problem = await this.#waitFor(strike, () => {
+    const problem = await this.#waitFor(strike, (strike ?? this.#deps).signal, () => {
       view = viewNow()
       if (strike?.hold?.superseded.aborted === true) return null
       const problems = degradation(view, plan.size)
@@ -267,6 +279,7 @@ export class FaultedGroup {
     const totals = (): LoadMonitor['totals'] => monitor?.totals ?? { acknowledged: 0, unacknowledged: 0 }
     const before = totals()
     const flow = monitor?.watch(plan.broker)
+    const mayLose = mode?.flush === 'async' || mode?.replication === 'async'
     const strike: Strike = {
       fault,
       mode,
@@ -274,6 +287,7 @@ export class FaultedGroup {
       victims,
       processes: runtimes.map(({ address, runtime }) => processOf(address, runtime)),
       hitsLeader: victims.some((node) => nodeName(node) === leader),
+      signal: mayLose && this.#deps.completesInterrupted === true ? undefined : this.#deps.signal,
       hold,
       flow,
       startMs,
@@ -284,7 +298,8 @@ export class FaultedGroup {
     try {
       const outcome = await this.#inject(strike).then(
         (problem) => ({ problem }),
-        (error: unknown) => ({ error }),
+        (error: unknown) =>
+          strike.signal === undefined && error === this.#deps.signal.reason ? { problem: null } : { error },
       )
       const healingMs = clock.monotonicMs()
       await this.#observeDuring(strike, target.heal()).catch((error: unknown) => {
@@ -348,7 +363,7 @@ export class FaultedGroup {
     let wasInEffect = false
     const unconfirmed = (): Error =>
       new Error(`${fault} did not happen: its command succeeded, but ${victims.map(nodeName).join(', ')} carried on`)
-    const problem = await this.#waitFor(strike, () => {
+    const problem = await this.#waitFor(strike, this.#deps.signal, () => {
       const elapsedMs = clock.monotonicMs() - injectedMs
       isInEffect = (action === 'stall' && this.#showsStall(strike, stall)) || this.#isInEffect(strike, expectsService)
       wasInEffect ||= isInEffect
@@ -448,8 +463,12 @@ export class FaultedGroup {
   }
 
   /** Resolves with null once `obstacle` returns null, or with its last result on timeout. */
-  async #waitFor(strike: Strike | undefined, obstacle: () => string | null): Promise<string | null> {
-    const { clock, timeoutMs, signal } = this.#deps
+  async #waitFor(
+    strike: Strike | undefined,
+    signal: AbortSignal | undefined,
+    obstacle: () => string | null,
+  ): Promise<string | null> {
+    const { clock, timeoutMs } = this.#deps
     const endMs = clock.monotonicMs() + timeoutMs
     for (;;) {
       await this.#observe(strike, signal)

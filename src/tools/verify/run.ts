@@ -205,7 +205,15 @@ async function send(session: Session): Promise<readonly GroupFaults[]> {
     }
     const timeoutMs = session.recoveryTimeoutMs
     await session.probe.started(end.signal)
-    const observed = await runRounds({ ...session, ...faults, monitor, timeoutMs, signal: end.signal, onRound })
+    const observed = await runRounds({
+      ...session,
+      ...faults,
+      monitor,
+      timeoutMs,
+      signal: end.signal,
+      completesInterrupted: true,
+      onRound,
+    })
     if (observed.stopReason !== null) print(`the rounds ended early: ${observed.stopReason}`)
     injected.push({ plan: faults.plan, observed })
   }

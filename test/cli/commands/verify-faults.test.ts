@@ -123,6 +123,19 @@ describe.runIf(process.platform !== 'win32')('a group of three', { timeout: TIME
     )
   })
 
+  test('does not call the allowed loss of an interrupted round a violation', async () => {
+    const admin = opened(new Admin({ namesrv: cluster.namesrv }))
+    await healthy()
+    await setGroupMode(admin, 'broker-a', { flush: 'async', replication: 'async' })
+    const at = terminal()
+    const running = verify(cluster, ['--fault=power-loss', '--rounds=1', `--target=local:${dir}`], at)
+    await until('the round begins', () => at.text().notes.includes('round 1 of 1'), TIMEOUT_MS)
+    at.interrupt.abort()
+    const { result } = await running
+    await setGroupMode(admin, 'broker-a', { flush: 'sync', replication: 'sync' })
+    expect(result()).toMatchObject({ safety: { status: 'inconclusive' }, rounds: [{ excess: null }] })
+  })
+
   test('survives the faults of single nodes that the chaos panel has too', async () => {
     const faults = ['pause-follower', 'isolate-follower', 'stall-follower', 'power-loss-follower', 'power-loss-leader']
     await healthy()
