@@ -2,6 +2,8 @@
  * Runs one seed of the liveness scope, after TigerBeetle's liveness mode. A majority stays healthy, and the other nodes
  * get faults that last until every client has made progress and the group has named the faulty nodes. Other scopes heal
  * their faults before they require progress, so they cannot find a group that only recovers with its faulty node.
+ *
+ * Some seeds give a fault to all nodes instead. No remedy can help then, so none may be applied.
  */
 import { present } from '../../src/lib/assert.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
@@ -18,6 +20,7 @@ import { expectRecovery, runWithTimeout } from '../node/recovery-phase.ts'
 import { bootstrap, reportOf } from '../node/run-seed.ts'
 import type { SeedReport, SeedRequest } from '../seed-run.ts'
 import { Progress, startOwnClient, startStockClient, STOCK } from './clients.ts'
+import { expectFixedLeader, type SharedFault, sharedFaults } from './shared-faults.ts'
 
 interface LastingFault {
   readonly name: string
@@ -154,11 +157,7 @@ export async function runLivenessSeed({
     await wait(random.integer(0, 1) * random.integer(0, REACTION_MS))
   }
 
-  let violation: unknown
-  try {
-    await bootstrap(harness)
-    // Consecutive seeds cover every fault.
-    const first = present(faults[(seed + faults.length - 1) % faults.length], 'a fault')
+  async function injectMinorityFaults(first: LastingFault): Promise<void> {
     // The wait for a route refresh is long, and costs far less without the base workload.
     const isBusy = first.forwards === true && nodes === 3 && random.next() < 0.5
     if (isBusy) for (const workload of [messages, tables]) workload.start()
@@ -182,9 +181,24 @@ export async function runLivenessSeed({
       (machine) => !faulty.has(machine) && machine.process?.broker?.isHealthy !== true,
     )
     if (refused !== undefined) throw new Violation('liveness', `${refused.id} is out of service (${describeFaults()})`)
+  }
 
+  async function injectSharedFault(fault: SharedFault): Promise<void> {
+    await runWithTimeout(cluster, DIAGNOSIS_MS, 'the clients start', startClients())
+    await wait(random.integer(1_000, 3_000))
+    await expectFixedLeader(cluster, fault, { random, clients: { 'our client': own, 'a stock client': stock } })
+    for (const workload of [messages, tables]) workload.start()
+  }
+
+  let violation: unknown
+  try {
+    await bootstrap(harness)
+    // Consecutive seeds cover every fault.
+    const all = [...faults, ...sharedFaults]
+    const first = present(all[(seed + all.length - 1) % all.length], 'a fault')
+    await ('cause' in first ? injectMinorityFaults(first) : injectSharedFault(first))
     cluster.network.partitions.heal()
-    for (const { disk } of faulty.keys()) disk.faults = noDiskFaults()
+    for (const { disk } of cluster.machines) disk.faults = noDiskFaults()
     faulty.clear()
     await expectDiagnosis()
   } catch (error) {

@@ -136,7 +136,7 @@ export class DiskView extends MemoryFileSystem {
     const { random, faults, counts } = this.#disk
     const isSlow = random.next() < faults.slowSyncRate
     if (isSlow) counts.add('slow sync')
-    await this.#after(random.next() * (isSlow ? faults.slowSyncMs : faults.maxSyncMs))
+    await this.#after((faults.addedSyncMs ?? 0) + random.next() * (isSlow ? faults.slowSyncMs : faults.maxSyncMs))
     while (this.#disk.faults.hangs !== undefined) await this.#after(HANG_POLL_MS)
     if (faults.failingSyncs <= 0) return
     faults.failingSyncs--

@@ -6,6 +6,8 @@ import { SimulatedDatabase } from './simulated-database.ts'
 
 export interface DiskFaults {
   readonly maxSyncMs: number
+  /** Added to the duration of every sync. */
+  addedSyncMs?: number
   slowSyncRate: number
   readonly slowSyncMs: number
   /** Limit on the total size of all files; writes beyond it fail with `ENOSPC`. */

@@ -105,28 +105,25 @@ test('prefers a healthy successor over an equally up-to-date unhealthy one', () 
   expect(leader.core.leaderState?.bestSuccessor()).toBe('c')
 })
 
-describe('a node with a slow disk', () => {
+describe('a node that avoids leadership', () => {
   const heartbeat = { type: 'heartbeat', term: 2, session: 1, round: 1, sent: 1, commit: 0, durable: true } as const
 
   test('reports it to the leader but still campaigns', () => {
     const node = new CoreHarness({ log: [1] })
     expect(ofType(node.receive<'heartbeat'>('b', heartbeat), 'heartbeatReply')[0]).not.toHaveProperty('diskBad')
-    node.core.setHealth({ diskSlow: true })
+    node.core.setHealth({ avoidsLeadership: true })
     expect(node.receive<'heartbeat'>('b', heartbeat)).toMatchObject([{ type: 'heartbeatReply', diskBad: true }])
     expect(ofType(node.wait(5000), 'preVote')).not.toEqual([])
   })
 
-  test.each([
-    { diskFull: true },
-    { corruptFrom: 1 },
-    { unrepairableIndex: 1 },
-    { hasApplyLag: true },
-    { isIsolated: true },
-  ])('reports other health problems in the same way: %o', (health) => {
-    const node = new CoreHarness({ log: [1] })
-    node.core.setHealth(health)
-    expect(node.receive<'heartbeat'>('b', heartbeat)).toMatchObject([{ type: 'heartbeatReply', diskBad: true }])
-  })
+  test.each([{ diskFull: true }, { corruptFrom: 1 }, { unrepairableIndex: 1 }])(
+    'reports other health problems in the same way: %o',
+    (health) => {
+      const node = new CoreHarness({ log: [1] })
+      node.core.setHealth(health)
+      expect(node.receive<'heartbeat'>('b', heartbeat)).toMatchObject([{ type: 'heartbeatReply', diskBad: true }])
+    },
+  )
 
   test('is considered healthy only after a heartbeat reply confirms it', () => {
     const leader = new CoreHarness({ log: [1] })

@@ -15,7 +15,7 @@ export interface FollowerStatus {
   readonly lastContactMs: number
   /** The connection broke and no message has arrived since. */
   readonly isDisconnected: boolean
-  /** Its last heartbeat reply reported no slow, full or corrupt disk and no apply lag. */
+  /** Its last heartbeat reply reported none of the problems in `NodeHealth`. */
   readonly isHealthy: boolean
 }
 

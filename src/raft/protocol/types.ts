@@ -98,12 +98,8 @@ export interface NodeHealth {
    * which sends a snapshot if it has one that covers the entry.
    */
   readonly unrepairableIndex: Index | undefined
-  /** The disk is slow or nearly full. Reported to the leader; the node still leads if no healthier voter can. */
-  readonly diskSlow: boolean
-  /** The node applies committed entries late, or has not caught up with the group yet. Treated like a slow disk. */
-  readonly hasApplyLag: boolean
-  /** Clients probably cannot find or reach the node. Treated like a slow disk. */
-  readonly isIsolated: boolean
+  /** The application thinks that another node would lead better. The node still leads if no healthier voter can. */
+  readonly avoidsLeadership: boolean
 }
 
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader'

@@ -71,9 +71,7 @@ export class NodeState {
     diskFull: false,
     corruptFrom: undefined,
     unrepairableIndex: undefined,
-    diskSlow: false,
-    hasApplyLag: false,
-    isIsolated: false,
+    avoidsLeadership: false,
   }
   /** A snapshot is being installed; the node neither campaigns nor accepts appends. */
   installingSnapshot = false
@@ -144,8 +142,8 @@ export class NodeState {
 
   /** The heartbeat reply fields that report this node's health. */
   get healthFields(): Pick<HeartbeatReply, 'diskBad' | 'diskFull' | 'unrepairableIndex'> {
-    const { diskFull, diskSlow, hasApplyLag, isIsolated, unrepairableIndex } = this.health
-    if (!diskSlow && !hasApplyLag && !isIsolated && this.isHealthy) return healthyFields
+    const { diskFull, avoidsLeadership, unrepairableIndex } = this.health
+    if (!avoidsLeadership && this.isHealthy) return healthyFields
     return {
       diskBad: true,
       ...(diskFull && { diskFull }),

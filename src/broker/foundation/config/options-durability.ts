@@ -45,6 +45,6 @@ export const durability = {
   }),
   slowDiskLimitMs: option(integer(1), {
     default: 500,
-    doc: 'A leader transfers leadership if its 99th percentile fsync latency exceeds this for 2 seconds.',
+    doc: 'A leader transfers leadership if its 99th percentile fsync latency exceeds this for 2 seconds, and another member is clearly faster.',
   }),
 } as const

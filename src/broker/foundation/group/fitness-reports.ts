@@ -24,6 +24,10 @@ const Report = shape({
   isChecked: maybe(isBoolean),
   /** The member to which this one has recently transferred leadership at the request of an administrator. */
   chosenLeader: maybe(stringOf(64)),
+  /** How long a write has recently waited for the member's disk. Absent if it has a symptom other than a slow disk. */
+  flushMs: maybe(isCount),
+  /** See `Handover`. */
+  backoffMs: maybe(isCount),
 })
 export type Report = Guarded<typeof Report>
 

@@ -1,16 +1,14 @@
 /**
- * Decides whether this node is fit to serve and to lead. Probes, local reads, authentication, leadership and
- * diagnostics all ask it (docs/concepts/failover.md#unfit-nodes).
+ * Measures this node and the other members, lets `decideFitness` judge the result, and acts on its decision. Probes,
+ * local reads, authentication, leadership and diagnostics all ask it (docs/concepts/failover.md#unfit-nodes).
  *
- * - A node with a *fault* avoids leadership, and a leader with one transfers it to a member without.
- * - A follower is *stale* if the group has gone on without it. It leaves reads and credentials to the leader.
- * - A node that is stale, or cut off from a majority that may be serving, *sheds* its clients.
- *
- * Every step compares this node with the other members, so a fault that all share takes none of them out of service.
  * Time is counted in checks, so that a pause of this process is not mistaken for a fault.
  */
+import type { Clock } from '../../../lib/clock.ts'
+import { errorMessage } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
 import { PauseDetector } from '../../../lib/pause-detector.ts'
-import { CLIENT_TIMEOUT_MS } from '../../../domain/wait-limits.ts'
+import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import type { Replica } from '../../../raft/driver/replica.ts'
 import { majority } from '../../../raft/membership/quorum.ts'
@@ -22,16 +20,18 @@ import type { StateMachine } from '../replication/state-machine.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 import { BalancerReach } from './balancer-reach.ts'
 import { FaintLeader } from './faint-leader.ts'
+import { type Decision, decideFitness, FIRST_DECISION } from './fitness-decision.ts'
+import { CAUGHT_UP_MS, CHECK_PERIOD_MS, type Fault, type Observation } from './fitness-observation.ts'
 import { FitnessReports, type FitnessReportsDeps, type Report } from './fitness-reports.ts'
+import { isInContact } from './handover.ts'
 import { Lag } from './lag.ts'
 import { NameServerReach, type NameServerReachDeps } from './name-server-reach.ts'
 import type { SlowDisk } from './slow-disk.ts'
-import { isFitToLead, StepDown, type StepDownDeps } from './step-down.ts'
 
-export interface FitnessDeps extends StepDownDeps, NameServerReachDeps {
+export interface FitnessDeps extends NameServerReachDeps {
   readonly options: Pick<BrokerOptions, 'raftElectionTimeoutMaxMs' | 'raftMaxInflightBytes' | 'slowDiskLimitMs'>
   readonly state: {
-    readonly slowDisk: Pick<SlowDisk, 'isSlow' | 'isTooSlow' | 'processPaused'>
+    readonly slowDisk: Pick<SlowDisk, 'isSlow' | 'isTooSlow' | 'flushMs' | 'processPaused'>
     readonly reserve: { readonly isReleased: boolean }
     readonly log: Pick<CommitLog, 'isDiskFull' | 'byteLength'>
   }
@@ -45,21 +45,17 @@ export interface FitnessDeps extends StepDownDeps, NameServerReachDeps {
   /** The number of health checks that the balancers of the stable address have made. */
   readonly balancerChecks: () => number
   readonly machine: Pick<StateMachine, 'appliedIndex' | 'committedIndex'>
-  readonly replica: StepDownDeps['replica'] & Pick<Replica<unknown>, 'setHealth'>
+  readonly replica: Pick<Replica<unknown>, 'status' | 'transferLeadership' | 'setHealth'>
   readonly leadership: Pick<Leadership, 'view' | 'isReady' | 'isServing' | 'isAlone' | 'isStale' | 'onChange'>
   readonly peers: FitnessReportsDeps['peers'] & Pick<Peers, 'sendRequest' | 'dialFailureOf' | 'ignoreRaftOf'>
   readonly tasks: Pick<Tasks, 'every'>
+  readonly clock: Clock
+  readonly log: Log
 }
 
-/** `cause` is one of the labels in the runbook entry of RaftmqMemberUnfit. */
-export type Fault = NonNullable<Report['fault']>
-
-const PERIOD_MS = 200
-const REPORT_PERIOD_MS = 2 * PERIOD_MS
+const REPORT_PERIOD_MS = 2 * CHECK_PERIOD_MS
 /** A symptom must last this long, or two election timeouts if that is longer, because ordinary stalls are shorter. */
 const LIMIT_MIN_MS = 2_000
-/** A node that is behind by less than this has caught up. */
-const CAUGHT_UP_MS = 1_000
 /** How long an administrator's choice of a leader overrides preferences, unless the previous leader restarts first. */
 const CHOSEN_LEADER_MS = 10 * 60_000
 
@@ -75,17 +71,14 @@ export class Fitness {
   readonly #nameServers: NameServerReach
   readonly #balancer: BalancerReach
   readonly #faintLeader: FaintLeader
-  readonly #stepDown: StepDown
+  readonly #warnings: RateLimitedLogger
   readonly #pauses: PauseDetector
   readonly #task: PeriodicTask
   readonly #listeners: (() => void)[] = []
   readonly #logWriteLag = new Lag()
-  /** How far the commit index is behind the entries that this node has stored. */
   readonly #commitLag = new Lag()
   readonly #hardStateLag = new Lag()
-  /** How far the applied index is behind this node's commit index. */
   readonly #applyLag = new Lag()
-  /** How far the applied index is behind that of the most advanced member. */
   readonly #groupLag = new Lag()
   /** On a leader: the commit index at each check of the last `CAUGHT_UP_MS`, oldest first. */
   #recentCommits: number[] = []
@@ -93,16 +86,10 @@ export class Fitness {
   #hasHadLeader = false
   #hadLeaderAtMs = 0
   #hadDescriptorAtMs = 0
-  /**
-   * True from a restart or a fault until this node has caught up. A lag in that period is reported as `catching-up`,
-   * not as a network fault.
-   */
-  #isRecovering = true
-  #isShedding = false
   #starvedAtMs = -Infinity
-  #fault: Fault | undefined
   #chosenLeader: { readonly id: string; readonly untilMs: number } | undefined
-  #isSuspect = false
+  #isTransferring = false
+  #decision = FIRST_DECISION
 
   constructor(deps: FitnessDeps) {
     this.#deps = deps
@@ -119,29 +106,29 @@ export class Fitness {
     this.#nameServers = new NameServerReach({ nameServers, probeNameServer: deps.probeNameServer }, this.#limitMs)
     this.#balancer = new BalancerReach(this.#limitMs)
     this.#faintLeader = new FaintLeader(deps, this.#reports, this.#limitMs)
-    this.#stepDown = new StepDown(deps)
-    this.#pauses = new PauseDetector(PERIOD_MS, clock.monotonicMs())
-    this.#task = deps.tasks.every({ name: 'fitness-check', periodMs: PERIOD_MS }, () => this.#check())
+    this.#warnings = new RateLimitedLogger(deps)
+    this.#pauses = new PauseDetector(CHECK_PERIOD_MS, clock.monotonicMs())
+    this.#task = deps.tasks.every({ name: 'fitness-check', periodMs: CHECK_PERIOD_MS }, () => this.#check())
     peers.handle(CAUGHT_UP_METHOD, (from) => Promise.resolve({ meta: this.isCaughtUp(from) }))
     leadership.onChange(() => {
       if (leadership.view.leader === null) return
       this.#hasHadLeader = true
       this.#hadLeaderAtMs = this.#nowMs
-      if (leadership.isServing) this.#setStanding(false, false)
+      if (leadership.isServing) this.#adopt({ ...this.#decision, isStale: false, isShedding: false })
     })
-    this.#reportHealth()
+    deps.replica.setHealth({ avoidsLeadership: true })
   }
 
   /** Whether this node sheds its clients: those that it cannot serve by forwarding must connect to another node. */
   get isShedding(): boolean {
-    return this.#isShedding
+    return this.#decision.isShedding
   }
 
   /** Whether a load balancer should send clients to this node. An election does not change that. */
   get isInService(): boolean {
     const { id, isSynced, members } = this.#deps.replica.status()
-    if (this.#isShedding || !isSynced || !this.#hasHadLeader) return false
-    if (!this.#isLeaderless) return true
+    if (this.isShedding || !isSynced || !this.#hasHadLeader) return false
+    if (this.#nowMs - this.#hadLeaderAtMs <= this.#limitMs) return true
     const alike = members.voters.filter((voter) => voter === id || this.#reports.freshOf(voter)?.hasLeader === false)
     return alike.length >= majority(members.voters.length)
   }
@@ -153,7 +140,8 @@ export class Fitness {
       const fault = this.#faultOf(member, lastContactMs)
       return fault === undefined ? [] : [{ member, cause: fault.cause, detail: fault.detail }]
     })
-    return this.#fault === undefined ? others : [{ member: id, ...this.#fault }, ...others]
+    const { fault } = this.#decision
+    return fault === undefined ? others : [{ member: id, ...fault }, ...others]
   }
 
   /** Calls `listener` when this node starts or stops being stale, or shedding its clients. */
@@ -172,8 +160,9 @@ export class Fitness {
     if (!isSynced || !trusted) return 'initial sync in progress'
     // A node with a `client-network` fault stays ready. That fault ends when health checks arrive again, and a balancer
     // that checks only ready nodes would never send any.
-    if (this.#isShedding && this.#fault !== undefined && this.#fault.cause !== 'client-network') {
-      return `this node is unfit: ${this.#fault.detail}`
+    const { isShedding, fault } = this.#decision
+    if (isShedding && fault !== undefined && fault.cause !== 'client-network') {
+      return `this node is unfit: ${fault.detail}`
     }
     const request = { method: CAUGHT_UP_METHOD, timeoutMs: CAUGHT_UP_TIMEOUT_MS }
     const response = await peers.sendRequest(leader, request).catch(() => undefined)
@@ -199,7 +188,7 @@ export class Fitness {
   isFit(member: string): boolean {
     const status = this.#deps.replica.status()
     const follower = status.progress[member]
-    return follower !== undefined && isFitToLead(follower, status) && this.isCaughtUp(member)
+    return follower?.isHealthy === true && isInContact(follower, status.contactTimeoutMs) && this.isCaughtUp(member)
   }
 
   /** Whether an administrator has recently made this node the leader, usually in order to restart the previous one. */
@@ -218,44 +207,33 @@ export class Fitness {
     this.#task.close()
   }
 
-  get #isLeaderless(): boolean {
-    return this.#nowMs - this.#hadLeaderAtMs > this.#limitMs
-  }
-
   get #writeLagMs(): number {
     return Math.max(this.#logWriteLag.ms, this.#hardStateLag.ms)
   }
 
+  get #flushMs(): number {
+    const { state, clock } = this.#deps
+    return Math.max(state.slowDisk.flushMs(clock.monotonicMs()), this.#writeLagMs)
+  }
+
   /** Does not wait for a leadership transfer, because the checks must go on during it. */
   #check(): void {
-    const { replica, leadership, log } = this.#deps
-    const status = replica.status()
+    const status = this.#deps.replica.status()
     this.#measure(status)
     this.#faintLeader.check(status, this.#nowMs)
-    const ownFault = this.#ownFault()
-    const isFollower = status.role !== 'leader' && !leadership.isAlone
-    const isStale = isFollower && this.#isLeftBehind(status, ownFault)
-    const cutOff = isFollower ? this.#cutOffFault(status) : this.#leaderCutOffFault(status)
-    // If the balancer cannot reach this node, its connection resets do not arrive either. A follower therefore sheds
-    // its clients, whose dead connections would otherwise go on holding messages.
-    const isUnbalanced = this.#balancer.isIsolated(this.#reports.fresh, majority(status.members.voters.length))
-    const fault =
-      ownFault ?? cutOff ?? (isStale ? this.#lagFault(status) : undefined) ?? this.#isolationFault(isUnbalanced)
-    if (ownFault !== undefined || cutOff !== undefined) this.#isRecovering = true
-    else if (this.#groupLag.isKnown && this.#groupLag.ms === 0) this.#isRecovering = false
-
-    if (fault === undefined && this.#fault !== undefined) log.info({}, 'this node is fit again')
-    if (fault !== undefined && fault.cause !== this.#fault?.cause) log.warn(fault, 'this node is unfit')
-    this.#fault = fault
-    this.#setStanding(isStale, isStale || cutOff !== undefined || (isFollower && isUnbalanced))
-    this.#reportHealth()
-    if (fault !== undefined) void this.#stepDown.attempt(`this leader is unfit (${fault.cause})`)
+    this.#adopt(decideFitness(this.#decision, this.#observe(status)))
+    const { fault, handover } = this.#decision
+    if (fault !== undefined && status.role === 'leader' && !this.#isTransferring) {
+      const reason = `this leader is unfit (${fault.cause})`
+      if (handover.to === undefined) this.#warnings.warn({}, `${reason}, but no other member has proven to be better`)
+      else void this.#transfer(handover.to, reason)
+    }
     if (this.#nowMs % REPORT_PERIOD_MS === 0) this.#reports.poll(status.members.voters)
   }
 
   #measure({ term, leader, lastIndex, stableIndex, commitIndex }: ReplicaStatus): void {
     const { clock, state, machine, leadership, hardStateSaves } = this.#deps
-    this.#nowMs += PERIOD_MS
+    this.#nowMs += CHECK_PERIOD_MS
     const nowMs = this.#nowMs
     const { checkedAtMs } = this.#pauses
     this.#pauses.check(clock.monotonicMs())
@@ -280,7 +258,7 @@ export class Fitness {
     if (leadership.isReady || (leader !== null && this.#reports.isOutdated(leader))) applied.push(commitIndex)
     if (applied.length > 0) this.#groupLag.update(Math.max(...applied), machine.appliedIndex, nowMs)
     this.#recentCommits = leadership.isReady
-      ? [...this.#recentCommits, commitIndex].slice(-CAUGHT_UP_MS / PERIOD_MS)
+      ? [...this.#recentCommits, commitIndex].slice(-CAUGHT_UP_MS / CHECK_PERIOD_MS)
       : []
 
     if (leader !== null) this.#hadLeaderAtMs = nowMs
@@ -289,95 +267,75 @@ export class Fitness {
     this.#nameServers.check(this.#reports.fresh, nowMs)
   }
 
-  /** A fault of this node's own machine. */
-  #ownFault(): Fault | undefined {
-    const { state, options, clock } = this.#deps
-    // A leader that has used up its reserve rejects sends that the other members could store.
-    if (state.reserve.isReleased || state.log.isDiskFull) return { cause: 'disk-full', detail: 'its disk is full' }
-    if (this.#nowMs - this.#hadDescriptorAtMs >= this.#limitMs) {
-      return { cause: 'descriptors', detail: 'it has no file descriptor left' }
-    }
-    const isHung = this.#writeLagMs >= Math.max(this.#limitMs, options.slowDiskLimitMs)
-    if (isHung || state.slowDisk.isTooSlow(clock.monotonicMs())) {
-      return { cause: 'disk-slow', detail: `its disk hangs, or needs over ${options.slowDiskLimitMs} ms for a flush` }
-    }
-    if (this.#applyLag.ms >= Math.max(this.#limitMs, CLIENT_TIMEOUT_MS)) {
-      return { cause: 'apply-lag', detail: `it applies committed entries ${seconds(this.#applyLag)} late` }
-    }
-    return undefined
-  }
-
-  #isLeftBehind({ leader }: ReplicaStatus, ownFault: Fault | undefined): boolean {
-    // Without a leader in the group, the local state is the best that a client can get.
-    if (leader === null && !this.#reports.fresh.some(({ hasLeader }) => hasLeader)) return false
-    if (this.#groupLag.ms >= (this.#deps.leadership.isStale ? CAUGHT_UP_MS / 2 : this.#limitMs)) return true
-    // A node with a hung disk will not catch up, so its clients need not wait for the limit.
-    const leaderReport = leader === null ? undefined : this.#reports.freshOf(leader)
-    const isLeaderWell = leaderReport !== undefined && leaderReport.fault === undefined
-    return ownFault?.cause === 'disk-slow' && isLeaderWell && (this.#groupLag.ms > 0 || this.#deps.leadership.isStale)
-  }
-
-  /** The fault of a follower that cannot forward to a leader, although the other voters may have one. */
-  #cutOffFault({ id, leader, members }: ReplicaStatus): Fault | undefined {
+  #observe({ id, role, leader, members: { voters }, progress, contactTimeoutMs }: ReplicaStatus): Observation {
+    const { options, state, leadership, peers, clock } = this.#deps
     const reports = this.#reports
-    // A refused connection shows that the voter's process has stopped. A silent voter may be serving.
-    const mayServe = (voter: string): boolean =>
-      this.#deps.peers.dialFailureOf(voter)?.code !== 'ECONNREFUSED' &&
-      (reports.freshOf(voter)?.hasLeader ?? !reports.isOutdated(voter))
-    const others = members.voters.filter((voter) => voter !== id && mayServe(voter))
-    // Over a lossy or narrow link, this node keeps losing and finding the leader, so `leader` is no reliable sign. If a
-    // majority of the voters answers slowly, the fault is taken to be this node's in either case.
-    const slow = others.filter((voter) => reports.delayMs(voter) >= this.#limitMs / (this.#isShedding ? 2 : 1))
-    if (slow.length >= majority(members.voters.length)) return this.#linkFault(slow)
-    if (leader !== null) {
-      return reports.unansweredMs(leader) >= 2 * this.#limitMs ? this.#linkFault([leader]) : undefined
+    const quorum = majority(voters.length)
+    const others = [...new Set([...voters, ...peers.ids])].filter((member) => member !== id)
+    const followerRole = leadership.isAlone ? 'alone' : 'follower'
+    return {
+      limitMs: this.#limitMs,
+      slowDiskLimitMs: options.slowDiskLimitMs,
+      contactTimeoutMs,
+      role: role === 'leader' ? role : followerRole,
+      leader,
+      quorum,
+      isTransferring: this.#isTransferring,
+      leaderlessMs: this.#nowMs - this.#hadLeaderAtMs,
+      // A leader that has used up its reserve rejects sends that the other members could store.
+      isDiskFull: state.reserve.isReleased || state.log.isDiskFull,
+      isDiskSlow: state.slowDisk.isSlow(clock.monotonicMs()),
+      isDiskTooSlow: state.slowDisk.isTooSlow(clock.monotonicMs()),
+      flushMs: this.#flushMs,
+      writeLagMs: this.#writeLagMs,
+      commitLagMs: this.#commitLag.ms,
+      applyLagMs: this.#applyLag.ms,
+      groupLagMs: this.#groupLag.ms,
+      isGroupLagKnown: this.#groupLag.isKnown,
+      withoutDescriptorsMs: this.#nowMs - this.#hadDescriptorAtMs,
+      isStarved: this.#pauses.isStarved,
+      missesNameServers: this.#nameServers.isSuspect,
+      isCutOffFromNameServers: this.#nameServers.isIsolated,
+      isCutOffFromBalancer: this.#balancer.isIsolated(reports.fresh, quorum),
+      members: others.map((member) => ({
+        id: member,
+        isVoter: voters.includes(member),
+        report: reports.freshOf(member),
+        isStarved: reports.freshOf(member, Infinity)?.isStarved === true,
+        isOutdated: reports.isOutdated(member),
+        delayMs: reports.delayMs(member),
+        unansweredMs: reports.unansweredMs(member),
+        dialFailure: peers.dialFailureOf(member),
+        follower: progress[member],
+      })),
     }
-    if (!this.#isLeaderless) return undefined
-    const isLedElsewhere = others.some(
-      (voter) => reports.freshOf(voter) !== undefined && reports.unansweredMs(voter) < CAUGHT_UP_MS,
-    )
-    if (!isLedElsewhere && others.length < majority(members.voters.length)) return undefined
-    return this.#linkFault(
-      members.voters.filter((voter) => voter !== id && reports.unansweredMs(voter) >= CAUGHT_UP_MS),
-    )
   }
 
-  /**
-   * The fault of a leader that the other voters may have replaced already. Raft does not notice that while their
-   * delayed replies still trickle in.
-   */
-  #leaderCutOffFault({ id, members }: ReplicaStatus): Fault | undefined {
-    if (this.#commitLag.ms < this.#limitMs / 2 && !this.#isShedding) return undefined
-    const isSlow = (voter: string): boolean =>
-      this.#reports.delayMs(voter) >= this.#limitMs &&
-      this.#reports.freshOf(voter, Infinity)?.isStarved !== true &&
-      this.#deps.peers.dialFailureOf(voter)?.code !== 'ECONNREFUSED'
-    const slow = members.voters.filter((voter) => voter !== id && isSlow(voter))
-    return slow.length >= majority(members.voters.length) ? this.#linkFault(slow) : undefined
-  }
-
-  #linkFault(silent: readonly string[]): Fault {
-    const failure = silent.map((peer) => this.#deps.peers.dialFailureOf(peer)).find((one) => one !== undefined)
-    const reason = failure === undefined ? '' : `: ${failure.message.slice(0, 500)}`
-    const detail = `it has no contact with ${silent.join(', ') || 'the leader'}${reason}`
-    return { cause: /^(?:ENOTFOUND|EAI_)/.test(failure?.code ?? '') ? 'name-resolution' : 'peer-network', detail }
-  }
-
-  #lagFault({ leader }: ReplicaStatus): Fault {
-    const detail = `it is ${seconds(this.#groupLag)} behind the group`
-    const isLinkSlow = leader === null || this.#reports.delayMs(leader) >= this.#limitMs / 2
-    if (this.#fault?.cause === 'peer-network' && isLinkSlow) return { cause: 'peer-network', detail }
-    if (this.#isRecovering) return { cause: 'catching-up', detail }
-    if (this.#pauses.isStarved || this.#applyLag.ms >= CAUGHT_UP_MS) return { cause: 'apply-lag', detail }
-    return { cause: this.#writeLagMs >= CAUGHT_UP_MS ? 'disk-slow' : 'peer-network', detail }
-  }
-
-  #isolationFault(isUnbalanced: boolean): Fault | undefined {
-    if (isUnbalanced) {
-      return { cause: 'client-network', detail: "the load balancer's health checks reach only the other members" }
+  #adopt(decision: Decision): void {
+    const { leadership, replica, log } = this.#deps
+    const previous = this.#decision
+    this.#decision = decision
+    const { fault, symptom, isStale, isShedding } = decision
+    if (fault === undefined && previous.fault !== undefined) log.info({}, 'this node is fit again')
+    if (fault !== undefined && fault.cause !== previous.fault?.cause) log.warn(fault, 'this node is unfit')
+    if (isStale !== previous.isStale || isShedding !== previous.isShedding) {
+      leadership.isStale = isStale
+      for (const listener of this.#listeners) listener()
     }
-    const detail = 'it cannot reach the name servers that other members reach, so its clients probably cannot reach it'
-    return this.#nameServers.isIsolated ? { cause: 'client-network', detail } : undefined
+    if (symptom !== previous.symptom) replica.setHealth({ avoidsLeadership: symptom !== undefined })
+  }
+
+  /** Never rejects. */
+  async #transfer(to: string, reason: string): Promise<void> {
+    const { replica, log } = this.#deps
+    this.#isTransferring = true
+    try {
+      log.warn({ to }, `${reason}; transferring leadership`)
+      await replica.transferLeadership(to)
+    } catch (error) {
+      log.warn({ to, reason: errorMessage(error) }, 'leadership transfer failed')
+    }
+    this.#isTransferring = false
   }
 
   #faultOf(member: string, lastContactMs: number): Fault | undefined {
@@ -388,37 +346,9 @@ export class Fitness {
     return { cause: 'unreachable', detail }
   }
 
-  #setStanding(isStale: boolean, isShedding: boolean): void {
-    const { leadership } = this.#deps
-    if (isStale === leadership.isStale && isShedding === this.#isShedding) return
-    leadership.isStale = isStale
-    this.#isShedding = isShedding
-    for (const listener of this.#listeners) listener()
-  }
-
-  /**
-   * Tells the leader, through Raft, not to choose this node as its successor. The first symptom is enough for that,
-   * whereas a fault must last for a while. If all members share a fault, the leader therefore finds no successor by the
-   * time it tries to step down, and leadership stays where it is.
-   */
-  #reportHealth(): void {
-    const { state, options, clock, replica } = this.#deps
-    const health = {
-      diskSlow:
-        this.#fault !== undefined ||
-        state.slowDisk.isSlow(clock.monotonicMs()) ||
-        this.#writeLagMs > options.slowDiskLimitMs,
-      hasApplyLag: !this.#groupLag.isKnown || this.#applyLag.ms >= CAUGHT_UP_MS,
-      isIsolated: this.#nameServers.isSuspect || this.#hadDescriptorAtMs < this.#nowMs,
-    }
-    // The leader learns only whether any of these is set.
-    const isSuspect = Object.values(health).includes(true)
-    if (isSuspect !== this.#isSuspect) replica.setHealth(health)
-    this.#isSuspect = isSuspect
-  }
-
   #report(): Report {
     const { leadership, machine } = this.#deps
+    const { fault, symptom, handover } = this.#decision
     const chosen = this.#chosenLeader
     return {
       term: leadership.view.term,
@@ -428,10 +358,10 @@ export class Fitness {
       ...(this.#faintLeader.isFaint && { isLeaderFaint: true }),
       ...(this.#nowMs - this.#starvedAtMs < this.#limitMs && { isStarved: true }),
       ...(this.#balancer.isChecked && { isChecked: true }),
-      ...(this.#fault !== undefined && { fault: this.#fault }),
+      ...(fault !== undefined && { fault }),
+      ...(symptom !== 'other' && { flushMs: Math.ceil(this.#flushMs) }),
+      ...(handover.backoffMs > 0 && { backoffMs: handover.backoffMs }),
       ...(chosen !== undefined && this.#nowMs < chosen.untilMs && { chosenLeader: chosen.id }),
     }
   }
 }
-
-const seconds = ({ ms }: Lag): string => `at least ${(ms / 1_000).toFixed(1)} s`

@@ -37,6 +37,9 @@ export class SlowDisk {
   #slowSinceMs: number | undefined
   /** End time of the last slow fsync. */
   #lastSlowMs = 0
+  /** A moving average of the durations, in which each fsync stands for the time since the previous one ended. */
+  #meanMs = 0
+  #endedAtMs = 0
 
   constructor(options: SlowDiskOptions) {
     this.#options = options
@@ -47,11 +50,13 @@ export class SlowDisk {
   }
 
   syncEnded(nowMs: number): void {
-    const { limitMs } = this.#options
+    const { limitMs, windowMs } = this.#options
     if (this.#startedAtMs === undefined) return
     const durationMs = nowMs - this.#startedAtMs
     this.#startedAtMs = undefined
     this.latency.record(durationMs)
+    this.#meanMs += (durationMs - this.#meanMs) * Math.min(1, (nowMs - this.#endedAtMs) / (windowMs / 2))
+    this.#endedAtMs = nowMs
     this.#samples.push({ endMs: nowMs, durationMs })
     if (durationMs > limitMs) {
       this.#slowCount++
@@ -71,7 +76,12 @@ export class SlowDisk {
     this.#lastSlowMs = slow.at(-1)?.endMs ?? 0
   }
 
-  /** Whether the disk is slow right now, however briefly. Such a node is not a leadership transfer target. */
+  /** How long a recent fsync took, or the pending one has taken so far. It includes pauses of the process. */
+  flushMs(nowMs: number): number {
+    return Math.max(this.#meanMs, nowMs - (this.#startedAtMs ?? nowMs))
+  }
+
+  /** Whether the disk is slow right now, however briefly. */
   isSlow(nowMs: number): boolean {
     this.#update(nowMs)
     return this.#slowSinceMs !== undefined

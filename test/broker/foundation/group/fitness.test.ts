@@ -5,6 +5,7 @@ import { SlowDisk } from '../../../../src/broker/foundation/group/slow-disk.ts'
 import type { ServiceHandler } from '../../../../src/broker/foundation/peers/service-handlers.ts'
 import { Leadership } from '../../../../src/broker/foundation/replication/leadership.ts'
 import { present } from '../../../../src/lib/assert.ts'
+import { seededRandom } from '../../../../src/lib/prng.ts'
 import type { FollowerStatus } from '../../../../src/raft/core/status.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
@@ -103,7 +104,7 @@ class Node {
             ),
           }),
         setHealth: (health) => {
-          this.isSuspect = Object.values(health).includes(true)
+          this.isSuspect = health.avoidsLeadership === true
         },
         transferLeadership: (to) => (this.transfers.push(to), never()),
       },
@@ -279,12 +280,31 @@ describe.each<[string, string, (node: Node, nowMs: number) => unknown]>([
 
 test('a leader with a full disk transfers leadership at once, and is fit again when it has space', async () => {
   const { leader, wait } = await group()
+  await wait(2_000)
   leader.reserve.isReleased = true
   await wait(200)
   expect([leader.transfers, leader.unfit, leader.isSuspect]).toEqual([['n1'], ['n0 disk-full'], true])
   leader.reserve.isReleased = false
   await wait(200)
   expect([leader.unfit, leader.isSuspect]).toEqual([[], false])
+})
+
+test('fsyncs of 200 to 900 ms, changing at random on every node, move neither the leader nor any client', async () => {
+  const { leader, all, clock, wait } = await group()
+  const random = seededRandom(1)
+  const disks = all.map((node) => ({ node, flushMs: 0, endsAtMs: 0 }))
+  for (let elapsedMs = 0; elapsedMs < 120_000; elapsedMs += 100) {
+    for (const disk of disks) {
+      if (elapsedMs % 2_000 === 0) disk.flushMs = random.integer(200, 900)
+      if (elapsedMs < disk.endsAtMs) continue
+      disk.node.slowDisk.syncEnded(clock.monotonicMs())
+      disk.node.slowDisk.syncStarted(clock.monotonicMs())
+      disk.node.applyTo(elapsedMs + 1)
+      disk.endsAtMs = elapsedMs + disk.flushMs
+    }
+    await wait(100)
+    expect([leader.transfers, all.filter(({ fitness }) => fitness.isShedding).map(({ id }) => id)]).toEqual([[], []])
+  }
 })
 
 test('a leader stays if the name server on its host is the only one that runs', async () => {
