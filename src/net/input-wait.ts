@@ -6,8 +6,10 @@
  * Arrival times are unknown, so a request is overdue only if two upper bounds on its wait both exceed the limit:
  * - The time since the connection last had no unread input. A pipelining client can keep this high while every wait is
  *   short.
- * - The age of the newest request so far, by the client's clock. It is too high for a retry, or if that clock is
- *   behind.
+ * - The age of the newest request so far, by its timestamp. It is too high for a retry.
+ *
+ * A client's clock may be wrong by any amount. Its timestamps are therefore compared with those of its own requests
+ * that did not wait.
  *
  * On a connection that clients share, a request cannot have waited longer than one that was read before it, from any
  * client. A wrong timestamp can therefore prevent refusals, but never causes those of another client.
@@ -23,7 +25,17 @@ export const OVERDUE = 'the request waited too long to be read'
  * A read of fewer bytes than this means that the kernel had no more input. A full read returns more, also after TLS.
  */
 const SHORT_READ_BYTES = 49_152
-const CLIENTS_AHEAD_MAX = 1_024
+const CLIENTS_MAX = 1_024
+/** While no request waits, a connection looks at one timestamp in this time. */
+const SAMPLE_PERIOD_MS = 100
+/** The clock of a client may be set at any time, so a measurement is replaced once it is this old. */
+const CLOCK_MEMORY_MS = 5_000
+
+/** The least by which the recent timestamps of a client were behind our clock. Negative if they were ahead. */
+interface ClientClock {
+  readonly behindMs: number
+  readonly measuredAtMs: number
+}
 
 /** What the connections of a server share. */
 export class InputWaits {
@@ -66,35 +78,43 @@ export class InputWait {
   #bytes = 0
   /** The latest time at which a request was made, by our wall clock. */
   #newestMs = 0
-  /** How far the clocks of clients are known to be ahead of ours. */
-  #aheadMs: Map<string, number> | undefined
+  #clocks: Map<string, ClientClock> | undefined
+  #sampledAtMs = -Infinity
 
   constructor(shared: InputWaits) {
     this.#shared = shared
   }
 
-  /**
-   * Whether a request may be overdue. Callers test this first, because it is cheaper than finding the time at which a
-   * request was made.
-   */
+  /** Whether a request may be overdue. */
   get isBehind(): boolean {
     const { clock, polledMs, maxMs } = this.#shared
     return this.#resumedMs > polledMs && clock.monotonicMs() - this.#sinceMs > maxMs()
   }
 
+  /** Whether `isOverdue` has any use for the next request. This is cheaper than finding the request's timestamp. */
+  get needsTimestamp(): boolean {
+    return this.isBehind || this.#shared.clock.monotonicMs() - this.#sampledAtMs >= SAMPLE_PERIOD_MS
+  }
+
   /**
    * For the request that was just read. `bornMs` is the wall-clock time at which the client made it, or 0 if that is
-   * unknown. `client` tells apart the clients that share the connection.
+   * unknown. `client` tells apart the clients that share the connection. A request that has not waited shows how wrong
+   * the client's clock is, so one that was held for another reason must be passed only if `isBehind`.
    */
   isOverdue(bornMs: number, client = ''): boolean {
-    if (!this.isBehind) return false
+    const { isBehind } = this
     const nowMs = this.#shared.clock.nowMs()
     if (bornMs > 0 && bornMs < Infinity) {
-      const aheadMs = Math.max(this.#aheadMs?.get(client) ?? 0, bornMs - nowMs)
-      if (aheadMs > 0) evictOldest((this.#aheadMs ??= new Map()).set(client, aheadMs), CLIENTS_AHEAD_MAX)
-      this.#newestMs = Math.max(this.#newestMs, bornMs - aheadMs)
+      this.#measureClock(client, nowMs - bornMs, isBehind)
+      if (isBehind) this.#newestMs = Math.max(this.#newestMs, bornMs + this.clockBehindMs(client))
     }
+    if (!isBehind) return false
     return nowMs - this.#newestMs > this.#shared.maxMs()
+  }
+
+  /** How far the client's clock is behind ours. It is taken to be right until a request has shown otherwise. */
+  clockBehindMs(client = ''): number {
+    return this.#clocks?.get(client)?.behindMs ?? 0
   }
 
   consumed(bytes: number): void {
@@ -118,8 +138,16 @@ export class InputWait {
     this.#shared.awaitPoll()
   }
 
+  #measureClock(client: string, behindMs: number, hasWaited: boolean): void {
+    const measuredAtMs = this.#shared.clock.monotonicMs()
+    if (!hasWaited) this.#sampledAtMs = measuredAtMs
+    const isOutdated = measuredAtMs - (this.#clocks?.get(client)?.measuredAtMs ?? -Infinity) > CLOCK_MEMORY_MS
+    if (behindMs < this.clockBehindMs(client) || (isOutdated && !hasWaited)) {
+      evictOldest((this.#clocks ??= new Map()).set(client, { behindMs, measuredAtMs }), CLIENTS_MAX)
+    }
+  }
+
   #caughtUp(): void {
     this.#sinceMs = this.#pausedMs
-    this.#aheadMs = undefined
   }
 }

@@ -23,7 +23,7 @@ function connection(maxMs = 800) {
 
 test('an old request is overdue once its connection has been behind for the limit', () => {
   const { wait, fallBehind, agoMs } = connection()
-  expect(wait.isOverdue(agoMs(5_000))).toBe(false)
+  expect(wait.isOverdue(agoMs(0))).toBe(false)
   fallBehind(800)
   expect(wait.isOverdue(agoMs(5_000))).toBe(false)
   fallBehind(100)
@@ -45,6 +45,28 @@ test('a client whose clock is ahead is still refused when its requests wait long
   expect(wait.isOverdue(bornMs)).toBe(false)
   fallBehind(1_000)
   expect(wait.isOverdue(bornMs + 100)).toBe(true)
+})
+
+test.each([2_000, 3_600_000])(
+  'a client whose clock is %i ms behind is refused only when its requests wait',
+  (behindMs) => {
+    const { wait, fallBehind, agoMs } = connection()
+    expect([wait.needsTimestamp, wait.isOverdue(agoMs(behindMs)), wait.needsTimestamp]).toEqual([true, false, false])
+    fallBehind(10_000)
+    expect(wait.isOverdue(agoMs(behindMs + 50))).toBe(false)
+    fallBehind(1_000)
+    expect(wait.isOverdue(agoMs(behindMs + 900))).toBe(true)
+  },
+)
+
+test('follows the clock of a client that is set back, and does not take a retry for that', () => {
+  const { clock, wait, agoMs } = connection()
+  const behindAfter = (delayMs: number, ageMs: number): number => {
+    clock.advance(delayMs)
+    wait.isOverdue(agoMs(ageMs))
+    return wait.clockBehindMs()
+  }
+  expect([behindAfter(0, -60_000), behindAfter(6_000, 10), behindAfter(1_000, 2_500)]).toEqual([-60_000, 10, 10])
 })
 
 test('a timestamp in the future does not make the recent requests of other clients on the connection overdue', () => {

@@ -118,8 +118,9 @@ export class StaleRequestFilter {
 
   /** Returns true if the call is refused, or is held to be dispatched or rejected later. */
   intercept(call: Call): boolean {
-    if (this.#refuseOverdue(call)) return true
-    if (this.#waiting === undefined && !this.#pauses.wasPaused(call.connection.lastReadMs)) return false
+    const wasPaused = this.#waiting !== undefined || this.#pauses.wasPaused(call.connection.lastReadMs)
+    if (this.#refuseOverdue(call, wasPaused)) return true
+    if (!wasPaused) return false
     // Clients never repeat one-way requests, except for consumer offset updates.
     if (neverStale.has(call.code) || (call.oneway && call.code !== UPDATE_CONSUMER_OFFSET)) return false
     // A held request uses memory, so it counts towards flow control even if it is one-way.
@@ -133,10 +134,11 @@ export class StaleRequestFilter {
     for (const call of this.#takeWaiting()) call.respond(staleReply)
   }
 
-  #refuseOverdue(call: Call): boolean {
+  #refuseOverdue(call: Call, wasPaused: boolean): boolean {
     const { inputWait, remoteHost } = call.connection
-    if (inputWait?.isBehind !== true) return false
-    const bornMs = sendBornMs(call)
+    if (inputWait === undefined || !(wasPaused ? inputWait.isBehind : inputWait.needsTimestamp)) return false
+    // Other requests are never overdue, but their timestamps also show how wrong the client's clock is.
+    const bornMs = inputWait.isBehind ? sendBornMs(call) : bornMsOf(call) || undefined
     if (bornMs === undefined || !inputWait.isOverdue(bornMs)) return false
     this.#deps.onOverdue?.(remoteHost)
     call.respond(this.#overdueReply(call))
@@ -159,7 +161,8 @@ export class StaleRequestFilter {
       return this.#waiting
     }
     this.#pauseMs = pauseMs
-    clock.after(SOCKET_DRAIN_MS, () => clock.endOfTurn(() => this.#release()))
+    const pausedAtMs = this.#pauses.checkedAtMs
+    clock.after(SOCKET_DRAIN_MS, () => clock.endOfTurn(() => this.#release(pausedAtMs)))
     this.#waiting = []
     return this.#waiting
   }
@@ -174,25 +177,29 @@ export class StaleRequestFilter {
    * Executes or rejects the held requests, each in its connection's time slice. There may be thousands, and executing
    * them in one turn would cause the next pause.
    */
-  #release(): void {
+  #release(pausedAtMs: number): void {
     for (const call of this.#takeWaiting()) {
       const settle = (): void => {
-        if (this.#isStale(call, this.#deps.clock.nowMs())) call.respond(staleReply)
-        else if (!this.#refuseOverdue(call)) this.#deps.dispatch(call)
+        if (this.#isStale(call, pausedAtMs)) call.respond(staleReply)
+        else if (!this.#refuseOverdue(call, true)) this.#deps.dispatch(call)
       }
       if (call.connection.run === undefined) settle()
       else call.connection.run(settle)
     }
   }
 
-  #isStale(call: Call, nowMs: number): boolean {
+  #isStale(call: Call, pausedAtMs: number): boolean {
     // The consumer may have committed a later offset to a new leader, which this update would rewind.
     if (call.code === UPDATE_CONSUMER_OFFSET) return !this.#deps.leadership.isReady
     if (call.connection.closed) return true
     // The client may have timed out without closing its connection.
     if (overwriting.has(call.code)) return this.#pauseMs > CLIENT_TIMEOUT_MS
     const bornMs = bornMsOf(call)
-    return bornMs > 0 && nowMs - bornMs - Number(call.fields.get('pollTime') ?? 0) > CLIENT_TIMEOUT_MS
+    const { clock } = this.#deps
+    const ageMs = clock.nowMs() - bornMs - (call.connection.inputWait?.clockBehindMs() ?? 0)
+    // Whatever the client's clock says, the pause cannot have delayed a request by more than its own duration.
+    const delayMs = Math.min(ageMs - Number(call.fields.get('pollTime') ?? 0), clock.monotonicMs() - pausedAtMs)
+    return bornMs > 0 && delayMs > CLIENT_TIMEOUT_MS
   }
 }
 

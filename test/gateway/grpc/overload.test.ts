@@ -28,7 +28,7 @@ test('refuses overdue sends as not stored, unless an earlier attempt had an unkn
       done(error, undefined)
     })
   }
-  expect(await send('UNKNOWN')).toMatchObject({ code: 'PROXY_TIMEOUT' })
+  expect(await send('UNKNOWN', 0)).toMatchObject({ code: 'PROXY_TIMEOUT' })
 
   vi.spyOn(InputWait.prototype, 'isBehind', 'get').mockReturnValue(true)
   expect(await send('NEW')).toMatchObject({ code: 'TOO_MANY_REQUESTS', details: expect.stringContaining('not stored') })

@@ -7,6 +7,7 @@ import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { encodeSendParts, sendPartLength } from '../../../src/message/send-parts.ts'
 import { RemotingClient } from '../../../src/remoting/client.ts'
+import { InputWait, InputWaits } from '../../../src/net/input-wait.ts'
 import { RaftmqCode, RequestCode } from '../../../src/remoting/codes.ts'
 import { Fields } from '../../../src/remoting/fields.ts'
 import { EmptyHeader } from '../../../src/remoting/header.ts'
@@ -348,6 +349,24 @@ describe('a node that resumes after a process pause', () => {
     ]
     clock.advance(250)
     expect([replies, handled]).toEqual([[[14], [14], [14]], []])
+  })
+
+  test('executes a send from a client whose clock is behind, if the pause was too short for a timeout', () => {
+    const { clock, read, bornAgo } = resumed({ pauseMs: 900 })
+    const replies = read(SEND_MESSAGE_V2, { header: { g: bornAgo(5_900) } })
+    clock.advance(250)
+    expect(replies).toEqual([0])
+  })
+
+  test.each([60_000, -60_000])('judges the sends after a long pause by a clock that is %i ms behind', (behindMs) => {
+    const { clock, read, bornAgo } = resumed({ pauseMs: 0 })
+    const connection = Object.assign(new FakeOrigin(), { inputWait: new InputWait(new InputWaits(clock)) })
+    const send = (ageMs: number) => read(SEND_MESSAGE_V2, { connection, header: { g: bornAgo(behindMs + ageMs) } })
+    const first = send(0)
+    clock.stall(10_000)
+    const replies = [first, send(9_000), send(1_000)]
+    clock.advance(250)
+    expect(replies).toEqual([[0], [14], [0]])
   })
 
   test('executes requests that have not timed out, and one-way requests', () => {

@@ -177,7 +177,7 @@ export function overdueError(
   inputWait: InputWait | undefined,
   refusalOf: RefusalOf,
 ): Error | undefined {
-  if (inputWait?.isBehind !== true) return undefined
+  if (inputWait?.needsTimestamp !== true) return undefined
   const bornMs = operation.bornMs?.(request)
   if (bornMs === undefined || !inputWait.isOverdue(bornMs, `${remoteHost}:${remotePort}`)) return undefined
   const [topic, properties] = operation.messageOf?.(request) ?? ['', '']
