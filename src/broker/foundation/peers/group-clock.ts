@@ -45,7 +45,7 @@ const TIMEOUT_MS = 2_000
  * clock.
  */
 export const CLOCK_TOLERANCE_MS = 250
-/** The longest delay that is assumed for a handshake. */
+/** The longest delay that is assumed for the first handshake of a peer. */
 const HELLO_DELAY_MS = 5_000
 const WARNING_MS = 5_000
 
@@ -107,9 +107,12 @@ export class GroupClock {
       const confirmedMs = this.#confirmedOffsetMs === undefined ? null : local.monotonicMs() + this.#confirmedOffsetMs
       return Promise.resolve({ meta: { localMs: local.nowMs(), confirmedMs } })
     })
-    peers.onHello(({ from, nowMs }) => {
+    peers.onHello(({ from, nowMs, supportedLevel }) => {
       const minMs = nowMs - local.monotonicMs()
-      this.#record(from, { minMs, maxMs: minMs + HELLO_DELAY_MS })
+      // A handshake may have waited in a socket for as long as this process was paused. It therefore cannot show that
+      // a clock which has been read before has since gone back. Only a request, whose delay is known, can.
+      const isKnown = this.#readings.has(from) && supportedLevel >= METHOD_LEVEL
+      this.#record(from, { minMs, maxMs: isKnown ? Infinity : minMs + HELLO_DELAY_MS })
       this.#read(from)
     })
     peers.onOpened((peer) => {
@@ -158,8 +161,9 @@ export class GroupClock {
     const sentMs = local.monotonicMs()
     this.#peers?.request(peer, { method: METHOD, meta: hasJumped, timeoutMs: TIMEOUT_MS }, (_error, response) => {
       const answer = response?.meta
-      if (!isAnswer(answer)) return
       const receivedMs = local.monotonicMs()
+      // After a pause of this process, a response is read before its timeout fires, but says little about the present.
+      if (!isAnswer(answer) || receivedMs - sentMs > TIMEOUT_MS) return
       if (answer.confirmedMs !== null && this.#voters.includes(peer)) {
         this.#reportedOffsetMs = answer.confirmedMs - receivedMs
       }

@@ -62,7 +62,6 @@ export interface PeerMembers {
 }
 
 const NO_NODES: ReadonlySet<string> = new Set()
-/** Generous, because a node that is starting up may read a hello late. */
 const CLOCK_SKEW_WARN_MS = 5_000
 
 /** Beyond this many, the hello of a non-member is forgotten when it disconnects. */
@@ -328,7 +327,8 @@ export class Peers {
   #warnOfClockSkew(member: string, { nowMs }: Hello): void {
     const { clock, log } = this.#deps
     const aheadMs = nowMs - clock.nowMs()
-    if (Math.abs(aheadMs) < CLOCK_SKEW_WARN_MS) return
+    // A clock that is behind looks like a hello that was read late. In that case it is the other member that warns.
+    if (aheadMs < CLOCK_SKEW_WARN_MS) return
     log.warn(
       { member, aheadMs },
       'clock skew detected between this node and a member; the group follows the clocks of a majority. Synchronize both clocks with NTP',

@@ -482,8 +482,8 @@ describe('a node of another version', () => {
 
 test.each([
   [4_999, []],
-  [3_600_000, ['n0: 3600000', 'n1: -3600000']],
-])('warns once about a clock skew of %i ms only if it exceeds the threshold', async (aheadMs, expected) => {
+  [3_600_000, ['n0: 3600000']],
+])('warns once about a clock that is %i ms ahead only if it exceeds the threshold', async (aheadMs, expected) => {
   const network = new MemoryPeerNetwork()
   const warnings = new Array<string>()
   const clocks = [new ManualClock(1e12), new ManualClock(1e12 + aheadMs)]
