@@ -79,6 +79,7 @@ function withTls(options: BrokerOptions, parts: BrokerParts): BrokerParts {
   const { clients, clientsAndNodes, nodes, inMode, certificates } = serverSockets({
     options,
     usesOutboundTls: usesOutboundTls(options),
+    hasPeers: options.peers.length > 1 || options.role === 'slave',
     nodeNames: nodeNamesOf(options, parts),
     sockets,
     clock,

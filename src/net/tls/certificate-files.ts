@@ -21,6 +21,9 @@ export interface CertificatePaths {
 
 export interface CertificateFilesDeps {
   readonly paths: CertificatePaths
+  /** Why other nodes would reject these files. They are unusable if the server `hasPeers`, and suspect otherwise. */
+  readonly problemOf?: ((files: Pick<Certificates, 'cert' | 'chain' | 'trusted'>) => string | undefined) | undefined
+  readonly hasPeers?: boolean | undefined
   readonly clock: Clock
   readonly log: Log
 }
@@ -36,7 +39,7 @@ export interface Certificates {
   /** The certificate's validity period. */
   readonly valid: { readonly fromMs: number; readonly toMs: number }
   /** The contents of `cert` and `ca`. */
-  readonly chain: readonly X509Certificate[]
+  readonly chain: readonly [X509Certificate, ...X509Certificate[]]
   readonly trusted: readonly X509Certificate[]
   readonly status: TlsStatus
 }
@@ -113,9 +116,15 @@ export class CertificateFiles {
     const [key, privateKey] = parsed(keyPath, (pem) => createPrivateKey({ key: pem, ...passphrase }))
     if (!certificate.checkPrivateKey(privateKey)) throw unusable(keyPath, `it is not the key of ${certPath}`)
     const [ca, trusted] = trustCertPath === '' ? [undefined, []] : parsed(trustCertPath, certificatesOf)
+    const problem = this.#deps.problemOf?.({ cert, chain, trusted })
+    if (problem !== undefined && this.#deps.hasPeers === true) throw unusable(certPath, problem)
+    if (problem !== undefined) {
+      this.#deps.log.warn({ file: certPath, reason: problem }, 'the TLS certificate is not valid for a node')
+    }
+    const status = { ...tlsStatusOf(chain, trusted), problem }
     const files = { cert, key, ...passphrase, ...(ca !== undefined && { ca }) }
     const valid = { fromMs: Date.parse(certificate.validFrom), toMs: Date.parse(certificate.validTo) }
-    return { ...files, context: contextOf(certPath, files), valid, chain, trusted, status: tlsStatusOf(chain, trusted) }
+    return { ...files, context: contextOf(certPath, files), valid, chain, trusted, status }
   }
 
   /** Only warns: clients that do not verify certificates keep working, and the others report the error. */

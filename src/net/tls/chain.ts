@@ -5,6 +5,8 @@ import { isIP } from 'node:net'
 /** `serverAuth` in extendedKeyUsage (RFC 5280 §4.2.1.12). */
 export const SERVER_AUTH_OID = '1.3.6.1.5.5.7.3.1'
 
+const CLIENT_AUTH_OID = '1.3.6.1.5.5.7.3.2'
+
 export const expiryMsOf = (certificate: X509Certificate): number => Date.parse(certificate.validTo)
 
 /** On one line. Node.js returns undefined for an empty subject, despite the declared type. */
@@ -26,6 +28,32 @@ export function issuersOf(certificate: X509Certificate, candidates: readonly X50
   return issuer === undefined ? [] : [issuer, ...issuersOf(issuer, others)]
 }
 
+const isTrusted = (path: readonly X509Certificate[], trusted: readonly X509Certificate[]): boolean =>
+  path.some((link) => trusted.some(({ fingerprint256 }) => fingerprint256 === link.fingerprint256))
+
+/** Despite its name, `keyUsage` is extendedKeyUsage. It is undefined without that extension, which allows any use. */
+const allows = ({ keyUsage }: X509Certificate, usage: string): boolean => keyUsage?.includes(usage) ?? true
+
+/**
+ * Why nodes that trust `trusted` would reject a node that presents `chain`, at any time. Nodes connect to each other,
+ * so each is both a server and a client.
+ */
+export function nodeCertificateError(
+  [certificate, ...intermediates]: readonly [X509Certificate, ...X509Certificate[]],
+  trusted: readonly X509Certificate[],
+): string | undefined {
+  const path = [certificate, ...issuersOf(certificate, [...trusted, ...intermediates])]
+  if (!isTrusted(path, trusted)) {
+    return 'no CA in tls.server.trustCertPath has issued it; add its CA to that file on every node first, or append its intermediate certificates'
+  }
+  for (const [name, usage] of Object.entries({ serverAuth: SERVER_AUTH_OID, clientAuth: CLIENT_AUTH_OID })) {
+    const limited = path.find((link) => !allows(link, usage))
+    if (limited === undefined) continue
+    return `the extendedKeyUsage of ${subjectOf(limited)} lacks ${name}; use a certificate with both serverAuth and clientAuth`
+  }
+  return undefined
+}
+
 export interface Expectation {
   /** If empty, the issuer is not checked. */
   readonly trusted: readonly X509Certificate[]
@@ -41,16 +69,13 @@ export function serverCertificateError(
 ): string | undefined {
   if (certificate === undefined) return 'it has no certificate in tls.server.certPath'
   const path = [certificate, ...issuersOf(certificate, [...trusted, ...intermediates])]
-  const isTrusted = path.some((link) => trusted.some(({ fingerprint256 }) => fingerprint256 === link.fingerprint256))
-  if (trusted.length > 0 && !isTrusted) return 'its certificate was not issued by a trusted CA'
+  if (trusted.length > 0 && !isTrusted(path, trusted)) return 'its certificate was not issued by a trusted CA'
   for (const link of path) {
     const what = link === certificate ? 'its certificate' : `its CA ${subjectOf(link)}`
     if (nowMs > expiryMsOf(link)) return `${what} expired on ${link.validTo}`
     if (nowMs < Date.parse(link.validFrom)) return `${what} is not valid before ${link.validFrom}`
   }
-  // Despite its name, this is extendedKeyUsage, and undefined without that extension.
-  const usages: readonly string[] = certificate.keyUsage ?? [SERVER_AUTH_OID]
-  if (!usages.includes(SERVER_AUTH_OID)) return 'its certificate does not allow server authentication'
+  if (!allows(certificate, SERVER_AUTH_OID)) return 'its certificate does not allow server authentication'
   const missing = [...new Set(hosts)].filter((host) => !hasAltName(certificate, host))
   if (missing.length === 0) return undefined
   return `its certificate names ${certificate.subjectAltName ?? 'no host'}, but not ${missing.join(' or ')}`

@@ -5,7 +5,8 @@ import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { AddressRanges } from '../address-ranges.ts'
 import type { Sockets } from '../sockets.ts'
-import { CertificateFiles } from './certificate-files.ts'
+import { CertificateFiles, type CertificateFilesDeps } from './certificate-files.ts'
+import { nodeCertificateError } from './chain.ts'
 import { clientCheck, nodeCheck, nodeNameError, type NodeNames } from './checks.ts'
 import { createTlsDialer } from './dialer.ts'
 import { GeneratedCertificate } from './generated-certificate.ts'
@@ -16,6 +17,8 @@ export interface ServerSocketsDeps {
   readonly options: TlsOptions
   /** Whether outbound connections use TLS. */
   readonly usesOutboundTls: boolean
+  /** Whether the server cannot work without connecting to other nodes of its group. */
+  readonly hasPeers?: boolean
   /** Names required in peer certificates, in both directions. Undefined accepts any name. */
   readonly nodeNames?: NodeNames | undefined
   readonly sockets: Sockets
@@ -42,7 +45,13 @@ export interface ServerSockets {
 type TlsMode = TlsOptions['tls.server.mode']
 
 /** @throws `REMOTING_TLS_FILE`. */
-export function serverSockets({ options, usesOutboundTls, nodeNames, ...deps }: ServerSocketsDeps): ServerSockets {
+export function serverSockets({
+  options,
+  usesOutboundTls,
+  hasPeers,
+  nodeNames,
+  ...deps
+}: ServerSocketsDeps): ServerSockets {
   const { sockets } = deps
   const acceptsPlaintext = options['tls.server.mode'] !== 'enforcing'
   const trustedProxies = new AddressRanges(options.proxyProtocolTrustedSources)
@@ -63,7 +72,14 @@ export function serverSockets({ options, usesOutboundTls, nodeNames, ...deps }: 
     return { clients: clientPort, clientsAndNodes: clientPort, nodes: sockets, inMode: () => sockets }
   }
   const warnings = new RateLimitedLogger(deps)
-  const files = new CertificateFiles({ ...deps, paths: certificatePaths(options) })
+  // Existing connections outlive a reload, so a certificate that the other nodes reject would go unnoticed until a
+  // restart. They are configured like this node, which can therefore apply their checks to itself.
+  const problemOf: CertificateFilesDeps['problemOf'] = ({ cert, chain, trusted }) => {
+    if (!usesOutboundTls) return undefined
+    const reason = nodeCertificateError(chain, trusted) ?? (nodeNames && nodeNameError(chain[0].raw, cert, nodeNames))
+    return reason && `other nodes would reject the certificate: ${reason} (docs/operations/tls.md#node-identity)`
+  }
+  const files = new CertificateFiles({ ...deps, problemOf, hasPeers, paths: certificatePaths(options) })
   const listening = (check: CertificateCheck, mode = options['tls.server.mode'], log = deps.log): Sockets['listen'] =>
     tlsListener({ ...deps, log, certificates: files, check, acceptsPlaintext: mode === 'permissive' })
   // Nodes are addressed by IP and may move, so verify the issuer but not the host name.

@@ -3,7 +3,7 @@
  */
 import type { X509Certificate } from 'node:crypto'
 import type { Metric } from '../metrics/exposition.ts'
-import { bodyOf, integer, listOf, objectOf, type Of, required, text } from '../shape.ts'
+import { bodyOf, integer, listOf, objectOf, type Of, optional, required, text } from '../shape.ts'
 import { expiryMsOf, issuersOf, subjectOf } from './chain.ts'
 
 /** How long before expiry a certificate should be renewed. `deploy/prometheus/alerts.yml` has the same value. */
@@ -21,6 +21,8 @@ export const TlsStatus = objectOf({
   certificate: required(CertificateSummary),
   /** The CAs above the certificate, nearest first. */
   issuers: required(listOf(CertificateSummary)),
+  /** Why other nodes would reject the certificate, which is in use because the server is configured without any. */
+  problem: optional(text),
   /** Why the files on disk are not the ones in use; empty if they are. */
   reloadError: required(text),
   /** The CAs in `tls.server.trustCertPath`. */
@@ -44,6 +46,7 @@ export function tlsStatusOf(
   return {
     certificate: summaryOf(certificate),
     issuers: issuersOf(certificate, [...trusted, ...intermediates]).map(summaryOf),
+    problem: undefined,
     reloadError: '',
     trusted: trusted.map(summaryOf),
   }

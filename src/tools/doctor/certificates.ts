@@ -1,4 +1,4 @@
-/** The check of `raftmq doctor` for certificates that expire soon or cannot be reloaded (docs/operations/tls.md). */
+/** The check of `raftmq doctor` for certificates that expire soon or are unusable (docs/operations/tls.md). */
 import { type CertificateSummary, EXPIRY_WARNING_MS } from '../../net/tls/status.ts'
 import { nodeTls } from '../certificates/servers.ts'
 import type { Observation } from './observe.ts'
@@ -45,16 +45,19 @@ export function certificates({ namesrvs, nodes, nowMs }: Observation): Certifica
         fix,
       )
     }
-    const { certificate, issuers, trusted, reloadError } = status
+    const { certificate, issuers, trusted, problem, reloadError } = status
     checkExpiry('the certificate', certificate, RENEW)
     for (const ca of issuers) checkExpiry('the CA', ca, ROTATE)
     const others = trusted.filter((ca) => !issuers.some(({ fingerprint }) => fingerprint === ca.fingerprint))
     for (const ca of others) checkExpiry('the trusted CA', ca, DROP)
+    if (problem !== undefined) {
+      add('warning', problem, 'Replace the certificate if the group has, or will get, other nodes.')
+    }
     if (reloadError !== '') {
       add(
         'error',
         `a restart would fail (${reloadError})`,
-        'Install a matching certificate and key that the server can read.',
+        `Correct the files before the next restart. Until then, the server uses the previous ones ${GUIDE}.`,
       )
     }
   }

@@ -7,7 +7,10 @@ const FIXES: ReadonlyMap<string, string> = new Map([
   ['disk-full', 'Add disk space on its host'],
   ['descriptors', 'Raise its limit of open files (LimitNOFILE), or find what uses them'],
   ['apply-lag', 'Check its CPU and disk, or wait if it is rebuilding its indexes'],
-  ['peer-network', 'Check the firewall, packet loss and bandwidth between it and the other members'],
+  [
+    'peer-network',
+    'Look for rejected certificates in the logs of the members, then check the firewall, packet loss and bandwidth between them',
+  ],
   ['name-resolution', 'Check the DNS resolvers of its host, and the names in dLegerPeers'],
   ['client-network', 'Check the network between its host and the name servers and clients'],
   ['catching-up', 'Restart no other node until it has caught up'],

@@ -38,6 +38,8 @@ certificate renewed "${here}serverAuth,clientAuth" -cert authority.pem -keyfile 
 certificate client "extendedKeyUsage=clientAuth" -cert authority.pem -keyfile authority.key
 # An untrusted certificate.
 certificate stranger "$here"serverAuth,clientAuth -selfsign -keyfile stranger.key
+# A certificate without clientAuth, as public CAs issue them.
+certificate server-only "$here"serverAuth -selfsign -keyfile server-only.key
 openssl pkcs8 -topk8 -v2 aes-256-cbc -in node.key -passout pass:secret -out node-encrypted.key
 # The CA key is no longer needed.
 rm -r authority.key "$work"
