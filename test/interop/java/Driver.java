@@ -429,6 +429,8 @@ public final class Driver {
         else consumer.subscribe(a.text("topic"), a.has("tags") ? a.text("tags") : "*");
         DefaultMQProducer replier = a.has("replyBy") ? producers.get(a.text("replyBy")) : null;
         int failBelow = a.has("failBelow") ? a.number("failBelow") : 0;
+        // The handler takes "slowMs" for each message after the first "slowAfter".
+        AtomicInteger fastLeft = new AtomicInteger(a.has("slowAfter") ? a.number("slowAfter") : Integer.MAX_VALUE);
         if (a.has("orderly")) {
             consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> {
                 ConsumeOrderlyStatus status = ConsumeOrderlyStatus.SUCCESS;
@@ -444,6 +446,7 @@ public final class Driver {
                 for (MessageExt message : messages) {
                     report(id, message);
                     if (replier != null) reply(replier, message);
+                    if (fastLeft.decrementAndGet() < 0) java.util.concurrent.locks.LockSupport.parkNanos(a.number("slowMs") * 1_000_000L);
                     if (message.getReconsumeTimes() < failBelow) status = ConsumeConcurrentlyStatus.RECONSUME_LATER;
                 }
                 return status;

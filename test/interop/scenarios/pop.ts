@@ -10,7 +10,13 @@ const release = 'client-5.5'
 async function popping(
   context: Context,
   driver: Driver,
-  options: { readonly topic: string; readonly group: string; readonly failBelow?: number },
+  options: {
+    readonly topic: string
+    readonly group: string
+    readonly failBelow?: number
+    readonly slowAfter?: number
+    readonly slowMs?: number
+  },
 ): Promise<void> {
   const { topic, group } = options
   const leader = await leaderAddress(context.target.namesrv)
@@ -47,6 +53,23 @@ export const pop: readonly Scenario[] = [
       assert.equal(new Set(bodiesOf(all())).size, 70)
       assert.equal(all().length, 70, 'acknowledged messages are not redelivered')
       assert.ok(all().every(({ properties }) => properties['POP_CK'] !== undefined))
+    },
+  },
+  {
+    name: 'no message expires in the cache of a POP consumer that slows down',
+    isLong: true,
+    timeoutMs: 300_000,
+    async run(context) {
+      const topic = context.name('pop-slow')
+      const count = 3_000
+      const driver = await context.driver({ release })
+      await driver.call('producer', { id: 'p', group: context.name('p-pop-slow') })
+      await driver.send('p', { topic, body: 'slow', count, mode: 'async' })
+      // Within the invisible time of 10 s, the 20 threads handle about 330 messages.
+      await popping(context, driver, { topic, group: context.name('c-pop-slow'), slowAfter: count - 600, slowMs: 600 })
+      const seen = (): number => new Set(bodiesOf(driver.received('c'))).size
+      await until(`${count} messages`, () => seen() === count, seen)
+      assert.equal(driver.received('c').filter(({ reconsumeTimes }) => reconsumeTimes !== 0).length, 0)
     },
   },
   {

@@ -36,7 +36,7 @@ import { checkpointKey, type PopCheckpoints } from './checkpoints.ts'
 import type { PopHandlers } from './operations.ts'
 import type { PopQueue } from './pop-queue.ts'
 import { type PopRequest as Selection, type PopResult as Popped, type Pops, retryTopicsOf } from './pops.ts'
-import { CONSUMER_EVENT, NEXT_POP_MS, type Prefetch, type PrefetchingConsumer } from './prefetch.ts'
+import { CONSUMER_EVENT, EXTRA_POP_EVENT, NEXT_POP_MS, type Prefetch, type PrefetchingConsumer } from './prefetch.ts'
 import { ownerOf, type OwnerSource } from '../../foundation/limits/owner.ts'
 import { WaitingConsumers, type WaitingPop } from './waiting-consumers.ts'
 
@@ -235,9 +235,12 @@ export function popHandlers(deps: PopHandlersDeps) {
     if (maxCount === 0) return defer(pop, mayWait)
     const selection = shared(pop, maxCount)
     const grant = deliveryThrottle.grant(selection.group, selection.maxCount)
+    const { consumer } = pop
+    const release = consumer?.hasExtraPops === true ? prefetch.reserve(consumer, maxCount, isExtra(pop)) : undefined
     // The pop runs even if the quota allows no messages, because it commits the initial offsets of a new group.
     pops.pop(grant === undefined ? selection : { ...selection, maxCount: grant.messages, maxBytes: grant.bytes }).then(
       (result) => {
+        release?.()
         grant?.settle(result)
         if (result.count > 0) return deliver(pop, result)
         result.lease.end()
@@ -254,6 +257,7 @@ export function popHandlers(deps: PopHandlersDeps) {
         parkOrComplete(pop, mayWait && !isServed, hasMore)
       },
       (error: unknown) => {
+        release?.()
         grant?.settle()
         reject(pop, error)
       },
@@ -264,6 +268,8 @@ export function popHandlers(deps: PopHandlersDeps) {
   function allowedCount(pop: PendingPop): number {
     const { selection, request, consumer, context } = pop
     if (consumer === undefined) return selection.maxCount
+    consumer.hasExtraPops ||= isExtra(pop)
+    if (consumer.isOverThreshold(clock.monotonicMs(), isExtra(pop))) return 0
     // A message of a higher priority cannot overtake those that a consumer has prefetched.
     const room = pops.hasPriorities(selection.topic) ? 0 : Math.max(0, consumer.room(clock.monotonicMs()))
     // An application that asks for fewer messages than the default wants to hold few, which eight pops would multiply.
@@ -283,7 +289,7 @@ export function popHandlers(deps: PopHandlersDeps) {
     if (consumer === undefined || !mayWait || deadlineMs <= clock.monotonicMs()) return complete(pop, 'empty')
     const poll = {
       deadlineMs,
-      topics: [CONSUMER_EVENT],
+      topics: [yields ? CONSUMER_EVENT : EXTRA_POP_EVENT],
       group: consumer.key,
       // Try again soon, because the consumers to which this pop yields may reach their limits or disconnect.
       retryAtMs: yields ? clock.monotonicMs() + NEXT_POP_MS : undefined,
@@ -310,7 +316,8 @@ export function popHandlers(deps: PopHandlersDeps) {
     return { ...selection, maxQueues: Math.max(1, Math.ceil(pops.unblockedQueues(selection) / (competitors + 1))) }
   }
 
-  function deliver({ selection, context, consumer, waiting, done }: PendingPop, result: Popped): void {
+  function deliver(pop: PendingPop, result: Popped): void {
+    const { selection, context, consumer, waiting, done } = pop
     const { topic, group } = selection
     const { popTimeMs, queues, slices, lease, rest: remaining } = result
     deps.stats.got(topic, group, result, context)
@@ -333,6 +340,7 @@ export function popHandlers(deps: PopHandlersDeps) {
       prefetch.delivered(
         consumer,
         keys.flatMap((key) => deps.checkpoints.get(key) ?? []),
+        isExtra(pop),
       )
       if (remaining > 0) prefetch.wake(consumer)
     }

@@ -24,10 +24,13 @@ export interface PrefetchDeps {
 interface Held {
   readonly consumer: PrefetchingConsumer
   count: number
+  /** How many of them came from extra pops. */
+  extraCount: number
 }
 
-/** Under this name, which no topic can have, pops wait for their consumer instead of for a message. */
+/** Under these names, which no topic can have, pops wait for their consumer instead of for a message. */
 export const CONSUMER_EVENT = 'pop consumer'
+export const EXTRA_POP_EVENT = 'extra pop'
 
 const WINDOW_MS = 500
 /** Half of the default cache of the gRPC SDKs, which pause for a second when it is full. */
@@ -42,18 +45,27 @@ export const NEXT_POP_MS = 250
 /** A consumer yields to one that will have settled its messages this many times sooner. */
 const FASTER_FACTOR = 4
 const CONSUMERS_MAX = 20_000
+/**
+ * The default `popThresholdForQueue` of a Java push consumer, which pops no more while it holds more messages. It does
+ * not renew those in its cache, so any more than that could expire there if its handler slows down. It applies the
+ * threshold to each assigned queue id, so the broker applies it to their sum.
+ */
+const JAVA_POP_THRESHOLD = 96
+
+const nothingHeld = (consumer: PrefetchingConsumer): Held => ({ consumer, count: 0, extraCount: 0 })
 
 /** One connection that pops one topic for one group. */
 export class PrefetchingConsumer {
   readonly key: string
   readonly subscription: string
   readonly owner: string
-  /** Whether a pop of this consumer has yielded to other consumers, and waits until this one has room again. */
+  /** Whether a pop of this consumer other than an extra one waits until the consumer has room again. */
   isDeferred = false
+  hasExtraPops = false
   /** The session of the unanswered pop, and until when the consumer counts as asking for messages. */
   polling: { readonly session?: Pick<ClientSession, 'closed'>; readonly untilMs: number } = { untilMs: 0 }
-  #current: Held = { consumer: this, count: 0 }
-  #previous: Held = { consumer: this, count: 0 }
+  #current = nothingHeld(this)
+  #previous = nothingHeld(this)
   #period = 0
   /** The number of recently settled messages. It decays exponentially, with `WINDOW_MS` as the time constant. */
   #settled = 0
@@ -71,6 +83,15 @@ export class PrefetchingConsumer {
     return window - this.#heldCount(nowMs)
   }
 
+  /**
+   * Whether a pop must wait because of `JAVA_POP_THRESHOLD`. Without messages from extra pops, the client's own
+   * threshold is enough for queue -1, and the application may have raised it.
+   */
+  isOverThreshold(nowMs: number, isExtra: boolean): boolean {
+    const hasExtras = isExtra || this.heldAt(nowMs).extraCount + this.#previous.extraCount > 0
+    return hasExtras && this.#heldCount(nowMs) > JAVA_POP_THRESHOLD
+  }
+
   /** Whether this consumer is settling messages, and at its present rate will finish long before `other` does. */
   isFasterThan(other: PrefetchingConsumer, nowMs: number): boolean {
     const settled = this.#settledBy(nowMs)
@@ -81,9 +102,9 @@ export class PrefetchingConsumer {
   heldAt(nowMs: number): Held {
     const period = Math.floor(nowMs / HELD_PERIOD_MS)
     if (period === this.#period) return this.#current
-    this.#previous = period === this.#period + 1 ? this.#current : { consumer: this, count: 0 }
+    this.#previous = period === this.#period + 1 ? this.#current : nothingHeld(this)
     this.#period = period
-    this.#current = { consumer: this, count: 0 }
+    this.#current = nothingHeld(this)
     return this.#current
   }
 
@@ -107,7 +128,7 @@ export class Prefetch {
   readonly #consumers = new Map<string, PrefetchingConsumer>()
   /** By subscription: the consumers to which others may have to yield. */
   readonly #candidates = new Map<string, Set<PrefetchingConsumer>>()
-  readonly #held = new WeakMap<Checkpoint, Held>()
+  readonly #held = new WeakMap<Checkpoint, { readonly held: Held; readonly isExtra: boolean }>()
 
   constructor(deps: PrefetchDeps) {
     this.#deps = deps
@@ -129,27 +150,38 @@ export class Prefetch {
     this.#addCandidate(consumer)
   }
 
+  /**
+   * Counts the messages that a pop may take as held until the returned function is called, because the consumer's other
+   * pops may be replicated in the same round.
+   */
+  reserve(consumer: PrefetchingConsumer, count: number, isExtra: boolean): () => void {
+    const held = consumer.heldAt(this.#deps.clock.monotonicMs())
+    add(held, count, isExtra)
+    return () => add(held, -count, isExtra)
+  }
+
   /** A pop has given the messages of these checkpoints to the consumer. */
-  delivered(consumer: PrefetchingConsumer, checkpoints: readonly Checkpoint[]): void {
+  delivered(consumer: PrefetchingConsumer, checkpoints: readonly Checkpoint[], isExtra: boolean): void {
     const nowMs = this.#deps.clock.monotonicMs()
     const held = consumer.heldAt(nowMs)
     for (const checkpoint of checkpoints) {
-      held.count += checkpoint.pending.size
-      this.#held.set(checkpoint, held)
+      add(held, checkpoint.pending.size, isExtra)
+      this.#held.set(checkpoint, { held, isExtra })
     }
     consumer.polling = { untilMs: nowMs + NEXT_POP_MS }
   }
 
   /** The consumer that holds the checkpoint has acknowledged or returned `count` of its messages. */
   settled(checkpoint: Checkpoint | undefined, count: number): void {
-    const held = checkpoint && this.#held.get(checkpoint)
-    if (held === undefined) return
-    const { consumer } = held
+    const delivery = checkpoint && this.#held.get(checkpoint)
+    if (delivery === undefined) return
+    const { consumer } = delivery.held
     const nowMs = this.#deps.clock.monotonicMs()
-    held.count = Math.max(0, held.count - count)
+    add(delivery.held, -count, delivery.isExtra)
     consumer.settle(count, nowMs)
     this.#addCandidate(consumer)
-    if (consumer.isDeferred && hasRoom(consumer, nowMs)) this.wake(consumer)
+    if (!consumer.isDeferred) return
+    if (consumer.hasExtraPops ? !consumer.isOverThreshold(nowMs, false) : hasRoom(consumer, nowMs)) this.wake(consumer)
   }
 
   /**
@@ -169,10 +201,11 @@ export class Prefetch {
     return false
   }
 
-  /** Resumes one of the pops that wait for this consumer. */
+  /** Resumes one ordinary pop and one extra pop of those that wait for this consumer, in that order. */
   wake(consumer: PrefetchingConsumer): void {
     consumer.isDeferred = false
     this.#deps.polls.wake(CONSUMER_EVENT, consumer.key)
+    if (consumer.hasExtraPops) this.#deps.polls.wake(EXTRA_POP_EVENT, consumer.key)
   }
 
   #addCandidate(consumer: PrefetchingConsumer): void {
@@ -186,6 +219,11 @@ export class Prefetch {
     candidates?.delete(consumer)
     if (candidates?.size === 0) this.#candidates.delete(consumer.subscription)
   }
+}
+
+function add(held: Held, count: number, isExtra: boolean): void {
+  held.count = Math.max(0, held.count + count)
+  if (isExtra) held.extraCount = Math.max(0, held.extraCount + count)
 }
 
 /** Even a consumer that has settled nothing may hold one ordinary pop. */

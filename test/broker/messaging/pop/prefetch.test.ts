@@ -142,6 +142,26 @@ describe('an extra pop', () => {
     expect(fast.counts.slice(4)).toEqual([32, 32, 32])
   })
 
+  test('leaves a consumer that slows down with no more messages than RocketMQ would', async () => {
+    const { consumer, advance } = await withBacklog(400)
+    const java = consumer(1)
+    await java.consume(16)
+    const heldCount = (): number => java.counts.slice(16).reduce((sum, count) => sum + count, 0)
+    await Promise.all(EXTRA_POP_QUEUE_IDS.map((queueId) => java.pop({ queueId })))
+    for (const queueId of EXTRA_POP_QUEUE_IDS) await java.pop({ queueId })
+    await java.pop()
+    await advance(1_000)
+    expect(heldCount()).toBe(128)
+    // The pop of queue -1 continues first, and is not limited once the messages of extra pops are settled.
+    await java.ackAll()
+    await advance(5_000)
+    await java.ackAll()
+    await advance(5_000)
+    const answered = java.counts.length
+    for (let pops = 0; pops < 6; pops++) await java.pop()
+    expect(java.counts.slice(answered)).toEqual([32, 32, 32, 32, 32, 32])
+  })
+
   test('gives nothing to an application that has chosen a smaller count', async () => {
     const fast = (await withBacklog(100)).consumer(1)
     await fast.consume(4, { maxCount: 4 })
