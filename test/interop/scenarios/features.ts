@@ -166,6 +166,50 @@ export const features: readonly Scenario[] = [
     },
   },
   {
+    name: 'a lite pull consumer does not commit its old position into a recreated topic',
+    isLong: true,
+    timeoutMs: 300_000,
+    skip: ({ name }) => (name === 'raftmq' ? undefined : 'RocketMQ skips the first messages'),
+    async run(context) {
+      const { namesrv } = context.target
+      const { driver, topic, group } = await producing(context, 'lite-recreated')
+      using admin = new Admin({ namesrv })
+      async function pollAll(body: string, count: number): Promise<void> {
+        const seen = new Set<string | null>()
+        const missing = (): string[] => numbered(body, count).filter((one) => !seen.has(one))
+        const hasAll = async (): Promise<boolean> => {
+          for (const message of await driver.call<Received[]>('poll', { id: 'c', waitMs: 100 })) seen.add(message.body)
+          return missing().length === 0
+        }
+        await until(`the messages "${body}"`, hasAll, () => `${missing().length} missing`, 60_000)
+        // A poll takes over the position at most every five seconds.
+        await pause(5_500)
+        await hasAll()
+        await untilCommitted(await leaderAddress(namesrv), topic, group, count, 1)
+      }
+      const send = (body: string, count: number) => driver.send('p', { topic, body, count, shards: 1 })
+      await admin.createTopic({ topic, queues: 1 })
+      await send('old', 100)
+      await driver.call('pull', { id: 'c', group, topic })
+      await pollAll('old', 100)
+      // The new messages arrive after the consumer has stopped, or while it only prefetches them.
+      for (const [body, count, isRunning] of [
+        ['later', 150, false],
+        ['prefetched', 200, true],
+      ] as const) {
+        await admin.deleteTopic(topic)
+        await admin.createTopic({ topic, queues: 1 })
+        if (isRunning) await send(body, count)
+        // Long enough for a redirect and two commits.
+        await pause(12_000)
+        await driver.call('close', { id: 'c' })
+        if (!isRunning) await send(body, count)
+        await driver.call('pull', { id: 'c', group, topic })
+        await pollAll(body, count)
+      }
+    },
+  },
+  {
     name: 'an offset reset survives the crash of the consumer that was notified',
     timeoutMs: 120_000,
     async run(context) {

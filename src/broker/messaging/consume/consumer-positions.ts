@@ -160,8 +160,13 @@ export class ConsumerPositions implements Lifecycle {
   isStaleCommit(commit: OwnedOffset, session: Connection): boolean {
     const changing = this.#changing
     if (changing.size > 0 && [commit, { ...commit, group: '' }].some((one) => changing.has(queueKey(one)))) return true
-    if (this.isGuarded(commit) && this.#isStale(commit, session, true)) return true
-    return this.recovery.isStaleCommit(commit, session, commit.owner ?? BROKER_OWNER)
+    const owner = commit.owner ?? BROKER_OWNER
+    if (this.isGuarded(commit)) {
+      const isStale = this.#isStale(commit, session, true)
+      if (this.#isOfOldQueue(commit) && this.recovery.isRefusedCommit(commit, session, owner, !isStale)) return true
+      if (isStale) return true
+    }
+    return this.recovery.isStaleCommit(commit, session, owner)
   }
 
   /**
@@ -265,6 +270,7 @@ export class ConsumerPositions implements Lifecycle {
     this.#deps.commits.forget((name) => name === topic)
     this.#deps.pullOffsets.forget({ topic })
     this.#readers.deleteIn({ topic })
+    this.recovery.deletingTopic(topic)
     if (used.length === 0) return
     this.#guard(topic, used)
     this.notifier.restarted(topic, new Map(used.map((queueId) => [queueId, 0])))
@@ -301,7 +307,10 @@ export class ConsumerPositions implements Lifecycle {
     for (const queueId of queueIds) {
       const range = { first: 0, last: this.#endOf(topic, queueId) + margin, openUntilMs: 0 }
       if (isShared) this.#ranges.add(topicKey(topic), range)
-      else for (const group of groups) this.#ranges.add(queueKey({ topic, group, queueId }), range)
+      for (const group of isShared ? [] : groups) {
+        this.#ranges.add(queueKey({ topic, group, queueId }), range)
+        this.recovery.deletingQueue({ topic, group, queueId })
+      }
     }
   }
 
@@ -317,7 +326,10 @@ export class ConsumerPositions implements Lifecycle {
 
   #check(pull: GroupOffset, connection: Connection, owner: string): number | undefined {
     const isGuarded = this.isGuarded(pull)
-    if (isGuarded && this.#isStale(pull, connection, false)) return this.#committed(pull)
+    if (isGuarded && this.#isStale(pull, connection, false)) {
+      if (this.#isOfOldQueue(pull)) this.recovery.refusePull(pull, connection, owner)
+      return this.#committed(pull)
+    }
     const target = this.recovery.checkPull(pull, connection, owner)
     if (isGuarded && target === undefined) this.#addReader(pull, connection, owner)
     return target
@@ -334,6 +346,15 @@ export class ConsumerPositions implements Lifecycle {
     if (!readers.includes(connection.remoteHost) || this.#deps.clients.consumerGroup(group) !== undefined) return true
     const pulled = this.#deps.pullOffsets.get(topic, group, queueId) ?? 0
     return isCommit ? queueOffset > pulled : queueOffset !== pulled
+  }
+
+  /**
+   * Whether the position may belong to a queue that no longer exists. After a reset, the old position is usually the
+   * one that the consumer reaches again, so refusing it would leave the group's offset behind for good.
+   */
+  #isOfOldQueue(position: GroupOffset): boolean {
+    const { queueOffset } = position
+    return queueOffset > this.#committed(position) && queueOffset <= this.#ranges.lastOf(position, true)
   }
 
   /** Until a consumer has followed a reset, the positions before the new offset are stale too. */

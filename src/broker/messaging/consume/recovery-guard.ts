@@ -9,7 +9,7 @@ import { LanguageCode } from '../../../domain/client-versions.ts'
 import { TOOLS_GROUP } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { ClientSession, RequestContext } from '../../foundation/api/context.ts'
-import { ownerOf } from '../../foundation/limits/owner.ts'
+import { BROKER_OWNER, ownerOf } from '../../foundation/limits/owner.ts'
 import type { RegistryBudgets } from '../../foundation/limits/registries.ts'
 import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
@@ -44,10 +44,15 @@ interface Visit extends GroupQueue {
   refused: number
   /** The last of its commits that was ignored, or 0. */
   ignored: number
+  /** Remembered, because the last commit of a Java pull consumer may be handled after it has left its group. */
+  isJavaPull: boolean
 }
 
 /** A consumer may ask for the end of a queue when it subscribes, and again when it is assigned the queue. */
 const ANSWERS_MAX = 4
+
+/** In place of the address of a visit that stands for all connections of a group. */
+const ANY_ADDRESS = '*'
 
 const addressOf = ({ remoteHost, remotePort }: Address): string => `${remoteHost}:${remotePort}`
 
@@ -92,7 +97,7 @@ export class RecoveryGuard {
       (this.#hasHostRead(pull, connection) && queueOffset === pullOffsets.get(topic, group, queueId)) ||
       this.#wasAnswered(pull, connection)
     if (!mayRead) {
-      visit.refused = Math.max(visit.refused, queueOffset)
+      this.refusePull(pull, connection, owner)
       return safe
     }
     visit.hasRead = true
@@ -120,13 +125,56 @@ export class RecoveryGuard {
       visit.hasAsked ||
       (isPulled && this.#hasHostRead(commit, connection)) ||
       this.#wasAnswered(commit, connection)
+    return this.isRefusedCommit(commit, connection, owner, mayCommit)
+  }
+
+  /** Called when a pull is sent back from a stale position, whatever has made it stale. */
+  refusePull(pull: GroupOffset, connection: Address, owner: string): void {
+    const visit = this.#visit(pull, addressOf(connection), owner)
+    visit.refused = Math.max(visit.refused, pull.queueOffset)
+    visit.isJavaPull = this.#isJava(pull.group, connection, 'CONSUME_ACTIVELY')
+  }
+
+  /**
+   * Judges a commit ahead of the safe position in any guarded queue. Even a connection that `mayCommit` cannot pass the
+   * end of the queue, or repeat a position that it was refused.
+   */
+  isRefusedCommit(commit: GroupOffset, connection: Address, owner: string, mayCommit: boolean): boolean {
+    const { topic, group, queueId, queueOffset } = commit
+    const known = this.#visits.get(topic, `${group} ${addressOf(connection)}`, queueId)
+    const ignored = known?.ignored || (this.#visits.get(topic, `${group} ${ANY_ADDRESS}`, queueId)?.ignored ?? 0)
     // A Java pull consumer follows a redirect in the background, and repeats its stale commit until the application has
     // polled again. Only a lower commit shows that this has happened.
-    const isCorrected = this.#isJava(group, connection, 'CONSUME_ACTIVELY') ? queueOffset < visit.ignored : isPulled
-    const isStale = !mayCommit || queueOffset > this.#endOf(commit) || (queueOffset <= visit.refused && !isCorrected)
-    visit.refused = isStale ? Math.max(visit.refused, queueOffset) : 0
-    visit.ignored = isStale ? queueOffset : 0
+    const isJavaPull = known?.isJavaPull === true || this.#isJava(group, connection, 'CONSUME_ACTIVELY')
+    const isCorrected = isJavaPull
+      ? queueOffset < ignored
+      : queueOffset <= (this.#deps.pullOffsets.get(topic, group, queueId) ?? 0)
+    const isStale =
+      !mayCommit || queueOffset > this.#endOf(commit) || (queueOffset <= (known?.refused ?? 0) && !isCorrected)
+    const visit = isStale ? this.#visit(commit, addressOf(connection), owner) : known
+    if (visit !== undefined) {
+      visit.refused = isStale ? Math.max(visit.refused, queueOffset) : 0
+      visit.ignored = isStale ? queueOffset : 0
+    }
+    if (!isStale) this.#visits.delete(topic, `${group} ${ANY_ADDRESS}`, queueId)
     return isStale
+  }
+
+  /** What was refused in the queues of a topic says nothing about their successors. */
+  deletingTopic(topic: string): void {
+    this.#visits.deleteIn({ topic })
+  }
+
+  /**
+   * Called before the queue is deleted. A pull consumer will repeat at least the group's last commit, so any lower one
+   * is of the new queue, even if it arrives before a stale one has been seen.
+   */
+  deletingQueue(queue: GroupQueue): void {
+    const committed = this.#committed(queue)
+    if (committed === undefined || this.#deps.clients.consumerGroup(queue.group)?.consumeType !== 'CONSUME_ACTIVELY') {
+      return
+    }
+    this.#visit(queue, ANY_ADDRESS, BROKER_OWNER).ignored = committed
   }
 
   /**
@@ -222,7 +270,16 @@ export class RecoveryGuard {
     const name = `${group} ${address}`
     const known = this.#visits.get(topic, name, queueId)
     if (known !== undefined) return known
-    const visit = { topic, group: name, queueId, hasRead: false, hasAsked: false, refused: 0, ignored: 0 }
+    const visit = {
+      topic,
+      group: name,
+      queueId,
+      hasRead: false,
+      hasAsked: false,
+      refused: 0,
+      ignored: 0,
+      isJavaPull: false,
+    }
     this.#visits.set(visit, owner)
     return visit
   }

@@ -77,8 +77,11 @@ export class StaleRanges {
     return range === undefined ? recorded : widened(range, recorded)
   }
 
-  /** The last stale position in the queue, or 0. A range that begins above 0 concerns only groups with an offset. */
-  lastOf(queue: GroupQueue): number {
+  /**
+   * The last stale position in the queue, or 0. A range that begins above 0 is that of a reset. It concerns only groups
+   * with an offset, and is left out with `ignoresResets`.
+   */
+  lastOf(queue: GroupQueue, ignoresResets = false): number {
     if (this.#unrecorded.size + this.#deps.deletedQueues.size === 0) return 0
     const { topic, group, queueId } = queue
     let last = 0
@@ -86,7 +89,7 @@ export class StaleRanges {
       const range = this.get(key)
       if (range === undefined) continue
       if (this.#isPassed(key)) this.#drop(key)
-      else if (range.first === 0 || this.#deps.offsets.get(topic, group, queueId) !== undefined) {
+      else if (range.first === 0 || (!ignoresResets && this.#deps.offsets.get(topic, group, queueId) !== undefined)) {
         last = Math.max(last, this.#endOf(range))
       }
     }

@@ -1,5 +1,5 @@
 /** A stale position is redirected at and beyond every limit of docs/concepts/positions.md. */
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { ForwardedSession } from '../../../../src/broker/foundation/api/context.ts'
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
 import { offsetCommands } from '../../../../src/broker/foundation/metadata/consumer-offsets.ts'
@@ -8,7 +8,9 @@ import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.t
 import { GROUPS_MAX, READERS_MAX } from '../../../../src/broker/messaging/consume/consumer-positions.ts'
 import { ROWS_KEPT } from '../../../../src/broker/messaging/consume/stale-range-table.ts'
 import { RANGES_MAX } from '../../../../src/broker/messaging/consume/stale-ranges.ts'
+import { LanguageCode } from '../../../../src/domain/client-versions.ts'
 import { createHarness, FakeOrigin, pullHeader, sendHeader } from './harness.ts'
+import { heartbeatBody } from './request-headers.ts'
 
 const AT = { timestampMs: 1 }
 const HOUR_MS = 3_600_000
@@ -64,6 +66,46 @@ test.each(['reset', 'recreate'] as const)('a member that lags behind its group c
   await group[how]()
   await group.takeOver()
   expect([await group.pull(3), (await group.commit(3)).remark]).toEqual([1, IGNORED])
+})
+
+/** A Java pull consumer has followed a redirect. The new queue has `count` messages. Returns a function to commit. */
+async function redirected(count: number, how: 'recreate' | 'reset' = 'recreate') {
+  const { harness, send, pull, reset } = await consumed()
+  const origin = new FakeOrigin('10.0.0.7')
+  const heartbeat = heartbeatBody('c1', 'CG', { consumeType: 'CONSUME_ACTIVELY' })
+  await harness.sendRequest(34, {}, heartbeat, { origin, language: LanguageCode.JAVA })
+  await (how === 'reset' ? reset() : harness.sendRequest(215, { topic: 'T' }))
+  await send(count)
+  expect(await pull(5, origin)).toBe(0)
+  await pull(0, origin)
+  return async (commitOffset: number, hasLeft = false): Promise<boolean> => {
+    if (hasLeft) await harness.sendRequest(35, { clientID: 'c1', consumerGroup: 'CG' }, '', { origin })
+    await harness.sendRequest(15, { consumerGroup: 'CG', topic: 'T', queueId: 0, commitOffset }, '', {
+      origin,
+      oneway: true,
+    })
+    harness.clock.advance(1_000)
+    await harness.turn(5)
+    return harness.offsets.get('T', 'CG', 0) === commitOffset
+  }
+}
+
+describe('a Java pull consumer whose topic is recreated', () => {
+  test.each([0, 3, 8])('cannot commit its old position into a queue of %i messages', async (count) => {
+    const commit = await redirected(count)
+    expect([await commit(5), await commit(5, true)]).toEqual([false, false])
+  })
+
+  test('commits what it has polled since, whether or not it has repeated the old position', async () => {
+    const first = await redirected(8)
+    expect([await first(2), await first(5), await first(8)]).toEqual([true, true, true])
+    const second = await redirected(8)
+    expect([await second(5), await second(7)]).toEqual([false, true])
+  })
+
+  test('unlike after a reset, which it may replay up to the old position', async () => {
+    expect(await (await redirected(0, 'reset'))(5)).toBe(true)
+  })
 })
 
 test('a commit that waits for its batch is reported as ignored if a reset overtakes it', async () => {
