@@ -163,13 +163,10 @@ export class TimerIndex {
 
   /** Captures the changes up to entry `index` and returns a function that writes them. Unwritten changes carry over. */
   capture(index: number): () => Promise<void> {
-    const isRetry = this.#writing !== undefined
     this.#writing = this.#writing?.mergedWith(this.#current) ?? this.#current
     this.#current = new TimerChanges()
     const changes = this.#writing
     return async () => {
-      // A failed write may have left the database closed, and only a write reopens it.
-      if (isRetry) await this.#write([])
       for (const timer of await this.#storedTransients(changes)) changes.remove(timer)
       // Write the index last, so that a partial write is replayed after a crash.
       for (const batch of changes.batches()) await this.#write(batch)

@@ -2,7 +2,8 @@
  * The key-value store interface used by the tables and the timer index. `level-database.ts` implements it on LevelDB;
  * the simulator uses an in-memory model with the same crash behaviour.
  *
- * Crash model: batches are atomic, and durable once they have resolved.
+ * Crash model: batches are atomic, and durable once they have resolved. After a write has failed on a full disk, reads
+ * may also reject with `ENOSPC`, but only until there is space again.
  */
 import { errorMessage } from '../../lib/errors.ts'
 import { storeErrors } from '../common/errors.ts'

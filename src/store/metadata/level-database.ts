@@ -40,6 +40,11 @@ const SUSPECT = 'SUSPECT'
  * them.
  */
 const UNCHECKED = 'UNCHECKED'
+/** A temporary file that tests whether the disk has space. */
+const PROBE = 'PROBE'
+/** What a batch takes on disk besides its keys and values: the checksum rows, a new block, and the row headers. */
+const BATCH_OVERHEAD_BYTES = 8_192
+const ROW_OVERHEAD_BYTES = 8
 /** Small, so that verifying does not delay requests. */
 const KEYS_PER_VERIFICATION_BATCH = 1024
 
@@ -80,6 +85,7 @@ class LevelDatabase implements Database {
   readonly #lazy: LazyVerification | undefined
   /** A failed write may have left half a record in LevelDB's log, and nothing may be appended to that. */
   #mustReopen = false
+  #reopening: Promise<void> | undefined
   #isMarked: boolean
   /** Each batch builds on the checksum of the previous one. */
   #writing: Promise<unknown> = Promise.resolve()
@@ -97,14 +103,44 @@ class LevelDatabase implements Database {
   }
 
   async get(key: string): Promise<Buffer | undefined> {
+    await this.#whenOpen()
     const value = await inBackground(() => this.#level.get(key))
     await this.#verifyRanges({ gte: key, lt: `${key}\0` })
     return value
   }
 
   rows(gte: string, lt: string): AsyncIterable<Row> {
+    if (!this.#isOpen) return this.#rowsWhenOpen(gte, lt)
     const rows = rowsOf(this.#level.iterator({ gte, lt }))
     return this.#lazy === undefined ? rows : this.#verifiedRows(rows, { gte, lt })
+  }
+
+  async *#rowsWhenOpen(gte: string, lt: string): AsyncGenerator<Row> {
+    await this.#whenOpen()
+    yield* this.rows(gte, lt)
+  }
+
+  /** A database that is being closed for good counts as open, so that its reads fail instead of reopening it. */
+  get #isOpen(): boolean {
+    return this.#isClosing || (this.#level.status === 'open' && this.#reopening === undefined)
+  }
+
+  /**
+   * Opening needs disk space, so the database stays closed if it was reopened on a full disk. Every use tries again.
+   */
+  #whenOpen(): Promise<void> | undefined {
+    return this.#isOpen ? undefined : this.#reopen()
+  }
+
+  #reopen(): Promise<void> {
+    const reopen = async (): Promise<void> => {
+      await this.#level.close()
+      await openDurably(this.#level)
+      this.#mustReopen = false
+    }
+    return (this.#reopening ??= reopen().finally(() => {
+      this.#reopening = undefined
+    }))
   }
 
   /** Verifies the keys up to each row before yielding it, because rows that precede it could be missing. */
@@ -166,6 +202,7 @@ class LevelDatabase implements Database {
   }
 
   async verify(): Promise<void> {
+    await this.#whenOpen()
     await this.#verifyAll()
   }
 
@@ -282,8 +319,7 @@ class LevelDatabase implements Database {
 
   /** LevelDB's own `clear` does not sync. */
   async clear(): Promise<void> {
-    // A failed write may have left the database closed.
-    if (this.#mustReopen) await this.write([])
+    await this.#whenOpen()
     let last = DATA_ROWS.gte
     for (;;) {
       const range = { gt: last, limit: KEYS_PER_BATCH }
@@ -298,6 +334,7 @@ class LevelDatabase implements Database {
     this.#isClosing = true
     await this.#checkingFiles
     await this.#writing
+    await this.#reopening?.catch(() => undefined)
     await this.#level.close()
     await restrictFilesIn(this.#level.location)
   }
@@ -308,10 +345,8 @@ class LevelDatabase implements Database {
   }
 
   async #write(changes: readonly DatabaseChange[]): Promise<void> {
-    if (this.#mustReopen) {
-      await this.#level.close()
-      await openDurably(this.#level)
-    }
+    await checkSpace(this.#level.location, changes)
+    if (this.#mustReopen) await this.#reopen()
     this.#mustReopen = true
     const rows = new Map<string, Buffer | undefined>()
     for (const change of changes) rows.set(change.key, change.type === 'put' ? change.value : undefined)
@@ -362,6 +397,25 @@ class LevelDatabase implements Database {
   #addToSums(sums: Map<string, number>, key: string, checksum: number): void {
     addTo(sums, CHECKSUM_KEY, checksum)
     if (this.#lazy !== undefined) addTo(sums, PARTITION_PREFIX + this.#lazy.partitionOf(key), checksum)
+  }
+}
+
+/**
+ * Rejects with `ENOSPC` if a batch does not fit. After a failed write, LevelDB must be reopened, which rewrites its
+ * whole log and so can need megabytes where the batch needed a few bytes.
+ */
+async function checkSpace(directory: string, changes: readonly DatabaseChange[]): Promise<void> {
+  let bytes = BATCH_OVERHEAD_BYTES
+  for (const change of changes) {
+    bytes += ROW_OVERHEAD_BYTES + change.key.length + (change.type === 'put' ? change.value.length : 0)
+  }
+  if ((await nodeFileSystem.space(directory)).freeBytes >= bytes) return
+  // Only a write can tell for certain, because a privileged process may use blocks that are not reported as free.
+  const path = join(directory, PROBE)
+  try {
+    await writeFile(path, Buffer.alloc(bytes), { mode: PRIVATE_FILE })
+  } finally {
+    await rm(path, { force: true })
   }
 }
 

@@ -10,6 +10,7 @@ import { errorMessage } from '../../lib/errors.ts'
 import { databaseFailure, type Database, type DatabaseChange, type OpenDatabase } from './database.ts'
 import { traced } from '../common/activities.ts'
 import { storeErrors } from '../common/errors.ts'
+import { exhaustionCodeOf } from '../fs/resource-retry.ts'
 
 /** A replicated table, as seen by the store. */
 export interface SnapshotTable {
@@ -96,7 +97,9 @@ export class TableStore {
    */
   async read<T>(use: (snapshot: TablesSnapshot) => Promise<T>): Promise<T> {
     // Verify first, because the node that receives the snapshot cannot tell corrupt rows from valid ones.
-    await this.#database.verify?.().catch((cause: unknown) => Promise.reject(unreadable(this.#directory, cause)))
+    await this.#database.verify?.().catch((cause: unknown) => {
+      throw exhaustionCodeOf(cause) === undefined ? unreadable(this.#directory, cause) : cause
+    })
     const { index, first, rows } = await this.#enqueue(async () => {
       const all = this.#database.rows(FIRST_KEY, LAST_KEY)[Symbol.asyncIterator]()
       return { index: this.#appliedIndex, first: await all.next(), rows: all }

@@ -356,3 +356,23 @@ describe('lazy verification of a large timer index', () => {
     await expect(opened(await open()).due(1e12, 100)).rejects.toMatchObject({ code: 'STORE_UNREADABLE' })
   })
 })
+
+test('is readable again without a write once there is space to reopen it', async () => {
+  const database = opened(await openLevelDatabase(temporaryDirectory()))
+  await database.write([put('a', '1')])
+  const full = new Error('IO error: No space left on device')
+  const lookups = vi.spyOn(Level.prototype, 'getMany').mockRejectedValueOnce(full)
+  const opens = vi.spyOn(Level.prototype, 'open').mockRejectedValue(full)
+  onTestFinished(() => void [lookups, opens].map((spy) => spy.mockRestore()))
+  const keys = async (): Promise<string[]> => {
+    const found: string[] = []
+    for await (const [key] of database.rows('A', '~')) found.push(key)
+    return found
+  }
+  // The first write fails, and the second closes the database and cannot open it.
+  for (const use of [() => database.write([put('b', '2')]), () => database.write([]), keys, () => database.get('a')]) {
+    await expect(use()).rejects.toMatchObject({ code: 'ENOSPC' })
+  }
+  opens.mockRestore()
+  expect(await Promise.all([keys(), database.get('a')])).toEqual([['a'], Buffer.from('1')])
+})
