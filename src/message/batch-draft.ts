@@ -8,6 +8,7 @@ import { BatchRecord, openBatch, type PackedBatch, packedBodyLength, writeBatchR
 import type { RecordDraft, RecordHead, RecordStamp } from './record.ts'
 import {
   emptyRecordLength,
+  markAsSurvivor,
   recordLength,
   writeRecord,
   writeRecordFromTemplate,
@@ -26,6 +27,9 @@ export interface BatchDraft {
   readonly bytes: number
   /** Present if it is stored as one batch record. */
   readonly packed: PackedBatch | undefined
+  /** As in `RecordDraft`, for the first message of a batch record. */
+  readonly originalStoreTimestampMs?: number
+  readonly survivorQueueOffset?: number
 }
 
 /** A batch as its producer compressed it. */
@@ -81,6 +85,15 @@ export function asBatchRecord(
   return { topic, queueId, head, batch: stored, range: { start: 0, end: stored.length }, messages, bytes, packed }
 }
 
+/** The draft that writes a stored batch record again as a survivor, with the same size and queue offsets. */
+export function survivorBatchDraft(record: BatchRecord): BatchDraft {
+  const { head, packed } = record.parts()
+  const { topic, queueId, storeTimestampMs: originalStoreTimestampMs, queueOffset: survivorQueueOffset } = head
+  const { stored: batch, messages } = packed
+  const content = { batch, range: { start: 0, end: batch.length }, messages, bytes: record.size, packed }
+  return { topic, queueId, head, originalStoreTimestampMs, survivorQueueOffset, ...content }
+}
+
 /** The draft's batch, uncompressed. */
 export function plainBatchOf({ batch, range, packed }: BatchDraft): Buffer {
   if (packed === undefined) return batch.subarray(range.start, range.end)
@@ -109,7 +122,8 @@ export function writeDraft(draft: MessagesDraft, destination: RecordsTarget, at:
   }
   const { head, batch, range, packed } = draft
   if (packed !== undefined) {
-    const size = writeBatchRecord(head, packed, target, at, nextStamp(destination, at))
+    const size = writeBatchRecord(head, packed, target, at, nextStamp(destination, at, draft.originalStoreTimestampMs))
+    if (draft.survivorQueueOffset !== undefined) markAsSurvivor(target, at)
     const record = new BatchRecord(target, at)
     for (let n = 1; n < record.messages; n++) destination.offsets.push(record.offsetOf(n))
     return at + size

@@ -17,8 +17,8 @@
  * an offset are arbitrary, and may be a record that a producer has forged, so a reader must know that it is looking for
  * a message of a batch.
  *
- * Batch records exist only in the log, in tiered storage and in pull responses to our own client. For every other
- * reader, the store unpacks their messages into ordinary records.
+ * Batch records exist only in the log (from feature level 4 also as survivors), in tiered storage and in pull responses
+ * to our own client. For every other reader, the store unpacks their messages into ordinary records.
  */
 import { Buffer } from 'node:buffer'
 import { INDEX_HASH_BYTES, INDEX_ROW_BYTES } from './batch-index.ts'
@@ -39,6 +39,7 @@ import {
   recordSize,
   type RecordStamp,
   recordSysFlag,
+  type StoredMessage,
 } from './record.ts'
 import { recordHeadLength, recordLength, writeRecord, writeRecordFromTemplate, writeRecordOf } from './record-writer.ts'
 import { SysFlag, transactionType } from './sys-flag.ts'
@@ -133,7 +134,7 @@ export function logRecordError(bytes: Buffer, at: number, end: number, checkCrc 
   const problem = recordError(bytes, at, end, checkCrc, BATCH_MAGIC_BIT)
   if (problem !== undefined) return problem
   const sysFlag = recordSysFlag(bytes, at)
-  if (transactionType(sysFlag) !== 0 || (sysFlag & (SysFlag.listed | SysFlag.survivor)) !== 0) {
+  if (transactionType(sysFlag) !== 0 || (sysFlag & SysFlag.listed) !== 0) {
     return `a batch record has the sysFlag ${sysFlag}`
   }
   const body = recordBodyStart(bytes, at)
@@ -205,6 +206,9 @@ export class BatchRecord {
   get #indexEnd(): number {
     return this.#body + HEADER_BYTES + readInt32(this.bytes, this.#body + 4)
   }
+  get #stored(): Buffer {
+    return this.bytes.subarray(this.#indexEnd, this.#indexEnd + readInt32(this.bytes, this.#body + 8))
+  }
 
   offsetOf(n: number): number {
     return this.offset + n * this.step
@@ -234,9 +238,19 @@ export class BatchRecord {
    * or `MESSAGE_BAD_BATCH` for a record that no leader has written.
    */
   open(): Buffer {
-    const { bytes } = this
-    const stored = bytes.subarray(this.#indexEnd, this.#indexEnd + readInt32(bytes, this.#body + 8))
-    return openBatch(stored, readInt32(bytes, this.#body + 16), this.plainBytes)
+    return openBatch(this.#stored, readInt32(this.bytes, this.#body + 16), this.plainBytes)
+  }
+
+  /** The arguments with which `writeBatchRecord` writes this record again. Throws `MESSAGE_BAD_RECORD`. */
+  parts(): { readonly head: StoredMessage; readonly packed: PackedBatch } {
+    const { bytes, at, size, messages, plainBytes } = this
+    const copy = Buffer.from(bytes.subarray(at, at + size))
+    toggleBatchMagic(copy, 0)
+    const head = decodeRecord(copy, 0)
+    const index = bytes.subarray(this.#row(0), this.#indexEnd)
+    const compression = readInt32(bytes, this.#body + 16)
+    const properties = Buffer.from(head.properties)
+    return { head, packed: { messages, index, stored: this.#stored, plainBytes, compression, properties } }
   }
 
   /** Validates a message of the opened `batch` and returns its position there. Throws `MESSAGE_BAD_BATCH`. */
@@ -308,12 +322,17 @@ export function plainRecordSize(bytes: Buffer, at: number): number {
   return isBatchRecord(bytes, at) ? new BatchRecord(bytes, at).plainSize : recordSize(bytes, at)
 }
 
+/** The size of the messages of a valid log record as ordinary records. */
+export function unpackedSize(record: Buffer): number {
+  if (!isBatchRecord(record, 0)) return record.length
+  const batch = new BatchRecord(record, 0)
+  return batch.unpackedSize(0, batch.messages)
+}
+
 /** A batch record in RocketMQ's own format (an inner batch), which a query by the batch's id returns. */
 export function asInnerBatch(bytes: Buffer, batches: BatchOpener): Buffer {
   const record = new BatchRecord(bytes, 0)
-  const copy = Buffer.from(bytes)
-  toggleBatchMagic(copy, 0)
-  const stored = decodeRecord(copy, 0)
+  const { head: stored } = record.parts()
   const draft = {
     ...stored,
     sysFlag: stored.sysFlag | SysFlag.innerBatch | SysFlag.needUnwrap,

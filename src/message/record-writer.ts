@@ -42,8 +42,12 @@ export function recordHeadLength({ bornHost, storeHost }: RecordHead): number {
  */
 export function writeRecord(draft: RecordDraft, target: Buffer, at: number, stamp: RecordStamp): number {
   const length = writeRecordOf(draft, draft, target, at, stamp)
-  if (draft.survivorQueueOffset !== undefined) writeInt32(target, at + 36, recordSysFlag(target, at) | SysFlag.survivor)
+  if (draft.survivorQueueOffset !== undefined) markAsSurvivor(target, at)
   return length
+}
+
+export function markAsSurvivor(target: Buffer, at: number): void {
+  writeInt32(target, at + 36, recordSysFlag(target, at) | SysFlag.survivor)
 }
 
 /** Like `writeRecord`, with the head and content passed separately. */
@@ -59,7 +63,7 @@ export function writeRecordOf(
   const isV2 = topicBytes > V1_TOPIC_BYTES_MAX
   assert(topicBytes <= 32_767, 'record topic exceeds 32,767 bytes')
   // The survivor bit is cleared, so that it comes neither from a client nor from a survivor that is copied, as for a
-  // retry. Only `writeRecord` sets it.
+  // retry. Only `markAsSurvivor` sets it.
   let sysFlag = head.sysFlag & ~(SysFlag.bornHostV6 | SysFlag.storeHostV6 | SysFlag.survivor)
   if (bornHost.ip.length === 16) sysFlag |= SysFlag.bornHostV6
   if (storeHost.ip.length === 16) sysFlag |= SysFlag.storeHostV6

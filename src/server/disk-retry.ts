@@ -15,7 +15,7 @@ import {
 
 export interface DiskRetryDeps {
   readonly clock: Clock
-  readonly reserve: Pick<SpaceReserve, 'releaseHalf'>
+  readonly reserve: Pick<SpaceReserve, 'releaseStep'>
   /** The log or another file began to wait for space (true), or none waits anymore (false). */
   readonly onDiskFull: (full: boolean) => void
   readonly fatal: (error: Error) => void
@@ -75,7 +75,7 @@ export class DiskRetry {
    * nothing.
    */
   #releaseSpace(): void {
-    this.#deps.reserve.releaseHalf().catch((error: unknown) => {
+    this.#deps.reserve.releaseStep().catch((error: unknown) => {
       if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) this.#deps.fatal(toError(error))
     })
   }

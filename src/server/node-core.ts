@@ -23,7 +23,7 @@ import type { NodeNetwork } from './node-network.ts'
 import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import type { Draft } from '../broker/foundation/replication/proposal-flight.ts'
 import { deletedTopic } from '../broker/foundation/replication/deleted-topic.ts'
-import { LocalProposals } from '../broker/foundation/replication/proposals.ts'
+import { LocalProposals, type ProposalsDeps } from '../broker/foundation/replication/proposals.ts'
 import { QueueCounters } from '../broker/foundation/replication/queue-counters.ts'
 import { raftLog } from '../broker/foundation/replication/raft-log.ts'
 import { checkReceived } from '../broker/foundation/replication/received-entries.ts'
@@ -77,6 +77,8 @@ export class NodeCore {
   /** Defined only on a SYNC_MASTER. */
   readonly slaveAcks: SlaveAcks | undefined
   readonly hardStateSaves = { started: 0, completed: 0 }
+  /** Set once the services have started. */
+  spaceRefusal: ProposalsDeps['spaceRefusal']
   readonly #local: LocalProposals
   readonly #earlyGate: EarlyGate
   readonly #earlyLease: EarlyLease
@@ -253,6 +255,7 @@ export class NodeCore {
       owners: replicated.owners,
       isQueueClosed: replicated.isQueueClosed,
       recordRefusal: replicated.recordRefusal,
+      spaceRefusal: (command, bytes, queuedBytes, owner) => this.spaceRefusal?.(command, bytes, queuedBytes, owner),
       replication: () => replicated.tables.mode.current?.replication ?? 'sync',
       mayBegin: (term, all) => {
         // Ask both, so that the lease is acquired while the gate opens.

@@ -200,7 +200,7 @@ export const areTablesLost = ({ tableStore, log }: StoredState): boolean => tabl
 /** Opens the consume queues and indexes. Rejects with `STORE_FILE_MISSING` if the log cannot rebuild them. */
 export function openMessageStore(
   directory: DataDirectory,
-  { log, timers, unrecoverable, tableStore }: StoredState,
+  { log, timers, unrecoverable, tableStore, reserve }: StoredState,
   { parts, tables, fatal }: Pick<NodeStateDeps, 'parts' | 'tables' | 'fatal'>,
 ): Promise<MessageStore> {
   return MessageStore.open({
@@ -210,6 +210,7 @@ export function openMessageStore(
     clock: parts.clock,
     logger: parts.log,
     timers,
+    reserve,
     unrecoverable: unrecoverable.ranges,
     companionRows: () => tables.changedRows,
     captureCompanion: () => tableStore.capture(tables.lastAppliedIndex, tables.byName.values()),
@@ -257,6 +258,7 @@ async function loadNodeState(directory: DataDirectory, stored: StoredState, deps
     loadTables,
     install: stored.install,
     retry: retry.run,
+    checkRoom: (bytes) => reserve.checkRoom(directory.path, bytes),
     clock: parts.clock,
     logger: parts.log,
   })

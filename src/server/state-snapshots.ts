@@ -35,6 +35,8 @@ export interface StateSnapshotsDeps {
   /** Replaces the tables, queues and indexes with the staged snapshot. */
   readonly install: () => Promise<void>
   readonly retry: WriteRetry
+  /** Rejects with `ENOSPC` if a snapshot file may not grow by this much. */
+  readonly checkRoom: (bytes: number) => Promise<void>
   readonly clock: Pick<Clock, 'nowMs'>
   readonly logger: Log
 }
@@ -54,7 +56,7 @@ export class StateSnapshots {
       membership = membershipOfStart(log)
       return log.start
     }
-    const file = await store.openSnapshot(now, (use) => files.tableStore.read(use))
+    const file = await store.openSnapshot(now, (use) => files.tableStore.read(use), this.#deps.checkRoom)
     // Flush the log, because the tables reflect entries that are not part of the snapshot. If a power loss dropped
     // those entries, their indexes would be reused, and the recipient would skip the new commands as already applied.
     await log.flush()
@@ -130,7 +132,7 @@ export class StateSnapshots {
     const afterFirst = first && positionAfter(first, 0)
     await store.checkpoint()
     const startNow = (): LogPosition => (log.start.index === 0 ? present(afterFirst, 'the first entry') : log.start)
-    return store.openSnapshot(startNow, (use) => files.tableStore.read(use))
+    return store.openSnapshot(startNow, (use) => files.tableStore.read(use), this.#deps.checkRoom)
   }
 
   /**
@@ -144,7 +146,10 @@ export class StateSnapshots {
       await fileSystem.unlink(staged)
       throw raftErrors.create('RAFT_BAD_ENTRIES', 'the start position of the snapshot does not match its metadata')
     }
-    const start = await stageReceivedSnapshot({ fileSystem, path: staged, saveUncommitted: validateAndSave }, chunks)
+    const start = await stageReceivedSnapshot(
+      { fileSystem, path: staged, saveUncommitted: validateAndSave },
+      this.#fitting(chunks),
+    )
     const { index, membership } = meta.membership
     // The old state is invalid once the installation has begun, so it must wait for disk space instead of failing.
     await retry(() =>
@@ -160,6 +165,13 @@ export class StateSnapshots {
     await loadTables()
     await retry(() => store.reopen())
     await retry(() => fileSystem.unlink(staged))
+  }
+
+  async *#fitting(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    for await (const chunk of chunks) {
+      await this.#deps.checkRoom(chunk.length)
+      yield chunk
+    }
   }
 
   async #saveUncommitted({ start }: SnapshotMeta): Promise<void> {

@@ -88,6 +88,8 @@ export interface MessageStoreDeps {
   readonly companionRows?: () => number
   /** See `CheckpointWriterDeps`. */
   readonly timers?: TimerIndex
+  /** See `CheckpointWriterDeps`. */
+  readonly reserve?: { readonly isReleased: boolean }
   /** Corrupt ranges that no replica can repair and that are skipped when applying (`unrecoverable-entries.ts`). */
   readonly unrecoverable?: readonly CorruptRange[]
   /** Called after a disk failure; the node must stop. */
@@ -180,6 +182,11 @@ export class MessageStore {
   /** Bytes of released pages, which can be reused without growing the files. */
   get reusableBytes(): number {
     return this.#writer.pages.reusableBytes
+  }
+
+  /** An estimate of the disk space that the next checkpoint needs. */
+  get unwrittenBytes(): number {
+    return this.#writer.nextCheckpointBytes
   }
 
   /**
@@ -579,6 +586,7 @@ export class MessageStore {
   async openSnapshot(
     logStartPosition: () => LogPosition,
     withTables: (use: (tables: TablesSnapshot) => Promise<SnapshotFile>) => Promise<SnapshotFile>,
+    checkRoom?: (bytes: number) => Promise<void>,
   ): Promise<SnapshotFile> {
     // Wait until the log start stops moving; the queue minimums are inconsistent meanwhile.
     for (let moving = this.#movingStart; ; moving = this.#movingStart) {
@@ -588,7 +596,9 @@ export class MessageStore {
     const start = { position: logStartPosition(), logStart: this.logStart }
     const queues = [...this.#writer.starts()]
     const path = `${this.#deps.directory}/${SNAPSHOT_FILE_PREFIX}${++this.#snapshotCount}`
-    return withTables((tables) => SnapshotFile.create(this.#deps.fileSystem, path, { start, queues, tables }))
+    return withTables((tables) =>
+      SnapshotFile.create(this.#deps.fileSystem, path, { start, queues, tables, checkRoom }),
+    )
   }
 
   /**

@@ -422,6 +422,18 @@ function storage(log: Log): void {
   log.add(carryCommands.open('T', 0, 'opened'))
   log.withRecords(carryCommands.replace({ ...condition, ...page }, null), pageOf(0))
   log.withRecords(carryCommands.advance({ ...carried, queueOffset: 5 }, 1), pageOf(3))
+  const batch = encodeBatch([0, 1].map((flag) => ({ flag, body: Buffer.alloc(200, flag), properties: '' })))
+  const range = { start: 0, end: batch.length }
+  const packed = asBatchRecord(
+    batchDraft({ ...record, ...carried, queueId: 2 }, batch, range),
+    scanBatch('T', batch, range).index,
+    Buffer.alloc(0),
+  )
+  const batchPage = { ...condition, queueId: 2, from: 0, next: 2, agesFromMs: NOW_MS, origins: [64], listings: [] }
+  log.add(carryCommands.open('T', 2, 'opened'))
+  log.withRecords(carryCommands.replace(batchPage, null), [
+    { ...packed, originalStoreTimestampMs: NOW_MS, survivorQueueOffset: 0 },
+  ])
   log.add(carryCommands.open('T', 1, 'opened'), carryCommands.close('T', 1))
 
   const version = log.add(floorCommands.open(['T']))

@@ -57,11 +57,11 @@ test('by default, only consumed segments are deleted, and sends are rejected whe
   expect(trace.join('\n')).toMatch(/no segment can be deleted: .* have unconsumed messages.* topic="Full" group="slow"/)
   await fill(0.995)
   expect([await min(), await remark()]).toEqual([0, expect.stringContaining('disk full')])
-  await commit('slow', 10)
+  await commit('slow', 11)
   expect(await min()).toBeGreaterThan(0)
-  expect(await min()).toBeLessThanOrEqual(10)
+  expect(await min()).toBeLessThanOrEqual(11)
   await commit('slow', SENT)
-  expect(await min()).toBeGreaterThan(10)
+  expect(await min()).toBeGreaterThan(11)
 })
 
 test.each([

@@ -64,6 +64,8 @@ export interface CheckpointWriterDeps {
     capture(index: number): () => Promise<void>
     clear(): Promise<void>
   }
+  /** While it is released, the free space is needed elsewhere, and only requested checkpoints are written. */
+  readonly reserve?: { readonly isReleased: boolean }
   readonly fatal: (error: Error) => void
 }
 
@@ -221,6 +223,13 @@ export class CheckpointWriter {
     return this.#units.bytes + this.keys.waitingBytes + this.logical.waitingBytes + this.logical.names.bytes
   }
 
+  /** An estimate of the disk space that the next checkpoint needs. A full record is written beside the old file. */
+  get nextCheckpointBytes(): number {
+    const isFull = this.file.needsFullRecord
+    const rewrittenBytes = isFull ? this.file.fullRecordBytes : 0
+    return this.#waitingBytes + this.keys.unsavedBytes(isFull) + rewrittenBytes
+  }
+
   get isSaturated(): boolean {
     return this.#waitingBytes > 4 * this.options.dirtyBytes
   }
@@ -271,6 +280,7 @@ export class CheckpointWriter {
   /** Starts a checkpoint if one is due. `byTime` is set by the periodic timer. */
   checkpointIfDue(byTime: boolean): void {
     if (this.#running !== undefined || this.#next !== undefined || (this.#isOutOfSpace && !byTime)) return
+    if (this.#deps.reserve?.isReleased === true) return
     if (byTime && !this.#isDirty) this.#blocks.dropSpare()
     const { checkpointBytes, checkpointPeriodMs, dirtyBytes } = this.options
     const isDue = byTime

@@ -57,6 +57,7 @@ export class Checkpoint {
         at = end
       }
     }
+    checkpoint.#fullRecordBytes = bytes?.length ?? 0
     // The first checkpoint of this run replaces the file, which discards any torn record.
     return { checkpoint, image: reader.image() }
   }
@@ -74,6 +75,11 @@ export class Checkpoint {
   get needsFullRecord(): boolean {
     const maxBytes = Math.max(FIXED_SIZES.checkpointRewriteBytes, MAX_GROWTH_FACTOR * this.#fullRecordBytes)
     return this.#mustBeFull || this.#length > maxBytes
+  }
+
+  /** The size of the last full record. After a start, that of the whole file, which is an upper bound. */
+  get fullRecordBytes(): number {
+    return this.#fullRecordBytes
   }
 
   get bytesOnDisk(): number {
@@ -120,6 +126,8 @@ export class Checkpoint {
       await this.#fileSystem.fsyncDirectory(this.#directory)
     } catch (error) {
       await file.close()
+      // On a full disk, the partial file would keep the last free space from the log.
+      await this.#fileSystem.unlink(tempPath).catch(() => undefined)
       throw error
     }
     this.#file = file

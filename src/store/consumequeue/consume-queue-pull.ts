@@ -50,6 +50,8 @@ export interface PullRequest {
   readonly mayExamine?: ((record: Buffer) => boolean) | undefined
   /** Without a filter, returns each batch record that fits as it is, instead of unpacking it. */
   readonly keepsBatches?: boolean
+  /** Returns a batch record alone and whole, even if it exceeds the limits or begins before `queueOffset`. */
+  readonly neverUnpacks?: boolean
   /** Reads the log alone, ignoring floors and providers of older messages. */
   readonly isLocal?: boolean
   /** Who is reading. A provider of older messages shares its capacity between owners. */
@@ -254,6 +256,7 @@ export class QueuePull {
       const record = this.#findBatch(start, size)
       if (record === undefined) return this.#repair()
       const n = this.#next - record.queueOffset
+      if (this.#request.neverUnpacks === true) return this.#takeAlone(record)
       if (keepsBatches && n === 0 && this.#takeWhole(record)) return undefined
       this.#isDone =
         (this.#count > 0 && !this.#fits(record.unpackedSize(n))) ||
@@ -317,6 +320,15 @@ export class QueuePull {
     this.#count += messages - 1
     this.#next += messages
     return true
+  }
+
+  /** Ends the pull with a batch record, or before it if the result has other records. */
+  #takeAlone({ at, size, queueOffset, messages }: BatchRecord): undefined {
+    this.#isDone = true
+    if (this.#count > 0) return
+    this.#addRecord(at, size)
+    this.#count = messages
+    this.#next = queueOffset + messages
   }
 
   /** Adds message `n` of a batch record to the result. */

@@ -163,7 +163,7 @@ export class Dispatcher {
 
   /**
    * Each message gets its own unit and key index entries, from the record's index section. The id of the batch is
-   * indexed at the first one.
+   * indexed at the first one. A survivor gets no units.
    */
   #dispatchBatch(batch: BatchRecord, touched: ConsumeQueue[], round: number): void {
     const { bytes, at, queueOffset, offset, lastHashAt } = batch
@@ -173,19 +173,21 @@ export class Dispatcher {
     this.#selectTopic(bytes, topicStart, topicLength)
     const timestampMs = recordStoreTimestampMs(bytes, at)
     this.#scan(bytes, topicStart + topicLength + 2, at + batch.size, offset, timestampMs)
-    const queue = this.#findQueue(bytes, topicStart, topicLength, recordQueueId(bytes, at), queueOffset)
-    if (queueOffset !== queue.next) this.#fillLostGap(queue, { queueOffset, offset, timestampMs })
+    const queue = takesQueueOffset(recordSysFlag(bytes, at))
+      ? this.#findQueue(bytes, topicStart, topicLength, recordQueueId(bytes, at), queueOffset)
+      : undefined
+    if (queue && queueOffset !== queue.next) this.#fillLostGap(queue, { queueOffset, offset, timestampMs })
     const { keys, onUnitAppended } = this.#deps
     let hashAt = batch.hashesStart
     for (let n = 0; n < batch.messages; n++) {
       const own = batch.offsetOf(n)
-      onUnitAppended(queue, queue.append(own, batch.sizeOf(n), batch.tagsCodeOf(n), timestampMs, IN_BATCH))
+      if (queue) onUnitAppended(queue, queue.append(own, batch.sizeOf(n), batch.tagsCodeOf(n), timestampMs, IN_BATCH))
       for (let left = batch.hashCountOf(n); left > 0 && hashAt <= lastHashAt; left--) {
         keys.add(readInt32(bytes, hashAt), own, timestampMs)
         hashAt += INDEX_HASH_BYTES
       }
     }
-    touch(queue, touched, round)
+    if (queue) touch(queue, touched, round)
   }
 
   /**

@@ -3,8 +3,9 @@
  * entry, the checkpoint that must precede a deletion, or its startup files, so the reserve is released. The empty file
  * remains until there is free space again, which signals this state to the next process.
  *
- * If no segment can be deleted, only half is released, so that offset commits, POP and elections continue. The other
- * half is kept for startup and for a later deletion.
+ * If no segment can be deleted, it is released in steps, each when a write has failed, because another program may take
+ * whatever is free. The first half is for any write, such as offset commits, POP and elections. The second half is only
+ * for the writes that free space (`owedBytes`), and the last step is kept for startup and for deleting segments.
  */
 import { createCipheriv } from 'node:crypto'
 import { errorCode } from '../../lib/errors.ts'
@@ -23,6 +24,8 @@ const START_SHARE = 1 / 4
  * The size while the log has one segment: twice the default maximum message, one of which may be pending on release.
  */
 const SMALL_BYTES = 8 << 20
+/** The share of one release. */
+const RELEASE_SHARE = 1 / 8
 /** The maximum share of a small disk. */
 const DISK_SHARE = 1 / 8
 
@@ -37,6 +40,8 @@ export interface SpaceReserveDeps {
 export class SpaceReserve {
   readonly #deps: SpaceReserveDeps
   #length = 0
+  /** The length before anything was released. */
+  #wholeBytes = 0
   #isReleased = false
   #isReclaiming = false
 
@@ -47,6 +52,18 @@ export class SpaceReserve {
   /** The reserve was released and the disk has no other free space. What remains is needed for deleting segments. */
   get isReleased(): boolean {
     return this.#isReleased
+  }
+
+  /** The size of one release. */
+  get stepBytes(): number {
+    return Math.floor(this.#wholeBytes * RELEASE_SHARE)
+  }
+
+  /**
+   * What has been released of the second half. That much of the free space must be left to the writes that free space.
+   */
+  get owedBytes(): number {
+    return this.#isReleased ? Math.max(0, Math.floor(this.#wholeBytes / 2) - this.#length) : 0
   }
 
   /** The free space is being used to delete segments, so the log accepts no entries from the leader. */
@@ -67,16 +84,31 @@ export class SpaceReserve {
     const { fileSystem, directory, bytes } = this.#deps
     const found = await fileSystem.stat(`${directory}/${NAME}`)
     if (found === undefined) return
+    const { freeBytes, totalBytes } = await fileSystem.space(directory)
+    // An empty file does not tell how large it was, so the smallest size is assumed.
+    this.#wholeBytes = Math.max(found.size, Math.min(bytes, SMALL_BYTES, Math.floor(totalBytes * DISK_SHARE)))
     if (found.size === 0) this.#isReleased = true
-    else if ((await fileSystem.space(directory)).freeBytes < Math.min(found.size, bytes * START_SHARE)) {
-      await this.release()
-    }
+    else if (freeBytes < Math.min(found.size, bytes * START_SHARE)) await this.release()
+  }
+
+  /**
+   * Rejects with `ENOSPC` if a temporary file of `bytes` in `path` would leave so little that the log needs the
+   * reserve.
+   */
+  async checkRoom(path: string, bytes: number): Promise<void> {
+    const { freeBytes } = await this.#deps.fileSystem.space(path)
+    const keptBytes = this.#isReleased ? this.stepBytes / 2 : this.#wholeBytes / 2
+    if (freeBytes - bytes >= keptBytes) return
+    const message = `no space left for a snapshot in ${path}: only ${freeBytes} bytes are free; free disk space`
+    throw Object.assign(new Error(message), { code: 'ENOSPC' })
   }
 
   /** Grows the reserve unless it is complete or space is short. `isSmall`: the log has a single segment. */
   async grow(isSmall = false): Promise<void> {
     const bytes = Math.min(this.#deps.bytes, isSmall ? SMALL_BYTES : Infinity)
-    for (let step = 0; step < STEPS && this.#length < bytes; step++) if (!(await this.#step(bytes))) return
+    for (let step = 0; step < STEPS && (this.#isReleased || this.#length < bytes); step++) {
+      if (!(await this.#step(bytes))) return
+    }
   }
 
   async #step(wantedBytes: number): Promise<boolean> {
@@ -93,6 +125,7 @@ export class SpaceReserve {
       const step = Math.max(0, Math.min(STEP_BYTES, bytes - length))
       if (step > 0) await traced('reserve', () => file.writevDurable([incompressibleBytes(step, length)], length))
       this.#length = length + step
+      this.#wholeBytes = this.#length
       return step > 0
     } catch (error) {
       if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
@@ -108,21 +141,23 @@ export class SpaceReserve {
   }
 
   /**
-   * Releases half, once per full disk. Returns false if nothing was released, as under a quota or without free inodes.
+   * Makes room for `pendingBytes` and one step. Returns false if nothing was released: only the last step is left, or
+   * the disk has that room, as under a quota or without free inodes.
    */
-  async releaseHalf(): Promise<boolean> {
+  async releaseStep(pendingBytes = 0): Promise<boolean> {
     const { fileSystem, directory } = this.#deps
-    if (this.#isReleased) return false
-    const half = Math.floor(((await fileSystem.stat(`${directory}/${NAME}`))?.size ?? 0) / 2)
-    return (await fileSystem.space(directory)).freeBytes < half && this.#shrink(half)
+    const { stepBytes } = this
+    const size = (await fileSystem.stat(`${directory}/${NAME}`))?.size ?? 0
+    const missingBytes = pendingBytes + stepBytes - (await fileSystem.space(directory)).freeBytes
+    return missingBytes > 0 && size > stepBytes && this.#shrink(Math.max(stepBytes, size - missingBytes))
   }
 
   async #shrink(length: number): Promise<boolean> {
     const { fileSystem, directory } = this.#deps
     const found = await fileSystem.stat(`${directory}/${NAME}`)
-    if (found === undefined || found.size === 0) return false
+    if (found === undefined || found.size <= length) return false
     this.#isReleased = true
-    this.#length = 0
+    this.#length = length
     const file = await fileSystem.open(`${directory}/${NAME}`, 'write')
     try {
       await file.truncate(length)

@@ -9,6 +9,7 @@ import { FIXED_SIZES } from '../common/fixed-sizes.ts'
 import {
   BLOCK_BYTES,
   BLOCK_MEMORY_BYTES,
+  ENTRY_BYTES,
   OpenBlock,
   encodeBlock,
   findInBlock,
@@ -59,6 +60,15 @@ export class KeyIndex implements KeySink {
     return this.#full.length * BLOCK_MEMORY_BYTES
   }
 
+  /** What the open block adds to the next checkpoint record. */
+  unsavedBytes(isFullRecord: boolean): number {
+    return (this.#open.count - this.#firstToSave(isFullRecord)) * ENTRY_BYTES
+  }
+
+  #firstToSave(isFullRecord: boolean): number {
+    return isFullRecord || this.#open.sequence !== this.#savedSequence ? 0 : this.#savedEntries
+  }
+
   /** Offset of the newest entry, and the highest store time in its block. */
   get last(): { readonly offset: number; readonly timestampMs: number } {
     const timestampMs =
@@ -107,7 +117,7 @@ export class KeyIndex implements KeySink {
     const open = this.#open
     const entries = open.count
     const finished = full.map((block) => block.meta())
-    const from = isFullRecord || open.sequence !== this.#savedSequence ? 0 : this.#savedEntries
+    const from = this.#firstToSave(isFullRecord)
     const part = encodeKeyPart({
       firstSequence: this.#firstSequence,
       finished: isFullRecord ? [...this.#blocks, ...finished] : finished,

@@ -160,6 +160,8 @@ export class SnapshotFile {
       readonly start: Omit<SnapshotHeader, 'tablesIndex'>
       readonly queues: readonly QueueStart[]
       readonly tables: TablesSnapshot
+      /** Awaited before each write. It rejects if the bytes may not be written. */
+      readonly checkRoom?: ((bytes: number) => Promise<void>) | undefined
     },
   ): Promise<SnapshotFile> {
     const { queues, tables } = content
@@ -169,6 +171,7 @@ export class SnapshotFile {
     try {
       let byteLength = 0
       for await (const part of encodeSnapshot(start, queues, tables.rows)) {
+        await content.checkRoom?.(part.length)
         await file.writev([part], byteLength)
         byteLength += part.length
       }

@@ -90,3 +90,27 @@ test('is released at startup only if the disk is full', async () => {
     expect([await sizeOf(), reserve.isReleased]).toEqual([size, size === 0])
   }
 })
+
+test('is released in steps that cover the pending writes, except for the last step', async () => {
+  await sizeAfterGrowing(3)
+  const step = (3 * MIB) / 8
+  const states: unknown[] = []
+  for (const pendingBytes of [0, 3 * step, 0, 3 * step, 0]) {
+    disk.capacityBytes = (await sizeOf()) ?? 0
+    states.push([await reserve.releaseStep(pendingBytes), disk.capacityBytes / step, reserve.owedBytes / step])
+  }
+  expect(states).toEqual([
+    [true, 8, 0],
+    [true, 7, 1],
+    [true, 3, 2],
+    [true, 2, 3],
+    [false, 1, 3],
+  ])
+})
+
+test('refuses a temporary file that would leave less than half of its size free', async () => {
+  await sizeAfterGrowing(3)
+  disk.capacityBytes = 5 * MIB
+  await reserve.checkRoom('log', MIB / 2)
+  await expect(reserve.checkRoom('log', MIB)).rejects.toMatchObject({ code: 'ENOSPC' })
+})

@@ -1,6 +1,8 @@
 /** Serves carried messages on every node, byte for byte as they were first stored. */
+import { LRUCache } from 'lru-cache'
 import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
+import { messageInRecord, uncachedBatches, unpackedRecords } from '../../../message/batch-record.ts'
 import { frameCommand, frameRecordsStart } from '../../../message/entry-frame.ts'
 import { writeInt32, writeInt64 } from '../../../message/int64.ts'
 import { recordOffset, recordSysFlag, splitRecords } from '../../../message/record.ts'
@@ -9,7 +11,7 @@ import type { OlderMessages } from '../../../store/index.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
 import { decodeCommand } from '../../foundation/metadata/command-codec.ts'
 import { PageReader, type PageReaderDeps } from '../compaction/survivors.ts'
-import { type CarriedTable, carryCommands } from './table.ts'
+import { type CarriedPage, type CarriedTable, carryCommands } from './table.ts'
 
 export interface CarriedReaderDeps extends PageReaderDeps {
   readonly carriedTable: CarriedTable
@@ -19,10 +21,13 @@ export interface CarriedReaderDeps extends PageReaderDeps {
 /** The byte positions of two fields within a record. */
 const OFFSET_AT = 28
 const SYS_FLAG_AT = 36
+const CACHE_BYTES = 16 * 1024 * 1024
 
 export class CarriedReader extends PageReader implements OlderMessages {
   readonly keeps: Scope
   readonly #deps: CarriedReaderDeps
+  /** By the offset of the page. Without it, reading one message at a time would decompress a whole page for each. */
+  readonly #unpacked = new LRUCache<number, Buffer>({ maxSize: CACHE_BYTES, sizeCalculation: ({ length }) => length })
 
   constructor(deps: CarriedReaderDeps) {
     super(deps, deps.carriedTable)
@@ -41,9 +46,10 @@ export class CarriedReader extends PageReader implements OlderMessages {
     for (const queue of carriedTable.queues()) {
       const pages = carriedTable.pages(queue)
       const page = pages.find(({ originFrom, originEnd }) => originFrom <= offset && offset < originEnd)
-      await spend(1 + pages.length / 50 + (page === undefined ? 0 : 20 + page.bytes / 1_024))
+      await spend(1 + pages.length / 50 + (page === undefined ? 0 : 20 + (page.plainBytes ?? page.bytes) / 1_024))
       const records = page && (await this.recordsOf(queue, page))
-      const found = records && splitRecords(records).find((record) => recordOffset(record, 0) === offset)
+      const record = records && splitRecords(records).findLast((one) => recordOffset(one, 0) <= offset)
+      const found = record && messageInRecord(record, 0, offset - recordOffset(record, 0), uncachedBatches)
       if (found !== undefined) return found
     }
     return undefined
@@ -63,5 +69,14 @@ export class CarriedReader extends PageReader implements OlderMessages {
       writeInt32(record, SYS_FLAG_AT, recordSysFlag(record, 0) & ~SysFlag.survivor)
     }
     return copy
+  }
+
+  protected override unpacked(frame: Buffer, { offset, plainBytes }: CarriedPage): Buffer {
+    if (plainBytes === undefined) return frame
+    const start = frameRecordsStart(frame, 0)
+    const unpacked =
+      this.#unpacked.get(offset) ?? Buffer.concat([frame.subarray(0, start), ...unpackedRecords(frame.subarray(start))])
+    this.#unpacked.set(offset, unpacked)
+    return unpacked
   }
 }

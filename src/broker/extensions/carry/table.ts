@@ -3,9 +3,12 @@
  * take precedence over the log, but these pages do not: they are read only where the log no longer has the queue.
  */
 import { assert, present } from '../../../lib/assert.ts'
-import { arrayOf, type Guarded, isCount, isNumber, isString, shape, tupleOf } from '../../../lib/guards.ts'
+import { arrayOf, type Guarded, isCount, isNumber, isString, maybe, shape, tupleOf } from '../../../lib/guards.ts'
 import { partitionPoint } from '../../../lib/partition-point.ts'
+import { isBatchRecord, unpackedSize } from '../../../message/batch-record.ts'
+import { frameRecordsStart } from '../../../message/entry-frame.ts'
 import { isLmq } from '../../../message/logical-queues.ts'
+import { splitRecords } from '../../../message/record.ts'
 import type { CarriedEntry } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { command, commandHandlers, defineCommands, unchecked } from '../../foundation/common/commands.ts'
@@ -30,6 +33,8 @@ const CarriedPage = shape({
   originFrom: isCount,
   originEnd: isCount,
   listings: Listings,
+  /** Only if it has batch records (feature level 4): the size of its messages as ordinary records. */
+  plainBytes: maybe(isCount),
 })
 export type CarriedPage = Guarded<typeof CarriedPage>
 
@@ -148,10 +153,14 @@ export class CarriedTable extends PageTable<QueueRow, CarriedPage> implements Re
 
   #replace(change: Omit<Replacement, 'expected' | 'logStart'>, { frame }: AppliedAt): void {
     const { version, agesFromMs, origins, listings } = change
-    const page = pageIn(present(frame, 'the frame of a page'))
-    const originEnd = origins.reduce((end, origin) => Math.max(end, origin + 1), 0)
+    const entry = present(frame, 'the frame of a page')
+    const page = pageIn(entry)
+    const records = splitRecords(entry.subarray(frameRecordsStart(entry, 0)))
+    const originEnd = origins.reduce((end, origin, at) => Math.max(end, origin + spanOf(records[at])), 0)
+    const hasBatches = records.some((record) => isBatchRecord(record, 0))
+    const plain = hasBatches && { plainBytes: sumOf(records, unpackedSize) }
     const originFrom = origins.reduce((a, b) => Math.min(a, b), originEnd)
-    this.#setPage(change, change, page && { ...page, agesFromMs, originFrom, originEnd, listings })
+    this.#setPage(change, change, page && { ...page, agesFromMs, originFrom, originEnd, listings, ...plain })
     this.stored.set(keyOf(change), { version })
   }
 
@@ -188,6 +197,9 @@ export class CarriedTable extends PageTable<QueueRow, CarriedPage> implements Re
     else this.listedCounts.delete(topic)
   }
 }
+
+/** The messages of a batch record have offsets throughout its range. */
+const spanOf = (record?: Buffer): number => (record && isBatchRecord(record, 0) ? record.length : 1)
 
 function decode(value: unknown, key: string): QueueRow | CarriedPage {
   assert(CarriedPage(value) || QueueRow(value), 'invalid row % of carried messages', key)

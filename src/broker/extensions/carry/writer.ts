@@ -4,18 +4,20 @@
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import { listingsOf } from '../../../message/logical-queues.ts'
+import { type MessagesDraft, survivorBatchDraft } from '../../../message/batch-draft.ts'
 import {
-  decodeRecord,
-  type RecordDraft,
-  recordOffset,
-  recordQueueOffset,
-  splitRecords,
-} from '../../../message/record.ts'
+  BatchRecord,
+  isBatchRecord,
+  messagesInRecord,
+  unpackedRecords,
+  unpackedSize,
+} from '../../../message/batch-record.ts'
+import { listingsOf } from '../../../message/logical-queues.ts'
+import { decodeRecord, recordOffset, recordQueueOffset, splitRecords } from '../../../message/record.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { busy } from '../../foundation/common/errors.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import { type Command, type Proposals, RETENTION_OWNER } from '../../foundation/common/ports.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { Carrier, CarryPlan } from '../../foundation/maintenance/log-holds.ts'
 import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
@@ -23,7 +25,7 @@ import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { HeldQueue } from '../../foundation/progress/queue-holds.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
+import { COPY_OWNER, type Queue, type QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import type { Tasks } from '../../foundation/tasks/tasks.ts'
@@ -52,11 +54,13 @@ export interface CarryWriterDeps {
 
 /**
  * The contents of a page that is being built, or a part that is merged into one: the held messages of an existing page,
- * or one held message from the log.
+ * or one record from the log.
  */
 interface Chunk extends QueueSpan {
   readonly records: Buffer[]
   readonly bytes: number
+  /** The size of its messages as ordinary records, which is what a reader handles. */
+  readonly plainBytes: number
   readonly agesFromMs: number
   /** The queue offsets of the carried messages that nobody holds any longer. */
   readonly dropped: readonly number[]
@@ -69,17 +73,24 @@ interface Job {
   readonly logFrom: number
   readonly logTo: number
   version: string | undefined
+  /** Of its entries. */
+  readonly owner: string
 }
 
 export const CARRY_LEVEL = 3
+/** From this level on, a page may contain batch records. */
+const BATCH_LEVEL = 4
+/**
+ * What an entry is charged besides its records: for the command, and in it for each record and each listing. The
+ * encoded command is smaller.
+ */
+const COMMAND_BYTES = { page: 768, record: 16, listing: 64 }
 /** The table takes no further messages beyond this fraction of `maxStateBytes`. */
 const STATE_FRACTION = 1 / 2
 /** Each page waits for its commit, so many small queues must share their round trips. */
 const CONCURRENT_QUEUES = 64
 /** A page expires as a whole, so the ages of its messages differ by at most this fraction of the retention. */
 const AGE_SLACK = 1 / 24
-/** Pages are written as a separate owner of the log's capacity, so they cannot crowd out clients. */
-const OWNER = 'retention'
 const END = Number.MAX_SAFE_INTEGER
 
 export class CarryWriter implements Carrier {
@@ -92,6 +103,8 @@ export class CarryWriter implements Carrier {
    */
   readonly #done = new Map<string, Pick<Job, 'held' | 'logTo' | 'version'>>()
   readonly #busy = new Set<string>()
+  /** Keeps the `carry` that follows a failed `measure` from reporting a success. */
+  #hasMeasureFailed = false
 
   constructor(deps: CarryWriterDeps) {
     this.#deps = deps
@@ -140,8 +153,30 @@ export class CarryWriter implements Carrier {
       }
     }
     await Promise.all(Array.from({ length: Math.min(CONCURRENT_QUEUES, queues.length) }, work))
-    if (failure === undefined) this.#task.succeeded()
-    else this.#task.failed(failure)
+    if (failure !== undefined) this.#task.failed(failure)
+    else if (!this.#hasMeasureFailed) this.#task.succeeded()
+    this.#hasMeasureFailed = false
+  }
+
+  async measure(plan: CarryPlan, maxBytes: number): Promise<number> {
+    const spend = workMeter(this.#deps.clock)
+    let total = 0
+    try {
+      for (const held of plan.queues) {
+        for await (const { records, bytes } of this.#pagesOf(await this.#jobOf(held, plan))) {
+          const listings = records.flatMap((record) => this.#listingsOf(record))
+          total += bytes + COMMAND_BYTES.page + records.length * COMMAND_BYTES.record
+          total += sumOf(listings, ([name]) => COMMAND_BYTES.listing + name.length)
+          if (total > maxBytes) return total
+        }
+        await spend(QUEUE_UNITS)
+      }
+    } catch (error) {
+      this.#hasMeasureFailed = true
+      this.#task.failed(error)
+      return Infinity
+    }
+    return total
   }
 
   /** See `CompactedCopies.appendSurvivors`. */
@@ -160,10 +195,11 @@ export class CarryWriter implements Carrier {
         count: () => Promise.resolve(undefined),
       }
       const version = await this.#open(queue)
-      await this.#run({ held, plan, version, logFrom: store.localMin(queue.topic, queue.queueId), logTo: span.from })
+      const logFrom = store.localMin(queue.topic, queue.queueId)
+      await this.#run({ held, plan, version, logFrom, logTo: span.from, owner: COPY_OWNER })
       if (counters.peek(queue.topic, queue.queueId) !== span.from || leadership.term !== term) throw changed(queue)
       const command = carryCommands.advance({ ...queue, queueOffset: span.next }, span.from)
-      await this.#propose(command, messages.map(survivorDraft))
+      await this.#propose(command, messages.map(survivorDraft), COPY_OWNER)
     })
   }
 
@@ -190,7 +226,7 @@ export class CarryWriter implements Carrier {
     const { topic, queueId } = held
     const version = carriedTable.queue(held)?.version
     const logFrom = Math.max(store.localMin(topic, queueId), this.carriedTo(held))
-    const job = { held, plan, version, logFrom, logTo: logFrom }
+    const job = { held, plan, version, logFrom, logTo: logFrom, owner: RETENTION_OWNER }
     const config = topics.get(topic)
     if (plan.before === 0 || (config !== undefined && retentionPolicy.keeperOf(config) !== undefined)) return job
     const min = held.nextCandidate(logFrom)
@@ -199,53 +235,85 @@ export class CarryWriter implements Carrier {
     return min < logTo ? { ...job, logTo } : job
   }
 
-  /** Merges adjacent chunks into pages, and writes them. */
   async #run(job: Job): Promise<void> {
+    for await (const page of this.#pagesOf(job)) await this.#write(page, job)
+  }
+
+  /** Merges adjacent chunks into pages. */
+  async *#pagesOf(job: Job): AsyncGenerator<Chunk> {
     let page: Chunk | undefined
     for await (const chunk of this.#chunks(job)) {
       if (page !== undefined && this.#fitTogether(page, chunk, job)) page = merged(page, chunk)
       else {
-        if (page !== undefined) await this.#write(page, job)
+        if (page !== undefined) yield page
         page = chunk
       }
     }
-    if (page !== undefined) await this.#write(await this.#withSmallNeighbor(page, job), job)
+    if (page !== undefined) yield await this.#withSmallNeighbor(page, job)
   }
 
   async *#chunks(job: Job): AsyncGenerator<Chunk> {
-    const { corruptMessages, clock } = this.#deps
+    const { corruptMessages, featureLevel, clock } = this.#deps
     const { held, plan, logFrom, logTo } = job
     const { topic, queueId } = held
     const spend = workMeter(clock)
-    const heldIn = async (records: readonly Buffer[], end: number): Promise<Buffer[]> => {
+    /** The held messages in `[from, end)`. A batch record stays whole unless they are smaller on their own. */
+    const heldOf = async (record: Buffer, from: number, end: number): Promise<Buffer[]> => {
+      const first = recordQueueOffset(record, 0)
+      const isInRange = first >= from && nextAfter(record) <= end
+      await spend(5)
+      if (isInRange && first >= held.from) return [record]
+      if (held.nextCandidate(first) >= nextAfter(record)) return []
       const kept: Buffer[] = []
-      for (const record of records) {
-        if (recordQueueOffset(record, 0) < end && (await held.needs(record))) kept.push(record)
-        await spend(5)
+      let bytes = 0
+      for (const message of unpackedRecords(record, undefined, from)) {
+        if (recordQueueOffset(message, 0) < end && (await held.needs(message))) {
+          kept.push(message)
+          bytes += message.length
+        }
+        if (isInRange && bytes >= record.length) return [record]
+        await spend(1 + message.length / 1_024)
       }
       return kept
+    }
+    const heldIn = async (records: readonly Buffer[], from: number, end: number): Promise<Buffer[]> => {
+      const kept: Buffer[][] = []
+      for (const record of records) kept.push(await heldOf(record, from, end))
+      return kept.flat()
     }
 
     // An earlier attempt may have written pages beyond `logFrom` without the log start moving afterwards. Those pages
     // are replaced, because they may lack messages that have become held since.
     for (const page of this.pages(held).filter((one) => this.#isDue(one, job))) {
       const all = page.first < logFrom && !this.#isPurged(held, page) ? await this.#recordsOf(held, page) : []
-      const queueOffsets = all.map((record) => recordQueueOffset(record, 0))
+      const kept = await heldIn(all, 0, logFrom)
+      const staying = new Set(kept)
+      const queueOffsets = all.flatMap((record) => (staying.has(record) ? [] : queueOffsetsOf(record)))
       const dropped = queueOffsets.filter((one) => one < logFrom && held.nextCandidate(one) !== one)
-      yield { ...chunkOf(page, await heldIn(all, logFrom)), dropped }
+      yield { ...chunkOf(page, kept), dropped }
     }
 
+    const neverUnpacks = featureLevel.current >= BATCH_LEVEL
     for (let from = held.nextCandidate(logFrom); from < logTo; ) {
       const maxCount = from < held.candidatesFrom ? 1 : Math.min(logTo - from, 1_024)
-      const pull = { topic, queueId, queueOffset: from, maxCount, maxBytes: PAGE_BYTES / 4, isLocal: true }
+      const pull = {
+        topic,
+        queueId,
+        queueOffset: from,
+        maxCount,
+        maxBytes: PAGE_BYTES / 4,
+        isLocal: true,
+        neverUnpacks,
+      }
       const { slices, nextQueueOffset } = await corruptMessages.pull(pull)
       if (nextQueueOffset <= from) throw busy(`message ${from} of queue ${queueId} of ${topic} cannot be read`)
-      for (const record of await heldIn(slices.flatMap(splitRecords), logTo)) {
+      for (const record of await heldIn(slices.flatMap(splitRecords), logFrom, logTo)) {
         if (!this.takesMessages) throw busy('the table of carried messages is full; raise maxStateBytes')
         const agesFromMs = plan.agesFromMs(recordOffset(record, 0))
         const span = { from: recordQueueOffset(record, 0), next: END }
+        const sizes = { bytes: record.length, plainBytes: unpackedSize(record) }
         // The record is copied, because a view would keep the whole buffer that was read from the log in memory.
-        yield { ...span, records: [Buffer.from(record)], bytes: record.length, agesFromMs, dropped: [] }
+        yield { ...span, ...sizes, records: [Buffer.from(record)], agesFromMs, dropped: [] }
       }
       from = held.nextCandidate(nextQueueOffset)
     }
@@ -267,7 +335,10 @@ export class CarryWriter implements Carrier {
     const isAdjacent = (this.#deps.carriedTable.pageFrom(held, a.next)?.first ?? Infinity) >= b.from
     // An entry cannot span two segments, so a page may use at most a quarter of a segment.
     const maxBytes = Math.min(PAGE_BYTES, this.#deps.options.mappedFileSizeCommitLog / 4)
-    const isSmall = a.bytes + b.bytes <= maxBytes && (a.dropped.length === 0 || b.dropped.length === 0)
+    const isSmall =
+      a.bytes + b.bytes <= maxBytes &&
+      a.plainBytes + b.plainBytes <= PAGE_BYTES &&
+      (a.dropped.length === 0 || b.dropped.length === 0)
     return isAdjacent && isSmall && periodOf(a.agesFromMs) === periodOf(b.agesFromMs)
   }
 
@@ -280,7 +351,15 @@ export class CarryWriter implements Carrier {
   async #withSmallNeighbor(last: Chunk, job: Job): Promise<Chunk> {
     const page = this.pages(job.held).findLast(({ first }) => first < last.from)
     if (page === undefined || page.bytes > Math.min(last.bytes, PAGE_BYTES / 16)) return last
-    if (!this.#fitTogether({ ...chunkOf(page, []), bytes: page.bytes }, last, job)) return last
+    if (
+      !this.#fitTogether(
+        { ...chunkOf(page, []), bytes: page.bytes, plainBytes: page.plainBytes ?? page.bytes },
+        last,
+        job,
+      )
+    ) {
+      return last
+    }
     return this.#withSmallNeighbor(merged(chunkOf(page, await this.#recordsOf(job.held, page)), last), job)
   }
 
@@ -301,14 +380,15 @@ export class CarryWriter implements Carrier {
     const condition = { topic, queueId, expected: job.version ?? '', logStart: plan.logStart, version: uniqueId() }
     await this.#propose(
       carryCommands.replace({ ...condition, from, next, agesFromMs, origins, listings }, deleted ?? null),
-      records.map((record) => survivorDraft(decodeRecord(record, 0))),
+      records.map(draftOf),
+      job.owner,
     )
     this.writtenBytes += bytes
     if (carriedTable.queue(held)?.version !== condition.version) throw changed(held)
     job.version = condition.version
     // If a later page fails, the next attempt continues here.
     const last = next === END ? records.at(-1) : undefined
-    if (last !== undefined) this.#done.set(keyOf(held), { ...job, logTo: recordQueueOffset(last, 0) + 1 })
+    if (last !== undefined) this.#done.set(keyOf(held), { ...job, logTo: nextAfter(last) })
   }
 
   /** Leaves out the logical queues that have been removed since the message was stored. */
@@ -333,8 +413,8 @@ export class CarryWriter implements Carrier {
     return carriedTable.queue(queue)?.version
   }
 
-  async #propose(command: Command, drafts: readonly RecordDraft[] = []): Promise<void> {
-    await this.#deps.proposals.commandWithRecords(command, drafts, undefined, OWNER)
+  async #propose(command: Command, drafts: readonly MessagesDraft[] = [], owner = RETENTION_OWNER): Promise<void> {
+    await this.#deps.proposals.commandWithRecords(command, drafts, undefined, owner)
   }
 
   async #exclusively(queue: Queue, work: () => Promise<void>): Promise<void> {
@@ -344,12 +424,21 @@ export class CarryWriter implements Carrier {
   }
 }
 
+const nextAfter = (record: Buffer): number => recordQueueOffset(record, 0) + messagesInRecord(record, 0)
+
+const queueOffsetsOf = (record: Buffer): number[] =>
+  Array.from({ length: messagesInRecord(record, 0) }, (_, n) => recordQueueOffset(record, 0) + n)
+
+const draftOf = (record: Buffer): MessagesDraft =>
+  isBatchRecord(record, 0) ? survivorBatchDraft(new BatchRecord(record, 0)) : survivorDraft(decodeRecord(record, 0))
+
 function chunkOf({ first, last, agesFromMs }: CarriedPage, records: Buffer[]): Chunk {
   return {
     from: first,
     next: last + 1,
     records,
     bytes: sumOf(records, ({ length }) => length),
+    plainBytes: sumOf(records, unpackedSize),
     agesFromMs,
     dropped: [],
   }
@@ -357,12 +446,13 @@ function chunkOf({ first, last, agesFromMs }: CarriedPage, records: Buffer[]): C
 
 /** Joins two chunks. It modifies `a.records`, so `a` must not be used afterwards. */
 function merged(a: Chunk, b: Chunk): Chunk {
-  a.records.push(...b.records)
+  for (const record of b.records) a.records.push(record)
   return {
     from: Math.min(a.from, b.from),
     next: Math.max(a.next, b.next),
     records: a.records,
     bytes: a.bytes + b.bytes,
+    plainBytes: a.plainBytes + b.plainBytes,
     agesFromMs: Math.max(a.agesFromMs, b.agesFromMs),
     dropped: b.dropped.length === 0 ? a.dropped : a.dropped.concat(b.dropped),
   }

@@ -5,6 +5,7 @@
 import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import type { MessageStore } from '../../../store/index.ts'
+import { RETENTION_OWNER } from '../../foundation/common/ports.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { CompactedCopies, Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
@@ -120,7 +121,7 @@ export class Keeper implements RewrittenMessages, CompactedCopies {
       this.rewrittenBytes += bytes
     }
     try {
-      const { epoch } = await rewriter.open(queue)
+      const { epoch } = await rewriter.open(queue, RETENTION_OWNER)
       for (let from = 0; ; ) {
         const pages = compactionTable.pages(queue)
         const at = pages.findIndex(({ first, offset }) => first >= from && offset < before)

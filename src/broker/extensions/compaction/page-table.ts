@@ -4,13 +4,14 @@
  */
 import { isCount, isNumber } from '../../../lib/guards.ts'
 import { partitionPoint } from '../../../lib/partition-point.ts'
+import { messagesInRecord } from '../../../message/batch-record.ts'
 import { frameOffset, frameRecordsStart } from '../../../message/entry-frame.ts'
 import { recordQueueOffset, recordSize, recordStoreTimestampMs } from '../../../message/record.ts'
 import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
 import type { Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
 
 export interface Page {
-  /** The queue offsets of its first and last record. */
+  /** The queue offsets of its first and last message. */
   readonly first: number
   readonly last: number
   /** The CommitLog offset of its entry. */
@@ -116,9 +117,10 @@ export function pageIn(frame: Buffer): Page | undefined {
   let last = 0
   let latestMs = -Infinity
   for (let at = start; at < frame.length; at += recordSize(frame, at)) {
-    last = recordQueueOffset(frame, at)
+    const messages = messagesInRecord(frame, at)
+    last = recordQueueOffset(frame, at) + messages - 1
     latestMs = Math.max(latestMs, recordStoreTimestampMs(frame, at))
-    count++
+    count += messages
   }
   const first = recordQueueOffset(frame, start)
   return { first, last, offset: frameOffset(frame, 0), count, bytes: frame.length - start, latestMs }

@@ -13,7 +13,7 @@ import {
 } from '../../../message/record.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import { type Command, type Proposals, RETENTION_OWNER } from '../../foundation/common/ports.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
@@ -90,8 +90,10 @@ export class Rewriter {
   }
 
   /** The row of a queue, which is added if necessary. Messages that are read afterwards belong to its epoch. */
-  async open(queue: Queue): Promise<CompactedQueue> {
-    if (this.#deps.compactionTable.queue(queue) === undefined) await this.propose(compactionCommands.open(queue))
+  async open(queue: Queue, owner = OWNER): Promise<CompactedQueue> {
+    if (this.#deps.compactionTable.queue(queue) === undefined) {
+      await this.propose(compactionCommands.open(queue), [], owner)
+    }
     return this.rowOf(queue)
   }
 
@@ -127,7 +129,11 @@ export class Rewriter {
         const drafts = page.records.map((record) => survivorDraft(decodeRecord(record, 0)))
         if (this.rowOf(queue, epoch).version !== expected) throw changed(queue)
         version = uniqueId()
-        await this.propose(compactionCommands.replace(queue, expected, version, page), drafts)
+        await this.propose(
+          compactionCommands.replace(queue, expected, version, page),
+          drafts,
+          before === undefined ? OWNER : RETENTION_OWNER,
+        )
         this.writtenBytes += page.bytes
         this.removedCount += page.removed
         rewrite.onWritten?.(page.bytes)
@@ -159,8 +165,8 @@ export class Rewriter {
     await write()
   }
 
-  async propose(command: Command, drafts: readonly RecordDraft[] = []): Promise<void> {
-    await this.#deps.proposals.commandWithRecords(command, drafts, undefined, OWNER)
+  async propose(command: Command, drafts: readonly RecordDraft[] = [], owner = OWNER): Promise<void> {
+    await this.#deps.proposals.commandWithRecords(command, drafts, undefined, owner)
   }
 
   close(): void {

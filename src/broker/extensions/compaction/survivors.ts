@@ -56,6 +56,11 @@ export abstract class PageReader implements Omit<OlderMessages, 'keeps' | 'minQu
     return frame
   }
 
+  /** A restored entry with one ordinary record for each message. */
+  protected unpacked(frame: Buffer, _page: Page): Buffer {
+    return frame
+  }
+
   /** Reads from one page. */
   read(request: PullRequest, end: number): Promise<OlderRead> {
     const { topic, queueId, queueOffset: from, maxCount, maxBytes } = request
@@ -120,7 +125,7 @@ export abstract class PageReader implements Omit<OlderMessages, 'keeps' | 'minQu
   /** Survivors are in the log, so its key index finds them. */
   byKey = (): Promise<readonly Buffer[]> => Promise.resolve([])
 
-  /** A copy of the records of `page`; undefined if the table no longer has it. */
+  /** A copy of the records of `page`, which may include batch records; undefined if the table no longer has it. */
   async recordsOf(queue: Queue, page: Page): Promise<Buffer | undefined> {
     const lease = new Lease()
     const frame = await this.#frameOf(queue, page, lease)
@@ -138,8 +143,9 @@ export abstract class PageReader implements Omit<OlderMessages, 'keeps' | 'minQu
       const page = this.#table.pageFrom(range, range.from)
       if (page === undefined || page.first >= range.end) return use(NO_FRAME, 0, this.#requireComplete(range))
       const lease = new Lease()
-      const frame = await this.#frameOf(range, page, lease)
-      if (frame === undefined) continue
+      const stored = await this.#frameOf(range, page, lease)
+      if (stored === undefined) continue
+      const frame = stored === NO_FRAME ? stored : this.unpacked(stored, page)
       let at = recordsStart(frame)
       while (at < frame.length && recordQueueOffset(frame, at) < range.from) at += recordSize(frame, at)
       let end = page.last < range.end ? frame.length : at

@@ -59,6 +59,7 @@ export class Auditor implements Lifecycle {
   readonly #denials = new Map<string, number>()
   #denialsResetMs = -Infinity
   #sequence = 0
+  #executing = 0
   #isRetrying = false
   #isClosed = false
 
@@ -67,6 +68,11 @@ export class Auditor implements Lifecycle {
     this.#task = deps.tasks.define({ name: 'audit-log' })
     this.#alarm = new Alarm(deps.clock, () => void this.#retry())
     deps.authorizer.onDenied((operation, requester, request) => this.#denied(operation, requester, request))
+  }
+
+  /** Whether an administrative change is in progress. */
+  get isExecuting(): boolean {
+    return this.#executing > 0
   }
 
   /** Executes an authorized operation and records it. `execute` is called synchronously. */
@@ -78,6 +84,20 @@ export class Auditor implements Lifecycle {
   ): Promise<Result> {
     const described = operation.audit?.(request)
     if (described === undefined) return execute()
+    this.#executing++
+    try {
+      return await this.#runAudited(operation, context, described, execute)
+    } finally {
+      this.#executing--
+    }
+  }
+
+  async #runAudited<Request, Result>(
+    operation: Operation<Request, Result>,
+    context: RequestContext,
+    described: NonNullable<ReturnType<NonNullable<Operation<Request, Result>['audit']>>>,
+    execute: () => Result | Promise<Result>,
+  ): Promise<Result> {
     const { leadership, log } = this.#deps
     const row = this.#rowOf(operation, context, described)
     // Propose the entry, with an unknown outcome, before the change. Commands commit in order, so no change can survive

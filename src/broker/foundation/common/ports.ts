@@ -38,6 +38,12 @@ export interface SendReceipt {
   resolved(): void
 }
 
+/**
+ * The owner of the entries that move messages out of segments which are about to be deleted. They may use disk space
+ * that other messages must leave free. As a separate owner of the log's capacity, they cannot crowd out clients.
+ */
+export const RETENTION_OWNER = 'log retention'
+
 /** Proposes Raft entries. Every change to replicated state goes through this interface. */
 export interface Proposals {
   /**

@@ -8,11 +8,6 @@
 export const CARRIED_FRACTION_MAX = 3 / 4
 /** The fraction of the free space that rewritten messages may use before segments are deleted. */
 export const REWRITE_FRACTION = 1 / 4
-/**
- * The fraction of the free space that may be used if only one segment is carried. It exceeds `REWRITE_FRACTION`, but
- * leaves room for the entry that deletes the segment.
- */
-const SEGMENT_FRACTION = 3 / 4
 
 export interface CarryInput {
   readonly logStart: number
@@ -20,27 +15,33 @@ export interface CarryInput {
   readonly dueEnds: readonly number[]
   /** The offset up to which the log could be deleted if no message were held. */
   readonly deletableEnd: number
+  /** What may be written (`WriteLimits.retentionBytes`). */
   readonly freeBytes: number
-  /** The size of the held messages before an offset. */
+  /** An estimate of the size of the held messages before an offset. */
   readonly heldBytes: (before: number) => Promise<number>
+  /** See `Carrier.measure`. */
+  readonly measure: (before: number, maxBytes: number) => Promise<number>
 }
 
 /**
- * Chooses the segments to carry messages out of. Returns the end offset of those segments and the size of their held
- * messages, or undefined if the messages should stay where they are.
+ * Chooses the segments to carry messages out of. Returns the end offset of those segments and what carrying will write,
+ * or undefined if the messages should stay where they are. Estimates only rule segments out. Whatever is chosen has
+ * been measured, because a carry that stops halfway has used up space without freeing any.
  */
 export async function chooseCarry(input: CarryInput): Promise<{ before: number; bytes: number } | undefined> {
-  const { logStart, dueEnds, deletableEnd, freeBytes, heldBytes } = input
-  const isSparse = (bytes: number, end: number): boolean => bytes <= (end - logStart) * CARRIED_FRACTION_MAX
+  const { logStart, dueEnds, deletableEnd, freeBytes, heldBytes, measure } = input
+  const sparseBytes = (end: number): number => (end - logStart) * CARRIED_FRACTION_MAX
   for (let count = dueEnds.length; count > 0; count >>= 1) {
     const before = dueEnds[count - 1] ?? 0
-    const bytes = await heldBytes(before)
-    if (bytes > freeBytes * (count === 1 ? SEGMENT_FRACTION : REWRITE_FRACTION)) continue
+    const estimate = await heldBytes(before)
+    const fittingBytes = count === 1 ? freeBytes : freeBytes * REWRITE_FRACTION
+    if (estimate > fittingBytes) continue
     // The oldest segment is carried even if it is dense with held messages, provided that the whole deletable part of
     // the log is sparse. Moving that backlog out of the way lets the segments behind it be deleted.
-    if (isSparse(bytes, before) || (count === 1 && isSparse(await heldBytes(deletableEnd), deletableEnd))) {
-      return { before, bytes }
-    }
+    const mayBeDense = count === 1 && (await heldBytes(deletableEnd)) <= sparseBytes(deletableEnd)
+    const maxBytes = mayBeDense ? fittingBytes : Math.min(fittingBytes, sparseBytes(before))
+    const bytes = estimate > maxBytes ? estimate : await measure(before, maxBytes)
+    if (bytes <= maxBytes) return { before, bytes }
   }
   return undefined
 }

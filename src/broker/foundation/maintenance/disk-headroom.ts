@@ -68,6 +68,11 @@ export class DiskHeadroom {
     if (!this.isExhausted) this.#limitOffset += bytes
   }
 
+  /** The log end offset at which sends are rejected. */
+  get limitOffset(): number {
+    return this.#limitOffset
+  }
+
   /** What sends may still append. */
   get availableBytes(): number {
     return Math.max(0, this.#limitOffset - this.#endOffset())

@@ -17,7 +17,7 @@ export type MaintenanceDeps = BasicDeps &
   HeldMessagesDeps &
   Omit<DiskForecastDeps, 'retention' | 'heldMessages'> &
   Pick<RetentionServiceDeps, 'state' | 'isInstallingSnapshot' | 'leadership' | 'peers' | 'fatal' | 'tasks'> &
-  Pick<RetentionServiceDeps, 'leaseSilences' | 'featureLevel'> &
+  Pick<RetentionServiceDeps, 'leaseSilences' | 'featureLevel' | 'auditor'> &
   Pick<CorruptionRepairDeps & LostEntriesDeps, 'peers' | 'store'> &
   Omit<BackupDeps, 'openBackup'> & {
     readonly state: { readonly log: CommitLog } & Pick<BackupDeps, 'openBackup'>

@@ -1,7 +1,7 @@
 /** Finds and measures the messages that retention must keep (docs/internals/decisions/0063-carried-messages.md). */
 import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import type { MessageStore } from '../../../store/index.ts'
+import { type MessageStore, searchQueue } from '../../../store/index.ts'
 import { sumOf } from '../common/budgets.ts'
 import type { RetentionPolicy } from '../metadata/topic-limits.ts'
 import type { Topics } from '../metadata/topics.ts'
@@ -42,6 +42,8 @@ export interface OldestHold extends Pick<Hold, 'topic' | 'group' | 'reason'> {
 
 /** The messages that are read to estimate how much of a range passes a filter. */
 const SAMPLES = 17
+/** Its multiples spread the samples within their parts of a range, so that they follow no pattern of the messages. */
+const GOLDEN_RATIO = 0.618_034
 
 const keyOf = ({ topic, queueId }: Queue): string => `${topic}@${queueId}`
 
@@ -124,7 +126,7 @@ export class HeldMessages {
     let bytes = 0
     for (const held of queues) {
       bytes += (await this.#bytesInPages(held, before)) + (await this.#bytesInLog(held, before, spend))
-      await spend(READ_UNITS * (held.candidatesFrom < held.from ? SAMPLES : 1))
+      await spend(READ_UNITS * (held.candidatesFrom < held.from ? 2 * SAMPLES : 1))
     }
     return Math.ceil(bytes)
   }
@@ -158,10 +160,15 @@ export class HeldMessages {
   async #bytesInPages(held: HeldQueue, before: number): Promise<number> {
     const pages = this.#pagesOf(held).filter(({ offset }) => offset < before)
     const filtered = pages.filter(({ first, last }) => last >= held.candidatesFrom && first < held.from)
-    const share = await this.#neededShare(held, filtered.length, (at) => filtered[at]?.last ?? 0)
-    return sumOf(pages, ({ first, last, count, bytes }) => {
+    const share = await this.#neededShare(
+      held,
+      filtered.length,
+      (at) => filtered[Math.floor(at * filtered.length)]?.last ?? 0,
+    )
+    return sumOf(pages, ({ first, last, count, bytes, plainBytes = bytes }) => {
       const certain = held.earlierIn(first, last + 1).length + Math.max(0, last + 1 - Math.max(first, held.from))
-      return bytes * Math.min(1, certain / count + (last >= held.candidatesFrom ? share : 0))
+      // Messages that leave their batch record take more space, so a small part can cost as much as the whole page.
+      return Math.min(bytes, plainBytes * (certain / count + (last >= held.candidatesFrom ? share : 0)))
     })
   }
 
@@ -175,8 +182,15 @@ export class HeldMessages {
       from >= to ? 0 : (await store.bytesBefore(topic, queueId, to)) - (await store.bytesBefore(topic, queueId, from))
     const filteredFrom = Math.max(min, held.candidatesFrom)
     const filteredTo = Math.min(end, held.from)
-    const share = await this.#neededShare(held, filteredTo - filteredFrom, (at) => filteredFrom + at)
-    let bytes = share * (await sizeOf(filteredFrom, filteredTo)) + (await sizeOf(Math.max(min, held.from), end))
+    const filteredBytes = await sizeOf(filteredFrom, filteredTo)
+    // The samples are spread over the bytes, not over the messages. Otherwise they would miss a few large messages
+    // among many small ones.
+    const share = await this.#neededShare(held, filteredTo > filteredFrom ? SAMPLES : 0, async (at) => {
+      const target = (await store.bytesBefore(topic, queueId, filteredFrom)) + at * filteredBytes
+      const isBefore = async (one: number): Promise<boolean> => (await store.bytesBefore(topic, queueId, one)) <= target
+      return Math.max(filteredFrom, (await searchQueue({ min: filteredFrom, next: filteredTo }, isBefore)) - 1)
+    })
+    let bytes = share * filteredBytes + (await sizeOf(Math.max(min, held.from), end))
     for (const from of held.earlierIn(min, end)) {
       bytes += sumOf(await store.units(topic, queueId, { from, count: 1 }), ({ size }) => size)
       await spend(2)
@@ -184,21 +198,29 @@ export class HeldMessages {
     return bytes
   }
 
-  /** The share of the bytes of `count` messages that passes the filters, from evenly spaced samples. */
-  async #neededShare(held: HeldQueue, count: number, queueOffsetOf: (at: number) => number): Promise<number> {
+  /**
+   * The share of up to `count` samples that passes the filters. `queueOffsetAt` returns the message at a position from
+   * 0 to 1.
+   */
+  async #neededShare(
+    held: HeldQueue,
+    count: number,
+    queueOffsetAt: (at: number) => number | Promise<number>,
+  ): Promise<number> {
     const { topic, queueId } = held
     const samples = held.candidatesFrom < held.from ? Math.min(SAMPLES, count) : 0
-    let readBytes = 0
-    let neededBytes = 0
+    let readCount = 0
+    let neededCount = 0
     for (let sample = 0; sample < samples; sample++) {
-      const queueOffset = queueOffsetOf(Math.floor(((sample + 0.5) * count) / samples))
+      const queueOffset = await queueOffsetAt((sample + ((sample * GOLDEN_RATIO) % 1)) / samples)
       const read = this.#deps.store.pull({ topic, queueId, queueOffset, maxCount: 1, maxBytes: 1 })
       // A read that fails, for example because the message awaits its repair, is left out of the estimate.
       const [record] = (await Promise.resolve(read).catch(() => undefined))?.slices ?? []
-      readBytes += record?.length ?? 0
-      if (record !== undefined && (await held.needs(record))) neededBytes += record.length
+      if (record === undefined) continue
+      readCount++
+      if (await held.needs(record)) neededCount++
     }
-    return neededBytes / Math.max(1, readBytes)
+    return neededCount / Math.max(1, readCount)
   }
 
   /** The first queueOffset whose message would be lost with its segment. */

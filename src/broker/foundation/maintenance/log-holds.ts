@@ -36,6 +36,8 @@ export interface CarriedSpan {
   readonly offset: number
   readonly count: number
   readonly bytes: number
+  /** Only if it has batch records: the size of its messages as ordinary records. */
+  readonly plainBytes?: number | undefined
   /**
    * The time from which the age of the page is counted. It is that of the segment in which the page's last message was
    * first stored, so carrying a message does not extend its retention.
@@ -69,6 +71,11 @@ export interface Carrier {
   pages(queue: Queue): readonly CarriedSpan[]
   /** The queueOffset before which all messages that `held` needs have been carried into pages. */
   carriedTo(held: HeldQueue): number
+  /**
+   * What `carry` would write, found by reading the messages. It stops reading once that exceeds `maxBytes`. A failure
+   * is reported, and gives Infinity.
+   */
+  measure(plan: CarryPlan, maxBytes: number): Promise<number>
   /** A queue that fails is reported, and keeps holding its segments. */
   carry(plan: CarryPlan): Promise<void>
 }

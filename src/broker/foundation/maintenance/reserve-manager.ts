@@ -1,6 +1,6 @@
 /**
  * Manages the space reserve on the log's disk (`SpaceReserve`). Deleting segments requires a few writes first, so on a
- * full disk the reserve is released if that lets a segment be deleted. Otherwise half of it is released, so that
+ * full disk the reserve is released for a deletion. Until there is one, it is released in steps, so that
  * consumers can make segments deletable and an administrator can shorten the retention.
  */
 import { errorCode, toError } from '../../../lib/errors.ts'
@@ -10,11 +10,13 @@ import type { LogStartMover } from './log-start-mover.ts'
 
 export interface ReserveManagerDeps {
   readonly state: {
-    readonly log: Pick<CommitLog, 'segments' | 'isDiskFull'>
+    readonly log: Pick<CommitLog, 'start' | 'segments' | 'isDiskFull' | 'pendingBytes'>
     readonly directory: Pick<DataDirectory, 'space'>
-    readonly reserve: Pick<SpaceReserve, 'isReleased' | 'grow' | 'release' | 'releaseHalf' | 'whileReclaiming'>
+    readonly reserve: Pick<SpaceReserve, 'isReleased' | 'grow' | 'release' | 'releaseStep' | 'whileReclaiming'>
   }
-  readonly mover: Pick<LogStartMover, 'isOutOfSpace' | 'isSpared' | 'queryLeader' | 'move' | 'whenIdle'>
+  readonly mover: Pick<LogStartMover, 'offset' | 'isSpared' | 'queryLeader' | 'move' | 'whenIdle'>
+  /** Whether retention has failed for lack of space outside the log. */
+  readonly isOutOfSpace: () => boolean
   /** Whether any segment would be deleted if there were space to do so. */
   readonly hasDeletableSegments: () => Promise<boolean>
   readonly logger: Log
@@ -47,18 +49,23 @@ export class ReserveManager {
     const { state, mover, hasDeletableSegments, logger, fatal } = this.#deps
     const { log, reserve } = state
     try {
-      if (!log.isDiskFull && !mover.isOutOfSpace) {
+      if (!log.isDiskFull && !this.#deps.isOutOfSpace()) {
         await reserve.grow(log.segments().length === 1)
       } else {
         await mover.queryLeader()
         if (!(await this.#wouldReserveHelp())) return
-        if (!(await hasDeletableSegments())) {
-          // A node that the group can do without keeps the whole reserve for deleting its segments later.
-          if ((log.segments().length === 1 || !mover.isSpared) && (await reserve.releaseHalf())) {
-            logger.warn({}, 'disk full: released reserved space for consumer offsets and POP; sends are rejected')
-          }
-          return
+        // A step is enough for the entry that moves the log start. If more were released before the log start has
+        // moved, other entries could use it up. A node that the group can do without keeps the whole reserve until
+        // then.
+        const isDeleting = mover.offset > log.start.offset
+        const mayStep = !isDeleting && (log.segments().length === 1 || !mover.isSpared)
+        if (mayStep && (await reserve.releaseStep(log.pendingBytes))) {
+          return logger.warn(
+            {},
+            'disk full: released reserved space for consumers and administrators; sends are rejected',
+          )
         }
+        if (!(await hasDeletableSegments())) return
         await reserve.whileReclaiming(async () => {
           if (await reserve.release()) logger.warn({}, 'disk full: using reserved space to delete old segments')
           mover.move()

@@ -3,7 +3,7 @@
  * node then deletes the segments before it (`log-start-mover.ts`). No node deletes independently, so a failover never
  * changes a queue's minimum offset.
  */
-import type { Clock } from '../../../lib/clock.ts'
+import { type Clock, sleep } from '../../../lib/clock.ts'
 import { errorMessage, errorCode } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
@@ -11,6 +11,7 @@ import {
   type CommitLog,
   type DataDirectory,
   datedSegments,
+  EXHAUSTION_CODES,
   isUrgent,
   type MessageStore,
   RetentionClock,
@@ -20,12 +21,14 @@ import {
   type SpaceReserve,
   timesOf,
 } from '../../../store/index.ts'
-import type { Proposals } from '../common/ports.ts'
+import type { Auditor } from '../audit/auditor.ts'
+import { type Command, type Proposals, RETENTION_OWNER } from '../common/ports.ts'
 import { logStartCommands, type LogStartTable } from '../metadata/log-start-table.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { PeerServices } from '../peers/peers.ts'
 import type { HeldQueue } from '../progress/queue-holds.ts'
 import type { Leadership } from '../replication/leadership.ts'
+import { diskFull } from '../replication/proposal-outcomes.ts'
 import type { GroupSettings } from '../settings/group-settings.ts'
 import { chooseCarry, REWRITE_FRACTION } from './carry-policy.ts'
 import { reservedHeadroom, DiskHeadroom, type DiskOptions } from './disk-headroom.ts'
@@ -47,25 +50,36 @@ import { LogStartMover } from './log-start-mover.ts'
 import { PinnedSegments } from './pinned-segments.ts'
 import { ReplicaProgress, type ReplicaProgressDeps } from './replica-progress.ts'
 import { ReserveManager } from './reserve-manager.ts'
+import { WriteLimits } from './write-limits.ts'
 import type { CarryPlan, LogHolds } from './log-holds.ts'
 import type { Tasks } from '../tasks/tasks.ts'
 import type { Task } from '../tasks/task.ts'
 
 export interface RetentionServiceDeps extends ReplicaProgressDeps {
   readonly state: {
-    readonly log: Pick<CommitLog, 'start' | 'end' | 'flushed' | 'segments' | 'dropBefore' | 'isDiskFull'>
-    readonly store: Pick<MessageStore, 'logStart' | 'endOffset' | 'moveLogStart' | 'reusableBytes' | 'clockSteps'>
+    readonly log: Pick<
+      CommitLog,
+      'start' | 'end' | 'flushed' | 'segments' | 'dropBefore' | 'isDiskFull' | 'pendingBytes'
+    >
+    readonly store: Pick<
+      MessageStore,
+      'logStart' | 'endOffset' | 'moveLogStart' | 'reusableBytes' | 'unwrittenBytes' | 'clockSteps'
+    >
     readonly directory: Pick<DataDirectory, 'space'>
-    readonly reserve: Pick<SpaceReserve, 'isReleased' | 'grow' | 'release' | 'releaseHalf' | 'whileReclaiming'>
+    readonly reserve: Pick<
+      SpaceReserve,
+      'isReleased' | 'stepBytes' | 'owedBytes' | 'grow' | 'release' | 'releaseStep' | 'whileReclaiming'
+    >
   }
   /** Whether a snapshot is being installed. Nothing else may modify the log during that time. */
   readonly isInstallingSnapshot: () => boolean
-  readonly table: Pick<LogStartTable, 'offset'>
+  readonly table: Pick<LogStartTable, 'offset' | 'name'>
   readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly groupSettings: Pick<GroupSettings, 'isKnown'>
   readonly peers: PeerServices
   readonly logHolds: LogHolds
+  readonly auditor: Pick<Auditor, 'isExecuting'>
   readonly heldMessages: Pick<HeldMessages, 'select' | 'oldest' | 'bytesOf'>
   /** The current leader and, on the leader, the followers' progress. */
   readonly status: () => Pick<ReplicaStatus, 'leader' | 'members' | 'progress'>
@@ -103,11 +117,14 @@ const PERIOD_MS = 10_000
 /** The period under disk pressure. Gigabytes can arrive in ten seconds, and a full disk blocks even deletion. */
 const PRESSURE_PERIOD_MS = 1_000
 const TIMEOUT_MS = 2_000
+const DELETION_POLL_MS = 20
 /**
  * Most holds of pops and outboxes end within seconds. While the disk has room, held messages are therefore carried only
  * after they have blocked deletion for this long.
  */
 const CARRY_AFTER_MS = 60_000
+/** After measuring messages that did not fit, retention waits this many times as long before it reads them again. */
+const MEASURE_PAUSE_FACTOR = 10
 /**
  * Once the disk usage is within `THREATENED_RATIO` of forced deletion, the oldest `THREATENED_FRACTION` of the segments
  * counts as threatened (`threatenedOffset`).
@@ -136,6 +153,7 @@ export class RetentionService {
   readonly #forcedDeletion = new ForcedDeletion()
   readonly #pinned: PinnedSegments
   readonly #headroom: DiskHeadroom
+  readonly #limits: WriteLimits
   /** The group's disk usage at the leader's last check. */
   #knownDisks: KnownDisks | undefined
   /**
@@ -146,11 +164,14 @@ export class RetentionService {
   #blockedSinceMs: number | undefined
   /** The size of the held messages in the oldest segment, if they are to be carried. */
   #carryBytes = 0
+  #nextMeasureMs = 0
   #isFull = false
   /** The usage of this node's log disk at the last check. */
   #logUsedRatio = 1
   /** See `DiskOptions.rejectUsedRatio`. */
   #isOverLimit = false
+  /** The last decision failed for lack of space, as when a full disk keeps the timer index closed. */
+  #isOutOfSpace = false
   #isClosed = false
   /** The decision in progress. */
   #deciding: Promise<void> | undefined
@@ -172,16 +193,23 @@ export class RetentionService {
     const { clock, peers, state } = deps
     this.#progress = new ReplicaProgress(deps)
     this.#pinned = new PinnedSegments({ clock, log: deps.logger })
-    this.#headroom = new DiskHeadroom(() => state.log.end.offset)
+    const endOffset = (): number => state.log.end.offset
+    this.#headroom = new DiskHeadroom(endOffset)
+    this.#limits = new WriteLimits({ ...state, endOffset, headroom: this.#headroom })
     this.#time = RetentionClock.atStart(timesOf(clock), state.log.end.timestampMs, deps.options().reservedMs)
     this.#mover = new LogStartMover({
       ...deps,
       hasTime: () => this.#hasTime(),
-      canSpare: (peer) => this.#knownDisks !== undefined && canSpare(this.#knownDisks, peer),
+      canSpare: (peer) => {
+        // The member asks because its disk is full. Sends must stop before they use up what its reserve releases.
+        void this.decide()
+        return this.#knownDisks !== undefined && canSpare(this.#knownDisks, peer)
+      },
     })
     this.#reserve = new ReserveManager({
       ...deps,
       mover: this.#mover,
+      isOutOfSpace: () => this.#mover.isOutOfSpace || this.#isOutOfSpace,
       hasDeletableSegments: () => this.#hasDeletableSegments(),
     })
     peers.handle(METHOD, async () => ({ meta: await this.#ownDisks() }))
@@ -191,7 +219,8 @@ export class RetentionService {
     deps.tasks.every({ name: 'disk-space-check', periodMs: PRESSURE_PERIOD_MS }, () => {
       const nowMs = clock.monotonicMs()
       this.#reserve.check()
-      const isPassDue = this.#isUnderPressure || state.reserve.isReleased || this.#headroom.isHalfUsed
+      const isPassDue =
+        this.#isUnderPressure || state.reserve.isReleased || this.#headroom.isHalfUsed || this.#limits.isBelowHeadroom
       if (!isPassDue && nowMs - this.#passMs < PERIOD_MS) return
       this.#passMs = nowMs
       this.#recordSegments(nowMs)
@@ -231,7 +260,19 @@ export class RetentionService {
       await this.#decide(isManual)
       if (!this.#isFull || table.offset === offset || logHolds.carrier?.writtenBytes === writtenBytes) return
       await this.#mover.whenIdle()
+      await this.#awaitDeletions()
       if (this.#isClosed) return
+    }
+  }
+
+  /** Gives the other members a moment to delete their segments. The next carry would fill the disk of the slowest. */
+  async #awaitDeletions(): Promise<void> {
+    const { status, table, clock } = this.#deps
+    const deadlineMs = clock.monotonicMs() + PRESSURE_PERIOD_MS
+    while (!this.#isClosed && clock.monotonicMs() < deadlineMs) {
+      const { others } = await this.#disks(status(), [...(this.#knownDisks?.others.keys() ?? [])])
+      if ([...others.values()].every(({ startOffset }) => startOffset >= table.offset)) return
+      await sleep(clock, DELETION_POLL_MS)
     }
   }
 
@@ -241,6 +282,7 @@ export class RetentionService {
     if (this.#isUnderPressure) {
       this.#knownDisks = undefined
       this.#blocker = undefined
+      this.#isOutOfSpace = false
       return this.#updateLocalHeadroom()
     }
     try {
@@ -260,8 +302,10 @@ export class RetentionService {
           )
         } else logger.info({ offset }, 'deleting old segments')
       }
+      this.#isOutOfSpace = false
       this.#decisions.succeeded()
     } catch (error) {
+      this.#isOutOfSpace = EXHAUSTION_CODES.has(errorCode(error) ?? '')
       this.#decisions.failed(error)
     }
   }
@@ -313,6 +357,21 @@ export class RetentionService {
    */
   get rejectsSends(): boolean {
     return this.#deps.state.reserve.isReleased || this.#headroom.isExhausted || this.#isOverLimit
+  }
+
+  /** See `ProposalsDeps.spaceRefusal` and `write-limits.ts`. */
+  spaceRefusal(
+    command: Command | undefined,
+    recordBytes: number,
+    queuedBytes: number,
+    owner: string,
+  ): Error | undefined {
+    const { auditor, table } = this.#deps
+    if (recordBytes > 0) return this.#limits.admit(recordBytes, queuedBytes, owner) ? undefined : diskFull()
+    if (!this.#limits.isSpent) return undefined
+    // What an administrator's request proposes cannot be told from other entries, so all pass while it is executed.
+    const mayFreeSpace = auditor.isExecuting || owner === RETENTION_OWNER || command?.table === table.name
+    return mayFreeSpace ? undefined : diskFull()
   }
 
   async close(): Promise<void> {
@@ -399,34 +458,37 @@ export class RetentionService {
     this.#blockedSinceMs = free < due ? (this.#blockedSinceMs ?? clock.monotonicMs()) : undefined
     if (carrier === undefined || queues.length === 0) return free
 
-    let before = 0
-    if (isBlocked) {
-      const pin = await logHolds.lowestPin(due, false)
-      const dueEnds = this.#endsUpTo(Math.min(due, pin?.offset ?? due))
-      const heldBytes = async (end: number): Promise<number> =>
-        heldMessages.bytesOf(end > due ? await heldMessages.select(end, rules) : queues, end)
-      const isTime = rules.isFull || clock.monotonicMs() - (this.#blockedSinceMs ?? 0) >= CARRY_AFTER_MS
-      const choice = await chooseCarry({
-        logStart,
-        dueEnds,
-        deletableEnd,
-        freeBytes: isTime ? freeBytes : 0,
-        heldBytes,
-      })
-      before = choice?.before ?? 0
-      // Carrying uses the space that was reserved for it, so it must not reduce the headroom of sends.
-      this.#headroom.extend(Math.min(choice?.bytes ?? 0, this.#carryBytes))
-    }
     const { segments, nowMs } = this.#retentionInput(0)
-    await carrier.carry({
-      before,
+    const plan: Omit<CarryPlan, 'before'> = {
       logStart,
       queues,
       reservedMs: options().reservedMs,
       expiredMs: rules.expiredMs,
       agesFromMs: (offset) => segments.find(({ endOffset }) => endOffset > offset)?.lastTimestampMs ?? nowMs,
       count: this.guard?.countCarried ?? (() => Promise.resolve(undefined)),
-    })
+    }
+    let choice: Awaited<ReturnType<typeof chooseCarry>>
+    const isTime = rules.isFull || clock.monotonicMs() - (this.#blockedSinceMs ?? 0) >= CARRY_AFTER_MS
+    if (isBlocked && clock.monotonicMs() >= this.#nextMeasureMs) {
+      const pin = await logHolds.lowestPin(due, false)
+      const dueEnds = this.#endsUpTo(Math.min(due, pin?.offset ?? due))
+      const heldBytes = async (end: number): Promise<number> =>
+        heldMessages.bytesOf(end > due ? await heldMessages.select(end, rules) : queues, end)
+      let measuringMs = 0
+      const measure = async (end: number, maxBytes: number): Promise<number> => {
+        const startMs = clock.monotonicMs()
+        const bytes = await carrier.measure({ ...plan, before: end }, maxBytes)
+        measuringMs += clock.monotonicMs() - startMs
+        return bytes
+      }
+      const limits = { logStart, dueEnds, deletableEnd, freeBytes: isTime ? freeBytes : 0 }
+      choice = await chooseCarry({ ...limits, heldBytes, measure })
+      if (choice === undefined) this.#nextMeasureMs = clock.monotonicMs() + MEASURE_PAUSE_FACTOR * measuringMs
+      // Carrying uses the space that was reserved for it, so it must not reduce the headroom of sends.
+      this.#headroom.extend(Math.min(choice?.bytes ?? 0, this.#carryBytes))
+    }
+    const before = choice?.before ?? 0
+    await this.#limits.reserving(choice?.bytes ?? 0, () => carrier.carry({ ...plan, before }))
     return Math.max(free, before)
   }
 
@@ -481,7 +543,14 @@ export class RetentionService {
     // Cap the elapsed time: a leader that was paused, or was not leading, observed no stalls in between.
     const ids = this.#progress.update(others, Math.min(PERIOD_MS, checkMs - this.#progressCheckMs))
     this.#progressCheckMs = checkMs
+    const { offset: checkedOffset } = state.log.end
     const reported = await this.#disks(others, ids)
+    // The segments that members have yet to delete do not count as free here, because entries need their space now.
+    this.#updateLimits(
+      checkedOffset,
+      availableForLog(reported, () => 0),
+      reported.own,
+    )
     const disks = allAfterDeletion(reported, table.offset)
     const { fullest, needed } = usedDisks(disks)
     const input = this.#retentionInput(fullest)
@@ -523,17 +592,9 @@ export class RetentionService {
     const isDeletionTime = isForced || this.#isUnderPressure || chosen.deleteHours.includes(input.hour)
     const rules = { ...this.#holdRules(), ...(!isDeletionTime && { expiredMs: -Infinity }) }
     const deletableEnd = Math.max(rules.expiredOffset, isForced ? (this.#endsUpTo(replicated).at(-1) ?? 0) : 0)
-    // Carrying needs space right now. Use the disk usage as reported, without the segments that members have yet to
-    // delete counted as free.
-    const released = await this.#release(
-      due,
-      deletableEnd,
-      rules,
-      Math.min(
-        freeBytes,
-        availableForLog(reported, () => 0),
-      ),
-    )
+    // Carrying must not fill the leader's own disk either, even if a quorum could do without it.
+    const carryBytes = Math.min(this.#limits.retentionBytes, Math.max(freeBytes, state.reserve.stepBytes))
+    const released = await this.#release(due, deletableEnd, rules, carryBytes)
     const offset = this.#endsUpTo(released).at(-1) ?? 0
     const pending = offset > table.offset ? await this.#rewriteBefore(offset, freeBytes) : Infinity
     // Select the holds again, because a consumer's offset may have been reset while messages were rewritten.
@@ -571,7 +632,9 @@ export class RetentionService {
         ? first.endOffset - first.startOffset
         : this.#carryBytes
     this.#knownDisks = disks
-    this.#headroom.update(availableForLog(disks, reservedHeadroom(pendingBytes, options())))
+    const reservedOf = reservedHeadroom(pendingBytes, options())
+    this.#headroom.update(availableForLog(disks, reservedOf))
+    this.#limits.divide(reservedOf(disks.own.log), pendingBytes)
   }
 
   /**
@@ -581,8 +644,12 @@ export class RetentionService {
   async #rewriteBefore(offset: number, freeBytes: number): Promise<number> {
     const { logHolds, state } = this.#deps
     const before = logHolds.rewrittenBytes
-    for (const { endOffset } of state.log.segments()) {
-      const kept = await logHolds.rewriteBefore(endOffset)
+    for (const { startOffset, endOffset } of state.log.segments()) {
+      // If the messages of a segment do not fit, deleting the earlier segments makes room for them.
+      const kept = await logHolds.rewriteBefore(endOffset).catch((error: unknown) => {
+        if (errorCode(error) !== 'BROKER_DISK_FULL') throw error
+        return startOffset
+      })
       if (kept < endOffset || endOffset >= offset) return kept
       if (logHolds.rewrittenBytes - before > freeBytes * REWRITE_FRACTION) return endOffset
     }
@@ -608,7 +675,13 @@ export class RetentionService {
   async #updateLocalHeadroom(): Promise<void> {
     const { options, logger } = this.#deps
     try {
+      const { offset: checkedOffset } = this.#deps.state.log.end
       const disks = await this.#ownDisks()
+      this.#updateLimits(
+        checkedOffset,
+        availableOn(disks, () => 0),
+        disks,
+      )
       this.#headroom.update(availableOn(disks, reservedHeadroom(0, options())))
       this.#isOverLimit = false
       this.#checkLimit(fullerRatio(disks))
@@ -617,13 +690,19 @@ export class RetentionService {
     }
   }
 
+  #updateLimits(endOffset: number, freeBytes: number, own: NodeDisks): void {
+    this.#limits.update({ endOffset, freeBytes, headroomBytes: reservedHeadroom(0, this.#deps.options())(own.log) })
+  }
+
   async #ownDisks(): Promise<NodeDisks> {
-    const { directory, store, log: commitLog } = this.#deps.state
+    const { directory, store, reserve, log: commitLog } = this.#deps.state
     const { data, log } = await directory.space()
     // Queue files never shrink, so count their reusable space as free. Otherwise a log on a separate disk would be
     // deleted entirely without freeing anything here.
     const freeBytes = data.freeBytes + store.reusableBytes
     this.#logUsedRatio = 1 - log.freeBytes / log.totalBytes
-    return { data: { ...data, freeBytes }, log, startOffset: commitLog.start.offset }
+    // The queues and indexes of the applied entries are written later, so their space is not free either.
+    const usable = { ...log, freeBytes: Math.max(0, log.freeBytes - store.unwrittenBytes) - reserve.owedBytes }
+    return { data: { ...data, freeBytes }, log: usable, startOffset: commitLog.start.offset }
   }
 }

@@ -8,7 +8,7 @@
  * - `BROKER_NOT_LEADER` or `BROKER_BUSY`: not stored. It was never proposed, or a committed entry of another term has
  *   its index.
  * - `BROKER_QUEUE_MOVED`: never proposed, because its queue is moving to another group or has moved.
- * - `BROKER_DISK_FULL`: never proposed, because no quorum has disk space.
+ * - `BROKER_DISK_FULL`: never proposed, because no quorum has disk space that this request may use.
  * - `BROKER_LIMIT_EXCEEDED`: never proposed, because the command is too large or its owner has no room for it.
  * - `BROKER_OUTCOME_UNKNOWN`: proposed, but the outcome was not known before the deadline.
  *
@@ -86,6 +86,16 @@ export interface ProposalsDeps {
   readonly isQueueClosed: IsQueueClosed
   /** See `ReplicatedTable.refusesRecords`. */
   readonly recordRefusal?: (topic: string) => Error | undefined
+  /**
+   * The error for an entry that may not use the remaining disk space. `recordBytes` is its size if it has records, and
+   * otherwise 0. `queuedBytes` were admitted before it, and are not in the log yet.
+   */
+  readonly spaceRefusal?: (
+    command: Command | undefined,
+    recordBytes: number,
+    queuedBytes: number,
+    owner: string,
+  ) => Error | undefined
   readonly clock: Clock
   readonly options: ProposalOptions
 }
@@ -252,7 +262,8 @@ export class LocalProposals implements Proposals {
         : undefined) ??
       (command && formatError(command)) ??
       this.#exclusive.rejection(drafts, command) ??
-      this.#closedQueueError(drafts, receipt)
+      this.#closedQueueError(drafts, receipt) ??
+      this.#deps.spaceRefusal?.(command, records > 0 ? bytes : 0, this.#queue.bytes, owner)
     const reservation = rejection ?? (command && this.#deps.owners.admit(command, commandBytes))
     if (reservation instanceof Error) {
       receipt?.resolved()

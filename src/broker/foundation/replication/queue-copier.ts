@@ -62,7 +62,7 @@ export interface QueueCopierDeps {
  */
 const PAGE = { maxCount: 4_096, maxBytes: 512 * 1024 }
 /** The target shares its log between owners. With an owner of their own, copies cannot crowd out clients. */
-const COPY_OWNER = 'queue copy'
+export const COPY_OWNER = 'queue copy'
 
 const WITHOUT_COMPACTION: CompactedCopies = {
   isCompacted: () => false,

@@ -30,7 +30,7 @@ export class QueueCounters {
     const queueOffsets: number[] = []
     for (const draft of drafts) {
       if ('survivorQueueOffset' in draft && draft.survivorQueueOffset !== undefined) {
-        queueOffsets.push(draft.survivorQueueOffset)
+        for (let n = 0; n < draftMessages(draft); n++) queueOffsets.push(draft.survivorQueueOffset + n)
         continue
       }
       const { topic, queueId } = draft

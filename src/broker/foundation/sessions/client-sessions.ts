@@ -3,6 +3,7 @@
  * leader creates groups and retry topics, and notifies a group's members when it changes. A follower reports to the
  * leader.
  */
+import { errorCode } from '../../../lib/errors.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { TopicFlag } from '../../../domain/topic-flags.ts'
 import { retryTopic } from '../../../message/topic-name.ts'
@@ -110,7 +111,7 @@ export class ClientSessions {
     await this.#ensureGroups(heartbeat.consumers, ownerOf(registrant)).catch((error: unknown) => {
       // On full disks the failure is ignored: the consumer can read without its group and retry topic, which a later
       // heartbeat creates.
-      if (!leadership.isReadOnly) throw error
+      if (!leadership.isReadOnly && errorCode(error) !== 'BROKER_DISK_FULL') throw error
     })
     if (!leadership.isReady) return undefined
     const members = heartbeat.consumers.map((consumer) => clients.membersDigest(consumer.groupName))

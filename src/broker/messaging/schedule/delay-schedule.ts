@@ -8,7 +8,7 @@ import { recordLength } from '../../../message/record-writer.ts'
 import { decodeRecords, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import { MessageAgeTracker, type MessageStore, type PullRequest, type PullResult } from '../../../store/index.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
+import { type Proposals, RETENTION_OWNER } from '../../foundation/common/ports.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { MessageHomes } from '../outbox/homes.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
@@ -87,7 +87,7 @@ export class DelaySchedule {
     const select: Select = (pending) => pending.filter((message) => message.offset < offset)
     for (const level of this.#levels) {
       if (level.isBusy || this.#isUnresolved(level)) continue
-      await this.#whileBusy(level, select, (message) => this.#rolled(level, message))
+      await this.#whileBusy(level, select, (message) => this.#rolled(level, message), RETENTION_OWNER)
     }
   }
 
@@ -114,10 +114,10 @@ export class DelaySchedule {
     }
   }
 
-  async #whileBusy(level: Level, select: Select, transform: Transform): Promise<void> {
+  async #whileBusy(level: Level, select: Select, transform: Transform, owner?: string): Promise<void> {
     level.isBusy = true
     try {
-      await this.#process(level, select, transform)
+      await this.#process(level, select, transform, owner)
     } finally {
       level.isBusy = false
     }
@@ -148,7 +148,7 @@ export class DelaySchedule {
   }
 
   /** Processes messages from the head of the level's queue until `select` returns none. */
-  async #process(level: Level, select: Select, transform: Transform): Promise<void> {
+  async #process(level: Level, select: Select, transform: Transform, owner?: string): Promise<void> {
     const { leadership } = this.#deps
     const { term } = leadership
     for (;;) {
@@ -170,7 +170,7 @@ export class DelaySchedule {
       const last = selected.at(-1)
       if (last === undefined) return
       const drafts = selected.flatMap((message) => transform(message) ?? [])
-      if (!(await this.#advance(level, drafts, last.queueOffset + 1))) return
+      if (!(await this.#advance(level, drafts, last.queueOffset + 1, owner))) return
       if (!leadership.isReady || leadership.term !== term || this.#nextOf(level) === from) return
     }
   }
@@ -226,12 +226,12 @@ export class DelaySchedule {
   }
 
   /** Atomically stores `drafts` and advances the level to `next`. Returns false if the outcome is unknown. */
-  async #advance(level: Level, drafts: readonly RecordDraft[], next: number): Promise<boolean> {
+  async #advance(level: Level, drafts: readonly RecordDraft[], next: number, owner?: string): Promise<boolean> {
     const { proposals, leadership, stats } = this.#deps
     const command = delayCommands.advance(level.level, next)
     const { term } = leadership
     try {
-      if (drafts.length > 0) await proposals.commandWithRecords(command, drafts)
+      if (drafts.length > 0) await proposals.commandWithRecords(command, drafts, undefined, owner)
       else await proposals.command(command)
       stats.delivered(drafts)
       return true

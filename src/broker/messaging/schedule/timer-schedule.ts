@@ -20,7 +20,7 @@ import {
 } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Proposals, SendReceipt } from '../../foundation/common/ports.ts'
+import { type Proposals, type SendReceipt, RETENTION_OWNER } from '../../foundation/common/ports.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { MessageHomes } from '../outbox/homes.ts'
 import { Claims } from '../../foundation/replication/claims.ts'
@@ -178,7 +178,10 @@ export class TimerSchedule {
         const first = found[0]
         if (first === undefined) return Infinity
         // Timers claimed by other entries are left to the next retention pass.
-        if ((await this.#removeAll(found, watch, (message) => this.#rolled(message))) === 0) return first.offset
+        const rewritten = await this.#removeAll(found, watch, (message) => this.#rolled(message), {
+          writer: RETENTION_OWNER,
+        })
+        if (rewritten === 0) return first.offset
       } finally {
         watch.end()
       }
@@ -194,7 +197,7 @@ export class TimerSchedule {
         const found = await timers.from(offset, LIST_TIMERS)
         const last = found.at(-1)
         if (last === undefined) return
-        await this.#removeAll(found, watch, moving.move, moving.prepare)
+        await this.#removeAll(found, watch, moving.move, { prepare: moving.prepare })
         offset = last.offset + 1
       } finally {
         watch.end()
@@ -272,7 +275,7 @@ export class TimerSchedule {
     timers: readonly PendingTimer[],
     watch: RemovalWatch,
     transform: Transform,
-    prepare?: TimerMove['prepare'],
+    { prepare, writer }: { readonly prepare?: TimerMove['prepare']; readonly writer?: string } = {},
   ): Promise<number> {
     const { leadership } = this.#deps
     const { term } = leadership
@@ -285,7 +288,7 @@ export class TimerSchedule {
         if (!leadership.isReady || leadership.term !== term) return count
         const entry = this.#entryOf(read, at, watch, transform)
         at = entry.until
-        if (entry.timers.length > 0) await this.#propose(entry.timers, entry.drafts)
+        if (entry.timers.length > 0) await this.#propose(entry.timers, entry.drafts, undefined, undefined, writer)
         for (const { offset } of entry.lost) this.#deps.corruptMessages.recordSkipped(SystemTopic.timer, { offset }, 1)
         count += entry.timers.length
       }
@@ -349,16 +352,19 @@ export class TimerSchedule {
     return !this.#claims.has(timer.offset) && !watch.has(timer.offset)
   }
 
-  /** There must be no await between `#isFree` and this call. */
+  /**
+   * There must be no await between `#isFree` and this call. `owner` is charged for the rows, and `writer` for the log.
+   */
   async #propose(
     timers: readonly PendingTimer[],
     drafts: readonly RecordDraft[],
     receipt?: SendReceipt,
     owner?: string,
+    writer?: string,
   ): Promise<void> {
     const release = this.#claims.take(timers.map(({ offset }) => offset))
     try {
-      await this.#deps.proposals.commandWithRecords({ owner, ...timerCommands.remove(timers) }, drafts, receipt)
+      await this.#deps.proposals.commandWithRecords({ owner, ...timerCommands.remove(timers) }, drafts, receipt, writer)
     } catch (error) {
       // Keep the claim while the outcome is unknown, so that the removal is not proposed twice.
       if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()

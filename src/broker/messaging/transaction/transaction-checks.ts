@@ -25,7 +25,7 @@ import {
 } from '../../../store/index.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
 import { type Authorizer, originalTopic } from '../../foundation/auth/authorizer.ts'
-import type { Proposals, Stored } from '../../foundation/common/ports.ts'
+import { type Proposals, type Stored, RETENTION_OWNER } from '../../foundation/common/ports.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import { topicConfig } from '../../foundation/metadata/topics.ts'
@@ -284,6 +284,7 @@ export class TransactionChecks {
     const stored = await this.#end(
       rewrites.map(({ half }) => half.queueOffset),
       rewrites.map(({ draft }) => draft),
+      rewrites.some(({ action }) => action === 'keep') ? RETENTION_OWNER : undefined,
     )
     if (!this.#isLeader()) return
     rewrites.forEach(({ action, draft }, at) => {
@@ -294,11 +295,15 @@ export class TransactionChecks {
     })
   }
 
-  async #end(queueOffsets: readonly number[], drafts: readonly RecordDraft[]): Promise<readonly Stored[]> {
+  async #end(
+    queueOffsets: readonly number[],
+    drafts: readonly RecordDraft[],
+    owner?: string,
+  ): Promise<readonly Stored[]> {
     const { claims, proposals } = this.#deps
     const release = claims.take(queueOffsets)
     try {
-      const stored = await proposals.commandWithRecords(halfMessageCommands.end(queueOffsets), drafts)
+      const stored = await proposals.commandWithRecords(halfMessageCommands.end(queueOffsets), drafts, undefined, owner)
       release()
       return stored
     } catch (error) {

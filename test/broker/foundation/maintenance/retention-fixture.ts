@@ -66,7 +66,7 @@ interface FakeState {
 export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], maxSegments = 10 } = {}) {
   const clock = new ManualClock()
   const log = new RecordedLog()
-  const table = { offset: 0 }
+  const table = { offset: 0, name: 'logStart' as const }
   const leadership = { isReady: true, term: 1 }
   const leaseSilences = new LeaseSilences()
   const proposed: Command[] = []
@@ -130,11 +130,13 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
         get flushed() {
           return position(Math.min(end(), state.flushed))
         },
+        pendingBytes: 0,
         segments: () => segments,
         dropBefore: (offset, hasTime) => Promise.resolve(void Object.assign(state, { log: offset, hasTime })),
       },
       store: {
         clockSteps: [],
+        unwrittenBytes: 0,
         get logStart() {
           return state.store
         },
@@ -165,7 +167,9 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
           state.reserve = 'released'
           return Promise.resolve(true)
         },
-        releaseHalf: () => Promise.resolve(false),
+        releaseStep: () => Promise.resolve(false),
+        stepBytes: 0,
+        owedBytes: 0,
         whileReclaiming: (work) => work(),
       },
     },
@@ -195,6 +199,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
       },
     },
     logHolds,
+    auditor: { isExecuting: false },
     heldMessages: {
       select: () => Promise.resolve([]),
       oldest: () => Promise.resolve(undefined),

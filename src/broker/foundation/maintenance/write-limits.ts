@@ -1,0 +1,113 @@
+/**
+ * Decides who may use the last free space of a group's disks. Every entry is checked with its real size before it is
+ * proposed. As the disks fill up, the writers stop in this order:
+ *
+ * 1. Sends, at the headroom (`disk-headroom.ts`).
+ * 2. The messages that the broker writes, such as due timers, retries and copies, before they take the room that
+ *    retention needs for the oldest segment.
+ * 3. The messages that retention moves out of old segments, when an eighth of the headroom is left.
+ * 4. Changes without messages, such as offset commits, once they have used half of the reserve (`space-reserve.ts`).
+ *
+ * The rest is left to administrators, and to the entry that moves the log start.
+ */
+import type { MessageStore, SpaceReserve } from '../../../store/index.ts'
+import { RETENTION_OWNER } from '../common/ports.ts'
+import type { DiskHeadroom } from './disk-headroom.ts'
+
+export interface WriteLimitsDeps {
+  readonly endOffset: () => number
+  readonly headroom: Pick<DiskHeadroom, 'limitOffset'>
+  readonly store: Pick<MessageStore, 'logStart'>
+  readonly reserve: Pick<SpaceReserve, 'isReleased' | 'stepBytes'>
+}
+
+/** Fractions of the minimum headroom. The broker's own messages may always use the first, and must leave it too. */
+const BROKER_FRACTION = 1 / 4
+const KEPT_FRACTION = 1 / 8
+
+export class WriteLimits {
+  readonly #deps: WriteLimitsDeps
+  /** The log end offset that no entry with messages may pass. */
+  #limitOffset = Infinity
+  #headroomBytes = 0
+  /** How far the broker's own messages may pass the limit of sends. */
+  #brokerBytes = 0
+  #isSpent = false
+  /** What retention has reserved and not written yet. */
+  #reservedBytes = 0
+  /** What retention has written beyond the limit while the log start was `logStart`. */
+  #excess = { logStart: 0, bytes: 0 }
+
+  constructor(deps: WriteLimitsDeps) {
+    this.#deps = deps
+  }
+
+  /**
+   * Records a disk check that began when the log ended at `endOffset`. `freeBytes` is negative if the second half of
+   * the reserve is in use.
+   */
+  update(check: { readonly endOffset: number; readonly freeBytes: number; readonly headroomBytes: number }): void {
+    const { endOffset, freeBytes, headroomBytes } = check
+    this.#limitOffset = endOffset + freeBytes - headroomBytes * KEPT_FRACTION
+    this.#headroomBytes = headroomBytes
+    this.#isSpent = freeBytes < 0
+  }
+
+  /** Records that sends leave `reservedBytes` free, and that retention needs `pendingBytes` for the oldest segment. */
+  divide(reservedBytes: number, pendingBytes: number): void {
+    const bytes = this.#headroomBytes * BROKER_FRACTION
+    this.#brokerBytes = Math.max(bytes, reservedBytes - pendingBytes - bytes)
+  }
+
+  /** Whether only administrators and retention may write. */
+  get isSpent(): boolean {
+    return this.#isSpent
+  }
+
+  /** Whether this limit stops sends before their own does, because members had yet to delete segments at the check. */
+  get isBelowHeadroom(): boolean {
+    return this.#limitOffset < this.#deps.headroom.limitOffset
+  }
+
+  /** What retention may still write. */
+  get retentionBytes(): number {
+    return Math.max(this.#freeBytes, this.#spareBytes)
+  }
+
+  /** Keeps other writers from using the `bytes` that retention writes during `work`. */
+  async reserving(bytes: number, work: () => Promise<void>): Promise<void> {
+    this.#reservedBytes = bytes
+    await work().finally(() => {
+      this.#reservedBytes = 0
+    })
+  }
+
+  /** Whether an entry with messages may be proposed after `queuedBytes` that are not in the log yet. */
+  admit(bytes: number, queuedBytes: number, owner: string): boolean {
+    const { endOffset, headroom, reserve, store } = this.#deps
+    const leftBytes = this.#freeBytes - queuedBytes - bytes
+    if (owner !== RETENTION_OWNER) {
+      const limitOffset = headroom.limitOffset + this.#brokerBytes
+      return leftBytes >= this.#reservedBytes && !reserve.isReleased && endOffset() + queuedBytes < limitOffset
+    }
+    this.#reservedBytes = Math.max(0, this.#reservedBytes - bytes)
+    if (leftBytes >= 0) return true
+    const spareBytes = this.#spareBytes
+    if (bytes > spareBytes) return false
+    this.#excess = { logStart: store.logStart, bytes: reserve.stepBytes - spareBytes + bytes }
+    return true
+  }
+
+  get #freeBytes(): number {
+    return this.#limitOffset - this.#deps.endOffset()
+  }
+
+  /**
+   * If another program has filled the disk, one dead letter in the oldest segment would keep the whole log from being
+   * deleted. Retention may therefore exceed the limit by one step of the reserve for each deletion.
+   */
+  get #spareBytes(): number {
+    const { store, reserve } = this.#deps
+    return reserve.stepBytes - (this.#excess.logStart === store.logStart ? this.#excess.bytes : 0)
+  }
+}
