@@ -20,4 +20,13 @@ export const spaceMutants: readonly Mutant[] = [
     scope: 'space',
     reference: 'decision 63: a hold includes single earlier messages',
   },
+  {
+    name: 'carrying unpacks batch records',
+    seed: 3,
+    file: 'broker/extensions/carry/writer',
+    find: 'featureLevel.current >= BATCH_LEVEL',
+    replace: 'featureLevel.current < BATCH_LEVEL',
+    scope: 'space',
+    reference: 'past RaftMQ bug: a compressed backlog grew tenfold when it was carried',
+  },
 ]

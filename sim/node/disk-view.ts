@@ -40,6 +40,10 @@ const HANG_POLL_MS = 100
 const LOW_SPACE_BYTES = 1024
 /** The size of a volume that other files share. */
 const SHARED_BYTES = 240e9
+/** The free space that a database needs for a write. */
+const DATABASE_WRITE_BYTES = 2_048
+
+export const FAILED_WRITE = 'write to a full disk'
 
 export class DiskView extends MemoryFileSystem {
   readonly #deps: DiskViewDeps
@@ -57,7 +61,18 @@ export class DiskView extends MemoryFileSystem {
 
   readonly openDatabase: OpenDatabase = async (directory) => {
     await this.enter('open', directory)
-    return this.#disk.database(directory).view((isWrite) => this.enter(isWrite ? 'writev' : 'pread', directory))
+    const disk = this.#disk
+    let isClosed = false
+    // As with LevelDB, a write to a full disk closes the database, and opening it again needs space.
+    return disk.database(directory).view(async (isWrite) => {
+      await this.enter(isWrite ? 'writev' : 'pread', directory)
+      if (!disk.limitsDatabases || !(isWrite || isClosed)) return
+      if (isWrite) disk.countWrite()
+      isClosed = disk.faults.capacityBytes - disk.usedBytes < DATABASE_WRITE_BYTES
+      if (!isClosed) return
+      disk.counts.add(FAILED_WRITE)
+      throw Object.assign(new Error(`${directory}: No space left on device`), { code: 'ENOSPC' })
+    })
   }
 
   override async rename(from: string, to: string): Promise<void> {
@@ -99,11 +114,12 @@ export class DiskView extends MemoryFileSystem {
     const last = buffers.at(-1)
     const isPadded = isDurable && last !== undefined && last.length > 0 && unpadded(Buffer.from(last)).length === 0
     if (isPadded) this.#disk.counts.add('padded write')
+    this.#disk.countWrite()
     let syncs: readonly Sync[]
     try {
       syncs = super.applyWrite(write)
     } catch (error) {
-      this.#disk.counts.add('write to a full disk')
+      this.#disk.counts.add(FAILED_WRITE)
       throw error
     }
     return [...syncs, this.#deps.writes.wrote(path, position, Buffer.concat(isPadded ? buffers.slice(0, -1) : buffers))]

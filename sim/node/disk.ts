@@ -12,6 +12,8 @@ export interface DiskFaults {
   readonly slowSyncMs: number
   /** Limit on the total size of all files; writes beyond it fail with `ENOSPC`. */
   capacityBytes: number
+  /** Another program takes all free space just before the write with this number, counted from now. */
+  fillsAtWrite?: number | undefined
   /** Reports that it is nearly full, but accepts every write. */
   reportsLowSpace: boolean
   /** The share of a large volume that other files use; 0 for a volume of its own. */
@@ -42,12 +44,22 @@ export class Disk extends Volume {
   isReplacement = false
   /** Corruption was injected. It is repaired only where it is read. */
   isCorrupted = false
+  /** Whether its databases need free space too. */
+  limitsDatabases = false
   readonly #databases = new Map<string, SimulatedDatabase>()
 
   constructor(random: Random, counts: Counts) {
     super()
     this.random = random
     this.counts = counts
+  }
+
+  /** Called before every write. */
+  countWrite(): void {
+    const { faults } = this
+    if (faults.fillsAtWrite === undefined || --faults.fillsAtWrite > 0) return
+    faults.fillsAtWrite = undefined
+    faults.capacityBytes = Math.min(faults.capacityBytes, this.usedBytes)
   }
 
   database(directory: string): SimulatedDatabase {

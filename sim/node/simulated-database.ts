@@ -39,7 +39,7 @@ export class SimulatedDatabase {
           await write(keys.slice(from, from + ROWS_PER_BATCH).map((key) => ({ type: 'del', key })))
         }
       },
-      close: () => enter(false),
+      close: () => enter(false).catch(() => undefined),
     }
   }
 

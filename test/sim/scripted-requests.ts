@@ -14,16 +14,19 @@ import type { RemotingCommand } from '../../src/remoting/command.ts'
 
 type Header = Readonly<Record<string, string | number | boolean>>
 
-/** Makes a new group start at feature level 1. */
-export const atLevel1 = defineFeature({
-  directory: 'extensions/level-1',
-  featureLevel: 1,
-  services({ peers, featureLevel }: { readonly peers: Peers; readonly featureLevel: FeatureLevel }) {
-    const levelOf = peers.supportedLevelOf.bind(peers)
-    peers.supportedLevelOf = (peer) => (featureLevel.isInitialized ? levelOf(peer) : 1)
-    return {}
-  },
-})
+/** Makes a new group of several nodes start at an earlier feature level. */
+export const atLevel = (level: number) =>
+  defineFeature({
+    directory: 'extensions/earlier-level',
+    featureLevel: 1,
+    services({ peers, featureLevel }: { readonly peers: Peers; readonly featureLevel: FeatureLevel }) {
+      const levelOf = peers.supportedLevelOf.bind(peers)
+      peers.supportedLevelOf = (peer) => (featureLevel.isInitialized ? levelOf(peer) : level)
+      return {}
+    },
+  })
+
+export const atLevel1 = atLevel(1)
 
 export async function idleGroup(
   deps: Pick<ClusterDeps, 'nodes'> & Partial<ClusterDeps>,
