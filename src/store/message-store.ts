@@ -26,10 +26,12 @@ import { isLost, type LostMessage } from '../message/lost-entry.ts'
 import {
   PROPERTIES_BYTES_MAX,
   recordOffset,
+  recordPropertiesStart,
   recordQueueId,
   recordQueueOffset,
   recordSysFlag,
   recordTopic,
+  splitRecords,
 } from '../message/record.ts'
 import { SysFlag, takesQueueOffset } from '../message/sys-flag.ts'
 import { BatchCache } from './consumequeue/batch-cache.ts'
@@ -44,7 +46,7 @@ import { ConsumeQueueReader, type QueueUnit, type UnitRange } from './consumeque
 import type { ConsumeQueue } from './consumequeue/consume-queue.ts'
 import type { DerivedOptions } from './checkpoint/derived-options.ts'
 import { CheckpointWriter } from './checkpoint/checkpoint-writer.ts'
-import { Dispatcher, type DispatcherDeps, type TouchedQueue } from './consumequeue/dispatcher.ts'
+import { Dispatcher, type DispatcherDeps, tagsCodeOf, type TouchedQueue } from './consumequeue/dispatcher.ts'
 import type { FileSystem } from './fs/file-system.ts'
 import { findByKey, type KeyQuery, type KeyResult, withOlderRecords } from './indexes/key-query.ts'
 import { retryWhileExhausted } from './fs/resource-retry.ts'
@@ -60,6 +62,7 @@ import { searchQueue } from './consumequeue/queue-search.ts'
 
 /** What a client's request for a small message costs, in the units of `pace`. */
 const READ_UNITS = 10
+const ENTRIES_READ_BYTES = 256 * 1024
 
 /** Size statistics of the consume queues and indexes. */
 export interface StoreStats {
@@ -485,6 +488,25 @@ export class MessageStore {
     const queue = this.#writer.queues.queue(topic, queueId)
     if (queue === undefined || range.from < this.#visibleMin(queue)) return Promise.resolve([])
     return this.#reader.unitsOf(queue, range)
+  }
+
+  /**
+   * Like `units`, but also for the messages that have left the log. A queue offset in a gap gets an entry of size 0, so
+   * that each entry's position still tells its queue offset. It may return fewer entries than there are.
+   */
+  async entries(topic: string, queueId: number, { from, count }: UnitRange): Promise<QueueUnit[]> {
+    const { min = Infinity } = this.queueBounds(topic, queueId) ?? {}
+    if (from < min || from >= this.localMin(topic, queueId)) return this.units(topic, queueId, { from, count })
+    const pull = { topic, queueId, queueOffset: from, maxCount: count, maxBytes: ENTRIES_READ_BYTES }
+    const { status, slices, nextQueueOffset } = await this.pull(pull)
+    const length = status === 'found' || status === 'noMatched' ? Math.min(count, nextQueueOffset - from) : 0
+    const entries = Array.from({ length }, (): QueueUnit => ({ offset: 0, size: 0, tagsCode: 0 }))
+    for (const record of slices.flatMap(splitRecords)) {
+      const at = recordQueueOffset(record, 0) - from
+      const tagsCode = tagsCodeOf(record, recordPropertiesStart(record, 0), record.length)
+      if (at < length) entries[at] = { offset: recordOffset(record, 0), size: record.length, tagsCode }
+    }
+    return entries
   }
 
   /**

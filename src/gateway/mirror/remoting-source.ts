@@ -77,6 +77,7 @@ const FRAME_BYTES_MAX = 64 * 1024 * 1024
 const MALFORMED_ATTRIBUTE = 'raftmq.dry.run'
 
 /** The topic's configuration forbids the pull. A stock 4.9 broker reports an illegal queue id as SYSTEM_ERROR. */
+const GAP_ENTRIES_MAX = 10_000
 const NOT_PULLABLE: ReadonlySet<number> = new Set([
   ResponseCode.NO_PERMISSION,
   ResponseCode.TOPIC_NOT_EXIST,
@@ -434,15 +435,23 @@ export class RemotingSource implements MirrorSource, StockBroker {
     const { fields } = await this.#succeed({ code: RequestCode.GET_MIN_OFFSET, header: { topic, queueId } })
     const min = count(OffsetResponseHeader.decode(fields).offset)
     if (queueOffset < min || queueOffset >= max) return { min, max, next: queueOffset, messages: [] }
-    const header = { topic, queueId, index: queueOffset, count: Math.min(maxCount, VIEWS_MAX, max - queueOffset) }
-    const { body } = await this.#succeed({ code: RequestCode.QUERY_CONSUME_QUEUE, header })
+    const entriesOf = async (limit: number) => {
+      const header = { topic, queueId, index: queueOffset, count: Math.min(limit, max - queueOffset) }
+      const { body } = await this.#succeed({ code: RequestCode.QUERY_CONSUME_QUEUE, header })
+      return body.length === 0 ? [] : QueryConsumeQueueResponseBody.decode(body).queueData.slice(0, limit)
+    }
+    // RaftMQ reports each queue offset in a gap as an entry of size 0.
+    let entries = await entriesOf(Math.min(maxCount, VIEWS_MAX))
+    if (entries[0]?.physicSize === 0) entries = await entriesOf(GAP_ENTRIES_MAX)
+    const units: (typeof entries)[number][] = []
     let bytes = 0
-    const units = (body.length === 0 ? [] : QueryConsumeQueueResponseBody.decode(body).queueData)
-      .slice(0, VIEWS_MAX)
-      .filter(({ physicSize }, at) => {
-        bytes += physicSize
-        return bytes <= PAGE.maxBytes || at === 0
-      })
+    let examined = 0
+    for (const entry of entries) {
+      bytes += entry.physicSize
+      if (units.length >= Math.min(maxCount, VIEWS_MAX) || (bytes > PAGE.maxBytes && units.length > 0)) break
+      if (entry.physicSize > 0) units.push(entry)
+      examined++
+    }
     const records = await Promise.all(
       units.map(
         async ({ physicOffset: offset }) =>
@@ -450,7 +459,8 @@ export class RemotingSource implements MirrorSource, StockBroker {
       ),
     )
     const messages = messagesOf(queue, Buffer.concat(records), queueOffset)
-    const next = (messages.at(-1)?.queueOffset ?? queueOffset - 1) + 1
+    const gapEnd = examined > units.length ? queueOffset + examined : queueOffset
+    const next = Math.max(gapEnd, (messages.at(-1)?.queueOffset ?? -1) + 1)
     return { min, max: Math.max(max, next), next, messages }
   }
 }

@@ -223,9 +223,23 @@ export class LogicalQueues {
     // meanwhile.
     const all = this.carried.get(request.name) ?? []
     const at = partitionPoint(all, ({ queueOffset }) => queueOffset < request.queueOffset)
-    const entries = all.slice(at, at + entriesFor(request))
-    const count = 1 + entries.findLastIndex(({ topic, queueId, inParent }) => inParent < store.localMin(topic, queueId))
-    return count === 0 ? indexed : this.#readCarried(entries.slice(0, Math.min(count, CARRIED_READS_MAX)), request)
+    const entries = all
+      .slice(at, at + entriesFor(request))
+      .filter(({ topic, queueId, inParent }) => inParent < store.localMin(topic, queueId))
+    const first = entries[0]?.queueOffset
+    if (first === undefined) return indexed
+    // Carried messages usually precede all others. In a copy of queues with gaps, the two kinds can alternate, so each
+    // read ends where the other kind begins.
+    const indexedEnd = indexed.nextQueueOffset > request.queueOffset ? indexed.nextQueueOffset : Infinity
+    const messages = indexed.messages.filter(({ queueOffset }) => queueOffset < first)
+    if (messages.length > 0 || indexedEnd <= first) {
+      return { messages, nextQueueOffset: Math.min(indexedEnd, first), lost: indexed.lost }
+    }
+    const end = indexed.messages.find(({ queueOffset }) => queueOffset > first)?.queueOffset ?? indexedEnd
+    return this.#readCarried(
+      entries.filter(({ queueOffset }) => queueOffset < end).slice(0, CARRIED_READS_MAX),
+      request,
+    )
   }
 
   async #readCarried(entries: readonly CarriedEntry[], limits: ReadLimits): Promise<LogicalRead> {

@@ -3,6 +3,9 @@
  * the same one there. That detects a source that has lost its latest messages or recreated the topic, even after its
  * queue has grown again. A queue that differs stays stopped until a resync, even if later comparisons find no
  * difference, because the messages that showed the difference may expire.
+ *
+ * A queue has gaps if its source has carried some messages out of deleted segments. The gaps that it had when the copy
+ * began are copied as they are. A later gap consists of messages that the copy has missed, and stops the queue.
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
@@ -181,7 +184,7 @@ export class QueueFollower {
       const { min, max } = this.bounds
       if (!isDryRun) {
         if (repair !== undefined) await this.#restart(repair.resumeAt, repair.isOtherQueue)
-        this.#history.update(this.queue, { stop: undefined })
+        this.#history.update(this.queue, { stop: undefined, gapsBefore: this.sourceEnd })
         this.#repair = undefined
         this.behindSinceMs = this.#deps.clock.nowMs()
         await this.#history.save()
@@ -290,7 +293,7 @@ export class QueueFollower {
     const readsLast = isUnknown || last?.queueOffset === end - 1
     let page = await source.read(queue, readsLast ? end - 1 : end, maxCount)
     const config = topics.get(queue.topic)
-    const allowsGaps = config !== undefined && isCompacted(config)
+    const isCompactedTopic = config !== undefined && isCompacted(config)
     // After an offset reset or the deletion of the topic, a source redirects pulls to another queue offset. The page
     // then lacks the message to compare, and must be read again.
     const lacksLast = (): boolean => readsLast && page.min < end && page.next < end && page.max >= end
@@ -299,7 +302,7 @@ export class QueueFollower {
       await source.read(queue, end, 1)
       page = await source.read(queue, end - 1, maxCount)
     }
-    if (lacksLast() && !allowsGaps) throw unreadable(queue, end - 1)
+    if (lacksLast() && !isCompactedTopic) throw unreadable(queue, end - 1)
     const comparedAt = last?.queueOffset ?? end - 1
     const [first] = (readsLast || last === undefined ? page : await source.read(queue, comparedAt, 1)).messages
     const theirs = first?.queueOffset === comparedAt ? first : undefined
@@ -312,10 +315,11 @@ export class QueueFollower {
     ) {
       return this.#divergence(page)
     }
-    if (allowsGaps && last !== undefined && theirs === undefined && (await this.#beginsDifferently(page, last))) {
+    if (last !== undefined && theirs === undefined && (await this.#beginsDifferently(page, last))) {
       return this.#divergence(page)
     }
     const isNew = min === end && !mirror.isPositioned && this.sourceEnd === undefined && this.stop === undefined
+    if (isNew && page.max > end) this.#update({ gapsBefore: page.max })
     // A new, empty queue starts at the source's oldest message. This includes an adopted queue that is empty but ends
     // above 0, because nothing shows that it ever had the messages before its end.
     if (isNew && (page.min > end || (isUnknown && theirs !== undefined))) {
@@ -332,15 +336,18 @@ export class QueueFollower {
     if (page.next <= end && page.max > end && page.min <= end) page = await source.read(queue, end, maxCount)
     this.sourceEnd = Math.max(end, page.max)
     const messages = page.messages.filter(({ queueOffset }) => queueOffset >= end)
-    const gap = allowsGaps ? -1 : messages.findIndex(({ queueOffset }, at) => queueOffset !== end + at)
-    const resumeAt = Math.max(page.min, allowsGaps ? end : (messages[0]?.queueOffset ?? page.next))
-    if (resumeAt > end) {
-      const reason = `the source no longer has the ${resumeAt - end} messages from queue offset ${end}, which were never copied`
-      return { kind: 'expired', reason, resumeAt }
+    let missedAt = isCompactedTopic ? Infinity : Math.max(end, this.#history.get(queue)?.gapsBefore ?? 0)
+    for (const { queueOffset } of messages) if (queueOffset === missedAt) missedAt++
+    const next = Math.max(end, Math.min(missedAt, page.next))
+    if (page.min > end || (next === end && page.next > end)) {
+      const count = Math.max(page.min, messages[0]?.queueOffset ?? page.next) - end
+      const reason = `the source no longer has the ${count} messages from queue offset ${end}, which were never copied`
+      // The copy starts again at the source's oldest message, which lies before the gap if a consumer still holds it.
+      return { kind: 'expired', reason, resumeAt: page.min }
     }
     const graceMs = Math.max(GRACE_MIN_MS, Number(config?.attributes[DELETE_RETENTION] ?? DELETE_RETENTION_DEFAULT_MS))
     if (
-      allowsGaps &&
+      isCompactedTopic &&
       min < end &&
       messages.length < page.next - end &&
       readAtMs - (this.behindSinceMs ?? readAtMs) > graceMs
@@ -348,10 +355,11 @@ export class QueueFollower {
       const reason = `the copy has lagged for longer than ${DELETE_RETENTION}, so it may keep keys that the source has deleted`
       return { kind: 'expired', reason, resumeAt: page.min }
     }
-    if (gap > 0) messages.length = gap
-    const next = allowsGaps ? Math.max(end, page.next) : end + messages.length
     if (next === end && page.max > end) throw unreadable(queue, end)
-    return { messages, from: end, next, min: page.min, max: page.max, isConfirmed, readAtMs }
+    const kept = messages.filter(({ queueOffset }) => queueOffset < next)
+    // The next leader must know which gaps may be copied.
+    if (!isCompactedTopic && kept.length < next - end) await this.#history.save()
+    return { messages: kept, from: end, next, min: page.min, max: page.max, isConfirmed, readAtMs }
   }
 
   async #restart(queueOffset: number, isOtherQueue: boolean): Promise<void> {
@@ -362,7 +370,7 @@ export class QueueFollower {
   }
 
   /** The topic may have been deleted here during a read, and a new one of its name must not inherit anything. */
-  #update(change: Pick<MirroredQueue, 'last' | 'stop'>): void {
+  #update(change: Pick<MirroredQueue, 'last' | 'stop' | 'gapsBefore'>): void {
     if (!this.#isClosed) this.#history.update(this.queue, change)
   }
 
@@ -371,8 +379,8 @@ export class QueueFollower {
   }
 
   /**
-   * Whether a compacted queue differs from the source's, when the source no longer has `last` to compare. It differs if
-   * the source's oldest message is not the one at that position here. If that position was compacted away here, it
+   * Whether a queue with gaps differs from the source's, when the source no longer has `last` to compare. It differs if
+   * the source's oldest message is not the one at that position here. If that position is a gap here, it
    * differs if the source's oldest message was stored after `last`.
    */
   async #beginsDifferently({ min }: SourcePage, last: NonNullable<MirroredQueue['last']>): Promise<boolean> {

@@ -7,7 +7,7 @@ import type { StoredMessage } from '../../../message/record.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
-import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
+import type { Queue, QueueCopier, QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import type { Fetched, QueueFollower } from './follower.ts'
 import type { MirrorSession } from './session.ts'
 
@@ -20,7 +20,7 @@ const firstOffsetOf = ({ messages }: Fetched): number => messages[0]?.offset ?? 
 const bytesOf = ({ messages }: Fetched): number => sumOf(messages, ({ size }) => size)
 
 export class MergedCopy {
-  readonly #copier: Pick<QueueCopier, 'appendMerged' | 'exclusively'>
+  readonly #copier: Pick<QueueCopier, 'append' | 'appendMerged' | 'exclusively'>
   readonly #session: MirrorSession
   readonly #followers: readonly QueueFollower[]
   readonly #turns = new Semaphore(1)
@@ -29,7 +29,7 @@ export class MergedCopy {
 
   /** `followers` has one for each queue, and may grow. */
   constructor(
-    copier: Pick<QueueCopier, 'appendMerged' | 'exclusively'>,
+    copier: Pick<QueueCopier, 'append' | 'appendMerged' | 'exclusively'>,
     session: MirrorSession,
     followers: readonly QueueFollower[],
   ) {
@@ -56,14 +56,19 @@ export class MergedCopy {
     /** The queues whose pages were dropped to stay within `HELD_BYTES_MAX`. */
     const bounded = new Set<QueueFollower>()
     let heldBytes = 0
-    let hasRestarted = false
+    let hasChanged = false
     const fetch = async (follower: QueueFollower): Promise<void> => {
       const page = await follower.fetch(1 + Math.ceil(READ_MESSAGES / followers.length))
       if (typeof page === 'boolean') {
-        hasRestarted ||= page
+        hasChanged ||= page
         return
       }
-      if (page.messages.length === 0) return follower.copied(page)
+      if (page.messages.length === 0) {
+        follower.checkRunning()
+        await this.#skip(follower.queue, page)
+        hasChanged ||= page.next > page.from
+        return follower.copied(page)
+      }
       pages.set(follower, page)
       for (heldBytes += bytesOf(page); heldBytes > HELD_BYTES_MAX && pages.size > 1; ) {
         const [other, latest] = [...pages].reduce((a, b) => (firstOffsetOf(a[1]) > firstOffsetOf(b[1]) ? a : b))
@@ -76,7 +81,7 @@ export class MergedCopy {
     for (const outcome of await Promise.allSettled(followers.map(fetch))) {
       if (outcome.status === 'rejected') throw outcome.reason
     }
-    if (pages.size === 0) return hasRestarted
+    if (pages.size === 0) return hasChanged
     for (const { topic } of [...pages.values()].flatMap(({ messages }) => messages)) {
       if (topic !== followers[0]?.queue.topic) {
         throw brokerError('BROKER_REJECTED', `the source has returned a message of topic ${topic}`)
@@ -98,25 +103,41 @@ export class MergedCopy {
     const merged = [...pages.values()].flatMap(({ messages }) => messages.filter(isDue))
     merged.sort((a, b) => a.offset - b.offset)
     if (merged.length === 0) throw busy('another queue of the topic may have earlier messages')
+    const ends = new Map(Array.from(pages, ([{ queue }, { from }]) => [queue.queueId, from]))
     let entry: StoredMessage[] = []
     let bytes = 0
-    for (const message of merged) {
-      entry.push(message)
-      bytes += message.size
-      if (bytes < ENTRY_BYTES && message !== merged.at(-1)) continue
+    const store = async (): Promise<void> => {
       for (const follower of followers) follower.checkRunning()
-      const queue = { topic: message.topic, queueId: 0 }
       const messages = entry
-      if (!(await this.#copier.exclusively(queue, () => this.#copier.appendMerged(messages)))) {
-        throw busy('the topic has changed during the read')
-      }
       entry = []
       bytes = 0
+      if (messages[0] === undefined) return
+      const queue = { topic: messages[0].topic, queueId: 0 }
+      if (!(await this.#copier.exclusively(queue, () => this.#copier.appendMerged(messages)))) throw changed()
     }
+    for (const message of merged) {
+      const { topic, queueId, queueOffset: next } = message
+      const from = ends.get(queueId) ?? next
+      if (from < next || bytes >= ENTRY_BYTES) await store()
+      if (from < next) await this.#skip({ topic, queueId }, { from, next })
+      ends.set(queueId, next + 1)
+      entry.push(message)
+      bytes += message.size
+    }
+    await store()
+    // A gap at the end of a page is left to the next round.
     for (const [follower, page] of pages) {
-      const messages = page.messages.filter(isDue)
-      follower.copied({ ...page, messages, next: page.from + messages.length })
+      const next = ends.get(follower.queue.queueId) ?? page.from
+      follower.copied({ ...page, messages: page.messages.filter(isDue), next })
     }
     return true
   }
+
+  /** Copies a gap. */
+  async #skip(queue: Queue, gap: QueueSpan): Promise<void> {
+    if (gap.from === gap.next) return
+    if (!(await this.#copier.exclusively(queue, () => this.#copier.append(queue, [], gap)))) throw changed()
+  }
 }
+
+const changed = (): Error => busy('the topic has changed during the read')

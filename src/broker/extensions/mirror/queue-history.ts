@@ -25,7 +25,7 @@ const Stop = shape({ kind: isStopKind, message: isString })
 export type Stop = Guarded<typeof Stop>
 
 const REMEDIES = {
-  expired: 'to discard the older messages here and continue after the gap',
+  expired: 'to discard the older messages here and continue with those that the source has',
   recreated: 'to discard this copy and take the new queue',
   truncated: 'to discard this copy and take the queue as the source has it',
 }
@@ -40,6 +40,8 @@ const MirroredQueue = shape({
   queueId: isCount,
   last: maybe(shape({ queueOffset: isCount, fingerprint: isString })),
   stop: maybe(Stop),
+  /** The end of the source's queue when the copy began. Stored from feature level 4. */
+  gapsBefore: maybe(isCount),
   /**
    * Only in queue 0: the attributes of the topic that came from the source, which must go when the source drops them.
    */
@@ -49,6 +51,7 @@ export type MirroredQueue = Guarded<typeof MirroredQueue>
 
 const TABLE = 'mirroredQueues'
 const HISTORY_LEVEL = 2
+const GAPS_LEVEL = 4
 const ROWS_PER_COMMAND = 1_000
 
 const keyOf = ({ topic, queueId }: Queue): string => `${topic}@${queueId}`
@@ -136,8 +139,9 @@ export class QueueHistory {
   /** A field that is undefined in `change` is removed. */
   update({ topic, queueId }: Queue, change: Omit<MirroredQueue, keyof Queue>): void {
     const previous = this.get({ topic, queueId })
-    const { last, stop, inherited } = { ...previous, ...change }
-    const row = { topic, queueId, ...(last && { last }), ...(stop && { stop }), ...(inherited && { inherited }) }
+    const { last, stop, inherited, gapsBefore } = { ...previous, ...change }
+    const fields = { ...(last && { last }), ...(stop && { stop }), ...(inherited && { inherited }) }
+    const row = { topic, queueId, ...fields, ...(gapsBefore !== undefined && { gapsBefore }) }
     this.#rows.set(topic, (this.#rows.get(topic) ?? new Map<number, MirroredQueue>()).set(queueId, row))
     this.#unsaved.set(keyOf(row), row)
     this.#hasUnsavedStops ||= stop !== previous?.stop
@@ -167,7 +171,9 @@ export class QueueHistory {
     return this.#saves.run(async () => {
       const { id } = this.#session.mirror
       for (const rows of chunksOf(this.isReplicated ? [...this.#unsaved.values()] : [], ROWS_PER_COMMAND)) {
-        await this.#session.propose(mirroredQueueCommands.set(id, rows))
+        const hasGaps = this.#deps.featureLevel.current >= GAPS_LEVEL
+        const stored = hasGaps ? rows : rows.map(({ gapsBefore: _gapsBefore, ...row }) => row)
+        await this.#session.propose(mirroredQueueCommands.set(id, stored))
         for (const row of rows) if (this.#unsaved.get(keyOf(row)) === row) this.#unsaved.delete(keyOf(row))
       }
       if (!this.#hasUnsavedStops) return

@@ -12,6 +12,7 @@ import {
   recordStoreTimestampMs,
   type StoredMessage,
 } from '../../../message/record.ts'
+import { SysFlag } from '../../../message/sys-flag.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
@@ -161,12 +162,32 @@ export class QueueCopier {
       topic,
       messages.reduce((bytes, { size }) => bytes + size, 0),
     )
-    if (messages.length < next - end) {
-      const survivors = messages.map((message) => ({ ...message, storeHost: identity.storeHost }))
-      const copies = compactedCopies.isCompacted(topic) ? compactedCopies : this.carriedCopies
-      return copies.appendSurvivors({ topic, queueId }, { from: end, next }, survivors).then(() => true)
+    if (messages.length === next - end) return this.#store(messages)
+    const isCompacted = compactedCopies.isCompacted(topic)
+    if (!isCompacted && messages.some(({ sysFlag }) => (sysFlag & SysFlag.listed) !== 0)) {
+      return this.#appendRuns({ topic, queueId }, { from: end, next }, messages)
     }
-    return this.#store(messages)
+    const survivors = messages.map((message) => ({ ...message, storeHost: identity.storeHost }))
+    const copies = isCompacted ? compactedCopies : this.carriedCopies
+    return copies.appendSurvivors({ topic, queueId }, { from: end, next }, survivors).then(() => true)
+  }
+
+  /**
+   * Stores the consecutive parts of a page as ordinary messages, and its gaps separately. A message enters its logical
+   * queues only when it is stored in that way.
+   */
+  async #appendRuns(queue: Queue, span: QueueSpan, messages: readonly StoredMessage[]): Promise<boolean> {
+    let at = 0
+    for (let end = span.from; end < span.next; ) {
+      if (this.#deps.counters.peek(queue.topic, queue.queueId) !== end) return false
+      const first = at
+      while (messages[at]?.queueOffset === end + at - first) at++
+      const next = at > first ? end + at - first : (messages[at]?.queueOffset ?? span.next)
+      if (at > first) await this.#store(messages.slice(first, at))
+      else await this.carriedCopies.appendSurvivors(queue, { from: end, next }, [])
+      end = next
+    }
+    return true
   }
 
   /**

@@ -17,7 +17,7 @@ import { ownerOf } from '../../foundation/limits/owner.ts'
 export interface MessageAdminDeps {
   readonly authorizer: Authorizer
   readonly clients: Pick<Clients, 'subscription'>
-  readonly store: Pick<MessageStore, 'byKey' | 'anyRecordAt' | 'isVisible' | 'queueBounds' | 'units'>
+  readonly store: Pick<MessageStore, 'byKey' | 'anyRecordAt' | 'isVisible' | 'queueBounds' | 'entries'>
   readonly leadership: Pick<Leadership, 'reportBarrier'>
   /** The address that routes list as the master of this group, if it is known. */
   readonly masterHost: () => Promise<Host | undefined>
@@ -87,7 +87,7 @@ export function messageAdminHandlers({
       const bounds = store.queueBounds(topic, queueId)
       if (bounds === undefined) throw brokerError('BROKER_REJECTED', `${queueId}@${topic} is not exist!`)
       const subscription = group === undefined ? undefined : clients.subscription(group, topic)?.data
-      const entries = await store.units(topic, queueId, {
+      const entries = await store.entries(topic, queueId, {
         from: queueOffset,
         count: Math.max(0, Math.min(count, QUEUE_ENTRIES_MAX)),
       })

@@ -27,7 +27,7 @@ export interface QueueUnits {
   readonly minQueueOffset: number
   /** The queue offset at which the next message will be stored. */
   readonly maxQueueOffset: number
-  /** The entries, in ascending order. */
+  /** The entries, in ascending order. A queue offset in a gap has none. */
   readonly units: readonly QueueUnit[]
 }
 
@@ -76,7 +76,7 @@ export async function queueUnits(connection: AdminConnection, range: UnitRange):
     bytes: physicSize,
     tagsCode,
   }))
-  return { minQueueOffset: minQueueIndex, maxQueueOffset: maxQueueIndex, units }
+  return { minQueueOffset: minQueueIndex, maxQueueOffset: maxQueueIndex, units: units.filter(({ bytes }) => bytes > 0) }
 }
 
 async function hasQueue(connection: AdminConnection, queue: MessageQueue): Promise<boolean> {

@@ -17,12 +17,15 @@ import { LiteAttribute } from '../../../../src/domain/topic-flags.ts'
 import { BENCH_TOPIC } from '../../../../src/message/topic-name.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { nodeFileSystem } from '../../../../src/store/fs/node-file-system.ts'
+import { takeBackup } from '../../../../src/tools/backup/take-backup.ts'
 import { bodies, Client, selector } from '../../../gateway/amqp/harness.ts'
 import { addressesOf, Clients, PERSISTENT, startMqttCluster } from '../../../gateway/mqtt/harness.ts'
 import { opened } from '../../../support/open.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
 import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
 import { until } from '../../../support/until.ts'
+import { Api, consoleOf } from '../../http-api/harness.ts'
+import { consume, startRestored } from '../../support/restored-groups.ts'
 
 const FILLER = 'x'.repeat(20_000)
 const A = 'broker-a'
@@ -151,6 +154,31 @@ test('a lite group holds only the keys that it has not consumed', async () => {
   await consumer.subscribe('idle', { from: 'first' })
   await until('the idle key is consumed', () => received.includes('idle 4'))
   expect([...new Set(received)]).toEqual(['active 1', 'active 3', 'idle 0', 'idle 2', 'idle 4'])
+})
+
+test('a backup and the console have the messages between the gaps of a queue', async () => {
+  await createTopic('Rates')
+  const jms = new Client(cluster, 0, { container_id: 'auditor' })
+  await jms.receiver({ address: 'topic://Rates', durable: 2, filter: selector("kind = 'rare'") }, { name: 'rare' })
+  await jms.close()
+  for (let n = 0; n < 100; n++) {
+    await producer.send({ topic: 'Rates', body: `m${n}`, properties: { kind: n % 40 === 3 ? 'rare' : 'common' } })
+  }
+  await untilStored('Rates', 3)
+
+  const api = new Api(opened(await consoleOf(cluster.namesrv)))
+  const pages = [
+    await api.call('searchMessages', { topic: 'Rates' }),
+    await api.call('tailMessages', { topic: 'Rates' }),
+    await api.call('scanMessages', { topic: 'Rates', text: 'm' }),
+  ]
+  for (const { items } of pages) expect(items.map(({ queueOffset }) => queueOffset)).toEqual([3, 43, 83])
+
+  const path = join(temporaryDirectory(), 'backup')
+  await takeBackup({ connection, group: await connection.brokerOf(A), path })
+  const namesrv = await startRestored(path)
+  const restored = await consume({ namesrv }, 'readers', (found) => found.length === 3, 'Rates')
+  expect(restored.toSorted()).toEqual(['m3', 'm43', 'm83'])
 })
 
 // It drains the first group, and so comes last.
