@@ -30,10 +30,11 @@ test('accepts a commit with a lost response being applied arbitrarily late', () 
   expect(offsets.lostOffset(2)).toBe(3)
 })
 
+const isCovered = (offset: number): boolean => offset === 3
+
 test('falls back to the latest commit that no loss covers', () => {
   const offsets = new CommittedOffsets()
   for (const offset of [1, 2, 3]) offsets.begin(offset)()
-  const isCovered = (offset: number): boolean => offset === 3
   expect(offsets.lostOffset(2, isCovered)).toBeUndefined()
   expect(offsets.lostOffset(1, isCovered)).toBe(2)
 })

@@ -44,14 +44,14 @@ async function asyncGroup({ nodes = 3, isLevel1 = false } = {}) {
     request,
     follower: () => present(machines.filter((one) => one !== leader() && one.process !== undefined)[0], 'a follower'),
     /** The bodies, or where the pull is redirected to. */
-    async pull(queueOffset: number, to = leader()) {
+    pull: async (queueOffset: number, to = leader()) => {
       const header = { queueOffset, maxMsgNums: 32, sysFlag: 4, commitOffset: 0, suspendTimeoutMillis: 0 }
       const response = await request(RequestCode.PULL_MESSAGE, { ...header, subscription: '*', subVersion: 0 }, to)
       const isMoved = response.code === ResponseCode.PULL_OFFSET_MOVED
       return isMoved ? Number(response.fields.get('nextBeginOffset')) : bodiesOf(response)
     },
     /** Loses four messages and whatever `before` writes, and sends `NEW` in their place. */
-    async loseMessages(before: () => Promise<unknown>, meanwhile = () => {}): Promise<void> {
+    loseMessages: async (before: () => Promise<unknown>, meanwhile = () => {}): Promise<void> => {
       await wait(2_000)
       for (const { disk } of machines) disk.faults = { ...disk.faults, slowSyncRate: 1, slowSyncMs: 5_000 }
       await send(numbered('lost', 4))

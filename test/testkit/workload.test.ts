@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import type { AllowedLoss } from '../../src/tools/history/allowed-losses.ts'
 import { KeyOrderChecker } from '../../testkit/checkers/key-order.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
+import { shaped } from '../../testkit/json.ts'
 import { bodyOf } from '../../testkit/workloads/bodies.ts'
 import type { Driver } from '../../testkit/workloads/driver.ts'
 import { WorkloadRun } from '../../testkit/workloads/workload.ts'
@@ -26,7 +27,7 @@ async function asyncRun() {
     beginSend: () => ({ isDurable: false, acknowledged() {} }),
   }
   const workload = { topics: [], idPrefix: 'a', senders: 0, start: () => Promise.reject(new Error('not started')) }
-  const run = new WorkloadRun(workload, driver as Driver)
+  const run = new WorkloadRun(workload, shaped<Driver>(driver))
   for (const id of ids) {
     clock.nowMs += 100
     await run.sends.send(id, () => Promise.resolve())

@@ -97,8 +97,9 @@ export class AgedRetries {
     const { driver } = this.#run
     const origin = { offset, originMessageId: messageId, originTopic: AGED, brokerName: driver.brokerName }
     const request = { group: RETURNERS, delayLevel: FIRST_LEVEL.delayLevel, maxReconsumeTimes: 16, ...origin }
-    if (!driver.exemptions.isTimeShifted)
+    if (!driver.exemptions.isTimeShifted) {
       await sendBack(driver.invoke, driver.nodeAddress(), request).catch(() => undefined)
+    }
   }
 
   #checkAge({ body, reconsumeTimes }: ReceivedMessage, requestedMs: number): void {

@@ -160,8 +160,9 @@ export class GroupChecker {
       const { kind, message, queue, queueOffset, isInQueueOrder } = late
       // The acknowledged copy is gone, so this one is from another attempt, which may be stored at any time.
       if (kind === 'reordered' && lost.has(message)) continue
-      if (isInQueueOrder && messages.mayBeReplacement(message) && mayBeLost(allowedLosses, messages.sendOf(message)))
+      if (isInQueueOrder && messages.mayBeReplacement(message) && mayBeLost(allowedLosses, messages.sendOf(message))) {
         continue
+      }
       if (queueOffset >= queue.minOffset) judge(late)
     }
     if (!isDrained) return

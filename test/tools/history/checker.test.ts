@@ -146,10 +146,11 @@ describe('a declared loss', () => {
   ])
 })
 
+const at = (atMs: number, event: HistoryEvent): HistoryEvent => ({ ...event, atMs })
+const within = (...allowedLosses: AllowedLoss[]) => ({ allowedLosses })
+
 describe('the interval of a declared loss', () => {
-  const at = (atMs: number, event: HistoryEvent): HistoryEvent => ({ ...event, atMs })
   const lostAt = (...timesMs: number[]) => timesMs.map((atMs, n) => at(atMs, ack(n)))
-  const within = (...allowedLosses: AllowedLoss[]) => ({ allowedLosses })
   const powerLoss = within(between(100, 200, 9, true))
   /** A consumer has received a message that is then replaced. */
   const replacedAt = (atMs: number) => [
@@ -180,7 +181,7 @@ describe('the interval of a declared loss', () => {
     ['a consumed message that is replaced in it', [], replacedAt(150), powerLoss],
     ['a consumed message that is replaced before it', ['changed'], replacedAt(99), powerLoss],
     ['a consumed message that is replaced after it', ['changed'], replacedAt(201), powerLoss],
-    ['a consumed message that disappears after it', ['changed'], [...replacedAt(201).slice(0, 3)], powerLoss],
+    ['a consumed message that disappears after it', ['changed'], replacedAt(201).slice(0, 3), powerLoss],
     ['an offset that was committed in it and goes back', [], undoneAt(150), powerLoss],
     ['an offset that was committed before it and goes back', ['regressed'], undoneAt(99), powerLoss],
     ['an offset that was committed after it and goes back', ['regressed'], undoneAt(202), powerLoss],

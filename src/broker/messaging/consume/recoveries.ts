@@ -191,9 +191,8 @@ export class Recoveries implements Lifecycle {
 
   async #record(): Promise<void> {
     if (!this.#isDue) return
-    const isRecovery = (key: string): number => Number(key.startsWith(RECOVERY_PREFIX))
     const added = [...this.#unrecorded]
-      .sort(([a], [b]) => isRecovery(b) - isRecovery(a))
+      .sort(([a], [b]) => Number(b.startsWith(RECOVERY_PREFIX)) - Number(a.startsWith(RECOVERY_PREFIX)))
       .slice(0, KEYS_PER_COMMAND)
       .map(([key, { first, last, openUntilMs }]): KeyedRange => [key, first, last, openUntilMs])
     await this.#deps.proposals.command(deletedQueueCommands.record([RESTORED_KEY, ...this.#obsoleteKeys()], added))

@@ -160,8 +160,8 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
       const created = isMoved ? checkpoints.get(checkpointKey(queue, offset, movedMs)) : undefined
       const holder = { address: context.session.remoteAddress, isPostponed: true }
       if (created !== undefined) deps.deliveries.holders.set(created, holder)
-      // A repeated request must return the receipt that the first one produced. After a recovery, the checkpoint at that
-      // queueOffset may hold another message, which the client would then acknowledge.
+      // A repeated request must return the receipt that the first one produced. After a recovery, the checkpoint at
+      // that queueOffset may hold another message, which the client would then acknowledge.
       const mayBeRepeated = !isMoved && deps.recoveries.all.every(({ atMs }) => popTimeMs >= atMs)
       const moved = (mayBeRepeated ? checkpoints.movedTo(queue, offset, popTimeMs) : undefined) ?? {
         popTimeMs: movedMs,

@@ -1,5 +1,6 @@
 /** What clients hold from before a loss of committed entries (docs/concepts/positions.md). */
 import { expect, test } from 'vitest'
+import { present } from '../../../../src/lib/assert.ts'
 import { subscriptionGroup } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
 import { RECOVERIES_MAX, RETURNS_MAX } from '../../../../src/broker/messaging/consume/recoveries.ts'
 import { LanguageCode } from '../../../../src/domain/client-versions.ts'
@@ -38,18 +39,18 @@ async function recovered(committed?: number) {
     send,
     pass,
     /** Where the pull is redirected to, or the queueOffset of its first message. */
-    async pull(queueOffset: number, origin = connect(), more = {}) {
+    pull: async (queueOffset: number, origin = connect(), more = {}) => {
       const header = pullHeader('T', { queueOffset, sysFlag: 4, ...more })
       const { code, fields, bytes } = await harness.sendRequest(11, header, '', { origin })
       return code === 21 ? `moved to ${String(fields['nextBeginOffset'])}` : decodeRecords(bytes)[0]?.queueOffset
     },
     /** Whether the commit is accepted. */
-    async commit(commitOffset: number, origin = connect()) {
+    commit: async (commitOffset: number, origin = connect()) => {
       await harness.sendRequest(15, { ...FIELDS, commitOffset }, '', { origin, oneway: true })
       await pass(0)
       return harness.offsets.get('T', 'CG', 0) === commitOffset
     },
-    async join(clientId: string, consumer: Record<string, string>, language: number = LanguageCode.JAVA) {
+    join: async (clientId: string, consumer: Record<string, string>, language: number = LanguageCode.JAVA) => {
       const origin = connect()
       await harness.sendRequest(34, {}, heartbeatBody(clientId, 'CG', consumer), { origin, language })
       return origin
@@ -151,8 +152,8 @@ test('nobody is guarded after 30 days', async () => {
 
 test('the rows are bounded, and a consumer beyond the limits stays guarded', async () => {
   const { harness, pull, pass, send } = await recovered()
-  const [recovery] = harness.recoveries.all
-  for (let at = 0; recovery && at < 100_000; at++) harness.recoveries.returning(recovery, `T@G${at}@0`)
+  const recovery = present(harness.recoveries.all[0], 'a recovery')
+  for (let at = 0; at < 100_000; at++) harness.recoveries.returning(recovery, `T@G${at}@0`)
   await pull(3)
   for (let at = 0; at < 6; at++) await pass(HOUR_MS)
   expect([harness.deletedQueues.size, await pull(6)]).toEqual([1 + RETURNS_MAX, 'moved to 3'])
@@ -177,9 +178,10 @@ test.each([
   expect(decodeRecords(bytes)[0]?.queueOffset).toBe(queueOffset)
 })
 
+const receipt = (popTime: unknown) => ({ ...FIELDS, offset: 3, extraInfo: `3 ${String(popTime)} 1 0 0 broker-a 0 3` })
+
 test('the receipt of a lost message neither acknowledges the new one nor obtains its receipt', async () => {
   const { harness, pass } = await recovered(3)
-  const receipt = (popTime: unknown) => ({ ...FIELDS, offset: 3, extraInfo: `3 ${String(popTime)} 1 0 0 broker-a 0 3` })
   const stale = receipt(harness.clock.nowMs() - 100)
   await harness.sendRequest(200_050, POP)
   await pass(0)
