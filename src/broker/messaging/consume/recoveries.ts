@@ -54,6 +54,8 @@ const RETURN_MS = 600_000
 export const RECOVERIES_MAX = 16
 /** With the ranges of topics and hashes, these rows must stay below `ROWS_KEPT`, because they are never merged. */
 export const RETURNS_MAX = 4_096
+/** Once half of the rows are taken, the rest is for the owners that have added fewer than this. */
+const RETURNS_PER_OWNER = 256
 const ENDS_MAX = 262_144
 const KEYS_PER_COMMAND = 1_000
 const RECORDING = { name: 'recoveries', periodMs: 1_000, isLeaderOnly: true, startsStopped: true }
@@ -69,6 +71,8 @@ export class Recoveries implements Lifecycle {
   readonly #unrecorded = new Map<string, PositionRange>()
   /** The results of `findEnd`. */
   readonly #ends = new Map<string, number | Promise<number>>()
+  /** The returns that this node has added since the latest recovery, by owner. */
+  readonly #returnCounts = new Map<string, number>()
   #known: readonly Recovery[] = []
   /** The version of the table from which `#known` was derived. */
   #version: number | undefined
@@ -142,12 +146,15 @@ export class Recoveries implements Lifecycle {
     return (this.#row(returnKey(recovery, consumer))?.openUntilMs ?? Infinity) <= this.#deps.clock.nowMs()
   }
 
-  /** On the leader. Beyond `RETURNS_MAX` it does nothing, so the consumer stays guarded. */
-  returning(recovery: Recovery, consumer: string): void {
+  /** On the leader. Beyond the share of `owner` it does nothing, so the consumer stays guarded. */
+  returning(recovery: Recovery, consumer: string, owner: string): void {
     const { deletedQueues, clock } = this.#deps
     const key = returnKey(recovery, consumer)
     const count = deletedQueues.recoveryKeys.count(RETURN_PREFIX) + this.#unrecorded.size
-    if (this.#row(key) !== undefined || count >= RETURNS_MAX) return
+    const owned = this.#returnCounts.get(owner) ?? 0
+    const limit = owned < RETURNS_PER_OWNER ? RETURNS_MAX : RETURNS_MAX / 2
+    if (this.#row(key) !== undefined || count >= limit) return
+    this.#returnCounts.set(owner, owned + 1)
     this.#unrecorded.set(key, { first: 0, last: 0, openUntilMs: Math.ceil(clock.nowMs()) + RETURN_MS })
     this.#task.start()
   }
@@ -177,6 +184,7 @@ export class Recoveries implements Lifecycle {
     const key = `${RECOVERY_PREFIX}${term}`
     if (this.#row(key) !== undefined) return
     this.#unrecorded.set(key, { first: store.endOffset, last: Math.floor(clock.nowMs()), openUntilMs: 0 })
+    this.#returnCounts.clear()
     this.#version = undefined
     this.#task.start()
   }

@@ -109,7 +109,7 @@ export class RecoveryGuard {
     const [latest] = recoveries.all
     const mayCommit = this.#committed(pull) !== undefined && recoveries.recent.length > 0
     if (latest !== undefined && leadership.isReady && !mayCommit && queueOffset >= visit.refused) {
-      recoveries.returning(latest, this.#consumerOf(pull, connection))
+      recoveries.returning(latest, this.#consumerOf(pull, connection), owner)
     }
     return undefined
   }

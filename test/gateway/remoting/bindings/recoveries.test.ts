@@ -150,10 +150,19 @@ test('nobody is guarded after 30 days', async () => {
   expect(await pull(6)).toBe(6)
 })
 
+test('one owner cannot keep the others guarded', async () => {
+  const { harness, pull, pass } = await recovered()
+  const recovery = present(harness.recoveries.all[0], 'a recovery')
+  for (let at = 0; at < 100_000; at++) harness.recoveries.returning(recovery, `T@G${at}@0`, 'hostile')
+  await pull(3)
+  for (let at = 0; at < 6; at++) await pass(HOUR_MS)
+  expect(await pull(6)).toBe(6)
+})
+
 test('the rows are bounded, and a consumer beyond the limits stays guarded', async () => {
   const { harness, pull, pass, send } = await recovered()
   const recovery = present(harness.recoveries.all[0], 'a recovery')
-  for (let at = 0; at < 100_000; at++) harness.recoveries.returning(recovery, `T@G${at}@0`)
+  for (let at = 0; at < 100_000; at++) harness.recoveries.returning(recovery, `T@G${at}@0`, `user${at}`)
   await pull(3)
   for (let at = 0; at < 6; at++) await pass(HOUR_MS)
   expect([harness.deletedQueues.size, await pull(6)]).toEqual([1 + RETURNS_MAX, 'moved to 3'])
