@@ -156,6 +156,9 @@ export class MemoryStore {
     return Promise.resolve(messages.map(({ offset, size }) => ({ offset, size, tagsCode: 65 })))
   }
 
+  /** No message leaves this log, so its queues have no gaps. */
+  readonly entries = this.units.bind(this)
+
   queueOffsetByTime(topic: string, queueId: number, timestampMs: number, boundary: 'lower' | 'upper'): Promise<number> {
     const times = this.#log.messages(topic, queueId).map((message) => message.storeTimestampMs)
     const at = times.findIndex((time) => time >= timestampMs)
