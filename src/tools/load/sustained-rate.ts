@@ -52,7 +52,8 @@ export async function sustainedRate({ signal, ...sends }: Sends, offeredPerSecon
       rates.push(Math.min(acksPerSecond, offeredPerSecond))
       load.resetStats()
     }
-    return median(rates)
+    // A starved cluster acknowledges in bursts, so most intervals may be empty although it works.
+    return median(rates) || rates.reduce((sum, rate) => sum + rate) / rates.length
   } finally {
     void load.stop()
   }
