@@ -49,6 +49,8 @@ export type HistoryEvent =
         isProvisional?: boolean
         /** The commit was acknowledged just now. With async flush, a power loss on a majority may still undo it. */
         mayBeUnflushed?: boolean
+        /** When the consumer reached it. After a recovery, the broker ignores the commit of an older position. */
+        reachedMs?: number
       }
     >
   /** A fault begins, which ends the deadline that the last `healed` event set for consumers to resume. */

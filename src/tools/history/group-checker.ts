@@ -103,7 +103,7 @@ export class GroupChecker {
   }
 
   committed(event: EventOf<'committed'>): void {
-    const { group, queue, queueOffset, atMs, isProvisional = false, mayBeUnflushed = false } = event
+    const { group, queue, queueOffset, atMs, isProvisional = false, mayBeUnflushed = false, reachedMs = atMs } = event
     const progress = this.#progressOf(this.#messages.queue(queue))
     const before = progress.committedFloor
     if (queueOffset < before) {
@@ -115,7 +115,7 @@ export class GroupChecker {
     // Lower the floors after a regression, so that each regression is reported only once.
     if (isProvisional ? queueOffset < before : queueOffset !== before) {
       progress.committedFloor = queueOffset
-      progress.floorPeriod = { fromMs: progress.reportedMs, untilMs: atMs }
+      progress.floorPeriod = { fromMs: Math.min(progress.reportedMs, reachedMs), untilMs: atMs }
     }
     progress.reportedMs = atMs
     if ((!isProvisional && !mayBeUnflushed) || queueOffset < progress.flushedFloor) progress.flushedFloor = queueOffset

@@ -28,8 +28,8 @@ export interface LiveGroupDeps {
 
 interface Member {
   readonly consumer: PushConsumer
-  /** queue → the queueOffset that was handled last. */
-  readonly handled: Map<string, number>
+  /** queue → the queueOffset that was handled last, and when. */
+  readonly handled: Map<string, { readonly queueOffset: number; readonly atMs: number }>
 }
 
 const TICK_MS = 1_000
@@ -120,11 +120,11 @@ export class LiveGroup {
     const log = { ...silentLog, warn, error: warn }
     const options = { ...access, clock, log, group, ordered: true, rebalanceIntervalMs: TICK_MS }
     const consumer = new PushConsumer({ ...options, from: 'first' }).subscribe(topic)
-    const handled = new Map<string, number>()
+    const handled: Member['handled'] = new Map()
     consumer
       .run((message) => {
         workload.delivered(group, message)
-        handled.set(queueKey(message), message.queueOffset)
+        handled.set(queueKey(message), { queueOffset: message.queueOffset, atMs: clock.monotonicMs() })
         this.#reached.set(queueKey(message), message.queueOffset + 1)
       })
       .catch(this.#noteError)
@@ -163,30 +163,30 @@ export class LiveGroup {
   /** A leader also reports offsets that it has not replicated yet, so only an acknowledged commit must survive. */
   async #checkOffsets(): Promise<void> {
     const { clock, topic, group, history } = this.#deps
-    const record = (queue: string, queueOffset: number, isProvisional: boolean): void =>
+    const record = (queue: string, queueOffset: number, reachedMs?: number): void =>
       history.append({
         type: 'committed',
         atMs: clock.monotonicMs(),
         group,
         queue,
         queueOffset,
-        isProvisional,
+        ...(reachedMs === undefined ? { isProvisional: true } : { reachedMs }),
         mayBeUnflushed: true,
       })
     const route = await this.#connection.requireRoute(topic)
     for (const queue of route.readQueues) {
       const address = addressOf(route, queue)
-      record(queueKey(queue), (await queryOffset(this.#connection.invoke, address, { group, queue })) ?? 0, true)
+      record(queueKey(queue), (await queryOffset(this.#connection.invoke, address, { group, queue })) ?? 0)
     }
     const { consumer, handled } = this.#first
     const before = new Map(handled)
     handled.clear()
     await consumer.commit()
     for (const queue of consumer.assigned.map(queueKey)) {
-      const queueOffset = before.get(queue)
+      const last = before.get(queue)
       // A queue that was lost and assigned again in the meantime restarts at its stored offset.
-      if (queueOffset !== undefined && (handled.get(queue) ?? Infinity) >= queueOffset) {
-        record(queue, queueOffset, false)
+      if (last !== undefined && (handled.get(queue)?.queueOffset ?? Infinity) >= last.queueOffset) {
+        record(queue, last.queueOffset, last.atMs)
       }
     }
   }

@@ -147,6 +147,8 @@ describe('a declared loss', () => {
 })
 
 const at = (atMs: number, event: HistoryEvent): HistoryEvent => ({ ...event, atMs })
+const reachedAt = (reachedMs: number, events: readonly HistoryEvent[]): HistoryEvent[] =>
+  events.map((event) => (event.type === 'committed' ? { ...event, reachedMs } : event))
 const within = (...allowedLosses: AllowedLoss[]) => ({ allowedLosses })
 
 describe('the interval of a declared loss', () => {
@@ -185,6 +187,7 @@ describe('the interval of a declared loss', () => {
     ['an offset that was committed in it and goes back', [], undoneAt(150), powerLoss],
     ['an offset that was committed before it and goes back', ['regressed'], undoneAt(99), powerLoss],
     ['an offset that was committed after it and goes back', ['regressed'], undoneAt(202), powerLoss],
+    ['an offset that was reached in it, committed after it and ignored', [], reachedAt(150, undoneAt(202)), powerLoss],
     [
       'a message that a consumer misses at the position of a lost one',
       ['skipped'],
