@@ -70,7 +70,7 @@ describe('with async replication', () => {
 
   test('an undeclared loss fails', async () => {
     const found = await reasons(withLoss, kept, { declared: [] })
-    expect([found[0], found.at(-1)]).toEqual(['2 lost', 'round 1 lost 2, and the group declared 0'])
+    expect(found.slice(0, 2)).toEqual(['round 1 lost 2, and the group declared 0', '2 lost'])
   })
 
   test('reordering is reported alongside an allowed loss', async () => {

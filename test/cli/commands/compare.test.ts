@@ -32,7 +32,7 @@ const TINY = [
   '--minutes',
   '30',
   '--rate',
-  '300',
+  '20',
   '--profile',
   'slow-disk',
   '--fsync-ms',
@@ -94,6 +94,6 @@ test('resumes an interrupted comparison and does not repeat a completed one', as
   const other = processes.raftmq(dir, [...TINY, '--rate', '400'])
   expect(await other.exit).toBe(1)
   expect(other.errors()).toMatch(
-    /^raftmq: .*compare\.json was created with --nodes 1 .* --rate 300 .*, not .* --rate 400 .*; use --fresh to start over or --out to choose another directory\n$/,
+    /^raftmq: .*compare\.json was created with --nodes 1 .* --rate 20 .*, not .* --rate 400 .*; use --fresh to start over or --out to choose another directory\n$/,
   )
 })
