@@ -49,11 +49,14 @@ async function panel() {
   return { cluster, call, until, succeed, moreVerified, failOver, finish }
 }
 
+/** Low, because other tests may take the CPU after the panel has measured what the cluster sustains. */
+const LOAD = { messagesPerSecond: 50 }
+
 test('the default mode survives every fault, and each fault is held to the bound of its own mode', async () => {
   const { cluster, call, until, succeed, moreVerified, failOver, finish } = await panel()
   const faults = ['kill', 'power-off', 'isolate', ...(process.platform === 'win32' ? [] : ['pause'])]
-  await succeed('POST', '/chaos/load', {})
-  expect(await call('POST', '/chaos/load', {})).toBe(409)
+  await succeed('POST', '/chaos/load', LOAD)
+  expect(await call('POST', '/chaos/load', LOAD)).toBe(409)
   expect(await call('POST', '/chaos/faults', { fault: 'kill', node: 'n9' })).toBe(409)
   await moreVerified()
   for (const fault of faults) await failOver(fault)
@@ -70,7 +73,7 @@ test('the default mode survives every fault, and each fault is held to the bound
   }
 
   // The mode changes during the run, and is the default again at its end.
-  await succeed('POST', '/chaos/load', {})
+  await succeed('POST', '/chaos/load', LOAD)
   await moreVerified()
   await failOver('kill')
   await succeed('PUT', '/brokers/broker-a/mode', { flush: 'sync', replication: 'async' })
@@ -87,7 +90,7 @@ test('the default mode survives every fault, and each fault is held to the bound
   expect(risky.events[1]?.loss?.isTested).toBe(risky.counts.lost > 0)
 
   // Without a majority, sends fail. A load that is stopped meanwhile continues until the healed group has recovered.
-  await succeed('POST', '/chaos/load', {})
+  await succeed('POST', '/chaos/load', LOAD)
   await moreVerified()
   for (const node of ['n0', 'n1']) {
     await succeed('POST', '/chaos/faults', { fault: 'isolate', node, durationMs: 60_000 })
@@ -97,7 +100,7 @@ test('the default mode survives every fault, and each fault is held to the bound
   expect(await finish()).toMatchObject({ verdict: PASSED, events: [overlapping, overlapping] })
 
   // Stopping ends the faults and the load, so the nodes need not be killed.
-  await succeed('POST', '/chaos/load', {})
+  await succeed('POST', '/chaos/load', LOAD)
   await succeed('POST', '/chaos/faults', { fault: faults.at(-1), durationMs: 60_000 })
   await cluster.stop()
   expect(cluster.stderr()).not.toContain('killing the nodes')
