@@ -197,6 +197,7 @@ export const SUITES = {
   helm: deploy('helm', [...DEPLOYMENT, ...under('deploy', 'Dockerfile', 'helm/')]),
   'helm-upgrade': deploy('helm-upgrade', [...DEPLOYMENT, 'deploy/helm/', 'src/broker/foundation/upgrade/']),
   systemd: deploy('systemd', [...MACHINES, 'deploy/ansible/', 'src/broker/foundation/upgrade/']),
+  'systemd-changes': deploy('systemd-changes', [...MACHINES, 'deploy/ansible/']),
   'virtual-ip': deploy('failover', [...MACHINES, 'deploy/ansible/']),
   scaling: deploy('scaling', [...MACHINES, ...under('src/broker/extensions', 'drain/', 'static-topics/')]),
 }

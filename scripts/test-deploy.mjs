@@ -15,6 +15,7 @@ const SUITES = {
   helm: 'kubernetes',
   'helm-upgrade': 'kubernetes',
   systemd: 'systemd',
+  'systemd-changes': 'systemd',
   failover: 'systemd',
   scaling: 'systemd',
 }

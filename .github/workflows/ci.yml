@@ -82,6 +82,7 @@ jobs:
           - helm
           - helm-upgrade
           - systemd
+          - systemd-changes
           - virtual-ip
           - scaling
     steps:

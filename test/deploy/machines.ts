@@ -51,6 +51,14 @@ export async function initialize(
   return environment
 }
 
+/** The options of a client for the administrator, whose `environment` is the result of `initialize`. */
+export const administrator = (environment: Record<string, string>) => ({
+  namesrv: present(environment['NAMESRV_ADDR'], 'NAMESRV_ADDR'),
+  accessKey: 'admin',
+  secretKey: readFileSync(config('admin/password'), 'utf8').trim(),
+  tls: { ca: readFileSync(config('admin/ca.pem')) },
+})
+
 /** Ansible refuses the nonblocking streams that Node.js gives a child process. */
 const play = (line: string): Promise<string> => shell(`set -o pipefail; ${line} </dev/null 2>&1 | cat`)
 
