@@ -86,10 +86,17 @@ function routes(deps: ProcessorDeps): Route<unknown>[] {
     route({
       code: RequestCode.GET_ROUTEINFO_BY_TOPIC,
       request: GetRouteInfoRequestHeader,
-      handle({ topic, acceptStandardJsonOnly }, { version, fields }) {
+      handle({ topic, acceptStandardJsonOnly }, { version, fields, connection }) {
         const { needWaitForService, waitSecondsForService, orderMessageEnable } = options.current
         if (needWaitForService && clock.monotonicMs() - startedMs < waitSecondsForService * 1000) {
           return { code: ResponseCode.SYSTEM_ERROR, remark: 'name server not ready' }
+        }
+        // Without brokers, this server cannot know that a topic does not exist. A stock client asks another one only
+        // when its connection closes. RaftMQ's own callers, which send `raftmqNodeAddrs`, move on by themselves, and
+        // a broker may be about to register on the same connection.
+        if (table.isEmpty && viewOf(fields) === 'stock') {
+          if (fields.get('raftmqNodeAddrs') === undefined) connection.drain?.()
+          return { code: ResponseCode.SYSTEM_ERROR, remark: 'name server not ready: no broker has registered with it' }
         }
         const found = table.route(topic, viewOf(fields))
         if (found === undefined) {

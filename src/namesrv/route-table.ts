@@ -299,6 +299,10 @@ export class RouteTable {
     return Array.from(this.#groups.keys(), (brokerName) => this.members(brokerName))
   }
 
+  get isEmpty(): boolean {
+    return this.#groups.size === 0
+  }
+
   hasGroup(brokerName: string): boolean {
     return this.#groups.has(brokerName)
   }

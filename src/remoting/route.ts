@@ -64,6 +64,8 @@ export interface Origin {
   readonly isRestricted?: boolean
   /** Set if this connection is not authenticated and `username` has too many others. Respond with SYSTEM_BUSY. */
   refusalOf?(username: string): string | undefined
+  /** Closes the connection once its requests have been answered. Set if the client connected to this server. */
+  drain?(): void
   /** Calls `listener` once when the client disconnects, or immediately if it already has. */
   onClose(listener: () => void): void
   invoke(request: Request, timeoutMs: number): Promise<RemotingCommand>

@@ -9,8 +9,14 @@ import { RequestCode } from '../remoting/codes.ts'
 import { isLoopback } from '../lib/hosts.ts'
 
 const TIMEOUT_MS = 3_000
-/** Every name server answers this without credentials. Any response will do. */
-const REQUEST = { code: RequestCode.GET_ROUTEINFO_BY_TOPIC, header: { topic: SystemTopic.autoCreate } }
+/**
+ * Every name server answers this without credentials. Any response will do. Without `raftmqNodeAddrs`, one that has no
+ * brokers would close the connection.
+ */
+const REQUEST = {
+  code: RequestCode.GET_ROUTEINFO_BY_TOPIC,
+  header: { topic: SystemTopic.autoCreate, raftmqNodeAddrs: false },
+}
 
 export class NamesrvProbe {
   readonly #client: RemotingClient

@@ -83,7 +83,9 @@ async function start(config = '', { files = new MemoryFiles(), hasSecret = true,
 }
 
 test('every request code is unsupported or classified, and only public ones are served anonymously', async () => {
-  const { code } = (await start()).connect()
+  const { connect } = await start()
+  await connect(secret).send(registration())
+  const { code } = connect()
   const header = { ...identity, topic: 'T', cluster: 'c', namespace: 'n', key: 'k', value: 'v' }
   const rules = new Map(Object.entries(requestAccess))
   for (const [name, request] of Object.entries({ ...RequestCode, ...LeaderWatchCode })) {
@@ -208,6 +210,7 @@ describe('administrative requests', () => {
 
   test('cannot reuse the signature of a route lookup, or hide surplus values in unused fields', async () => {
     const { connect } = await start(ADMIN)
+    await connect(secret).send(registration())
     const code = RequestCode.DELETE_TOPIC_IN_NAMESRV
     const lookup = asStockAdmin({ code: RequestCode.GET_ROUTEINFO_BY_TOPIC, header: { topic: 'T' } })
     const admin = connect()

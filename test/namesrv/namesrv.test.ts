@@ -1,5 +1,6 @@
 /** Name server requests over real sockets. */
 import { describe, expect, onTestFinished, test } from 'vitest'
+import { listedMaster, routeLookup } from '../../src/gateway/remoting/route-lookup.ts'
 import { type Clock, nextTurn, systemClock } from '../../src/lib/clock.ts'
 import { type Log, silentLog } from '../../src/lib/log.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
@@ -86,6 +87,7 @@ function manualScan(): { readonly clock: Clock; readonly time: { nowMs: number }
   return { clock, time, scan }
 }
 
+const NO_BROKER = 'name server not ready: no broker has registered with it'
 const identity = { clusterName: 'cluster', brokerName: 'broker-a', brokerAddr: '10.0.0.1:10911', brokerId: 0 }
 const registerHeader = { ...identity, haServerAddr: '10.0.0.1:10912' }
 const twoTopics = RegisterBrokerBody.encode(registerBody(['T1', 'T2']))
@@ -135,7 +137,7 @@ describe('broker registration', () => {
     const response = await invoke(RequestCode.REGISTER_BROKER, { ...registerHeader, compressed: true }, torn)
     expect([response.code, response.remark]).toEqual([1, expect.stringContaining('the body cannot be decompressed')])
     expect((await invoke(RequestCode.REGISTER_BROKER, registerHeader, Buffer.from('{"a'))).code).toBe(1)
-    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(ResponseCode.TOPIC_NOT_EXIST)
+    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).remark).toBe(NO_BROKER)
   })
 
   test('is rejected if a single topic precedes the full registration', async () => {
@@ -178,7 +180,7 @@ describe('broker registration', () => {
     expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(0)
     broker.close()
     await untilPasses(async () => {
-      expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(17)
+      expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).remark).toBe(NO_BROKER)
     })
   })
 
@@ -205,7 +207,7 @@ describe('broker registration', () => {
     expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(0)
     time.nowMs = 1901
     scan()
-    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(17)
+    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).remark).toBe(NO_BROKER)
     await untilPasses(() => expect(broker.existing(address)).toBeUndefined())
   })
 
@@ -248,8 +250,32 @@ describe('route lookup', () => {
     expect(await brokers(317, { acceptStandardJsonOnly: true })).toBe('"brokerAddrs":{"0":"10.0.0.1:10911"}')
   })
 
+  test('without brokers, closes the connection of a stock client, which then asks another name server', async () => {
+    const { address } = await start()
+    const client = newClient()
+    const request = { code: RequestCode.GET_ROUTEINFO_BY_TOPIC, header: { topic: 'T1' } }
+    const reply = await client.invoke(address, request, 5000)
+    expect(reply).toMatchObject({ code: ResponseCode.SYSTEM_ERROR, remark: NO_BROKER })
+    await untilPasses(() => expect(client.existing(address)).toBeUndefined())
+  })
+
+  test('a broker passes over a name server without brokers, and can then register on that connection', async () => {
+    const empty = await start()
+    const full = await start()
+    await full.invoke(RequestCode.REGISTER_BROKER, registerHeader, twoTopics)
+    const client = newClient()
+    const deps = { client, namesrvs: () => [empty.address, full.address] }
+    expect(await listedMaster(deps, 'broker-a')).toBe(identity.brokerAddr)
+    const connection = client.existing(empty.address)
+    expect(await routeLookup(deps)('T1')).toMatchObject([{ brokerName: 'broker-a' }])
+    const registration = { code: RequestCode.REGISTER_BROKER, header: registerHeader, body: twoTopics }
+    expect(await client.invoke(empty.address, registration, 5000)).toMatchObject({ code: 0 })
+    expect(client.existing(empty.address)).toBe(connection)
+  })
+
   test('returns the RocketMQ code and remark for an unknown topic', async () => {
     const { invoke } = await start()
+    await invoke(RequestCode.REGISTER_BROKER, registerHeader, twoTopics)
     expect(await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'nowhere' })).toMatchObject({
       code: ResponseCode.TOPIC_NOT_EXIST,
       remark:

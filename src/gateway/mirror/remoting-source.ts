@@ -357,10 +357,14 @@ export class RemotingSource implements MirrorSource, StockBroker {
 
   async #listBrokers(): Promise<undefined> {
     let failure: unknown
+    let hasResponse = false
     for (const address of this.#namesrvs) {
       try {
         const { body } = await this.#succeed({ code: RequestCode.GET_BROKER_CLUSTER_INFO }, TIMEOUT_MS, address)
         this.#brokers = ClusterInfo.decode(body).brokerAddrTable
+        hasResponse = true
+        // Another name server may know the brokers that have not registered with this one.
+        if (this.#brokers.size === 0) continue
         this.#namesrvs = [address, ...this.#namesrvs.filter((other) => other !== address)]
         return undefined
       } catch (error) {
@@ -368,6 +372,7 @@ export class RemotingSource implements MirrorSource, StockBroker {
         failure = error
       }
     }
+    if (hasResponse) return undefined
     throw toError(failure)
   }
 

@@ -17,7 +17,8 @@ const TIMEOUT_MS = 1_000
 
 export function routeLookup({ client, namesrvs }: RouteLookupDeps): TopicQueuesDeps['lookUpRoute'] {
   return async (topic) => {
-    const request = { code: RequestCode.GET_ROUTEINFO_BY_TOPIC, header: { topic, acceptStandardJsonOnly: true } }
+    const header = { topic, acceptStandardJsonOnly: true, raftmqNodeAddrs: false }
+    const request = { code: RequestCode.GET_ROUTEINFO_BY_TOPIC, header }
     for (const namesrv of namesrvs()) {
       const response = await client.invoke(namesrv, request, TIMEOUT_MS).catch(() => undefined)
       if (response?.code === ResponseCode.TOPIC_NOT_EXIST) return []
@@ -44,15 +45,18 @@ export function topicBrokersLookup(deps: RouteLookupDeps): OffsetInheritanceDeps
 const hostsOf = (addresses: ReadonlyMap<number, string>): ReadonlyMap<number, string> =>
   new Map(Array.from(addresses, ([id, address]) => [id, address.slice(0, address.lastIndexOf(':'))]))
 
+/** Passes over a name server that no broker has registered with, unless no other responds. */
 async function clusterInfo({ client, namesrvs }: RouteLookupDeps, header: { readonly raftmqNodeAddrs?: true }) {
+  let empty: ClusterInfo | undefined
   for (const namesrv of namesrvs()) {
     const info = await client
       .invoke(namesrv, { code: RequestCode.GET_BROKER_CLUSTER_INFO, header }, TIMEOUT_MS)
       .then(({ code, body }) => (code === ResponseCode.SUCCESS ? ClusterInfo.decode(body) : undefined))
       .catch(() => undefined)
-    if (info !== undefined) return info
+    if (info !== undefined && info.brokerAddrTable.size > 0) return info
+    empty ??= info
   }
-  return undefined
+  return empty
 }
 
 export function groupHostsLookup(deps: RouteLookupDeps): LeaderBalancerDeps['groupHosts'] {
