@@ -1,5 +1,7 @@
 /** Collects node-level data for GET_BROKER_RUNTIME_INFO. `raftmq status` reads the `raftmq.*` keys. */
 import { resolve } from 'node:path'
+import type { LiveConfiguration } from '../broker/foundation/config/live-configuration.ts'
+import { flushDiskTypeOf } from '../broker/foundation/config/mode.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Tables } from '../broker/features.ts'
 import { frameTimestampMs } from '../message/entry-frame.ts'
@@ -36,6 +38,7 @@ export interface NodeRuntimeDeps {
   readonly truncatedQueues: Pick<TruncatedQueues, 'all'>
   readonly stats: Pick<BrokerStats, 'sums'>
   readonly declared: Pick<Declared, 'runtimeInfo'>
+  readonly configuration: Pick<LiveConfiguration, 'fileMode'>
   readonly groupSettings: Pick<GroupSettings, 'overridden'>
   readonly tasks: Pick<Tasks, 'failing'>
   readonly retention: Pick<RetentionService, 'rejectsSends'>
@@ -62,6 +65,17 @@ export async function nodeRuntime(deps: NodeRuntimeDeps): Promise<NodeRuntime> {
     followers,
     lossTerm: deps.tables.losses.lastTerm,
     more: raftRows(deps, { bytesOnDisk, followers }),
+  }
+}
+
+/** The parts of the durability mode that this node's file sets, and that are not in effect. */
+function overriddenMode({ configuration, tables }: NodeRuntimeDeps): Record<string, string> {
+  const { flush, replication } = configuration.fileMode
+  const mode = tables.mode.current
+  if (mode === undefined) return {}
+  return {
+    ...(flush !== undefined && flush !== mode.flush && { flushDiskType: flushDiskTypeOf(flush) }),
+    ...(replication !== undefined && replication !== mode.replication && { raftReplication: replication }),
   }
 }
 
@@ -132,7 +146,7 @@ function raftRows(
     fullBudgets: JSON.stringify({ budgets: deps.ledger.usage(3).filter((usage) => pressureOf(usage) >= FULL_RATIO) }),
     peerRejections: JSON.stringify(deps.peerRejections),
     dialFailures: JSON.stringify(deps.dialFailures),
-    overriddenSettings: JSON.stringify(deps.groupSettings.overridden),
+    overriddenSettings: JSON.stringify({ ...deps.groupSettings.overridden, ...overriddenMode(deps) }),
     failingTasks: JSON.stringify(deps.tasks.failing()),
     // A leader rejects sends before any write fails, to leave space for consumers and for deleting segments.
     diskFull: String(

@@ -1,5 +1,6 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { register } from '../../src/cli/commands/cluster/doctor.ts'
+import { register as mode } from '../../src/cli/commands/cluster/mode.ts'
 import { diagnose } from '../../src/tools/doctor/diagnose.ts'
 import type { ObservedNamesrv, ObservedNode } from '../../src/tools/doctor/observe.ts'
 import { runWith } from '../support/terminal.ts'
@@ -153,6 +154,20 @@ describe('checks', () => {
     expect(findings.find(({ problem }) => problem.startsWith('fileReservedTime differs'))?.fix).toMatch(fix)
   })
 
+  test.each([
+    ['fileReservedTime', '72', '1', 'run "raftmq config set fileReservedTime=1 --broker a"'],
+    ['flushDiskType', 'ASYNC_FLUSH', 'SYNC_FLUSH', 'run "raftmq mode set --flush sync --broker a"'],
+    ['raftReplication', 'sync', 'async', 'run "raftmq mode set --replication async --broker a"'],
+    ['messageDelayLevel', '1s', '2s', 'only when all files get a new value'],
+  ])('names %s if it is %s, and %s in every file', (key, value, inFiles, fix) => {
+    const change = { settings: { [key]: value }, rows: { overriddenSettings: JSON.stringify({ [key]: inFiles }) } }
+    const nodes = [0, 1, 2].map((index) => node(index, change))
+    const results = diagnose({ nowMs: 0, problems: [], moves: [], namesrvs: [], nodes })
+    expect(results.find(({ check }) => check === 'configuration drift')?.findings).toMatchObject([
+      { problem: `${key} is ${value} in a, but ${inFiles} according to its files`, fix: expect.stringContaining(fix) },
+    ])
+  })
+
   test('an unreachable node is an error only while it is a member', () => {
     expect([statusWith('n1', 'n2'), statusWith('n1')]).toEqual(['error', 'warning'])
   })
@@ -195,4 +210,20 @@ test('passes a local cluster, and fails with a fix once a name server is unreach
   const broken = await doctor(`127.0.0.1:1;${cluster.namesrv}`)
   expect(broken.out).toMatch(/error: name server 127\.0\.0\.1:1 is unreachable.*\n +fix: Start it/)
   expect(broken.error).toMatch(/^found \d+ error/)
+})
+
+test('names a durability mode that differs from the files, until its command has been run', async () => {
+  const cluster = await startCluster({ flush: 'sync' })
+  onTestFinished(() => cluster.close())
+  const setFlush = (flush: string) =>
+    until(`the flush mode is ${flush}`, async () => {
+      const { error } = await runWith([mode])(['mode', 'set', '--flush', flush, '-n', cluster.namesrv])
+      return error === undefined
+    })
+  const reports = (pattern: RegExp) =>
+    until(`${pattern}`, async () => pattern.test((await doctor(cluster.namesrv)).out))
+  await setFlush('async')
+  await reports(/flushDiskType is ASYNC_FLUSH in .*\n.*raftmq mode set --flush sync --broker/)
+  await setFlush('sync')
+  await reports(/^ok +configuration drift/m)
 })

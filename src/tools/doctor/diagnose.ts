@@ -1,9 +1,11 @@
 /** The checks of `raftmq doctor`: pure functions from an observation to findings (docs/operations/deployment.md). */
+import { isLiveSetting } from '../../broker/foundation/config/live-configuration.ts'
 import { brokerOptionTable } from '../../broker/foundation/config/options-table.ts'
 import { parseAddress } from '../../broker/foundation/config/options-values.ts'
 import { parseLosses } from '../../client/admin/brokers/loss-status.ts'
 import { pendingUpgrade } from '../../client/admin/brokers/pending-upgrade.ts'
 import { describeLoss, lossFactsOf, stepTexts } from '../../domain/loss-description.ts'
+import { Perm } from '../../domain/topic-flags.ts'
 import { isLoopback } from '../../lib/hosts.ts'
 import type { OptionTable } from '../../lib/options.ts'
 import { commandText } from '../../lib/platform.ts'
@@ -506,12 +508,9 @@ function* configurationDrift(observation: Observation): Iterable<Finding> {
     const upgrade = pendingUpgrade(group, members)
     if (upgrade !== undefined) yield warning(upgrade.problem, upgrade.remedy)
     const inEffect = new Map(differences(members, nameOf))
-    for (const [key, values] of differences(members.map(withOwnFile), nameOf)) {
-      if (inEffect.has(key)) continue
-      yield warning(
-        `${key} differs between the files of ${group}: ${values}; the group uses ${members.map((node) => setting(node, key))[0]}`,
-        'Set the same value in all files and restart the nodes one at a time.',
-      )
+    const readable = members.filter(({ config }) => config !== undefined)
+    for (const key of new Set(readable.flatMap((node) => [...overriddenOf(node).keys()]))) {
+      if (!inEffect.has(key)) yield* overriddenSetting(group, readable, key)
     }
     // Versions may have different defaults, and setting the only value that all of them accept would keep the old one.
     const isUpgrading = new Set(members.map((node) => row(node, 'version'))).size > 1
@@ -535,10 +534,42 @@ function* configurationDrift(observation: Observation): Iterable<Finding> {
   if (versions !== undefined) yield warning(`nodes run different versions: ${versions}`, 'Finish the rolling upgrade.')
 }
 
-/** A node with the settings of its file instead of those of its group. */
-function withOwnFile(node: ObservedNode): ObservedNode {
-  const overridden = OverriddenSettings.decode(Buffer.from(row(node, 'overriddenSettings') || '{}'))
-  return { ...node, config: node.config && new Map([...node.config, ...overridden]) }
+/** The values of a node's file that are not in effect. */
+const overriddenOf = (node: ObservedNode): ReadonlyMap<string, string> =>
+  OverriddenSettings.decode(Buffer.from(row(node, 'overriddenSettings') || '{}'))
+
+const MODE_KEYS = new Set(['flushDiskType', 'raftReplication'])
+
+/** Reports a setting that has one value in effect on all `members`, and another in some of their files. */
+function* overriddenSetting(group: string, members: readonly ObservedNode[], key: string): Iterable<Finding> {
+  const node = members.find((member) => overriddenOf(member).has(key))
+  // A temporary mode has a finding of its own, and ends by itself.
+  if (node === undefined || (MODE_KEYS.has(key) && members.some((each) => row(each, 'mode.returnsTo') !== ''))) return
+  const inFile = (member: ObservedNode): string => overriddenOf(member).get(key) ?? setting(member, key)
+  const value = setting(node, key)
+  const values = describeValues(members, inFile, nameOf)
+  const command = settingCommand(group, key, inFile(node))
+  const change =
+    command === undefined
+      ? 'It changes only when all files get a new value (docs/concepts/deletion.md#settings).'
+      : `To use ${inFile(node)}, run "${command}".`
+  yield warning(
+    values === undefined
+      ? `${key} is ${value} in ${group}, but ${inFile(node)} according to its files`
+      : `${key} differs between the files of ${group}: ${values}; the group uses ${value}`,
+    `${change} To keep ${value}, set it in all files and restart the nodes one at a time.`,
+  )
+}
+
+/** The command that changes a setting of a running group, if there is one. */
+function settingCommand(group: string, key: string, value: string): string | undefined {
+  const mode = value.replace('_FLUSH', '').toLowerCase()
+  if (key === 'flushDiskType') return commandText(['raftmq', 'mode', 'set', '--flush', mode, '--broker', group])
+  if (key === 'raftReplication') return commandText(['raftmq', 'mode', 'set', '--replication', mode, '--broker', group])
+  if (key === 'brokerPermission' && Number(value) === Perm.read) {
+    return commandText(['raftmq', 'cluster', 'drain', group, '--routes-only'])
+  }
+  return isLiveSetting(key) ? commandText(['raftmq', 'config', 'set', `${key}=${value}`, '--broker', group]) : undefined
 }
 
 /** The keys whose values differ between the servers that know them. */
