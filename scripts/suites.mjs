@@ -198,6 +198,8 @@ export const SUITES = {
   'helm-upgrade': deploy('helm-upgrade', [...DEPLOYMENT, 'deploy/helm/', 'src/broker/foundation/upgrade/']),
   systemd: deploy('systemd', [...MACHINES, 'deploy/ansible/', 'src/broker/foundation/upgrade/']),
   'systemd-changes': deploy('systemd-changes', [...MACHINES, 'deploy/ansible/']),
+  'systemd-mistakes': deploy('systemd-mistakes', [...MACHINES, 'deploy/ansible/']),
+  'systemd-address': deploy('systemd-address', [...MACHINES, 'deploy/ansible/']),
   'virtual-ip': deploy('failover', [...MACHINES, 'deploy/ansible/']),
   scaling: deploy('scaling', [...MACHINES, ...under('src/broker/extensions', 'drain/', 'static-topics/')]),
 }

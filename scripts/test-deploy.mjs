@@ -16,6 +16,8 @@ const SUITES = {
   'helm-upgrade': 'kubernetes',
   systemd: 'systemd',
   'systemd-changes': 'systemd',
+  'systemd-mistakes': 'systemd',
+  'systemd-address': 'systemd',
   failover: 'systemd',
   scaling: 'systemd',
 }

@@ -83,6 +83,8 @@ jobs:
           - helm-upgrade
           - systemd
           - systemd-changes
+          - systemd-mistakes
+          - systemd-address
           - virtual-ip
           - scaling
     steps:

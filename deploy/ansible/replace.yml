@@ -39,6 +39,7 @@
   gather_subset: [min]
   tasks:
     - ansible.builtin.import_role: { name: raftmq, tasks_from: check }
+      vars: { raftmq_replaced_host: "{{ old }}" }
 
 - name: Move the virtual IP away from the old machine, if that responds
   hosts: raftmq_old

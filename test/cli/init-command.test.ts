@@ -9,6 +9,7 @@ import { loadBrokerConfiguration } from '../../src/process/broker-configuration.
 import { brokerSecurityWarnings } from '../../src/process/security-warnings.ts'
 import { templateCommands } from '../../src/tools/faults/template.ts'
 import { adminEnvironment } from '../../src/tools/init/admin-files.ts'
+import { copyTree } from '../../testkit/copy-tree.ts'
 import { contentsOf } from '../support/directory-contents.ts'
 import { machine } from '../support/machine.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -244,6 +245,37 @@ test('moves every node and the name server of a replaced host, and can be repeat
   }
   expect((await replace()).error).toBeUndefined()
   expect(contentsOf(out)).toEqual(after)
+})
+
+/** A directory that has only the files of the hosts of `out`. */
+function copyOfHosts(out: string): string {
+  const copy = temporaryDirectory()
+  copyTree(join(out, 'hosts'), join(copy, 'hosts'))
+  return copy
+}
+
+test.each(['--virtual-ip 10.0.0.9', '--load-balancer lb', '--no-tls'])(
+  '--recover rebuilds a directory with %s from the files of its hosts',
+  async (flags) => {
+    const out = temporaryDirectory()
+    await init(out, '--hosts', 'a,b,c', '--groups', '2', ...flags.split(' '))
+    const copy = copyOfHosts(out)
+    expect((await init(copy, '--recover')).error).toBeUndefined()
+    const { 'admin/ca.key': _key, ...expected } = contentsOf(out)
+    expect(JSON.parse(JSON.stringify(contentsOf(copy)).replaceAll(copy, out))).toEqual(expected)
+    expect((await init(copy, '--recover')).error).toContain('use --update')
+  },
+)
+
+test('--recover refuses the hosts of two clusters, and a host under another name', async () => {
+  const out = temporaryDirectory()
+  await init(out, '--hosts', 'a,b,c', '--no-tls')
+  const mixed = copyOfHosts(out)
+  writeFileSync(join(mixed, 'hosts/c/cluster.secret'), 'the secret of another cluster\n')
+  expect((await init(mixed, '--recover')).error).toContain('different cluster secrets')
+  const renamed = copyOfHosts(out)
+  copyTree(join(out, 'hosts/c'), join(renamed, 'hosts/10.0.0.3'))
+  expect((await init(renamed, '--recover')).error).toContain('name it as c')
 })
 
 const killLeader = (...flags: string[]) => runWith([verify])(['verify', '--fault', 'kill-leader', ...flags])

@@ -1,7 +1,11 @@
 /** Machines that boot Debian with systemd and sshd, and are set up as in docs/operations/deployment.md. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { createInterface } from 'node:readline'
 import { present } from '../../src/lib/assert.ts'
+import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { commandsOf } from '../docs/pages.ts'
 import { eventually, repository, run, sandbox, shell } from './tools.ts'
 
@@ -32,23 +36,27 @@ function documented(page: string, heading: string, start: string, values: Record
 /** Runs the `raftmq init` of the deployment guide, and returns the administrator's environment. */
 export async function initialize(
   hosts: readonly string[],
-  { hasVirtualIp = true } = {},
+  { stableAddress = `--virtual-ip ${VIRTUAL_IP}`, out = config() } = {},
 ): Promise<Record<string, string>> {
   const values = {
     '10.0.0.1,10.0.0.2,10.0.0.3': hosts.join(),
-    '--virtual-ip 10.0.0.10': hasVirtualIp ? `--virtual-ip ${VIRTUAL_IP}` : '',
+    '--virtual-ip 10.0.0.10': stableAddress,
   }
   const line = documented('deployment.md', 'Three machines', 'raftmq init', values)
-  const { environment } = JSON.parse(await shell(`${line} --ssh-user deployer --out ${config()} --json`))
-  // The machines have no network, and this one has no mirror of Node.js.
-  mkdirSync(config('group_vars'))
+  const { environment } = JSON.parse(await shell(`${line} --ssh-user deployer --out ${out} --json`))
+  writeVariables(out)
+  return environment
+}
+
+/** The machines have no network, and this one has no mirror of Node.js. */
+function writeVariables(out: string): void {
+  mkdirSync(join(out, 'group_vars'))
   const variables = {
     raftmq_system_packages: join(sandbox('MACHINE'), 'srv/packages'),
     raftmq_node_mirror: `file://${join(sandbox('SCRATCH'), 'node')}`,
     raftmq_node_version: process.versions.node,
   }
-  writeFileSync(config('group_vars/raftmq.yml'), JSON.stringify(variables))
-  return environment
+  writeFileSync(join(out, 'group_vars/raftmq.yml'), JSON.stringify(variables))
 }
 
 /** The options of a client for the administrator, whose `environment` is the result of `initialize`. */
@@ -62,9 +70,36 @@ export const administrator = (environment: Record<string, string>) => ({
 /** Ansible refuses the nonblocking streams that Node.js gives a child process. */
 const play = (line: string): Promise<string> => shell(`set -o pipefail; ${line} </dev/null 2>&1 | cat`)
 
+const deployment = (directory: string): string =>
+  documented('deployment.md', 'Three machines', 'ansible-playbook', { 'raftmq-config': directory })
+
 /** Runs the playbook of the deployment guide, and returns its output. */
-export const deploy = (flags = ''): Promise<string> =>
-  play(`${documented('deployment.md', 'Three machines', 'ansible-playbook', {})} ${flags}`)
+export const deploy = (flags = '', directory = config()): Promise<string> => play(`${deployment(directory)} ${flags}`)
+
+/** Runs that playbook, and kills it `delayMs` after it has printed a line that matches. */
+export async function deployUntil(pattern: RegExp, delayMs: number): Promise<void> {
+  const line = `${deployment(config())} </dev/null 2>&1 | cat`
+  const env = { ...process.env, PYTHONUNBUFFERED: '1' }
+  const child = spawn('bash', ['-c', line], { cwd: repository, env, detached: true })
+  const exited = once(child, 'exit')
+  const lines: string[] = []
+  for await (const text of createInterface(child.stdout)) {
+    lines.push(text)
+    if (!pattern.test(text)) continue
+    await sleep(systemClock, delayMs)
+    process.kill(-present(child.pid, 'a process id'), 'SIGKILL')
+    await exited
+    return
+  }
+  throw new Error(`the playbook ended before it printed ${pattern}:\n${lines.join('\n')}`)
+}
+
+/** Rebuilds the directory of `raftmq init`, which must not exist, from the hosts. */
+export async function recover(hosts: readonly string[]): Promise<void> {
+  const values = { '10.0.0.1,10.0.0.2,10.0.0.3': hosts.join() }
+  await play(`${documented('deployment.md', 'Recover the directory', 'ansible-playbook', values)} -u deployer`)
+  writeVariables(config())
+}
 
 /** Runs the playbook of another section. */
 export const deployAsIn = (page: string, heading: string): Promise<string> =>
@@ -126,8 +161,8 @@ export class Machine {
     await run('ip', ['link', 'set', this.name, 'master', 'site'])
   }
 
-  async hasVirtualIp(): Promise<boolean> {
-    return (await this.shell(`ip -o address show to ${VIRTUAL_IP}`)) !== ''
+  async hasVirtualIp(address = VIRTUAL_IP): Promise<boolean> {
+    return (await this.shell(`ip -o address show to ${address}`)) !== ''
   }
 
   /** Runs a command line as root. */

@@ -35,6 +35,7 @@ afterAll(() => load.close())
 test('a second run changes nothing, and a renewed certificate restarts nothing', async () => {
   const before = await processIds()
   expect((await deploy()).match(/changed=\d+/g)).toEqual(HOSTS.map(() => 'changed=0'))
+  const previous = readFileSync(config('hosts/mq0/node.pem'), 'utf8')
   await raftmq(['cert', 'renew', '--dir', config()])
   await deploy()
   for (const machine of machines) {
@@ -43,6 +44,7 @@ test('a second run changes nothing, and a renewed certificate restarts nothing',
     )
   }
   expect(await processIds()).toEqual(before)
+  expect(await machineAt(0).shell('cat /opt/raftmq/replaced/node.pem.*')).toBe(previous)
 })
 
 test('the playbook restarts no node of a degraded group, and only one with an invalid setting', async () => {
@@ -94,10 +96,10 @@ test('a lost machine is replaced, and does not take the virtual IP when it retur
   await load.check('systemd, replaced machine')
 })
 
-test('a second group is added, with the proxy and the console', async () => {
+test('a second group is added, with the console', async () => {
   await raftmq(['init', '--out', config(), '--add-group', 'broker-b'])
   const before = await processIds()
-  await deploy(`-e '{"raftmq_extra_units": ["raftmq-proxy", "raftmq-console"]}'`)
+  await deploy(`-e '{"raftmq_extra_units": ["raftmq-console"]}'`)
   expect(await processIds()).toEqual(before)
   await machineAt(1).waitUntilReady('5559/ready')
   await machineAt(1).waitUntilReady('8090/healthz')

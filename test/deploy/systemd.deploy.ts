@@ -27,7 +27,7 @@ async function levels(): Promise<string[]> {
 }
 
 beforeAll(async () => {
-  environment = await initialize(HOSTS, { hasVirtualIp: false })
+  environment = await initialize(HOSTS, { stableAddress: '' })
   machines = await Machine.boot(HOSTS)
   // One machine lacks Node.js, and gets the one that runs this test from a mirror.
   await machineAt(2).shell('rm /usr/local/bin/node')

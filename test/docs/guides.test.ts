@@ -59,6 +59,7 @@ const NOT_FOLLOWED: Readonly<Record<string, readonly [commands: number, runBy: s
   'containers.md: Replace a lost volume': [1, 'test/deploy/helm.deploy.ts'],
   'containers.md: Add or remove a group': [2, 'test/deploy/helm.deploy.ts'],
   'deployment.md: Three machines': [3, 'test/deploy/machines.ts'],
+  'deployment.md: Recover the directory': [1, 'test/deploy/machines.ts'],
   'failover.md: Stable address': [2, 'test/deploy/machines.ts'],
   'membership.md: Replace a machine': [1, 'test/deploy/machines.ts'],
   'fault-testing.md: Compare the modes': [

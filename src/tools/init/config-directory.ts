@@ -6,6 +6,7 @@
 import { randomBytes } from 'node:crypto'
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { join, relative } from 'node:path'
+import { brokerOptionTable } from '../../broker/foundation/config/options-table.ts'
 import {
   formatAddress,
   parseAddress,
@@ -33,6 +34,7 @@ import {
   propertiesText,
   type Settings,
   type StableAddress,
+  stableAddressAt,
   stableSettings,
   usesTls,
 } from './host-files.ts'
@@ -94,6 +96,7 @@ const pick = (settings: Settings, matches: (key: string) => boolean): Settings =
   Object.fromEntries(Object.entries(settings).filter(([key]) => matches(key)))
 const parentOf = (path = ''): string => path.replace(/[\\/][^\\/]*$/, '')
 const portOf = ({ settings }: NodeFile): number => Number(settings['listenPort'] ?? CLIENT_PORT)
+const secretsIn = (text: string): string[] => text.match(/^\s*[^#\s].*/gm)?.map((line) => line.trim()) ?? []
 const withSettings = (text: string, changes: Settings): string => editProperties(text, Object.entries(changes))
 
 /** The first of `nodes` in each group, in the order of the groups' ports. */
@@ -110,7 +113,7 @@ export class ConfigDirectory {
   readonly #nowMs: number
   /** More names for the certificates of the hosts, including the stable address. */
   readonly #tlsNames: readonly string[]
-  readonly #stableAddress: StableAddress | undefined
+  #stableAddress: StableAddress | undefined
   readonly #sshUser: string | undefined
 
   constructor(root: string, options: DirectoryOptions) {
@@ -290,6 +293,35 @@ export class ConfigDirectory {
     for (const node of nodes) {
       this.#edit(node.path, (text) => withSettings(text, stableSettings(stableAddress, portOf(node))))
     }
+  }
+
+  /**
+   * Derives the administrator's password, the trusted CAs and the stable address from files that were copied from the
+   * hosts. The keys of the CAs are on no host.
+   */
+  recover(): { readonly namesrvAddr: string; readonly tls: boolean } {
+    if (existsSync(join(this.#root, 'admin/password'))) {
+      throw refused(`${this.#root} already has the administrator's files: to write its inventory again, use --update`)
+    }
+    const nodes = this.#nodes()
+    const [model] = nodes
+    const cluster = this.#clusterOf(model)
+    const signing = secretsIn(cluster.secret)[0] ?? ''
+    for (const node of nodes) {
+      const own = node.members.find(({ id }) => id === node.settings['dLegerSelfId'])?.host ?? node.host
+      if (!isSameHost(own, node.host)) throw refused(`${node.host} is ${own} in its own files: name it as ${own}`)
+      if (!secretsIn(this.#clusterOf(node).secret).includes(signing)) {
+        throw refused(`${node.host} and ${model.host} have different cluster secrets: name the hosts of one cluster`)
+      }
+    }
+    const user = brokerOptionTable.initAuthenticationUser.fromText(model.settings['initAuthenticationUser'] ?? '')
+    this.write('admin/password', `${user?.password ?? ''}\n`)
+    const tls = usesTls(cluster)
+    if (tls) this.write('admin/ca.pem', readFileSync(join(this.#root, 'hosts', model.host, 'ca.pem'), 'utf8'))
+    this.#stableAddress = nodes.flatMap(
+      (node) => stableAddressAt(node.settings['stableAddress'] ?? '', portOf(node)) ?? [],
+    )[0]
+    return { namesrvAddr: cluster.namesrvAddr, tls }
   }
 
   /** Writes the inventory from the files of the hosts, and the fault commands unless they exist. */

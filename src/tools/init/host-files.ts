@@ -1,7 +1,7 @@
 /**
  * The contents of the files of `raftmq init`: a secured configuration for each host (docs/operations/deployment.md).
  */
-import { formatAddress } from '../../broker/foundation/config/options-values.ts'
+import { formatAddress, parseAddress } from '../../broker/foundation/config/options-values.ts'
 import { formatProperties } from '../../lib/properties.ts'
 import type { Server } from '../../process/environment-settings.ts'
 
@@ -41,6 +41,7 @@ export const PEER_PORT = 40_911
 /** A node also uses ports just below and above its own, so groups on one host are this far apart. */
 export const PORT_STEP = 10
 
+const GRPC_PORT = 8081
 export const METRICS_PORT = 5557
 /** These are added to a group's client port, here and in the templates of `deploy/ansible`. */
 const HEALTH_PORT_STEP = 3
@@ -51,6 +52,16 @@ export const stableSettings = ({ kind, host }: StableAddress, clientPort: number
   stableAddress: formatAddress({ host, port: clientPort + (kind === 'virtualIp' ? VIRTUAL_PORT_STEP : 0) }),
   healthCheckPort: String(clientPort + HEALTH_PORT_STEP),
 })
+
+/** The inverse of `stableSettings`. Undefined for an address that `raftmq init` would not have written. */
+export function stableAddressAt(text: string, clientPort: number): StableAddress | undefined {
+  const address = parseAddress(text)
+  if (address?.port === clientPort + VIRTUAL_PORT_STEP) return { kind: 'virtualIp', host: address.host }
+  return address?.port === clientPort ? { kind: 'loadBalancer', host: address.host } : undefined
+}
+
+/** Where gRPC clients reach the proxies. */
+export const grpcEndpointOf = (address: StableAddress): string => stableSettings(address, GRPC_PORT).stableAddress
 
 export const usesTls = ({ tls }: ClusterSettings): boolean => (tls['tls.server.certPath'] ?? '') !== ''
 

@@ -14,7 +14,7 @@ import { OWN_DIST_DIR } from '../../../local-cluster/node-process.ts'
 import { WITHOUT_STABLE_ADDRESS } from '../../../tools/doctor/stock-clients.ts'
 import { ADMIN_USER, DEFAULT_DIRECTORY } from '../../../tools/init/admin-files.ts'
 import { type ClusterPlan, ConfigDirectory, MEMBERS_MAX } from '../../../tools/init/config-directory.ts'
-import { type StableAddress, stableSettings } from '../../../tools/init/host-files.ts'
+import { grpcEndpointOf, type StableAddress, stableSettings } from '../../../tools/init/host-files.ts'
 import { INVENTORY_FILE, type Layout } from '../../../tools/init/inventory.ts'
 import { argument, directoryArgument, integerArgument, usageError } from '../../support/arguments.ts'
 import { type ClientIo, jsonOption, print, printJson, printStatus, processIo } from '../../support/client-io.ts'
@@ -29,6 +29,7 @@ interface InitFlags extends Omit<ClusterPlan, 'hosts'> {
   readonly loadBalancer?: string
   readonly sshUser?: string
   readonly update?: boolean
+  readonly recover?: boolean
   readonly replaceHost?: string
   readonly addGroup?: string
   readonly addNode?: string
@@ -51,7 +52,7 @@ const userArgument = argument(matching(/^\w[\w.-]{0,63}$/, 'a user name of lette
 /** An addition takes these from the existing files. */
 const NEW_CLUSTER_ONLY = ['groups', 'configDir', 'dataDir', 'tls']
 /** These concern every group, so they cannot be part of an addition. */
-const WHOLE_CLUSTER_ONLY = ['virtualIp', 'loadBalancer', 'update', 'replaceHost']
+const WHOLE_CLUSTER_ONLY = ['virtualIp', 'loadBalancer', 'update', 'replaceHost', 'recover']
 
 /** The servers run on other hosts, where the package is installed. */
 const RUNS_ON_HOST = /raftmq (?:namesrv|broker) -c /
@@ -122,6 +123,12 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         'write the inventory again from the files of the hosts, and add --virtual-ip or --load-balancer to them',
       ).conflicts([...NEW_CLUSTER_ONLY, 'hosts', 'tlsNames']),
     )
+    .addOption(
+      new Option(
+        '--recover',
+        "write the inventory and the administrator's files for the files of running hosts; recover.yml runs this",
+      ).conflicts([...NEW_CLUSTER_ONLY, 'hosts', 'tlsNames', 'virtualIp', 'loadBalancer', 'update', 'replaceHost']),
+    )
     .addOption(jsonOption())
     .action(async (flags: InitFlags) => {
       const directory = new ConfigDirectory(flags.out, {
@@ -183,6 +190,7 @@ function init(directory: ConfigDirectory, flags: InitFlags, command: Command, io
   if (flags.replaceHost !== undefined) {
     return replaceHost(directory, flags.replaceHost, onlyHost('--replace-host'), flags.out)
   }
+  if (flags.recover === true) return Promise.resolve(recover(directory, flags.out))
   if (flags.update === true) return update(directory, flags.out)
   if (hosts === undefined) usageError(command, "required option '--hosts <hosts>' not specified")
   return createCluster(directory, { ...flags, hosts }, io)
@@ -226,6 +234,7 @@ function stableAddressLines({ stableAddress, groups }: Layout, out: string): str
   if (stableAddress.kind === 'virtualIp') {
     return [
       `Stock clients will be routed to ${rows.map((row) => row.stableAddress).join(', ')}. Allow VRRP between the hosts.`,
+      `Give gRPC clients the endpoint ${grpcEndpointOf(stableAddress)}.`,
     ]
   }
   return [
@@ -234,6 +243,7 @@ function stableAddressLines({ stableAddress, groups }: Layout, out: string): str
       ({ port, healthCheckPort }) =>
         `  forward TCP ports ${port} and ${port - 2} to the nodes, and check GET /health on port ${healthCheckPort}`,
     ),
+    `  for gRPC clients, forward ${grpcEndpointOf(stableAddress)} to the same port of the hosts, and check GET /ready on port 5559`,
   ]
 }
 
@@ -261,13 +271,12 @@ async function replaceHost(directory: ConfigDirectory, replaced: string, host: s
   return { lines, details: { host, namesrvAddr } }
 }
 
-async function createCluster(
+/** Writes the administrator's scripts, and returns their variables. */
+function writeEnvironment(
   directory: ConfigDirectory,
-  plan: InitFlags & ClusterPlan,
-  io: ClientIo,
-): Promise<Outcome> {
-  const { hosts, tls, out } = plan
-  const { namesrvAddr } = await directory.createCluster(plan)
+  out: string,
+  { namesrvAddr, tls }: { readonly namesrvAddr: string; readonly tls: boolean },
+) {
   const environment = {
     NAMESRV_ADDR: namesrvAddr,
     RAFTMQ_ACCESS_KEY: ADMIN_USER,
@@ -280,6 +289,36 @@ async function createCluster(
       shell.environmentScript(Object.entries(environment), resolve(out, 'admin')),
     )
   }
+  return environment
+}
+
+function recover(directory: ConfigDirectory, out: string): Outcome {
+  const cluster = directory.recover()
+  const environment = writeEnvironment(directory, out, cluster)
+  const { hosts } = directory.writeInventory()
+  const lines = [
+    `Recovered the configuration of ${hosts.join(', ')} in ${out}`,
+    `If the password of the user ${ADMIN_USER} has been changed, write it to ${join(out, 'admin/password')}.`,
+    ...(cluster.tls
+      ? [
+          `No host has the key of the CA. Before you issue a certificate, copy ca*.key from a backup to ${join(out, 'admin')},`,
+          'or replace the CA (docs/operations/tls.md#rotate-the-ca).',
+        ]
+      : []),
+    'Add your own variables to the inventory again, and check that the plan is empty:',
+    `  ${playbook('deploy', out, '--check')}`,
+  ]
+  return { lines, details: { environment } }
+}
+
+async function createCluster(
+  directory: ConfigDirectory,
+  plan: InitFlags & ClusterPlan,
+  io: ClientIo,
+): Promise<Outcome> {
+  const { hosts, tls, out } = plan
+  const { namesrvAddr } = await directory.createCluster(plan)
+  const environment = writeEnvironment(directory, out, { namesrvAddr, tls })
   const layout = directory.writeInventory()
   warnOfSize(hosts, io)
   const verify =

@@ -11,7 +11,10 @@ raftmq_node_mirror: https://nodejs.org/dist
 # their dependencies. Only a virtual IP needs them.
 raftmq_system_packages: ""
 
-# Either of raftmq-proxy and raftmq-console.
+# Run a proxy on every host, for gRPC clients. Turning this off does not stop the proxies that are running.
+raftmq_proxy: true
+
+# Further servers for every host: [raftmq-console].
 raftmq_extra_units: []
 
 # Replace properties files even if they were changed on the host, as "raftmq config set" does for the settings of one node.

@@ -1,44 +1,46 @@
-# Every host runs HAProxy for each group, and keepalived puts the virtual IP on one of them (docs/operations/failover.md).
-
-- name: Create the directory of the balancer
-  ansible.builtin.file: { path: "{{ raftmq_balancer_dir }}", state: directory, mode: "0755" }
-
-- name: Install its systemd units
-  ansible.builtin.template: { src: "{{ item }}.j2", dest: "/etc/systemd/system/{{ item }}", mode: "0644" }
-  loop: [raftmq-haproxy@.service, raftmq-keepalived.service]
-  register: raftmq_balancer_units
+# Every host runs HAProxy for each group and for the proxies, and keepalived puts each of raftmq_virtual_ips on one of the
+# hosts (docs/operations/failover.md). HAProxy comes first, because a host gives up its addresses unless all balancers run.
 
 - name: Configure HAProxy
-  ansible.builtin.template:
-    src: haproxy.cfg.j2
-    dest: "{{ raftmq_balancer_dir }}/haproxy-{{ group.name }}.cfg"
-    mode: "0644"
-    validate: haproxy -c -f %s
-  loop: "{{ raftmq_groups }}"
-  loop_control: { loop_var: group, label: "{{ group.name }}" }
+  raftmq_files:
+    files: >-
+      {%- set unit = 'raftmq-haproxy@.service' -%}
+      {%- set files = [{'path': '/etc/systemd/system/' + unit, 'content': lookup('template', unit + '.j2') | b64encode}] -%}
+      {%- for name in raftmq_balancers -%}
+        {%- set group = raftmq_groups | selectattr('name', 'eq', name) | first | default(none) -%}
+        {%- set text = lookup('template', 'haproxy.cfg.j2' if group else 'haproxy-proxy.cfg.j2', template_vars={'group': group}) -%}
+        {%- set path = raftmq_balancer_dir + '/haproxy-' + name + '.cfg' -%}
+        {%- set _ = files.append({'path': path, 'content': text | b64encode, 'validate': ['haproxy', '-c', '-f']}) -%}
+      {%- endfor -%}
+      {{ files }}
 
-- name: Install the check of keepalived
-  ansible.builtin.template: { src: eligible.sh.j2, dest: "{{ raftmq_balancer_dir }}/eligible.sh", mode: "0755" }
+- name: Start or reload HAProxy
+  ansible.builtin.shell: |
+    {{ lookup('file', 'apply.sh') }}
+    {% for name in raftmq_balancers %}
+    apply raftmq-haproxy@{{ name }} haproxy-{{ name }}.cfg
+    {% endfor %}
+  args: { chdir: "{{ raftmq_balancer_dir }}" }
+  register: raftmq_reload
+  changed_when: raftmq_reload.stdout != ''
+  throttle: 1
 
 - name: Configure keepalived
-  ansible.builtin.template: { src: keepalived.conf.j2, dest: "{{ raftmq_balancer_dir }}/keepalived.conf", mode: "0644" }
+  raftmq_files:
+    files:
+      - path: /etc/systemd/system/raftmq-keepalived.service
+        content: "{{ lookup('template', 'raftmq-keepalived.service.j2') | b64encode }}"
+      - path: "{{ raftmq_balancer_dir }}/eligible.sh"
+        content: "{{ lookup('template', 'eligible.sh.j2') | b64encode }}"
+        mode: "0755"
+      - path: "{{ raftmq_balancer_dir }}/keepalived.conf"
+        content: "{{ lookup('template', 'keepalived.conf.j2') | b64encode }}"
 
-# The copy of the applied file, unlike a handler, survives a run that is interrupted between the change and the reload.
-- name: Start or reload them
+- name: Start or reload keepalived
   ansible.builtin.shell: |
-    set -e
-    {{ 'systemctl daemon-reload' if raftmq_balancer_units is changed else '' }}
-    apply() {
-      if ! systemctl is-active --quiet "$1"; then systemctl enable --now "$1"
-      elif ! cmp -s "$2" "$2.applied"; then systemctl reload "$1"
-      else return 0; fi
-      cp "$2" "$2.applied" && echo "$1"
-    }
-    {% for group in raftmq_groups %}
-    apply raftmq-haproxy@{{ group.name }} haproxy-{{ group.name }}.cfg
-    {% endfor %}
+    {{ lookup('file', 'apply.sh') }}
     apply raftmq-keepalived keepalived.conf
   args: { chdir: "{{ raftmq_balancer_dir }}" }
-  register: raftmq_balancers
-  changed_when: raftmq_balancers.stdout != ''
+  register: raftmq_reload
+  changed_when: raftmq_reload.stdout != ''
   throttle: 1

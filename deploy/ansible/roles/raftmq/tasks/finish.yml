@@ -1,10 +1,10 @@
 - name: Install the CLI
-  ansible.builtin.copy:
-    content: |
+  raftmq_files:
+    files: [{ path: /usr/local/bin/raftmq, content: "{{ script | b64encode }}", mode: "0755" }]
+  vars:
+    script: |
       #!/bin/sh
       exec {{ raftmq_node | quote }} {{ raftmq_release }}/.bin/raftmq "$@"
-    dest: /usr/local/bin/raftmq
-    mode: "0755"
 
 - name: Remove the releases before the previous one
   ansible.builtin.shell: |
@@ -15,14 +15,6 @@
   register: raftmq_removal
   changed_when: raftmq_removal.stdout != ''
 
-- name: Give up a virtual IP that is no longer configured
-  when: raftmq_virtual_ip is not defined and raftmq_host.has_virtual_ip
-  block:
-    - name: Wait until stock clients have refreshed their routes
-      ansible.builtin.wait_for: { timeout: 32 }
-    - ansible.builtin.include_tasks: retire.yml
-      vars: { raftmq_retired_units: raftmq-keepalived.service raftmq-haproxy@* }
-
 - name: Check the cluster from this machine
   run_once: true
   block:
@@ -32,30 +24,15 @@
     - name: Wait for the virtual IP
       ansible.builtin.wait_for:
         host: "{{ raftmq_virtual_ip }}"
-        port: "{{ item.port + 6 }}"
+        port: "{{ item + 6 }}"
         timeout: 60
         msg: >-
-          The virtual IP {{ raftmq_virtual_ip }} does not answer on port {{ item.port + 6 }}. Open that port, and read
+          The virtual IP {{ raftmq_virtual_ip }} does not answer on port {{ item + 6 }}. Open that port, and read
           "journalctl -u raftmq-keepalived" on the hosts. Most cloud networks need --load-balancer instead.
-      loop: "{{ raftmq_groups }}"
-      loop_control: { label: "{{ item.name }}" }
+      loop: "{{ raftmq_groups | map(attribute='port') | list + ([raftmq_grpc.port] if raftmq_has_proxy else []) }}"
       when: raftmq_virtual_ip is defined
       delegate_to: localhost
       become: false
-
-    - name: Run raftmq doctor
-      ansible.builtin.shell: "{{ raftmq_cli }} doctor --json"
-      register: raftmq_doctor
-      delegate_to: localhost
-      become: false
-      changed_when: false
-      failed_when: not raftmq_doctor.stdout.startswith('{')
-
-    - name: Show its findings
-      ansible.builtin.debug:
-        msg: >-
-          {{ (raftmq_doctor.stdout | from_json).checks | map(attribute='findings') | flatten | rejectattr('severity', 'eq', 'skipped')
-             | list or 'none' }}
 
 - name: Count the hosts that have the virtual IP
   ansible.builtin.command: ip -o address show to {{ raftmq_virtual_ip }}
@@ -72,3 +49,6 @@
     quiet: true
   run_once: true
   when: raftmq_virtual_ip is defined
+
+- ansible.builtin.include_tasks: remove-addresses.yml
+  when: raftmq_previous_ips | length > 0 and ansible_play_hosts | length == groups.raftmq | length

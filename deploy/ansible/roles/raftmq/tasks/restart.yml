@@ -21,11 +21,25 @@
       ansible.builtin.wait_for: { timeout: 32 }
       when: raftmq_transfer is changed
 
+# The check before this host is out of date after that wait, or after the node of another group has restarted.
 - ansible.builtin.include_tasks: healthy.yml
   vars: { raftmq_excepted_host: "{{ inventory_hostname }}" }
-  when: "'group' in server and not raftmq_allow_degraded | bool"
+  when: "'group' in server and not raftmq_allow_degraded | bool and (raftmq_transfer is changed or raftmq_groups | length > 1)"
 
-- ansible.builtin.include_tasks: "{{ step }}"
+- ansible.builtin.include_tasks: launch.yml
   vars: { units: ["{{ server }}"] }
-  loop: [launch.yml, await.yml]
-  loop_control: { loop_var: step }
+
+# Otherwise all name servers could be without routes at once.
+- name: Wait until the name server knows the leaders again
+  ansible.builtin.shell: "{{ raftmq_cli }} status --json -n {{ ('[%s]:9876' if ':' in inventory_hostname else '%s:9876') | format(inventory_hostname) | quote }}"
+  register: raftmq_routes
+  until: >-
+    raftmq_routes.stdout.startswith('{') and raftmq_groups | map(attribute='name')
+    | difference((raftmq_routes.stdout | from_json).nodes | selectattr('role', 'eq', 'leader') | map(attribute='broker') | list) | length == 0
+  retries: 30
+  delay: 2
+  when: server.key == 'namesrv' and not raftmq_allow_degraded | bool
+  delegate_to: localhost
+  become: false
+  changed_when: false
+  failed_when: not raftmq_routes.stdout.startswith('{')

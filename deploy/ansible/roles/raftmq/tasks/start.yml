@@ -13,20 +13,6 @@
   when: raftmq_stopped | length > 0
 
 # A group that has a running node already exists, so a node that is new to it must join instead of founding another.
-- name: Read the members of the running groups
-  ansible.builtin.shell: "{{ raftmq_cli }} member list --json --broker {{ item.name | quote }}"
-  loop: "{{ raftmq_groups }}"
-  loop_control: { label: "{{ item.name }}" }
-  when: >-
-    'raftmq-broker@' + item.name in ansible_play_hosts | map('extract', hostvars, 'raftmq_was_running') | flatten
-  register: raftmq_member_lists
-  delegate_to: localhost
-  become: false
-  run_once: true
-  changed_when: false
-  # A group without a majority has no leader to ask, and starting its nodes is the repair.
-  failed_when: false
-
 - name: Find the nodes that are not yet voters
   ansible.builtin.set_fact:
     raftmq_joining: >-
@@ -41,18 +27,6 @@
       {%- endfor -%}
       {{ joining }}
 
-- name: Check that no member is replaced unasked
-  vars:
-    unlisted_hosts: "{{ item.unlisted | map(attribute='peerAddress') | map('regex_replace', '^\\[?(.*?)\\]?:\\d+$', '\\1') }}"
-  ansible.builtin.assert:
-    that: unlisted_hosts | map('lower') | list in [[], [raftmq_replaced_host | default('') | lower]]
-    fail_msg: >-
-      {{ item.group }} has a voter on {{ unlisted_hosts | join(', ') }}, which is not in the inventory. To replace that machine, run
-      replace.yml with -e old={{ unlisted_hosts | join(', ') }} -e new={{ inventory_hostname }}
-    quiet: true
-  loop: "{{ raftmq_joining }}"
-  loop_control: { label: "{{ item.group }}" }
-
 - name: Add them as learners
   ansible.builtin.shell: >-
     {{ raftmq_cli }} member add --broker {{ item.group | quote }} --id {{ item.member.id }} --address {{ item.member.peer_address | quote }}
@@ -62,10 +36,8 @@
   become: false
   throttle: 1
 
-- ansible.builtin.include_tasks: "{{ step }}"
+- ansible.builtin.include_tasks: launch.yml
   vars: { units: "{{ raftmq_stopped }}" }
-  loop: [launch.yml, await.yml]
-  loop_control: { loop_var: step }
   when: raftmq_stopped | length > 0
 
 - name: Make them voters
