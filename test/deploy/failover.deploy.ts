@@ -30,8 +30,12 @@ let machines: Machine[]
 let admin: Admin
 
 async function progress(of = clients): Promise<void> {
-  const checks = of.map(({ name, periods }) => ({ name, hasProgressed: periods.awaitProgress() }))
-  const stalled = (): string[] => checks.flatMap(({ name, hasProgressed }) => (hasProgressed() ? [] : name))
+  const checks = of.map((client) => ({ ...client, hasProgressed: client.periods.awaitProgress() }))
+  // The gaps tell a client that has stopped from an ordered consumer that a busy machine keeps behind its producer.
+  const stalled = () =>
+    checks
+      .filter(({ hasProgressed }) => !hasProgressed())
+      .map(({ name, periods }) => ({ name, ...periods.gaps(clock.monotonicMs()) }))
   await eventually(() => expect(stalled()).toEqual([]), 120_000, 50)
 }
 
