@@ -23,7 +23,7 @@ export interface FailureHandlingDeps {
   readonly log: Log
   readonly sendBack: SendBack
   /** For pulled messages. Brokers count the deliveries of popped ones by themselves. */
-  readonly counts?: Pick<DeliveryCounts, 'fail'>
+  readonly counts?: Pick<DeliveryCounts, 'fail'> | undefined
 }
 
 /** Delay before locally retrying a message that could not be sent back. */

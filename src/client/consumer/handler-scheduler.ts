@@ -30,7 +30,7 @@ export interface DispatcherDeps {
   readonly log: Log
   readonly failures: Pick<FailureHandling, 'handle' | 'handleLoopExit' | 'deadLetter'>
   /** For pulled messages. */
-  readonly counts?: Pick<DeliveryCounts, 'admit' | 'end'>
+  readonly counts?: Pick<DeliveryCounts, 'admit' | 'end'> | undefined
 }
 
 export interface DispatcherOptions {

@@ -2,7 +2,6 @@
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { NotifyUnsubscribeLiteRequestHeader } from '../../remoting/headers/lite.ts'
 import { route } from '../../remoting/route.ts'
-import { clientErrors } from '../core/errors.ts'
 import { checkLiteTopic } from '../core/names.ts'
 import { subscriptionOf } from '../core/subscription.ts'
 import {
@@ -75,9 +74,7 @@ export class LiteConsumer extends PoppingConsumer {
   }
 
   #checked(liteTopics: string | readonly string[]): string[] {
-    if (this.state === 'closing' || this.state === 'closed') {
-      throw clientErrors.create('CLIENT_CLOSED', 'the consumer is closed')
-    }
+    this.checkOpen()
     const names = [liteTopics].flat()
     for (const name of names) checkLiteTopic(name)
     return names

@@ -1,38 +1,23 @@
 /** Push consumer (RocketMQ DefaultMQPushConsumer). */
 import { POP_MESSAGES_MAX } from '../../message/pop-limits.ts'
 import { retryTopic } from '../../message/topic-name.ts'
-import {
-  runBatchesOptions,
-  signalOf,
-  type RetryOptions,
-  type RunBatchesOptions,
-  type RunOptions,
-} from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
-import { MonitoredClient } from '../core/health.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 import { checkTopicName } from '../core/names.ts'
-import type { ReceivedMessage } from '../core/received-message.ts'
 import { subscriptionOf, type Filter } from '../core/subscription.ts'
 import { ConsumerRates } from '../core/topic-rates.ts'
-import { checkFunction } from '../core/validation.ts'
 import { PopCapacity } from '../pop/popped-feed.ts'
 import { PoppedFeeds } from '../pop/popped-feeds.ts'
-import type { BatchHandler } from './batch-handling.ts'
-import { ObservedHandling } from './observed-handling.ts'
 import { assignmentOf } from './assignment.ts'
 import { brokerAssignment } from './broker-assignment.ts'
 import { consumerHeartbeat } from './consumer-heartbeat.ts'
+import { DeliveringConsumer } from './delivering-consumer.ts'
 import { resolveConsumerOptions, type PushConsumerOptions, type ResolvedConsumerOptions } from './consumer-options.ts'
 import { consumerRequests } from './consumer-requests.ts'
-import { HandlerScheduler } from './handler-scheduler.ts'
 import { DeliveryCounts } from './delivery-counts.ts'
-import { FailureHandling } from './failure-handling.ts'
 import { sendBackVia } from './send-back.ts'
 import { Membership } from './membership.ts'
-import type { MessageHandler } from './message-context.ts'
-import { MessageOutlet } from './message-outlet.ts'
 import { offsetStoreOf } from './offset-store.ts'
 import { SubscriptionMismatch } from './subscription-mismatch.ts'
 
@@ -57,84 +42,62 @@ const PUSH = 'CONSUME_PASSIVELY'
  *
  * Delivery is at least once. With `ordered`, the messages of each queue are handled strictly in sequence.
  */
-export class PushConsumer extends MonitoredClient implements AsyncIterable<ReceivedMessage> {
+export class PushConsumer extends DeliveringConsumer {
   readonly #options: ResolvedConsumerOptions
-  readonly #core: ClientCore
   readonly #membership: Membership
   readonly #popped: PoppedFeeds | undefined
-  readonly #scheduler: HandlerScheduler
-  readonly #observed: ObservedHandling
-  readonly #outlet: MessageOutlet
-  #state: 'new' | 'started' | 'closing' | 'closed' = 'new'
-  #closed: Promise<void> | undefined
-  #isPaused = false
 
   /** @throws `CLIENT_OPTION` if an option is invalid. */
   constructor(options: PushConsumerOptions) {
-    super()
-    this.#options = resolveConsumerOptions(options)
-    const { clock, log, ordered, model, clientRebalance } = this.#options
+    const resolved = resolveConsumerOptions(options)
+    const { clock, ordered, model, clientRebalance } = resolved
     const rates = new ConsumerRates(clock)
-    const mismatch = new SubscriptionMismatch(this.#options)
+    const mismatch = new SubscriptionMismatch(resolved)
     const core = new ClientCore({
-      options: this.#options,
+      options: resolved,
       heartbeatsFollowers: true,
       subscriptions: () => this.#membership.subscriptions,
       heartbeatData: (clientId) =>
-        consumerHeartbeat(clientId, this.#membership.subscriptions, { ...this.#options, consumeType: PUSH }),
+        consumerHeartbeat(clientId, this.#membership.subscriptions, { ...resolved, consumeType: PUSH }),
       onConnectionLost: () => this.#membership.connectionLost(),
       onHeartbeat: (address, status) => {
         this.#membership.onHeartbeat(address, status.members)
         mismatch.report(status.mismatchedTopics)
       },
       routes: consumerRequests({
-        member: { ...this.#options, consumeType: PUSH },
+        member: { ...resolved, consumeType: PUSH },
         startMs: clock.nowMs(),
         rates,
         popped: () => this.#popped?.feeds ?? [],
         membership: () => this.#membership,
-        handleDirectly: (message) => this.#scheduler.handleDirectly(message),
+        handleDirectly: (message) => this.scheduler.handleDirectly(message),
       }),
     })
-    this.#core = core
-    this.monitor(core.health)
-    this.#popped = clientRebalance ? undefined : this.#poppedFeeds(core, rates)
-    const sendBack = sendBackVia(core, this.#options)
     const counts = new DeliveryCounts({
       core,
-      options: this.#options,
-      sendBack,
+      options: resolved,
+      sendBack: sendBackVia(core, resolved),
       commit: () => this.#membership.commit(),
     })
+    super(core, resolved, counts)
+    this.#options = resolved
+    this.#popped = clientRebalance ? undefined : this.#poppedFeeds(core, rates)
     this.#membership = new Membership({
       counts,
       core,
-      options: this.#options,
-      offsets: offsetStoreOf(core, this.#options),
+      options: resolved,
+      offsets: offsetStoreOf(core, resolved),
       rates,
       isLocking: ordered && model === 'cluster',
       popped: this.#popped,
       hooks: {
         allocate: (topic, memberLists) =>
-          clientRebalance
-            ? assignmentOf(core, this.#options, topic, memberLists)
-            : brokerAssignment(core, this.#options, topic),
-        onMessages: (feed) => this.#scheduler.offer(feed),
-        isPaused: () => this.#isPaused,
-        onLost: (feed, reason) => this.#scheduler.abortHandlers(feed, reason),
+          clientRebalance ? assignmentOf(core, resolved, topic, memberLists) : brokerAssignment(core, resolved, topic),
+        onMessages: (feed) => this.scheduler.offer(feed),
+        isPaused: () => this.isPaused,
+        onLost: (feed, reason) => this.scheduler.abortHandlers(feed, reason),
       },
     })
-    this.#observed = new ObservedHandling(core, this.#options)
-    const failures = new FailureHandling({ ...this.#options, sendBack, counts })
-    this.#scheduler = new HandlerScheduler({ options: this.#options, clock, log, failures, counts })
-    this.#outlet = new MessageOutlet(this.#scheduler, this.#observed, () =>
-      Promise.all([this.#membership.commit(), this.#popped?.whenSettled()]),
-    )
-  }
-
-  /** The ID that identifies this client to brokers. */
-  get clientId(): string {
-    return this.#core.clientId
   }
 
   /**
@@ -154,7 +117,7 @@ export class PushConsumer extends MonitoredClient implements AsyncIterable<Recei
    */
   subscribe(topic: string, filter: Filter = '*'): this {
     checkTopicName(topic)
-    this.#checkOpen()
+    this.checkOpen()
     const { clock, namespace } = this.#options
     this.#membership.subscribe(subscriptionOf(namespace.wrap(topic), filter, clock.nowMs()))
     return this
@@ -171,102 +134,8 @@ export class PushConsumer extends MonitoredClient implements AsyncIterable<Recei
    * @throws `CLIENT_STATE`; `CLIENT_REJECTED` if the broker rejects an SQL filter, which also closes the consumer.
    */
   async start(): Promise<void> {
-    if (this.#state !== 'new') throw clientErrors.create('CLIENT_STATE', `the consumer is ${this.#state}`)
-    this.#checkSubscribed()
-    const { clock, model, group } = this.#options
-    this.#state = 'started'
-    if (model === 'cluster') this.#membership.subscribe(subscriptionOf(retryTopic(group), '*', clock.nowMs()))
-    await this.#observed.start()
-    if (this.#state === 'started') await this.#membership.join().catch((error: unknown) => this.#failed(error))
-  }
-
-  /**
-   * Starts the consumer and passes every message to `handler` until `close()`. Resolves once the consumer has started.
-   * @throws `CLIENT_OPTION`, `CLIENT_CLOSED` and the errors of {@link start}.
-   */
-  async run(handler: MessageHandler, options?: RunOptions): Promise<void> {
-    checkFunction('handler', handler)
-    await this.#run(signalOf('run', options), () => this.#outlet.setHandler(handler))
-  }
-
-  /**
-   * Like {@link run}, but passes the messages that have arrived to `handler` together. The messages of a batch are of
-   * one queue, in order, unless they were popped. `concurrency` limits the batches that are handled at a time. See
-   * {@link BatchHandler} for partial failures.
-   */
-  async runBatches(handler: BatchHandler, options?: RunBatchesOptions): Promise<void> {
-    checkFunction('handler', handler)
-    const { signal, maxMessages } = runBatchesOptions(options)
-    await this.#run(signal, () => this.#outlet.setBatchHandler(handler, maxMessages))
-  }
-
-  async #run(signal: AbortSignal | undefined, setHandler: () => Promise<void>): Promise<void> {
-    this.#checkOpen()
-    if (this.#state === 'new') this.#checkSubscribed()
-    await setHandler()
-    signal?.addEventListener('abort', () => void this.close(), { once: true, signal: this.#core.closing })
-    if (signal?.aborted === true) return this.close()
-    if (this.#state === 'new') await this.start()
-  }
-
-  /**
-   * Yields one message at a time. Requesting the next message marks the previous one as consumed, unless it was passed
-   * to {@link retry} or {@link deadLetter}. Exiting the loop releases it for redelivery and counts as one of its
-   * `maxReconsumeTimes` retries. `close()` releases it without counting, and does not wait for the loop body.
-   */
-  [Symbol.asyncIterator](): AsyncIterator<ReceivedMessage, undefined> {
-    this.#checkOpen()
-    if (this.#state === 'new') this.#checkSubscribed()
-    return this.#outlet.iterate(async () => {
-      if (this.#state === 'new') await this.start()
-    })
-  }
-
-  /**
-   * Fails the current message of a `for await` loop, as a handler does by throwing: it is redelivered after a delay, or
-   * dead-lettered after `maxReconsumeTimes` retries. The loop continues.
-   * @throws `CLIENT_STATE` for any other message; `CLIENT_OPTION`, `CLIENT_CLOSED`
-   */
-  async retry(message: ReceivedMessage, options?: RetryOptions): Promise<void> {
-    this.#checkOpen()
-    await this.#outlet.retry(message, options)
-  }
-
-  /**
-   * Moves the current message of a `for await` loop to the group's dead-letter topic. A broadcast consumer has none,
-   * and skips it.
-   * @throws `CLIENT_STATE` for any other message; `CLIENT_CLOSED`; a request error, after which the message is
-   * redelivered.
-   */
-  async deadLetter(message: ReceivedMessage): Promise<void> {
-    this.#checkOpen()
-    await this.#outlet.deadLetter(message)
-  }
-
-  /**
-   * Suspends pulling and delivery until `resume()`, for example to avoid exhausting retries during a database outage.
-   * Running handlers continue.
-   */
-  pause(): void {
-    this.#isPaused = true
-  }
-
-  /** Resumes consumption after {@link pause}. */
-  resume(): void {
-    this.#isPaused = false
-    this.#popped?.resume()
-    for (const feed of this.#membership.feeds) {
-      feed.wake()
-      this.#scheduler.offer(feed)
-    }
-  }
-
-  /**
-   * Calls `run` with the OpenTelemetry span of an iterated message, or one of a batch, active. The span ends when the
-   * message is settled.
-   */
-  withSpan<T>(message: ReceivedMessage, run: () => T): T {
-    return this.#observed.withSpan(message, run)
+    if (this.state !== 'new') throw clientErrors.create('CLIENT_STATE', `the consumer is ${this.state}`)
+    await this.startOnce()
   }
 
   /**
@@ -279,34 +148,42 @@ export class PushConsumer extends MonitoredClient implements AsyncIterable<Recei
     await this.#membership.commitOrThrow()
   }
 
-  /**
-   * Stops pulling, waits up to `closeTimeoutMs` for running handlers, commits, leaves the group and disconnects.
-   * Idempotent. A handler may call `close()` but must not await it, or it blocks until the timeout.
-   */
-  close(): Promise<void> {
-    this.#closed ??= this.#close()
-    return this.#closed
+  /** @internal */
+  protected hasSubscriptions(): boolean {
+    return this.#membership.subscriptions.length > 0
   }
 
-  /** Calls {@link close}, for `await using` declarations. */
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.close()
+  /** @internal */
+  protected async startFetching(): Promise<void> {
+    const { clock, model, group } = this.#options
+    if (model === 'cluster') this.#membership.subscribe(subscriptionOf(retryTopic(group), '*', clock.nowMs()))
+    await this.observed.start()
+    if (this.state === 'started') await this.#membership.join()
   }
 
-  async #failed(error: unknown): Promise<never> {
-    await this.close()
-    throw error
+  /** @internal */
+  protected resumeFetching(): void {
+    this.#popped?.resume()
+    for (const feed of this.#membership.feeds) {
+      feed.wake()
+      this.scheduler.offer(feed)
+    }
   }
 
-  async #close(): Promise<void> {
-    const wasStarted = this.#state === 'started'
-    this.#state = 'closing'
+  /** @internal */
+  protected stopFetching(): void {
     this.#membership.stop()
-    await this.#scheduler.stop(this.#options.closeTimeoutMs)
+  }
+
+  /** @internal */
+  protected flush(): Promise<unknown> {
+    return Promise.all([this.#membership.commit(), this.#popped?.whenSettled()])
+  }
+
+  /** @internal */
+  protected async leave(wasStarted: boolean): Promise<void> {
     await this.#popped?.whenSettled()
-    await Promise.all([wasStarted ? this.#membership.leave() : undefined, this.#observed.close()])
-    this.#state = 'closed'
-    this.#core.close()
+    await Promise.all([wasStarted ? this.#membership.leave() : undefined, this.observed.close()])
   }
 
   #poppedFeeds(core: ClientCore, rates: ConsumerRates): PoppedFeeds {
@@ -316,19 +193,8 @@ export class PushConsumer extends MonitoredClient implements AsyncIterable<Recei
       options: { ...this.#options, isFromFirst: from === 'first', pollMs, popBatch: POP_MESSAGES_MAX },
       capacity: new PopCapacity(concurrency),
       rates,
-      isPaused: () => this.#isPaused,
-      onMessages: (feed) => this.#scheduler.offer(feed),
+      isPaused: () => this.isPaused,
+      onMessages: (feed) => this.scheduler.offer(feed),
     })
-  }
-
-  #checkSubscribed(): void {
-    if (this.#membership.subscriptions.length > 0) return
-    throw clientErrors.create('CLIENT_STATE', 'the consumer has no subscriptions; call subscribe() first')
-  }
-
-  #checkOpen(): void {
-    if (this.#state === 'closing' || this.#state === 'closed') {
-      throw clientErrors.create('CLIENT_CLOSED', 'the consumer is closed')
-    }
   }
 }
