@@ -243,10 +243,6 @@ export class Dispatcher implements Binding {
     return messages
   }
 
-  get isScanning(): boolean {
-    return this.#scanning !== undefined
-  }
-
   /** Starts scanning for keys if a wildcard group needs more. Their rows are charged to `owner`. Never rejects. */
   scanAhead(owner: string): Promise<void> | undefined {
     if (this.#scanning !== undefined || !this.#shouldScan()) return this.#scanning
