@@ -3,6 +3,7 @@
  * each application property is stored as text, and `JMS_TYPES` lists their names and types.
  */
 import { arrayOf, either, isString, literal, tupleOf } from '../lib/guards.ts'
+import { tryParseJson } from '../lib/json.ts'
 import { type Properties, PropertyName } from './properties.ts'
 
 /** `JMSType` is the tag, `JMSMessageID` the unique key and `JMSTimestamp` the born timestamp. */
@@ -74,7 +75,8 @@ export function addTypedProperties(properties: Map<string, string>, typed: reado
 
 /** The application properties of any stored message. */
 export function typedProperties(properties: Properties): TypedProperty[] {
-  const list = parsedJson(properties.get(JmsProperty.types))
+  const types = properties.get(JmsProperty.types)
+  const list = types === undefined ? undefined : tryParseJson(types)
   if (!isTypeList(list)) {
     return [...properties].flatMap(([name, text]) => (isReserved(name) ? [] : { name, type: undefined, text }))
   }
@@ -119,12 +121,4 @@ export function priorityOf(properties: Properties): number {
 export function jmsMessageId(properties: Properties): string | undefined {
   const key = properties.get(PropertyName.UNIQ_KEY)
   return key === undefined || key.startsWith('ID:') ? key : `ID:${key}`
-}
-
-function parsedJson(text: string | undefined): unknown {
-  try {
-    return text === undefined ? undefined : JSON.parse(text)
-  } catch {
-    return undefined
-  }
 }

@@ -8,6 +8,7 @@
  *     #3             the number of levels, for a filter without `#`
  */
 import { isString, recordOf } from '../lib/guards.ts'
+import { tryParseJson } from '../lib/json.ts'
 import { parseProperties, type Properties, PropertyName } from './properties.ts'
 import { recordBody, recordProperties, recordPropertiesStart, recordSize } from './record.ts'
 
@@ -43,11 +44,7 @@ export function parseJson(text: string, valuesMax: number): unknown {
     else if (code === BACKSLASH) at++
     else if (!isInString && code > QUOTE && VALUE_STARTS.has(code) && ++values > valuesMax) return undefined
   }
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
-  }
+  return tryParseJson(text)
 }
 
 /**

@@ -3,6 +3,7 @@
  * come from its files or from pulls.
  */
 import { arrayOf, between, isBoolean, isCount, isInteger, isString, maybe, shape } from '../lib/guards.ts'
+import { tryParseJson } from '../lib/json.ts'
 import { contentInBatch, countBatch, nextInBatch } from './batch.ts'
 import { messageErrors } from './errors.ts'
 import { findProperty, PropertyName, setPropertyIfFits } from './properties.ts'
@@ -128,7 +129,7 @@ export class StockPops {
   /** Adds a record of a revive topic, or a timer that is bound for one. Throws `MESSAGE_BAD_RECORD`. */
   add({ properties, body }: Pick<StoredMessage, 'properties' | 'body'>): void {
     const tag = findProperty(properties, PropertyName.TAGS)
-    const json = parsed(body)
+    const json = tryParseJson(body.toString())
     const checkpoint = isCheckpoint(json) ? json : undefined
     if (!isAck(json) || (tag !== 'ack' && tag !== 'bAck' && checkpoint === undefined)) {
       throw messageErrors.create('MESSAGE_BAD_RECORD', 'the record is neither a POP checkpoint nor an acknowledgement')
@@ -153,13 +154,5 @@ export class StockPops {
       const offsets = checkpoint?.offsets.filter((offset) => !acknowledged.includes(offset)) ?? []
       return checkpoint === undefined || offsets.length === 0 ? [] : { ...checkpoint, offsets }
     })
-  }
-}
-
-function parsed(body: Buffer): unknown {
-  try {
-    return JSON.parse(body.toString())
-  } catch {
-    return undefined
   }
 }

@@ -4,6 +4,7 @@ import { open, readFile, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { makeDirectory, syncDirectory } from '../../lib/directories.ts'
+import { tryParseJson } from '../../lib/json.ts'
 import { PRIVATE_FILE } from '../../lib/private-files.ts'
 import { minOffset, queryOffset, searchOffset, updateOffset } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
@@ -157,12 +158,7 @@ async function load(path: string): Promise<Table> {
 }
 
 function parse(text: string): Table | undefined {
-  let value: unknown
-  try {
-    value = JSON.parse(text)
-  } catch {
-    return undefined
-  }
+  const value = tryParseJson(text)
   if (typeof value !== 'object' || value === null || !('version' in value) || !('offsets' in value)) return undefined
   const offsets = countsOf(value.offsets)
   const storedMs = countsOf('storedMs' in value ? value.storedMs : {})

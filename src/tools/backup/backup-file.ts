@@ -13,6 +13,7 @@
  */
 import { createHash } from 'node:crypto'
 import { open } from 'node:fs/promises'
+import { tryParseJson } from '../../lib/json.ts'
 import type { ExternalMessages } from '../../broker/foundation/maintenance/backups.ts'
 import { checkReceived } from '../../broker/foundation/replication/received-entries.ts'
 import { errorMessage } from '../../lib/errors.ts'
@@ -178,7 +179,7 @@ export class BackupReader {
     if (!prefix.subarray(0, MAGIC.length).equals(MAGIC) || length > HEADER_BYTES_MAX) {
       throw this.#damaged('it does not begin like a backup of this version')
     }
-    const header = parsed((await this.#take(length)).toString())
+    const header = tryParseJson((await this.#take(length)).toString())
     if (!BackupHeader(header)) throw this.#damaged('its header is invalid')
     const size = this.#position + header.snapshotBytes + header.logBytes + CHECKSUM_BYTES
     if (size !== this.#source.size) throw this.#damaged(`it has ${this.#source.size} bytes instead of ${size}`)
@@ -270,13 +271,5 @@ function contentError(frame: Buffer, index: number): string | undefined {
     return undefined
   } catch (error) {
     return errorMessage(error)
-  }
-}
-
-function parsed(json: string): unknown {
-  try {
-    return JSON.parse(json)
-  } catch {
-    return undefined
   }
 }

@@ -5,6 +5,7 @@
 import { type Deferred, deferred } from '../../lib/deferred.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { arrayOf, either, type Guard, isCount, isObject, isString, maybe, shape } from '../../lib/guards.ts'
+import { tryParseJson } from '../../lib/json.ts'
 import { FaultAction, type FaultTarget, TargetNode } from './target.ts'
 
 type Method = (request: unknown) => Promise<string | void>
@@ -81,7 +82,7 @@ export class Channel {
   }
 
   #receive(line: string): void {
-    const message = parse(line)
+    const message = tryParseJson(line)
     if (this.#isClosed || !Message(message)) return this.close()
     const { id } = message
     if ('method' in message) {
@@ -95,14 +96,6 @@ export class Channel {
     this.#calls.delete(id)
     if (message.error === undefined) call?.resolve(message.result)
     else call?.reject(new Error(message.error))
-  }
-}
-
-function parse(line: string): unknown {
-  try {
-    return JSON.parse(line)
-  } catch {
-    return undefined
   }
 }
 

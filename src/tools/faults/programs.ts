@@ -3,6 +3,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { Guard } from '../../lib/guards.ts'
+import { tryParseJson } from '../../lib/json.ts'
 import { commandText } from '../../lib/platform.ts'
 
 /** A program and its arguments. */
@@ -69,11 +70,7 @@ export function runProgram(clock: Clock, argv: Argv, { input, allowedCodes = [] 
 /** Runs a program that prints JSON. */
 export async function queryProgram<Result>(clock: Clock, argv: Argv, guard: Guard<Result>): Promise<Result> {
   const output = await runProgram(clock, argv)
-  try {
-    const result: unknown = JSON.parse(output)
-    if (guard(result)) return result
-  } catch {
-    // Reported below, with the command.
-  }
+  const result = tryParseJson(output)
+  if (result !== undefined && guard(result)) return result
   throw new Error(`${commandText(argv)} printed something unexpected: ${JSON.stringify(output.slice(0, 200))}`)
 }

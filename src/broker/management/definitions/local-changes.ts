@@ -3,6 +3,7 @@
  */
 import { errorCode } from '../../../lib/errors.ts'
 import { isObject } from '../../../lib/guards.ts'
+import { tryParseJson } from '../../../lib/json.ts'
 import { FIXED_ATTRIBUTES } from '../../../domain/topic-flags.ts'
 import { adminOperations } from '../admin/operations.ts'
 import { type BrokerApi, callAsync } from '../../foundation/api/broker-api.ts'
@@ -117,12 +118,8 @@ export function localChanges(deps: LocalChangesDeps): Readonly<Record<Kind, Loca
 
 /** Empty if the text is malformed, so that the operation refuses it. */
 export function configOf({ config }: Variant): Readonly<Record<string, unknown>> {
-  try {
-    const parsed: unknown = JSON.parse(config)
-    return isObject(parsed) ? parsed : {}
-  } catch {
-    return {}
-  }
+  const parsed = tryParseJson(config)
+  return isObject(parsed) ? parsed : {}
 }
 
 function topicAndGroup(name: string): [topic: string, group: string] {
