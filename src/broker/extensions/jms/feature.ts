@@ -7,6 +7,7 @@ import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import type { GroupSubscriptions } from '../../messaging/consume/group-subscriptions.ts'
 import { type Interceptor, intercept, type Operation } from '../../foundation/api/operation.ts'
+import { dataBytes } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { DestinationServices, type DestinationServicesDeps } from './destination-services.ts'
 import { destinationCommands, DestinationsTable } from './destinations-table.ts'
@@ -71,6 +72,7 @@ export const jmsFeature = defineFeature({
         return subscription && { subscription, isTransient: subscription.kind === 'volatile' }
       },
       adopt: (subscription) => jmsTable.adopt(subscription),
+      growth: (subscription) => ({ jmsSubscriptions: dataBytes(subscription) }),
     }
     deps.topicDependents.add({
       immovableState: (topic) => (jmsTable.hasSubscriptionsTo(topic) ? 'JMS subscriptions' : undefined),

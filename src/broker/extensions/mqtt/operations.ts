@@ -11,14 +11,16 @@ import {
   maybe,
   shape,
 } from '../../../lib/guards.ts'
+import { MQTT_TOPIC } from '../../../message/topic-name.ts'
 import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
 import {
+  type Action,
   byHandler,
   forAnyUser,
   noPermissions,
   onCluster,
-  onMqttTopic,
-  toConnectMqtt,
+  onTopic,
+  type Permission,
 } from '../../foundation/api/permissions.ts'
 import { bytes, none, pairs } from '../../foundation/api/shapes.ts'
 import {
@@ -29,10 +31,24 @@ import {
   MqttRejection,
   MqttSessionState,
   MqttStart,
+  mqttString,
   positions,
   recoveryTerm,
   seconds,
 } from './shapes.ts'
+
+/** The MQTT topic or filter `a/b` is the resource `Topic:MQTT/a/b`. */
+export function onMqttTopic(topic: string, action: Action): Permission[] {
+  return onTopic(`${MQTT_TOPIC}/${topic}`, action)
+}
+
+/** A session takes memory on every replica, so connecting requires access to at least one MQTT topic. */
+const toConnectMqtt: Permission = {
+  type: 'Topic',
+  name: `${MQTT_TOPIC}/`,
+  actions: ['Pub', 'Sub'],
+  isPrefix: true,
+}
 
 export const mqttOperations = defineOperations({
   /** Creates, resumes or takes over the user's session of `clientId`. `BROKER_REJECTED`: a quota is exceeded. */
@@ -104,7 +120,7 @@ export const mqttOperations = defineOperations({
   }),
   /** Whether the user may still subscribe to all `filters`. */
   mqttAuthorize: operation({
-    request: shape({ filters: arrayOf(field.mqttString, field.LIST_LENGTH_MAX) }),
+    request: shape({ filters: arrayOf(mqttString, field.LIST_LENGTH_MAX) }),
     result: isBoolean,
     runsOn: 'node',
     ...forAnyUser("it only reports the user's own permissions"),
@@ -146,7 +162,7 @@ export const mqttOperations = defineOperations({
     request: shape({
       queueOffset: isCount,
       waitMs: maybe(isInteger),
-      filters: maybe(arrayOf(field.mqttString, field.LIST_LENGTH_MAX)),
+      filters: maybe(arrayOf(mqttString, field.LIST_LENGTH_MAX)),
     }),
     result: shape({ slices: arrayOf(bytes), nextQueueOffset: isCount, end: isCount }),
     runsOn: 'replica',
@@ -163,7 +179,7 @@ export const mqttOperations = defineOperations({
   }),
   /** A page of the queue offsets in `[from, to)` of the retained messages that match `filter`. `next` continues it. */
   mqttListRetained: operation({
-    request: shape({ filter: field.mqttString, from: isCount, to: isCount }),
+    request: shape({ filter: mqttString, from: isCount, to: isCount }),
     result: shape({ queueOffsets: arrayOf(isCount), next: maybe(isCount) }),
     runsOn: 'leader',
     isInternal: true,

@@ -12,12 +12,15 @@ import {
   either,
   maybe,
   shape,
+  stringOf,
   tupleOf,
 } from '../../../lib/guards.ts'
 import { PropertyName } from '../../../message/properties.ts'
 import * as field from '../../foundation/api/fields.ts'
 import { Attempt, SHARDS_MAX } from '../protocol-state/shapes.ts'
 
+/** MQTT 5 §1.5.4. */
+export const mqttString = stringOf(65_535)
 const qos = literal(0, 1, 2)
 export type Qos = Guarded<typeof qos>
 const packetId = between(0, 65_535)
@@ -41,16 +44,16 @@ export const hasRecovered = (known: number | undefined, latest = 0): boolean =>
 
 /** An Application Message (MQTT 5 §1.2). */
 export const MqttMessage = shape({
-  topic: field.mqttString,
+  topic: mqttString,
   payload: field.payload,
   qos,
   retain: isBoolean,
   expirySeconds: maybe(seconds),
   isUtf8: maybe(isBoolean),
-  contentType: maybe(field.mqttString),
-  responseTopic: maybe(field.mqttString),
+  contentType: maybe(mqttString),
+  responseTopic: maybe(mqttString),
   correlationData: maybe(bytesOf(65_535)),
-  userProperties: maybe(arrayOf(tupleOf(field.mqttString, field.mqttString), 4_096)),
+  userProperties: maybe(arrayOf(tupleOf(mqttString, mqttString), 4_096)),
 })
 export type MqttMessage = Guarded<typeof MqttMessage>
 
@@ -69,7 +72,7 @@ export type MqttStart = Guarded<typeof MqttStart>
 
 /** `id` is the Subscription Identifier, or 0. */
 const subscriptionOptions = {
-  filter: field.mqttString,
+  filter: mqttString,
   qos,
   noLocal: isBoolean,
   retainAsPublished: isBoolean,
@@ -89,7 +92,7 @@ export const MqttDelivery = shape({
   qos,
   retain: isBoolean,
   ids: arrayOf(isCount, field.LIST_LENGTH_MAX),
-  share: maybe(field.mqttString),
+  share: maybe(mqttString),
   /** The client has sent PUBREC. */
   isReceived: maybe(isBoolean),
 })
@@ -102,7 +105,7 @@ export type MqttAssignment = Guarded<typeof MqttAssignment>
 /** With `mustRetain`, a message that cannot be retained is refused instead of being only delivered. */
 const Publish = shape({ kind: literal('publish'), packetId, message: MqttMessage, mustRetain: maybe(isBoolean) })
 const Subscribe = shape({ kind: literal('subscribe'), subscription: shape(subscriptionOptions) })
-const Unsubscribe = shape({ kind: literal('unsubscribe'), filter: field.mqttString })
+const Unsubscribe = shape({ kind: literal('unsubscribe'), filter: mqttString })
 /** Recorded before the message is sent. It advances the session's cursor, or uses up an assignment. */
 const Deliver = shape({
   kind: literal('deliver'),

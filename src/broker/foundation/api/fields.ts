@@ -35,7 +35,7 @@ export const payload = bytesOf(16 * 1024 * 1024)
 export const attributes = recordOf(shortText, 64, name)
 /** The header of a request that is relayed to a client. */
 export const headerFields = recordOf(shortText, 64, name)
-/** MQTT 5 §1.5.4. */
-export const mqttString = stringOf(65_535)
+/** The resource of an ACL rule. The longest are MQTT topics. */
+export const resource = stringOf(65_535)
 /** The key of a row in a replicated table. The longest are MQTT topics. */
 export const rowKey = stringOf(70_000)

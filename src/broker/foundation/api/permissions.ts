@@ -1,5 +1,5 @@
 /** The permissions that operations require (RocketMQ DefaultAuthorizationContextBuilder). */
-import { isRetryTopic, MQTT_TOPIC, sendBackGroupOf } from '../../../message/topic-name.ts'
+import { isRetryTopic, sendBackGroupOf } from '../../../message/topic-name.ts'
 import { poppedTopicOf } from '../../../message/pop-retries.ts'
 import { parseLiteQueueName } from '../../../message/logical-queues.ts'
 
@@ -51,19 +51,6 @@ export const toConsume = (request: Subscribed): Permission[] => onSubscription(r
 export function onSubscription({ topic, group }: Subscribed, action: Action): Permission[] {
   const isOwn = poppedTopicOf(topic, group) !== undefined
   return [...onGroup(group, action), ...(isOwn ? [] : onTopic(topic, action))]
-}
-
-/** The MQTT topic or filter `a/b` is the resource `Topic:MQTT/a/b`. */
-export function onMqttTopic(topic: string, action: Action): Permission[] {
-  return onTopic(`${MQTT_TOPIC}/${topic}`, action)
-}
-
-/** A session takes memory on every replica, so connecting requires access to at least one MQTT topic. */
-export const toConnectMqtt: Permission = {
-  type: 'Topic',
-  name: `${MQTT_TOPIC}/`,
-  actions: ['Pub', 'Sub'],
-  isPrefix: true,
 }
 
 /** The name of the resource for errors and logs. An MQTT topic can have 65,535 characters. */

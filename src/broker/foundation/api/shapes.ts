@@ -328,7 +328,7 @@ export const AclDetails = shape({
       policyType: maybe(field.keyword),
       entries: arrayOf(
         shape({
-          resource: maybe(field.mqttString),
+          resource: maybe(field.resource),
           actions: arrayOf(field.keyword, 64),
           sourceIps: arrayOf(field.keyword, 4_096),
           decision: maybe(field.keyword),

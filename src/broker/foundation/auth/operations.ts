@@ -56,7 +56,7 @@ export const authOperations = defineOperations({
     request: shape({
       subject: maybe(field.shortText),
       policyType: maybe(field.keyword),
-      resource: maybe(field.mqttString),
+      resource: maybe(field.resource),
     }),
     result: Propagation,
     runsOn: 'cluster',

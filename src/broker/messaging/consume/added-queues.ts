@@ -23,14 +23,7 @@ import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets
 import { groupCommands, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { RowTable } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
-import {
-  dataBytes,
-  type Growth,
-  NO_GROWTH,
-  sumOf,
-  type TableBudget,
-  totalGrowth,
-} from '../../foundation/common/budgets.ts'
+import { type Growth, NO_GROWTH, sumOf, type TableBudget, totalGrowth } from '../../foundation/common/budgets.ts'
 import type { GroupSubscriptions } from './group-subscriptions.ts'
 
 export interface AddedQueuesDeps {
@@ -55,11 +48,12 @@ export class AddedQueues extends RowTable<number> implements ReplicatedTable {
     parts: [this.stored],
     growth: commandGrowth(addedQueueCommands, {
       inherit: ([topic, consumers]) => {
-        const { topics, groups, offsets } = this.#deps
+        const { topics, groups, offsets, groupSubscriptions } = this.#deps
         const added = Math.max(0, (topics.get(topic)?.readQueueNums ?? 0) - (this.stored.get(topic) ?? 0))
         return totalGrowth(
           consumers.flatMap(({ group, settings, subscription }) => [
-            { offsets: offsets.growth(topic, group, added), jmsSubscriptions: dataBytes(subscription) },
+            { offsets: offsets.growth(topic, group, added) },
+            groupSubscriptions.provider?.growth(subscription) ?? NO_GROWTH,
             settings === undefined ? NO_GROWTH : growthIn(groups, groupCommands.create(settings)),
           ]),
         )

@@ -2,6 +2,7 @@
  * Subscriptions that another protocol keeps for a consumer group, and that accompany its offsets to the other broker
  * groups of its topic (`offset-inheritance.ts`). Without a provider, no group has one.
  */
+import type { Growth } from '../../foundation/common/budgets.ts'
 
 /** A replicated table. */
 export interface SubscriptionProvider {
@@ -15,6 +16,8 @@ export interface SubscriptionProvider {
    * name.
    */
   adopt(subscription: unknown): boolean
+  /** What `adopt` would add to the provider's budget. */
+  growth(subscription: unknown): Growth
 }
 
 export class GroupSubscriptions {
