@@ -170,6 +170,22 @@ function breaksBrokerLayers({ from, to }: Import): boolean {
   return used === undefined || !mayUse(user, used.directory)
 }
 
+/** The words by which code refers to an extension without importing it. RocketMQ's "lite pull" is unrelated. */
+const extensionWords = {
+  mqtt: /mqtt/i,
+  jms: /jms|amqp/i,
+  lite: /(?:\blite|Lite)(?![a-z]|Pull)|(?<![A-Z])LITE/,
+  mirror: /mirror/i,
+}
+
+/** The extensions that the code names. Comments, and strings with a space, are prose and do not count. */
+function extensionsNamedIn(text: string): string[] {
+  const code = text.replaceAll(/'(?:[^'\\\n]|\\.)*'|\/\*.*?\*\/|\/\/[^\n]*/gs, (found) =>
+    found.includes(' ') ? '' : found,
+  )
+  return Object.entries(extensionWords).flatMap(([extension, word]) => (word.test(code) ? extension : []))
+}
+
 /** Cycles between the nodes to which `nodeOf` assigns the files. */
 function cyclesOf(imports: readonly Import[], nodeOf: (path: string) => string): string[] {
   const edges = new Map<string, Map<string, Import>>()
@@ -206,6 +222,19 @@ describe('src', () => {
 
   test('imports only lower layers of the broker, and the extensions that an extension requires', () => {
     expect(violations(breaksBrokerLayers)).toEqual([])
+  })
+
+  test('names an extension in the core exactly where docs/architecture.md says so', () => {
+    const [, table = ''] = /^### Exceptions$(.*?)^#/ms.exec(read('docs/architecture.md')) ?? []
+    const quoted = (cell: string): string[] => cell.match(/(?<=`)[\w./-]+(?=`)/g) ?? []
+    const listed = table.split('\n').flatMap((row) => {
+      const [, extensions = '', files = ''] = row.split('|')
+      return quoted(extensions).flatMap((name) => quoted(files).map((file) => `src/broker/${file} names ${name}`))
+    })
+    const found = sources
+      .filter((path) => /^src\/broker\/(?:foundation\/(?!config\/)|messaging|management)/.test(path))
+      .flatMap((path) => extensionsNamedIn(read(path)).map((name) => `${path} names ${name}`))
+    expect(found.sort()).toEqual(listed.sort())
   })
 
   test('has no cycle of extensions that require each other', () => {
@@ -330,6 +359,13 @@ describe('the import checks', () => {
   ])('detect that %s imports %s', (from, to) => {
     expect(breaksBrokerLayers({ from: `src/broker/${from}/a.ts`, to: `src/broker/${to}/b.ts` })).toBe(true)
   })
+
+  test.each([
+    ["topic === 'MQTT'", ['mqtt']],
+    ['{ jmsSubscriptions: 1 }', ['jms']],
+    ['isLiteTopic(topic) && mirrors.has(topic)', ['lite', 'mirror']],
+    ["literal('no MQTT client') // Unlike a mirror.", []],
+  ])('detect that %s names the extensions %j', (text, names) => expect(extensionsNamedIn(text)).toEqual(names))
 
   test('detect a directory cycle that is not a file cycle', () => {
     const edges = [
