@@ -147,6 +147,7 @@ describe('a change', () => {
   test.each([
     ['docs/operations/containers.md', 'helm'],
     ['docs/tutorials/deploy-a-group.md', 'virtual-ip'],
+    ['examples/java/grpc/pom.xml', 'interop-1'],
     ['examples/jms/JmsExample.java', 'interop-1'],
     ['test/remoting/golden/new.json', 'abuse'],
     ['deploy/prometheus/alerts.yml', 'cluster'],

@@ -1,7 +1,7 @@
 /** The rules for the operator's guides: commands come first, the CLI accepts them, and a test runs them. */
 import { describe, expect, test } from 'vitest'
 import { problemOf } from './command-lines.ts'
-import { codeBlocks, commandsIn, filesIn, guides, readPage, sectionsOf } from './pages.ts'
+import { blocksOf, codeBlocks, commandsIn, filesIn, guides, readPage, sectionsOf } from './pages.ts'
 
 const MAX_OPENING_SENTENCES = 2
 const MAX_OPENING_WORDS = 45
@@ -47,8 +47,9 @@ const NOT_FOLLOWED: Readonly<Record<string, readonly [commands: number, runBy: s
   'deploy-a-group.md: Run the playbook': [1, 'test/deploy/failover.deploy.ts'],
   'deploy-a-group.md: Test a failover': [1, 'test/deploy/systemd.deploy.ts'],
   'choose-a-mode.md: Measure the modes': [1, 'test/cli/commands/compare.test.ts'],
+  'java.md: Run the examples': [1, 'test/interop/scenarios/java-guide.ts'],
   'java.md: Create a user': [4, 'test/interop/scenarios/java-guide.ts'],
-  'java.md: Set the environment': [4, 'test/interop/scenarios/java-guide.ts'],
+  'java.md: Set the environment': [5, 'test/interop/scenarios/java-guide.ts'],
   'containers.md: Image': [2, 'test/deploy/compose.deploy.ts'],
   "rocketmq-image.md: Replace RocketMQ's image": [3, 'test/deploy/rocketmq-image.deploy.ts'],
   'containers.md: Compose': [5, 'test/deploy/compose.deploy.ts'],
@@ -102,6 +103,18 @@ test('the tests that are said to run a section refer to it', () => {
     return runBy.startsWith('test/') && !names.some((name) => readPage(runBy).includes(`${name}'`))
   })
   expect(unread).toEqual([])
+})
+
+test.each([
+  ['Java client', 'xml', 'classic/pom.xml'],
+  ['Java client', 'java', 'classic/src/main/java/shop/Shop.java'],
+  ['Spring Boot', 'xml', 'spring/pom.xml'],
+  ['Spring Boot', 'java', 'spring/src/main/java/shop/Shop.java'],
+  ['Spring Boot', 'properties', 'spring/src/main/resources/application.properties'],
+])('the Java guide shows under "%s" the %s of the example project', (heading, language, file) => {
+  const unindented = (code: string): string => code.replaceAll(/^ +/gm, '')
+  const shown = blocksOf('java.md', heading, language).join('')
+  expect(unindented(readPage(`examples/java/${file}`))).toContain(unindented(shown))
 })
 
 /** The lines of shell blocks are complete, and so is a command in the text that the reader is told to run. */

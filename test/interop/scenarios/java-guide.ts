@@ -1,23 +1,26 @@
 /**
  * Compiles and runs the programs of docs/client/java.md, with its commands and settings, on a cluster with credentials
- * and TLS.
+ * and TLS. Also runs the example project, from which those programs are taken.
  */
 import assert from 'node:assert/strict'
 import type { ChildProcess } from 'node:child_process'
 import { copyFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { linesOf, startJava, stop } from '../../../testkit/java/jvm.ts'
+import { userInfo } from 'node:os'
+import { basename, join } from 'node:path'
+import { copyTree } from '../../../testkit/copy-tree.ts'
+import { linesOf, SHORT_LIVED, startJava, stop } from '../../../testkit/java/jvm.ts'
 import { programClassPath, type Release } from '../../../testkit/java/maven.ts'
 import { parseJson } from '../../../testkit/json.ts'
-import { javaSources, temporaryDirectory } from '../../../testkit/paths.ts'
+import { checkout, javaSources, temporaryDirectory } from '../../../testkit/paths.ts'
 import { type NodeStatus, raftmqUp, type UpCluster } from '../../../testkit/raftmq-up.ts'
 import { blocksOf, sectionsOf } from '../../docs/pages.ts'
 import { TOLERATE_STALLS_LINES } from '../../support/tolerate-stalls.ts'
 import { runCommands } from '../support/guide.ts'
-import { type Context, type Scenario, until } from '../support/scenario.ts'
+import { type Context, PATIENCE_MS, type Scenario, until } from '../support/scenario.ts'
 import { certificatePath, TLS_SERVER } from '../support/tls-servers.ts'
 
 const PAGE = 'java.md'
+const PROJECT = 'examples/java'
 const ADMIN = { username: 'admin', password: 'admin-secret' }
 /** Enough for a message in each queue of the topic. */
 const ORDERS_AFTER_KILL = 10
@@ -45,17 +48,60 @@ function compile(heading: string, release: Release, directory: string): Promise<
   return programClassPath(release, join(directory, 'Shop.java'))
 }
 
+function administer(cluster: UpCluster, home: string, commands: string): Promise<string> {
+  return runCommands(commands, home, {
+    NAMESRV_ADDR: cluster.namesrv,
+    RAFTMQ_ACCESS_KEY: ADMIN.username,
+    RAFTMQ_SECRET_KEY: ADMIN.password,
+    RAFTMQ_TLS_CA: certificatePath('authority.pem'),
+  })
+}
+
+/** Creates the page's user, and returns the environment that the page sets. */
+async function prepareUser(cluster: UpCluster, home: string): Promise<Record<string, string>> {
+  mkdirSync(join(home, 'raftmq-config'))
+  await administer(cluster, home, blocksOf(PAGE, 'Create a user').join(''))
+  copyFileSync(join(home, 'raftmq-config/shop.password'), join(home, 'shop.password'))
+  copyFileSync(certificatePath('authority.pem'), join(home, 'ca.pem'))
+  const exports = blocksOf(PAGE, 'Set the environment').join('')
+  const printEnvironment = `'${process.execPath}' -p 'JSON.stringify(process.env)'`
+  return parseJson<Record<string, string>>(await runCommands(exports + printEnvironment, home, {}))
+}
+
+/** Runs the page's Maven command on a copy of the example project. */
+async function runProject(isSecured: boolean): Promise<void> {
+  const home = temporaryDirectory('java-examples')
+  copyTree(join(checkout, PROJECT), join(home, PROJECT), (path) => basename(path) !== 'target')
+  const dir = join(home, 'cluster')
+  const cluster = await (isSecured
+    ? startSecuredCluster(dir)
+    : raftmqUp({ dir, stableAddress: true, settings: TOLERATE_STALLS_LINES }))
+  try {
+    const variables = isSecured ? await prepareUser(cluster, home) : {}
+    // Maven ends a program that hangs, and then fails.
+    const command = `${blocksOf(PAGE, 'Run the examples').join('').trim()} -Dexec.timeout=${PATIENCE_MS}`
+    const output = await runCommands(command, home, {
+      ...variables,
+      NAMESRV_ADDR: cluster.namesrv,
+      GRPC_ENDPOINTS: cluster.grpc,
+      // The programs log below their home directory, and Maven must still find its repository.
+      JAVA_TOOL_OPTIONS: [variables['JAVA_TOOL_OPTIONS'] ?? '', ...SHORT_LIVED, `-Duser.home='${home}'`].join(' '),
+      MAVEN_OPTS: `-Duser.home=${userInfo().homedir} ${process.env['MAVEN_OPTS'] ?? ''}`,
+    })
+    for (const program of ['classic', 'grpc', 'spring']) {
+      const sent = output.match(new RegExp(`(?<=sent )${program}-\\S+`, 'g')) ?? []
+      assert.equal(sent.filter((order) => output.includes(`received ${order}`)).length, 3, output)
+    }
+  } finally {
+    await cluster.stop()
+    rmSync(home, { recursive: true, force: true })
+  }
+}
+
 async function followPage(context: Context, heading: string, release: Release): Promise<void> {
   const home = temporaryDirectory('java-guide')
   const classPath = await compile(heading, release, home)
   const cluster = await startSecuredCluster(join(home, 'cluster'))
-  const administer = (commands: string): Promise<string> =>
-    runCommands(commands, home, {
-      NAMESRV_ADDR: cluster.namesrv,
-      RAFTMQ_ACCESS_KEY: ADMIN.username,
-      RAFTMQ_SECRET_KEY: ADMIN.password,
-      RAFTMQ_TLS_CA: certificatePath('authority.pem'),
-    })
   let program: ChildProcess | undefined
   let lines: string[] = []
   const printed = (label: string): string[] =>
@@ -63,15 +109,10 @@ async function followPage(context: Context, heading: string, release: Release): 
   const untilPrinted = (what: string, condition: () => boolean): Promise<void> =>
     until(what, condition, () => lines.slice(-30))
   try {
-    mkdirSync(join(home, 'raftmq-config'))
-    await administer(blocksOf(PAGE, 'Create a user').join(''))
-    copyFileSync(join(home, 'raftmq-config/shop.password'), join(home, 'shop.password'))
-    const exports = blocksOf(PAGE, 'Set the environment').join('')
-    const printEnvironment = `'${process.execPath}' -p 'JSON.stringify(process.env)'`
-    const variables = parseJson<Record<string, string>>(await runCommands(exports + printEnvironment, home, {}))
+    const variables = await prepareUser(cluster, home)
     const startTrusting = (certificate: string): ChildProcess => {
       copyFileSync(certificatePath(certificate), join(home, 'ca.pem'))
-      const environment = { ...variables, NAMESRV_ADDR: cluster.namesrv }
+      const environment = { ...variables, NAMESRV_ADDR: cluster.namesrv, SHOP_ORDERS: '600' }
       const child = startJava({ classPath, main: 'shop.Shop', home, environment })
       lines = []
       linesOf(child, (line) => lines.push(line))
@@ -87,8 +128,8 @@ async function followPage(context: Context, heading: string, release: Release): 
     await stop(program, 0)
 
     program = startTrusting('authority.pem')
-    await untilPrinted('the first order', () => printed('received').includes('order-1'))
-    const { nodes } = parseJson<{ nodes: NodeStatus[] }>(await administer('raftmq status --json'))
+    await untilPrinted('the first order', () => printed('received').length > 0)
+    const { nodes } = parseJson<{ nodes: NodeStatus[] }>(await administer(cluster, home, 'raftmq status --json'))
     const pid = nodes.find(({ role }) => role === 'leader')?.pid
     assert.ok(pid !== undefined, 'the group has no leader')
     process.kill(pid, 'SIGKILL')
@@ -109,10 +150,22 @@ const SECTIONS = [
   ['Spring Boot', 'spring-2.3'],
 ] as const
 
-export const javaGuide: readonly Scenario[] = SECTIONS.map(([heading, release]) => ({
-  name: `Java guide: the program of "${heading}" verifies the server, logs in and survives a leader kill`,
-  skip: (target) => (target.name === 'raftmq' ? undefined : 'only applies to RaftMQ'),
-  isLong: true,
-  timeoutMs: 300_000,
-  run: (context) => followPage(context, heading, release),
-}))
+const skip: NonNullable<Scenario['skip']> = (target) =>
+  target.name === 'raftmq' ? undefined : 'only applies to RaftMQ'
+
+export const javaGuide: readonly Scenario[] = [
+  ...SECTIONS.map(([heading, release]) => ({
+    name: `Java guide: the program of "${heading}" verifies the server, logs in and survives a leader kill`,
+    skip,
+    isLong: true,
+    timeoutMs: 300_000,
+    run: (context: Context) => followPage(context, heading, release),
+  })),
+  ...[false, true].map((isSecured) => ({
+    name: `Java guide: the example project receives its orders ${isSecured ? 'with credentials and TLS' : 'on a new local cluster'}`,
+    skip,
+    isLong: true,
+    timeoutMs: 600_000,
+    run: () => runProject(isSecured),
+  })),
+]
