@@ -77,7 +77,7 @@ export const command = (): Command =>
     )
     .option('--out <path>', 'the report, .json and .html', 'chaos/report')
     .option('--keep', 'keep logs, history and data even if the scenario passes')
-    .option('--record', 'add the results to chaos/tally.json, and print its totals')
+    .option('--record', 'add the results to chaos/tally.json, and print the totals of this release')
     .addOption(new Option('--sealed').hideHelp())
 
 /** Throws a one-line error for invalid arguments. */

@@ -1,17 +1,27 @@
-/** Accumulates recorded runs in `chaos/tally.json`, relative to the checkout. */
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+/** Accumulates the recorded runs of each release in `chaos/tally.json`, relative to the checkout. */
+import { readFileSync, writeFileSync } from 'node:fs'
 import { isBusy } from './cpu-load.ts'
 import { gapText } from './gap-text.ts'
 import type { Result } from './run-scenario.ts'
 import { workloads } from './workloads.ts'
+
+export interface Failure {
+  /** The day on which the run was recorded. */
+  readonly date: string
+  /** Runs up to 0.3.0 recorded neither their seed nor their violations. */
+  readonly seed?: number
+  readonly violations?: readonly string[]
+  /** Empty until a person has investigated. A test rejects a tally with an empty cause. */
+  readonly cause: string
+}
 
 export interface TallyRow {
   runs: number
   rounds: number
   acknowledged: number
   lost: number
-  failed: number
   skipped: number
+  failures: Failure[]
   /** Send gaps. Gaps from busy machines are not recorded. */
   gapsMs: number[]
   deliveryGapsMs: number[]
@@ -21,24 +31,27 @@ export interface TallyRow {
 
 export type Tally = Record<string, TallyRow>
 
+/** By the section of the changelog that the runs were made for, newest first. */
+export type Releases = Record<string, Tally>
+
 const TALLY = 'chaos/tally.json'
+const MAX_VIOLATIONS = 5
 /** Gaps kept per scenario. The oldest are dropped first. */
 const MAX_GAPS = 1_000
 
-/** Returns the new totals. */
+/** Returns the new totals of the release in progress. */
 export function addToTally(results: readonly Result[]): Tally {
-  const tally = added(readTally(), results)
-  writeFileSync(TALLY, `${JSON.stringify(tally, null, 1)}\n`)
+  // `package.json` has the version of the previous release until the next one is made, so the changelog decides.
+  const release = /^## (\S+)/m.exec(readFileSync('CHANGELOG.md', 'utf8'))?.[1] ?? 'Unreleased'
+  // This function wrote the file from values of this type.
+  const { [release]: before = {}, ...earlier }: Releases = JSON.parse(readFileSync(TALLY, 'utf8'))
+  const tally = added(before, results, new Date().toISOString().slice(0, 10))
+  writeFileSync(TALLY, `${JSON.stringify({ [release]: tally, ...earlier }, null, 1)}\n`)
   return tally
 }
 
-function readTally(): Tally {
-  // `addToTally` wrote this file from values of this type.
-  return existsSync(TALLY) ? JSON.parse(readFileSync(TALLY, 'utf8')) : {}
-}
-
 /** Returns a copy of the tally with these results added. */
-export function added(before: Tally, results: readonly Result[]): Tally {
+export function added(before: Tally, results: readonly Result[], date: string): Tally {
   const tally: Tally = structuredClone(before)
   for (const result of results) {
     const { scenario, workload, mode, outcome, rounds, mayLoseMs, acknowledged, lost } = result
@@ -49,8 +62,8 @@ export function added(before: Tally, results: readonly Result[]): Tally {
       rounds: 0,
       acknowledged: 0,
       lost: 0,
-      failed: 0,
       skipped: 0,
+      failures: [],
       gapsMs: [],
       deliveryGapsMs: [],
       lostOfRounds: [],
@@ -64,7 +77,9 @@ export function added(before: Tally, results: readonly Result[]): Tally {
     row.rounds += rounds.length
     row.acknowledged += acknowledged
     row.lost += lost
-    row.failed += outcome === 'failed' ? 1 : 0
+    if (outcome === 'failed') {
+      row.failures.push({ date, seed: result.seed, violations: result.reasons.slice(0, MAX_VIOLATIONS), cause: '' })
+    }
     if (mayLoseMs > 0) {
       row.lostOfRounds = [...row.lostOfRounds, ...rounds.map((round) => round.lost)].slice(-MAX_GAPS)
     }
@@ -77,8 +92,8 @@ export function added(before: Tally, results: readonly Result[]): Tally {
 
 export function tableOf(tally: Tally): string {
   const rows = Object.entries(tally).map(([key, row]) => {
-    const { runs, rounds, acknowledged, lost, failed, skipped, gapsMs, deliveryGapsMs, lostOfRounds } = row
-    const cells = [key, runs, rounds, acknowledged.toLocaleString('en'), lost, failed, skipped]
+    const { runs, rounds, acknowledged, lost, failures, skipped, gapsMs, deliveryGapsMs, lostOfRounds } = row
+    const cells = [key, runs, rounds, acknowledged.toLocaleString('en'), lost, failures.length, skipped]
     return `| ${[...cells, gapText(gapsMs), gapText(deliveryGapsMs), gapText(lostOfRounds)].join(' | ')} |`
   })
   return [

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { everyFeature, withFeatures } from '../../chaos/features/index.ts'
 import { scenarios, smoke } from '../../chaos/scenarios/index.ts'
-import { added, tableOf, type Tally } from '../../chaos/tally.ts'
+import { added, tableOf, type Releases } from '../../chaos/tally.ts'
 
 test('scenario names are unique', () => {
   const names = scenarios.map(({ name }) => name)
@@ -15,11 +15,23 @@ test('every failure mode that applies to real processes has a scenario', () => {
   expect(wanted.filter((number) => !numbers.has(number))).toEqual([])
 })
 
+const read = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8')
+const releases: Releases = JSON.parse(read('chaos/tally.json'))
+const rows = Object.values(releases).flatMap((tally) => Object.entries(tally))
+const roundsOf = (name: string): number =>
+  rows.reduce((sum, [key, row]) => sum + (key.startsWith(`${name} (`) ? row.rounds : 0), 0)
+
 test('every scenario has at least five recorded rounds', () => {
-  const tally: Tally = JSON.parse(readFileSync(new URL('../../chaos/tally.json', import.meta.url), 'utf8'))
-  const rounds = (name: string): number =>
-    Object.entries(tally).reduce((sum, [key, row]) => sum + (key.startsWith(`${name} (`) ? row.rounds : 0), 0)
-  expect(scenarios.filter(({ name }) => rounds(name) < 5).map(({ name }) => name)).toEqual([])
+  expect(scenarios.filter(({ name }) => roundsOf(name) < 5).map(({ name }) => name)).toEqual([])
+})
+
+test('every recorded failure states its cause, or that it is unknown', () => {
+  const unexplained = rows.filter(([, { failures }]) => failures.some(({ cause }) => cause === ''))
+  expect(unexplained.map(([key]) => key)).toEqual([])
+})
+
+test('every release in the tally is a section of the changelog', () => {
+  expect(read('CHANGELOG.md').match(/(?<=^## )\S+/gm)).toEqual(expect.arrayContaining(Object.keys(releases)))
 })
 
 test('the smoke run covers every family', () => {
@@ -76,13 +88,20 @@ test('the tally sums by scenario, mode and workload, and omits gaps from busy ma
   const mode = { flush: 'sync', replication: 'sync' } as const
   const own = { ...none, busyBefore: 0.1, workload: 'own', mode, mayLoseMs: 0 } as const
   const one = { ...own, scenario: 'kill-leader', outcome: 'passed', acknowledged: 1_000, lost: 0 } as const
-  const first = added({}, [{ ...one, rounds: [round(100, 400), round(300, 500)] }])
-  const both = added(first, [
-    { ...one, rounds: [round(200)], outcome: 'failed', lost: 2 },
-    { ...one, workload: 'java', rounds: [round(700)] },
-    { ...one, workload: 'java', busyBefore: 0.9, rounds: [round(9_000)] },
-    { ...one, scenario: 'kill-with-lag', rounds: [{ ...round(10), lost: 7 }], lost: 7, mayLoseMs: 1_000 },
-    { ...one, scenario: 'packet-loss', rounds: [], outcome: 'skipped', acknowledged: 0 },
+  const first = added({}, [{ ...one, rounds: [round(100, 400), round(300, 500)] }], '2027-01-01')
+  const both = added(
+    first,
+    [
+      { ...one, rounds: [round(200)], outcome: 'failed', lost: 2, reasons: ['2 messages were lost'] },
+      { ...one, workload: 'java', rounds: [round(700)] },
+      { ...one, workload: 'java', busyBefore: 0.9, rounds: [round(9_000)] },
+      { ...one, scenario: 'kill-with-lag', rounds: [{ ...round(10), lost: 7 }], lost: 7, mayLoseMs: 1_000 },
+      { ...one, scenario: 'packet-loss', rounds: [], outcome: 'skipped', acknowledged: 0 },
+    ],
+    '2027-01-02',
+  )
+  expect(both['kill-leader (sync × sync)']?.failures).toEqual([
+    { date: '2027-01-02', seed: 1, violations: ['2 messages were lost'], cause: '' },
   ])
   expect(tableOf(both).split('\n').slice(2)).toEqual([
     '| kill-leader (sync × sync) | 2 | 3 | 2,000 | 2 | 1 | 0 | 200 / 300 / 300 | 400 / 500 / 500 | – |',
