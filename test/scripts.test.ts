@@ -125,6 +125,26 @@ describe('the gate and the suites', () => {
   })
 })
 
+describe('the release notes', () => {
+  const url = 'https://example.com/blob/tag'
+
+  test('are the section of one version, with absolute links', () => {
+    const { code, out } = run(`release-notes 0.2.0 ${url}`)
+    expect(code).toBe(0)
+    expect(out).toMatch(/^\*\*Upgrade from 0\.1\.0\.\*\*/)
+    expect(out).toContain('This release defines feature level 2')
+    expect(out).not.toMatch(/^## |defines feature level [13]/m)
+    expect(out).toContain(`](${url}/docs/operations/upgrades.md)`)
+    expect(out).toContain(`](${url}/CHANGELOG.md#changed-defaults)`)
+    expect(out).not.toMatch(/\]\((?!https:)/)
+  })
+
+  test.each(['0.2', '99.0.0', 'Unreleased'])('are refused for %s, which has no dated section', (version) => {
+    const err = expect.stringContaining(`has no section for ${version};`)
+    expect(run(`release-notes ${version} ${url}`)).toEqual({ code: 1, out: '', err })
+  })
+})
+
 describe('a change', () => {
   test.each([
     ['src/raft/README.md', ['docs']],

@@ -1,4 +1,4 @@
-# Pushing a tag such as v0.1.0 runs CI, builds the artifacts and attaches them to a draft GitHub release.
+# Pushing a tag such as v0.1.0 runs CI, builds the artifacts and the image, and attaches them to a draft GitHub release.
 # Publishing is a manual step: see "Releasing" in CONTRIBUTING.md.
 name: Release
 
@@ -16,7 +16,7 @@ jobs:
   package:
     needs: ci
     runs-on: ubuntu-latest
-    timeout-minutes: 20
+    timeout-minutes: 30
     permissions:
       contents: write
     steps:
@@ -28,6 +28,10 @@ jobs:
           node-version: "24"
       - name: Check that the tag matches package.json
         run: test "$GITHUB_REF_NAME" = "v$(node -p 'require("./package.json").version')"
+      - name: Write the notes of this version
+        run: >-
+          node scripts/release-notes.mjs "${GITHUB_REF_NAME#v}"
+          "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME" >"$RUNNER_TEMP/notes.md"
       - run: npm ci
       - run: npm run package
       - name: Install the tarballs into an empty project
@@ -37,6 +41,16 @@ jobs:
           npm install "$GITHUB_WORKSPACE"/release/raftmq-{,client-,nestjs-}"${GITHUB_REF_NAME#v}".tgz
           npx --no -- raftmq --help
           node --eval 'require("@raftmq/client"); require("@raftmq/nestjs")'
+      - name: Build and save the image
+        # Naming the shell turns on pipefail, without which a failed "docker save" would leave a truncated archive.
+        shell: bash
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          docker build --file deploy/Dockerfile --tag "raftmq:$version" .
+          docker run --rm "raftmq:$version" --version | grep --fixed-strings "$version"
+          cd release
+          docker save "raftmq:$version" | gzip >"raftmq-image-$version-amd64.tar.gz"
+          sha256sum "raftmq-image-$version-amd64.tar.gz" >>SHA256SUMS
       - name: Create the draft release
         working-directory: release
         env:
@@ -44,4 +58,4 @@ jobs:
         run: |
           sha256sum --check SHA256SUMS
           helm lint raftmq-chart-*.tgz
-          gh release create "$GITHUB_REF_NAME" raftmq-* SHA256SUMS --draft --verify-tag --notes-file ../CHANGELOG.md
+          gh release create "$GITHUB_REF_NAME" raftmq-* SHA256SUMS --draft --verify-tag --notes-file "$RUNNER_TEMP/notes.md"
