@@ -16,7 +16,7 @@ const Report = shape({
   fault: maybe(shape({ cause: stringOf(32), detail: stringOf(1_024) })),
   /** The name servers that answer the member. */
   nameServers: arrayOf(shape({ address: stringOf(300), isLocal: isBoolean })),
-  /** The member's link to the leader of `term` is so slow that it is almost unusable (`FaintLeader`). */
+  /** The member's link to the leader of `term` is so slow that it is almost unusable (`SlowLeader`). */
   isLeaderFaint: maybe(isBoolean),
   /** The member lacks CPU time, which explains late answers. */
   isStarved: maybe(isBoolean),

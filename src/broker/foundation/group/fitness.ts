@@ -19,7 +19,6 @@ import type { Leadership } from '../replication/leadership.ts'
 import type { StateMachine } from '../replication/state-machine.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 import { BalancerReach } from './balancer-reach.ts'
-import { FaintLeader } from './faint-leader.ts'
 import { type Decision, decideFitness, FIRST_DECISION } from './fitness-decision.ts'
 import { CAUGHT_UP_MS, CHECK_PERIOD_MS, type Fault, type Observation } from './fitness-observation.ts'
 import { FitnessReports, type FitnessReportsDeps, type Report } from './fitness-reports.ts'
@@ -27,6 +26,7 @@ import { isInContact } from './handover.ts'
 import { Lag } from './lag.ts'
 import { NameServerReach, type NameServerReachDeps } from './name-server-reach.ts'
 import type { SlowDisk } from './slow-disk.ts'
+import { SlowLeader } from './slow-leader.ts'
 
 export interface FitnessDeps extends NameServerReachDeps {
   readonly options: Pick<BrokerOptions, 'raftElectionTimeoutMaxMs' | 'raftMaxInflightBytes' | 'slowDiskLimitMs'>
@@ -70,7 +70,7 @@ export class Fitness {
   readonly #reports: FitnessReports
   readonly #nameServers: NameServerReach
   readonly #balancer: BalancerReach
-  readonly #faintLeader: FaintLeader
+  readonly #slowLeader: SlowLeader
   readonly #warnings: RateLimitedLogger
   readonly #pauses: PauseDetector
   readonly #task: PeriodicTask
@@ -105,7 +105,7 @@ export class Fitness {
     const nameServers = (): readonly string[] => (peers.ids.length === 0 ? [] : deps.nameServers())
     this.#nameServers = new NameServerReach({ nameServers, probeNameServer: deps.probeNameServer }, this.#limitMs)
     this.#balancer = new BalancerReach(this.#limitMs)
-    this.#faintLeader = new FaintLeader(deps, this.#reports, this.#limitMs)
+    this.#slowLeader = new SlowLeader(deps, this.#reports, this.#limitMs)
     this.#warnings = new RateLimitedLogger(deps)
     this.#pauses = new PauseDetector(CHECK_PERIOD_MS, clock.monotonicMs())
     this.#task = deps.tasks.every({ name: 'fitness-check', periodMs: CHECK_PERIOD_MS }, () => this.#check())
@@ -220,7 +220,7 @@ export class Fitness {
   #check(): void {
     const status = this.#deps.replica.status()
     this.#measure(status)
-    this.#faintLeader.check(status, this.#nowMs)
+    this.#slowLeader.check(status, this.#nowMs)
     this.#adopt(decideFitness(this.#decision, this.#observe(status)))
     const { fault, handover } = this.#decision
     if (fault !== undefined && status.role === 'leader' && !this.#isTransferring) {
@@ -355,7 +355,7 @@ export class Fitness {
       hasLeader: leadership.view.leader !== null,
       appliedIndex: machine.appliedIndex,
       nameServers: this.#nameServers.reached,
-      ...(this.#faintLeader.isFaint && { isLeaderFaint: true }),
+      ...(this.#slowLeader.hasSlowLinks && { isLeaderFaint: true }),
       ...(this.#nowMs - this.#starvedAtMs < this.#limitMs && { isStarved: true }),
       ...(this.#balancer.isChecked && { isChecked: true }),
       ...(fault !== undefined && { fault }),

@@ -1,7 +1,7 @@
 /**
- * Replaces a *faint* leader: one whose links are so lossy or narrow that it commits almost nothing. The few messages
- * that still arrive prevent an election, and a leadership transfer would queue behind the delayed ones. If a majority
- * of the voters finds the leader faint, and those voters reach each other promptly, they drop the leader's Raft
+ * Replaces a leader whose links are so lossy or narrow that it commits almost nothing. The few messages that still
+ * arrive prevent an election, and a leadership transfer would queue behind the delayed ones. If a majority of the
+ * voters finds the leader's links slow, and those voters reach each other promptly, they drop the leader's Raft
  * messages for a moment and elect another. Raft tolerates that like any other partition.
  */
 import type { Log } from '../../../lib/log.ts'
@@ -10,22 +10,22 @@ import { majority } from '../../../raft/membership/quorum.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { FitnessReports } from './fitness-reports.ts'
 
-export interface FaintLeaderDeps {
+export interface SlowLeaderDeps {
   readonly peers: Pick<Peers, 'ignoreRaftOf'>
   readonly log: Log
 }
 
-export class FaintLeader {
+export class SlowLeader {
   /** Whether both service connections with the leader are slow. The other members learn it from this node's report. */
-  isFaint = false
-  readonly #deps: FaintLeaderDeps
+  hasSlowLinks = false
+  readonly #deps: SlowLeaderDeps
   readonly #reports: FitnessReports
   readonly #limitMs: number
   #term = 0
   #termSinceMs = 0
   #ignoredUntilMs: number | undefined
 
-  constructor(deps: FaintLeaderDeps, reports: FitnessReports, limitMs: number) {
+  constructor(deps: SlowLeaderDeps, reports: FitnessReports, limitMs: number) {
     this.#deps = deps
     this.#reports = reports
     this.#limitMs = limitMs
@@ -43,16 +43,16 @@ export class FaintLeader {
       this.#ignoredUntilMs = undefined
       peers.ignoreRaftOf(undefined)
     }
-    const wasFaint = this.isFaint && !isNewTerm
-    this.isFaint = false
+    const hadSlowLinks = this.hasSlowLinks && !isNewTerm
+    this.hasSlowLinks = false
     // A leader that is slow for lack of CPU time is not replaced, because the same load would starve its successor.
     if (leader === null || leader === id || reports.freshOf(leader, Infinity)?.isStarved === true) return
-    this.isFaint = reports.delayMs(leader) >= slowMs && (wasFaint || reports.quietMs(leader) >= slowMs)
+    this.hasSlowLinks = reports.delayMs(leader) >= slowMs && (hadSlowLinks || reports.quietMs(leader) >= slowMs)
     // A leader's delayed appends go on arriving after it has stepped down, so its report is the only sign of that.
     // Ignore reports from the first `limitMs` of the term: the leader may have sent them as a candidate.
     const latest = reports.freshOf(leader, nowMs - this.#termSinceMs - this.#limitMs)
     const hasSteppedDown = latest?.term === term && !latest.hasLeader
-    if (!hasSteppedDown && (!this.isFaint || reports.delayMs(leader) < 1.5 * slowMs)) return
+    if (!hasSteppedDown && (!this.hasSlowLinks || reports.delayMs(leader) < 1.5 * slowMs)) return
     const agrees = (voter: string): boolean => {
       const report = reports.freshOf(voter)
       if (report?.term !== term || reports.delayMs(voter) >= slowMs / 2) return false
