@@ -75,7 +75,7 @@ async function measurePromotion(samples: Samples, title: string, sites: Sites, s
   await sending
   const promotion = state.promotion
   if (promotion?.carried?.scheduled !== scheduled) {
-    throw new Error(`${promotion?.carried?.scheduled} of ${scheduled} scheduled messages were carried over`)
+    throw new Error(`${promotion?.carried?.scheduled} of ${scheduled} scheduled messages were transferred`)
   }
   samples.add(`${title}: pause of writes in a promotion`, 'ms', end.ms - last.ms)
   samples.add(`${title}: CPU time in the pause, all nodes`, 'ms', (end.cpuMicros - last.cpuMicros) / 1_000 || undefined)

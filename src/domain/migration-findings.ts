@@ -1,5 +1,5 @@
 /**
- * What a migration, offline or through a mirror, cannot carry over. Each kind stops it until the operator accepts the
+ * What a migration, offline or through a mirror, cannot transfer. Each kind stops it until the operator accepts the
  * consequence.
  */
 import { type Guarded, isString, shape } from '../lib/guards.ts'

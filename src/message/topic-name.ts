@@ -16,7 +16,7 @@ export const BENCH_TOPIC = 'RaftmqBench'
 export const SYSTEM_TOPIC_PREFIX = 'rmq_sys_'
 /** Followed by the name of a broker group: the messages that wait to be handed to it. */
 export const OUTBOX_TOPIC_PREFIX = 'rmq_sys_outbox_'
-/** Followed by the name of a mirror: what its promotion has carried over. */
+/** Followed by the name of a mirror: what its promotion has transferred. */
 export const STAGING_TOPIC_PREFIX = 'rmq_sys_mirror_'
 /** Followed by the name of a cluster: RocketMQ's POP checkpoints and acknowledgements. */
 export const REVIVE_TOPIC_PREFIX = 'rmq_sys_REVIVE_LOG_'

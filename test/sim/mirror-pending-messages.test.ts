@@ -139,7 +139,7 @@ test.each([
   ['cancelled and repeated', 2, ({ ask }: TwoSites) => ask('cancelMirrorPromotion')],
   ['after an election in the source', 2, killLeaderOf(BROKER)],
   ['after an election in the standby', 2, killLeaderOf(STANDBY)],
-])('a promotion carries over exactly what is pending at its fence: %s', async (_name, level, disturb) => {
+])('a promotion transfers exactly what is pending at its fence: %s', async (_name, level, disturb) => {
   const all = await changedSource(level)
   const { run, sites, wait, delivered } = all
   await disturb(all)

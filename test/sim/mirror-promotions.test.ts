@@ -33,7 +33,7 @@ async function twoSites() {
   return { ...group, run, sites, leaderOf }
 }
 
-test('failing back does not deliver what the first promotion carried over, although the source had not dropped it yet', async () => {
+test('failing back does not deliver what the first promotion transferred, although the source had not dropped it yet', async () => {
   const { cluster, host, run, sites, leaderOf, send, wait } = await twoSites()
   const driver = { ...simulatedDriver(cluster, host), nodeAddress: () => addressOf(leaderOf(sites.active)) }
   const client = new PopClient(driver, { group: 'workers', topic, isOrdered: false, invisibleMs: 1_000 })

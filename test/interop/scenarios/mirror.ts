@@ -140,7 +140,7 @@ async function moveApplication(context: Context, release: StockRelease, topology
     await sending
     const promotedMs = (await new MirrorAdmin(connection).list()).mirrors[0]?.promotion?.atMs ?? 0
     context.note(`${report.split('\n')[1]?.trim()}; writes paused for ${promotedMs - lastMs} ms`)
-    assert.match(report, /carried over: [1-9]\d* scheduled, [1-9]\d* in open transactions/)
+    assert.match(report, /transferred: [1-9]\d* scheduled, [1-9]\d* in open transactions/)
     const target = await leaderAddress(standby.namesrv)
     assert.deepEqual(
       (await bodiesIn(target, busy)).filter((body) => body.startsWith('tail')),

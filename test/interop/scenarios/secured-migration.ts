@@ -109,7 +109,7 @@ async function thereAndBack(): Promise<void> {
     await assert.rejects(run(namesrv, promoting), /missing or different here: late\./)
     assert.equal(await send(stock.namesrv, 'orders'), 'broker-a')
     await run(namesrv, create.replace('mirror create', 'mirror set'))
-    assert.match(await run(namesrv, promoting), /carried over: 30 scheduled/)
+    assert.match(await run(namesrv, promoting), /transferred: 30 scheduled/)
     assert.equal(await send(namesrv, 'orders'), 'broker-a')
 
     // The offline route reads the same users from an export.

@@ -189,7 +189,7 @@ export class FencedSource {
   }
 
   /**
-   * Drops the unacknowledged retries that were carried over. Another group may use the same retry topic for a topic
+   * Drops the unacknowledged retries that were transferred. Another group may use the same retry topic for a topic
    * that stays.
    */
   async #forgetPoppedRetries(isFenced: (topic: string) => boolean): Promise<void> {

@@ -26,7 +26,7 @@ export interface Handover {
    * Whether the source goes on delivering while it is fenced, so that a pending message may also have reached the copy.
    */
   readonly keepsDelivering: boolean
-  /** What cannot be carried over. */
+  /** What cannot be transferred. */
   obstacles(): Promise<string[]>
   /** Rejects if the source would refuse `fence`. It changes nothing. */
   checkFence(configs: readonly TopicConfig[]): Promise<void>

@@ -101,7 +101,7 @@ function findRejectedClients(setting: Setting, destination: PreflightDestination
 export function findUnreadableState(setting: Setting, findings: Findings): void {
   for (const [kind, key, what] of UNREADABLE) {
     if (isEnabled(setting, key)) {
-      findings.add(kind, `the source has ${key}=true, so its ${what} are in RocksDB and cannot be carried over`)
+      findings.add(kind, `the source has ${key}=true, so its ${what} are in RocksDB and cannot be transferred`)
     }
   }
 }

@@ -139,7 +139,7 @@ export class Promoter {
     return limited([...more, ...this.#copy.problems().map(({ message }) => message)])
   }
 
-  /** Reads and counts what is pending, without a fence. Resolves with what cannot be carried over. */
+  /** Reads and counts what is pending, without a fence. Resolves with what cannot be transferred. */
   #count(): Promise<string[]> {
     const session = this.#session
     if (this.#counts.waiting > 1) return Promise.reject(busy('other reads are in progress; retry later'))
@@ -405,7 +405,7 @@ export class Promoter {
   /**
    * Resets the consumer groups to their offsets here, as an administrator would. A consumer that switches clusters
    * without a restart keeps its own offsets, and would skip messages: it may have read more than was copied, or
-   * returned a message too late for it to be carried over, and its retry topic has different queue offsets here. A
+   * returned a message too late for it to be transferred, and its retry topic has different queue offsets here. A
    * reset guards only the positions up to the end of a queue. Positions from the source may be higher, so
    * `expectForeign` guards those.
    */

@@ -42,7 +42,7 @@ const Ranges = arrayOf(tupleOf<[from: number, to: number]>(isCount, isCount))
 const PAGE = { maxCount: 1_024, maxBytes: 512 * 1024 }
 /**
  * The number of messages that are remembered to detect duplicates. Beyond it, a message that changes its form in the
- * source during the read is carried over twice.
+ * source during the read is transferred twice.
  */
 const IDENTITIES_MAX = 2_000_000
 /** Allows for the clocks of the two clusters. */
@@ -93,9 +93,9 @@ export class Stager {
     this.#session = session
   }
 
-  /** What cannot be carried over. */
+  /** What cannot be transferred. */
   get obstacles(): string[] {
-    const unfit = `${this.#unfit} pending messages have too many properties to be carried over`
+    const unfit = `${this.#unfit} pending messages have too many properties to be transferred`
     const deleted = `this group has deleted its copies of ${this.#deleted} unacknowledged messages; promote the mirror once they are acknowledged or visible again in the source`
     return [...(this.#unfit > 0 ? [unfit] : []), ...(this.#deleted > 0 ? [deleted] : [])]
   }

@@ -79,7 +79,7 @@ const Mirror = shape({
   /** Saved every few seconds, so that a new leader knows the last position of a source that is lost. */
   progress: MirrorProgress,
   promotion: maybe(Promotion),
-  /** The last count of what a promotion would carry over, for one that finds the source lost. From feature level 2. */
+  /** The last count of what a promotion would transfer, for one that finds the source lost. From feature level 2. */
   pending: maybe(PendingCount),
   /** For how long leaders have failed to complete the present phase of a promotion. From feature level 2. */
   failedMs: maybe(isCount),

@@ -170,7 +170,7 @@ export class TopicSync {
 
   /**
    * When failing back, this mirror replaces the fence that the earlier promotion has left on these topics. Only that
-   * fence identifies the pending messages that were carried over, so they must be dropped first. Otherwise the next
+   * fence identifies the pending messages that were transferred, so they must be dropped first. Otherwise the next
    * promotion would deliver them again.
    */
   async #finishRetirements(topics: readonly string[]): Promise<void> {

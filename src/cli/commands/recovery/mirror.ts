@@ -129,7 +129,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 
   confirming(inGroups('promote <name>', 'fence the source, copy the rest, and open the topics here for writes'))
     .addOption(acceptOption(MIRROR_FINDINGS))
-    .option('--force', 'promote even if the source is lost or something cannot be carried over')
+    .option('--force', 'promote even if the source is lost or something cannot be transferred')
     .action((name: string, flags: MirrorFlags & { readonly force?: boolean }) =>
       withMirrors(flags, async (mirrors) => {
         const { dryRun = false, force = false } = flags
@@ -321,7 +321,7 @@ const secondsOf = (ms: number): string => `${(ms / 1_000).toFixed(1)} s`
 function promotionText({ broker, promotion, progress }: GroupMirror): string {
   const { atMs = 0, isComplete = false, carried, obstacles = [] } = promotion ?? {}
   const lines = obstacles.map((obstacle) => `forced although ${obstacle}`)
-  if (carried !== undefined) lines.push(`carried over: ${carriedText(carried)}`)
+  if (carried !== undefined) lines.push(`transferred: ${carriedText(carried)}`)
   if (!isComplete || progress.lagMessages > 0) {
     lines.push(
       `not copied from the queues of the source: ${pluralize(progress.lagMessages, 'message')}${isComplete ? '' : ', and whatever it accepted later'}`,

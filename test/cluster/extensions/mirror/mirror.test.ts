@@ -51,7 +51,7 @@ test('copies two groups through leader failures, promotes and fails back as docu
   await source.producer.send({ topic: 'other', body: 'not selected', delayMs: 3_600_000 })
   await source.commit('orders', 'G', 200)
   await standby.succeed(check)
-  expect((await standby.succeed(promote)).out).toMatch(/carried over: [23] scheduled/)
+  expect((await standby.succeed(promote)).out).toMatch(/transferred: [23] scheduled/)
   expect(await standby.offsetOf('orders', 'G')).toBe(200)
   await expect(source.send('orders', ['refused'])).rejects.toThrow('fenced by the promotion of mirror dr')
   expect((await source.pull('orders', 0, A, 'G')).code).toBe(ResponseCode.NO_PERMISSION)
@@ -61,7 +61,7 @@ test('copies two groups through leader failures, promotes and fails back as docu
   await poll(() => bodiesOf(standby, 'events-1')).toEqual(['near'])
 
   await source.succeed(createBack.replace(/10\.\S+/, standby.namesrv))
-  expect((await source.succeed(promoteBack)).out).toContain('carried over: 1 scheduled')
+  expect((await source.succeed(promoteBack)).out).toContain('transferred: 1 scheduled')
   expect(await source.read('orders')).toEqual(await standby.read('orders'))
   await source.send('orders', ['home'])
   expect(await bodiesOf(source, 'orders')).toHaveLength(311)
@@ -291,7 +291,7 @@ test('the documented permissions suffice to copy, and a dry run reports that the
   await producer.send({ topic: 'orders', body: 'not fenced' })
 })
 
-test('carries over scheduled messages that differ only in their due time, queue or keys', async () => {
+test('transfers scheduled messages that differ only in their due time, queue or keys', async () => {
   const source = await site()
   const standby = await site()
   await createTopic(source, 'orders', { queues: 2 })
@@ -310,7 +310,7 @@ test('carries over scheduled messages that differ only in their due time, queue 
     expect((await sendRaw(await source.leader(), RequestCode.SEND_MESSAGE, fields, 'reminder')).code).toBe(0)
   }
   await standby.succeed(`mirror create dr --from ${source.namesrv} -t orders`)
-  expect((await standby.succeed('mirror promote dr --yes')).out).toContain('carried over: 4 scheduled')
+  expect((await standby.succeed('mirror promote dr --yes')).out).toContain('transferred: 4 scheduled')
 })
 
 test('two promotions read the pending messages of one source at the same time', async () => {

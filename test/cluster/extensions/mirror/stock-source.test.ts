@@ -91,7 +91,7 @@ test('a mirror of all topics leaves out those that the source lists as system to
   const standby = await mirrorOf(stock, '*')
   await standby.succeed('mirror promote move --dry-run')
   expect(stock.fenced).toEqual([])
-  expect((await standby.succeed('mirror promote move --yes')).out).toContain('carried over: 30 scheduled')
+  expect((await standby.succeed('mirror promote move --yes')).out).toContain('transferred: 30 scheduled')
   expect(stock.fenced).toEqual(['orders'])
 })
 
