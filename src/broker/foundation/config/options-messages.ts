@@ -198,16 +198,16 @@ export const messageOptions = {
   longPollingEnable: option(boolean, {
     default: true,
     isLive: true,
-    doc: 'Holds a pull that finds no messages for as long as the consumer allows. When disabled, it is held for shortPollingTimeMills.',
+    doc: 'A pull that finds no messages waits for as long as the consumer allows. When disabled, it waits for shortPollingTimeMills.',
   }),
   maxHeldPulls: option(integer(1), {
     default: 200_000,
-    doc: 'Maximum number of held long-polling pulls. Further pulls are rejected with SYSTEM_BUSY, and clients retry after at least a second.',
+    doc: 'Maximum number of waiting long-polling pulls. Further pulls are rejected with SYSTEM_BUSY, and clients retry after at least a second.',
   }),
   shortPollingTimeMills: option(integer(1, 60_000), {
     default: 1000,
     isLive: true,
-    doc: 'How long an empty pull is held when longPollingEnable is false.',
+    doc: 'How long an empty pull waits when longPollingEnable is false.',
   }),
   notifyConsumerIdsChangedEnable: option(boolean, {
     default: true,
