@@ -9,6 +9,7 @@ import { systemClock } from '../lib/clock.ts'
 import { errorCode } from '../lib/errors.ts'
 import { childLog, type Log } from '../lib/log.ts'
 import { systemRandom } from '../lib/prng.ts'
+import { readProcFile } from '../lib/platform.ts'
 import { watchCpuPressure } from '../net/metrics/cpu-pressure.ts'
 import { watchEventLoop } from '../net/metrics/event-loop-delay.ts'
 import { announce, brokerBootLine, proxyBootLine, whenBooted } from './boot-lines.ts'
@@ -97,6 +98,7 @@ async function run(
       openFilesMax: openFilesMax(),
       canOpenFile,
       cpuPressure: watchCpuPressure(systemClock),
+      mainThreadCpuMs,
       saveSettings(changes) {
         if (configFile === undefined) throw new Error('the broker was started without a configuration file (-c)')
         changePropertiesFile(configFile, changes)
@@ -155,4 +157,16 @@ function canOpenFile(): boolean {
   } catch (error) {
     return errorCode(error) !== 'EMFILE' && errorCode(error) !== 'ENFILE'
   }
+}
+
+/**
+ * The CPU time of the main thread, which must be the caller, since the process started. Undefined if neither Node.js
+ * (before 22.19 and 23.9) nor Linux reports it.
+ */
+function mainThreadCpuMs(): number | undefined {
+  const self: NodeJS.Process & { readonly threadCpuUsage?: () => NodeJS.CpuUsage } = process
+  const usage = self.threadCpuUsage?.()
+  if (usage !== undefined) return (usage.user + usage.system) / 1_000
+  const nanoseconds = /^\d+/.exec(readProcFile('self/schedstat') ?? '')?.[0]
+  return nanoseconds === undefined ? undefined : Number(nanoseconds) / 1e6
 }

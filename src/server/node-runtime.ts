@@ -101,12 +101,14 @@ function raftRows(
   const { log } = state
   const replica = core.replica.status()
   const cpu = Object.entries(parts.cpuPressure?.() ?? {}).map(([key, value]) => [`cpu.${key}`, value] as const)
+  const mainThreadCpuMs = parts.mainThreadCpuMs?.()
   const rows: Record<string, string | number> = {
     nodeId: options.nodeId,
     pid: parts.pid,
     dataDirectory: resolve(options.storePathRootDir),
     nowMs: deps.localClock.nowMs(),
     ...Object.fromEntries(cpu),
+    ...(mainThreadCpuMs !== undefined && { mainThreadCpuMs }),
     hasClusterSecret: String(parts.clusterSecret !== undefined),
     tls: JSON.stringify(parts.certificates?.status) ?? '',
     ...deps.declared.runtimeInfo(),

@@ -40,6 +40,8 @@ export interface BrokerParts {
   readonly canOpenFile?: () => boolean
   /** Reported to `raftmq doctor`. Absent if the node shares its process with others. */
   readonly cpuPressure?: () => CpuPressure | undefined
+  /** Reported to `raftmq bench`. Absent if the node shares its process with others. */
+  readonly mainThreadCpuMs?: () => number | undefined
   /**
    * The current name servers as `host:port`, if they are discovered at run time. `listed` is the live `namesrvAddr`,
    * and the default.

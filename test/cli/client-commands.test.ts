@@ -417,6 +417,24 @@ describe('bench', () => {
     expect((await run(at)).out).toMatch(/acknowledged\/s .*\nlatency p50 .*, p99 .*, p99\.9 .*, max .*; longest gap/)
   })
 
+  test('send estimates the capacity of a group from the CPU time of its leader, or says why it cannot', async () => {
+    const fake = await clusterWithTopic()
+    const at = ['bench', 'send', '-n', fake.namesrv, '-t', 'T', '--seconds', '0.1', '--in-flight', '16', '--no-batch']
+    runtime(fake)
+    expect((await run(at)).out).toMatch(/\nno estimate of a group's capacity: \S+ does not report its CPU time/)
+    let readings = 0
+    fake.runtime = () => {
+      readings++
+      const perReading = { 'raftmq.mainThreadCpuMs': 400, 'raftmq.nowMs': 1_000, putMessageTimesTotal: 3_000 }
+      return Object.fromEntries(Object.entries(perReading).map(([key, value]) => [key, String(value * readings)]))
+    }
+    fake.fault = ({ code }) => (code === RequestCode.SEND_BATCH_MESSAGE ? { code: 13, remark: 'a batch' } : undefined)
+    const { out, error } = await run(at)
+    expect(error).toBeUndefined()
+    expect(out).toMatch(/133\.3 µs of CPU time per message sent, 40% of a core\n.* 7,500 such messages\/s; probably more/)
+    expect(JSON.parse((await run([...at, '--json'])).out).leaderCost).toMatchObject({ messagesPerSecondPerCore: 7_500 })
+  })
+
   test('consume measures deliveries until the end of the topic', async () => {
     const fake = await clusterWithTopic()
     for (let n = 0; n < 2_000; n++) fake.put('T', n % 4, 'x')

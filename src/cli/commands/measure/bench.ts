@@ -6,6 +6,7 @@ import { sleep } from '../../../lib/clock.ts'
 import { ConsumeLoad } from '../../../tools/load/consume-load.ts'
 import type { ConsumeReport } from '../../../tools/load/consume-load.ts'
 import type { LatencySummary } from '../../../tools/load/latency.ts'
+import { type CostEstimate, startLeaderCost } from '../../../tools/load/leader-cost.ts'
 import { SendLoad } from '../../../tools/load/send-load.ts'
 import type { SendReport } from '../../../tools/load/send-load.ts'
 import { integerArgument, positiveArgument } from '../../support/arguments.ts'
@@ -17,9 +18,10 @@ import {
   print,
   printStatus,
   processIo,
+  withAdmin,
 } from '../../support/client-io.ts'
 import { BENCH_TOPIC } from '../../../message/topic-name.ts'
-import { Admin } from '../../../client/admin/admin.ts'
+import type { Admin } from '../../../client/admin/admin.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 
 interface BenchFlags extends ClientFlags {
@@ -33,6 +35,7 @@ interface SendFlags extends BenchFlags {
   readonly inFlight: number
   readonly rate?: number
   readonly idempotent: boolean
+  readonly batch: boolean
 }
 
 interface ConsumeFlags extends BenchFlags {
@@ -41,6 +44,8 @@ interface ConsumeFlags extends BenchFlags {
 
 /** `bench consume` assumes that it has reached the end of the topic after this much idle time. */
 const IDLE_TIMEOUT_MS = 2_000
+/** Below this share of a core, a leader's batches are small and its idle work counts for much. */
+const LIGHT_LOAD_PERCENT = 50
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const bench = program
@@ -57,17 +62,18 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       positiveArgument,
     )
     .option('--no-idempotent', 'send without the ids that let the broker recognize retries')
+    .option('--no-batch', "send one message per request, as RocketMQ's clients do")
     .option('--seconds <s>', 'duration of the benchmark', positiveArgument, 10)
-    .action((flags: SendFlags) => benchSend(flags, io))
+    .action((flags: SendFlags) => withAdmin(flags, io, (admin) => benchSend(flags, io, admin)))
   clientCommand(bench, 'consume', 'measure consume throughput, starting at the beginning of the topic')
     .option('-t, --topic <topic>', 'topic name', BENCH_TOPIC)
     .option('-g, --group <group>', 'consumer group (default: a temporary group)')
     .option('--connections <n>', 'number of consumers, each with separate connections', integerArgument(1, 1_000), 1)
     .option('--seconds <s>', 'maximum duration; stops earlier at the end of the topic', positiveArgument, 30)
-    .action((flags: ConsumeFlags) => benchConsume(flags, io))
+    .action((flags: ConsumeFlags) => withAdmin(flags, io, (admin) => benchConsume(flags, io, admin)))
 }
 
-async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
+async function benchSend(flags: SendFlags, io: ClientIo, admin: Admin): Promise<void> {
   const { namesrv, topic, size, connections, inFlight, rate, seconds, json = false } = flags
   const { clock } = io
   await findTopic(flags, io)
@@ -79,6 +85,7 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
         group: 'raftmq_bench',
         maxInFlight: inFlight,
         idempotent: flags.idempotent,
+        ...(!flags.batch && { batch: false }),
         compressOverBytes: Number.POSITIVE_INFINITY,
         clock,
         ...io.connectionOptions,
@@ -93,6 +100,7 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
       await producer.send(message)
     }
     const interrupted = io.interrupted()
+    const endCost = await startLeaderCost(admin, topic, 'sent')
     const load = new SendLoad({ clock, producers, inFlight, ratePerSecond: rate, message: () => message })
     let previous = 0
     const progress = clock.every(1_000, () => {
@@ -108,11 +116,12 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
     const report = load.report()
     progress.cancel()
     await load.stop()
+    const leaderCost = await endCost()
     await print(
       io,
       json
-        ? `${JSON.stringify({ topic, size, connections, inFlight, ...rounded(sendJson(report)) })}\n`
-        : sendText(report),
+        ? `${JSON.stringify({ topic, size, connections, inFlight, ...rounded(sendJson(report)), leaderCost: rounded(leaderCost) })}\n`
+        : sendText(report) + costText(leaderCost, 'sent'),
     )
     const { failed, indeterminate } = report
     if (failed + indeterminate > 0) {
@@ -123,7 +132,7 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
   }
 }
 
-async function benchConsume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
+async function benchConsume(flags: ConsumeFlags, io: ClientIo, admin: Admin): Promise<void> {
   const { namesrv, topic, connections, seconds, json = false } = flags
   const { clock } = io
   if ((await findTopic(flags, io)) === undefined) throw new Error(`topic ${topic} does not exist`)
@@ -134,6 +143,7 @@ async function benchConsume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
   const load = new ConsumeLoad({ clock, consumers })
   try {
     const interrupted = io.interrupted()
+    const endCost = await startLeaderCost(admin, topic, 'consumed')
     await load.start()
     const endMs = clock.monotonicMs() + seconds * 1_000
     let previous = 0
@@ -146,26 +156,27 @@ async function benchConsume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
       previous = load.messages
     }
     const report = load.report()
+    const leaderCost = await endCost()
     await print(
       io,
-      json ? `${JSON.stringify({ topic, group, connections, ...rounded(report) })}\n` : consumeText(report),
+      json
+        ? `${JSON.stringify({ topic, group, connections, ...rounded(report), leaderCost: rounded(leaderCost) })}\n`
+        : consumeText(report) + costText(leaderCost, 'consumed'),
     )
   } finally {
     await Promise.all(consumers.map((consumer) => consumer.close()))
-    if (flags.group === undefined) await deleteGroup(group, flags, io)
+    if (flags.group === undefined) await deleteGroup(admin, group, io)
   }
 }
 
 /** The offsets of a forgotten group would hold every later message of the topic. */
-async function deleteGroup(group: string, { namesrv }: ClientFlags, io: ClientIo): Promise<void> {
-  const admin = new Admin({ namesrv, clock: io.clock, ...io.connectionOptions })
+async function deleteGroup(admin: Admin, group: string, io: ClientIo): Promise<void> {
   await admin.deleteGroup(group).catch((error: unknown) => {
     printStatus(
       io,
       `failed to delete the consumer group: ${errorMessage(error)}; run: raftmq group delete ${commandWord(group)}`,
     )
   })
-  admin.close()
 }
 
 function sendText(report: SendReport): string {
@@ -183,6 +194,17 @@ function consumeText(report: ConsumeReport): string {
   const rate = `${formatCount(messagesPerSecond)} messages/s, ${(bytes / 1e6 / (report.seconds || 1)).toFixed(1)} MB/s`
   const latencyLine = latencyMs.max > 0 ? `latency from store to handler ${latencyText(latencyMs)}\n` : ''
   return `${rate} (${formatCount(messages)} in ${report.seconds.toFixed(1)} s)\n${latencyLine}`
+}
+
+function costText(cost: CostEstimate, verb: string): string {
+  if ('unavailable' in cost) return `no estimate of a group's capacity: ${cost.unavailable}\n`
+  const { microsPerMessage, busyPercent, messagesPerSecondPerCore } = cost
+  const rate = formatCount(Number(messagesPerSecondPerCore.toPrecision(2)))
+  const caveat = busyPercent < LIGHT_LOAD_PERCENT ? '; probably more, because a busier leader spends less on each' : ''
+  return [
+    `leader's main thread: ${microsPerMessage.toFixed(1)} µs of CPU time per message ${verb}, ${busyPercent.toFixed(0)}% of a core\n`,
+    `estimate: with a core of its own, a leader would carry ${rate} such messages/s${caveat}\n`,
+  ].join('')
 }
 
 function latencyText({ p50, p99, p999, max }: LatencySummary): string {
