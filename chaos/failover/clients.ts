@@ -8,14 +8,19 @@ import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { compileKeyedLoad, type KeyedProgram, startKeyedLoad } from '../../testkit/java/keyed-load.ts'
+import { classPath } from '../../testkit/java/maven.ts'
 import { prepareSdk, type Sdk, SdkDriver, SDKS } from '../../testkit/sdks/sdk-driver.ts'
 import { type ClientEvent, KEYS } from './periods.ts'
+
+/** The same client as `java-direct`, but its servers are RocketMQ's, in controller mode. */
+export const ROCKETMQ_CLIENT = 'java-rocketmq'
 
 export type ClientName =
   | 'own'
   | 'java-direct'
   | 'java-stable'
   | 'java-proxy'
+  | typeof ROCKETMQ_CLIENT
   | 'grpc-balanced'
   | 'grpc-direct'
   | `grpc-${Sdk}`
@@ -59,6 +64,7 @@ const programOf = (name: ClientName): KeyedProgram =>
 export async function compileClients(names: readonly ClientName[]): Promise<void> {
   for (const name of names) {
     const sdk = sdkOf(name)
+    if (name === ROCKETMQ_CLIENT) await classPath('server-5.5')
     if (sdk !== undefined) await prepareSdk(sdk)
     else if (name !== 'own' && name !== 'mqtt') await compileKeyedLoad(programOf(name))
   }

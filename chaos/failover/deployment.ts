@@ -7,11 +7,12 @@ import { Admin } from '../../src/client/index.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { haproxyCommand } from '../../testkit/haproxy.ts'
 import { raftmqProgram } from '../../testkit/raftmq-up.ts'
-import { type ClientName, ownOptions } from './clients.ts'
+import { type ClientName, ownOptions, ROCKETMQ_CLIENT } from './clients.ts'
+import type { Machine, Observer, Setup } from './configuration.ts'
 import { Disk } from './disk.ts'
 import { startDns } from './dns.ts'
 import { CLIENT_HOST, CLIENT_LINK, createBridge, Host, peersOnPort, PORT } from './hosts.ts'
-import { type LayoutName, LAYOUTS, type Machine, type Setup, STABLE_NAME } from './layouts.ts'
+import { type LayoutName, LAYOUTS, STABLE_NAME } from './layouts.ts'
 import { Links } from './links.ts'
 
 const BALANCED_PORTS = [PORT.broker, PORT.grpc, PORT.mqtt, PORT.amqp] as const
@@ -76,7 +77,7 @@ export function passes({ address }: Host, path: string): Promise<boolean> {
     .catch(() => false)
 }
 
-const raftmqOn = (host: Host | undefined): string[] => [...(host?.prefix ?? []), process.execPath, raftmqProgram()]
+const raftmqOn = (host?: Host): string[] => [...(host?.prefix ?? []), process.execPath, raftmqProgram()]
 
 export type Deployment = Awaited<ReturnType<typeof deploy>>
 
@@ -94,15 +95,16 @@ export async function deploy(dir: string, layoutName: LayoutName, clients: reado
   const [balancer, operator] = await Promise.all([Host.create(30), Host.create(40)])
   const records = new Map(machines.map(({ name, host }) => [name, host.address])).set(STABLE_NAME, balancer.address)
   const dns = await startDns(dir, records)
-  const { namesrv, access, nameServers, broker, proxyEnv, adminEnv } = await layout.configure(dir, machines)
+  const { namesrv, access, nameServers, broker, proxyEnv, adminEnv, observer } = await layout.configure(dir, machines)
 
   const run = (name: string, command: readonly string[], env: object): Service =>
     new Service(join(dir, `${name}.log`), command, { HOME: dir, ...env }, layout.isSupervised)
-  const serve = (command: string, machine: Machine | undefined, { properties, env }: Setup): Service => {
+  const serve = (command: string, machine: Machine | undefined, { properties, env, program }: Setup): Service => {
     const name = `${machine?.id ?? 'clients'}-${command}`
     const file = join(dir, `${name}.properties`)
     writeFileSync(file, properties)
-    return run(name, [...raftmqOn(machine?.host), command, '-c', file], env)
+    const start = program ?? [...raftmqOn(), command]
+    return run(name, [...(machine?.host.prefix ?? []), ...start, '-c', file], env)
   }
   const balance = (ports: readonly [number, ...number[]], hosts: readonly Host[]): Service => {
     const { command, env } = haproxyCommand({
@@ -128,8 +130,9 @@ export async function deploy(dir: string, layoutName: LayoutName, clients: reado
   ]
   for (const setup of nameServers) serve('namesrv', setup.machine, setup)
   const startNode = (machine: Machine): Machine & Server => {
-    const { properties, env } = broker(machine)
-    return { service: serve('broker', machine, { properties: [properties, ...settings].join('\n'), env }), ...machine }
+    const setup = broker(machine)
+    const properties = [setup.properties, ...settings].join('\n')
+    return { service: serve('broker', machine, { ...setup, properties }), ...machine }
   }
   const nodes = [startNode(machines[0]), startNode(machines[1]), startNode(machines[2])] as const
   const nodeHosts = nodes.map(({ host }) => host)
@@ -148,6 +151,20 @@ export async function deploy(dir: string, layoutName: LayoutName, clients: reado
     balance([PORT.proxy], hosts)
   } else if (clients.includes('java-proxy')) startProxy(proxy)
 
+  const admin = new Admin(ownOptions(namesrv, access))
+  const ownObserver: Observer = {
+    leads: (host) => passes(host, '/leader'),
+    // No partial failure applies to n2.
+    term: async () => Number((await admin.runtimeInfo(`${nodes[2].name}:${PORT.broker}`)).get('raftmq.term')),
+    async isHealthy() {
+      const checks = [
+        ...nodeHosts.map((host) => passes(host, '/health')),
+        ...balancedProxies.map(({ host }) => passes(host, '/ready')),
+      ]
+      return (await Promise.all(checks)).every(Boolean)
+    },
+  }
+
   return {
     nodes,
     /** The hosts that run no node. */
@@ -156,12 +173,14 @@ export async function deploy(dir: string, layoutName: LayoutName, clients: reado
     dns,
     links: new Links(),
     access,
-    admin: new Admin(ownOptions(namesrv, access)),
+    admin,
+    ...(observer ?? ownObserver),
     /** What each client is configured with. */
     addresses: {
       own: namesrv,
       'java-direct': namesrv,
       'java-stable': namesrv,
+      [ROCKETMQ_CLIENT]: namesrv,
       'java-proxy': proxyAddress,
       'grpc-balanced': balanced(PORT.grpc),
       'grpc-java': balanced(PORT.grpc),
@@ -172,13 +191,6 @@ export async function deploy(dir: string, layoutName: LayoutName, clients: reado
       mqtt: balanced(PORT.mqtt),
       jms: balanced(PORT.amqp),
     } satisfies Record<ClientName, string>,
-    async isHealthy(): Promise<boolean> {
-      const checks = [
-        ...nodeHosts.map((host) => passes(host, '/health')),
-        ...balancedProxies.map(({ host }) => passes(host, '/ready')),
-      ]
-      return (await Promise.all(checks)).every(Boolean)
-    },
     /** The addresses of the nodes at which the balancer's connections end. */
     balancedTo: async () =>
       (await Promise.all(BALANCED_PORTS.map((port) => peersOnPort(port, balancer.prefix)))).flat(),

@@ -7,11 +7,10 @@ import { sleep, systemClock as clock } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { parseJson } from '../../testkit/json.ts'
 import { BULK_TOPIC, type Cell, PARTIAL_CELLS, TOTAL_CELLS } from './cells.ts'
-import { type ClientName, sdkOf, startClient } from './clients.ts'
+import { type ClientName, ROCKETMQ_CLIENT, sdkOf, startClient } from './clients.ts'
+import type { Machine } from './configuration.ts'
 import { deploy, type Deployment, passes, type Server } from './deployment.ts'
 import { checkDiagnosis, isDiagnosedByLeader } from './diagnosis.ts'
-import { PORT } from './hosts.ts'
-import type { Machine } from './layouts.ts'
 import { type Lane, TIMEOUT_MS } from './matrices.ts'
 import { type ClientEvent, Periods } from './periods.ts'
 import { type Outcome, progressLine, type Result } from './table.ts'
@@ -122,14 +121,13 @@ async function findTarget(run: Run, { role, client }: Cell): Promise<Server | un
   const { nodes } = run.site
   if (role !== undefined) return (await assignRole(run, role)) ? nodes[0] : undefined
   if (client !== undefined) return run.site.connectedTo(client)
-  const leads = await Promise.all(nodes.map(({ host }) => passes(host, '/leader')))
+  const leads = await Promise.all(nodes.map(({ host }) => run.site.leads(host)))
   return nodes.find((_, at) => leads[at])
 }
 
-/** Asks n2, to which no partial failure applies. */
-function currentTerm({ admin, nodes }: Deployment): Promise<number> {
-  return until('n2 reports its term', async () => {
-    const term = Number((await admin.runtimeInfo(`${nodes[2].name}:${PORT.broker}`)).get('raftmq.term'))
+function currentTerm(site: Deployment): Promise<number> {
+  return until('the term is known', async () => {
+    const term = await site.term()
     return term > 0 && term
   })
 }
@@ -188,6 +186,8 @@ async function measure(run: Run, cell: Cell): Promise<Outcome> {
 function checkMessages(clients: Clients, outcomes: readonly Outcome[]): Result[] {
   const counts = new Map(clients.map(({ client, periods }) => [client, periods.counts]))
   for (const [client, periods] of counts) {
+    // What RocketMQ loses or reorders is a result for the table, and no failure of RaftMQ.
+    if (client === ROCKETMQ_CLIENT) continue
     for (const [period, { lost, reordered }] of periods.entries()) {
       // The first period is the start-up, which counts towards the first cell.
       const { problems } = present(outcomes[Math.max(0, period - 1)], 'a cell for each period')
@@ -211,10 +211,11 @@ async function runLane(dir: string, lane: Lane): Promise<readonly Result[]> {
   const stops = await startClients(run)
   await settle(run)
   const cells = [...TOTAL_CELLS, ...PARTIAL_CELLS].filter(({ name }) => lane.cells.includes(name))
+  const followsRoutes = lane.clients.some((client) => client === 'java-direct' || client === ROCKETMQ_CLIENT)
   const outcomes: Outcome[] = []
   for (let round = 0; round < lane.rounds; round++) {
     for (const cell of cells) {
-      if (lane.clients.includes('java-direct')) await sleep(clock, (REFRESH_SPREAD_MS * round) / lane.rounds)
+      if (followsRoutes) await sleep(clock, (REFRESH_SPREAD_MS * round) / lane.rounds)
       const outcome = await measure(run, cell)
       outcomes.push(outcome)
       console.error(`  round ${round + 1}, ${progressLine(outcome)}`)

@@ -4,36 +4,11 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseEnv } from 'node:util'
 import { runRaftmq } from '../../testkit/raftmq-up.ts'
-import type { Access } from './clients.ts'
-import type { Disk } from './disk.ts'
-import { CLIENT_HOST, type Host, PORT } from './hosts.ts'
+import type { Configuration, Machine, Setup } from './configuration.ts'
+import { CLIENT_HOST, PORT } from './hosts.ts'
+import { controllerMode } from './rocketmq.ts'
 
 export const STABLE_NAME = 'mq.test'
-
-export interface Machine {
-  readonly id: string
-  /** How the configuration refers to it: a DNS name, or its address. */
-  readonly name: string
-  readonly host: Host
-  readonly disk: Disk
-}
-
-/** The configuration file and the environment of a server. */
-export interface Setup {
-  readonly properties: string
-  readonly env: object
-}
-
-interface Configuration {
-  readonly namesrv: string
-  readonly access?: Access
-  /** One without a machine runs on the host of the clients. */
-  readonly nameServers: readonly (Setup & { readonly machine?: Machine })[]
-  readonly broker: (machine: Machine) => Setup
-  readonly proxyEnv: object
-  /** The environment of an operator's commands. */
-  readonly adminEnv: object
-}
 
 /** No authentication or TLS, the real disk, and one name server that no fault affects. */
 function plain(_dir: string, machines: readonly Machine[]): Configuration {
@@ -112,6 +87,13 @@ export const LAYOUTS = {
     alwaysHasStableAddress: true,
     balancesProxies: false,
     isSupervised: true,
+  },
+  rocketmq: {
+    configure: controllerMode,
+    usesDns: false,
+    alwaysHasStableAddress: false,
+    balancesProxies: false,
+    isSupervised: false,
   },
 } as const satisfies Record<string, Layout>
 export type LayoutName = keyof typeof LAYOUTS

@@ -1,6 +1,6 @@
 /** The two matrices of docs/reference/failover.md: their clients, their rows and how they are measured. */
 import { type Cell, PARTIAL_CELLS, TOTAL_CELLS } from './cells.ts'
-import { type ClientName, SDK_CLIENTS } from './clients.ts'
+import { type ClientName, ROCKETMQ_CLIENT, SDK_CLIENTS } from './clients.ts'
 import type { LayoutName } from './layouts.ts'
 
 /** Longer than a queue lock and the invisible time of a gRPC push consumer. */
@@ -37,11 +37,18 @@ export interface Selection {
   readonly cell?: readonly string[]
 }
 
+interface PlannedLane {
+  readonly clients: readonly ClientName[]
+  readonly cells: readonly Cell[]
+  /** Replaces that of the matrix. */
+  readonly layout?: LayoutName
+}
+
 export interface Matrix {
   /** The clients, with their titles in the table. */
   readonly titles: Readonly<Partial<Record<ClientName, string>>>
   /** Stages run one after the other, and the lanes of a stage in parallel. */
-  readonly stages: readonly (readonly { readonly clients: readonly ClientName[]; readonly cells: readonly Cell[] }[])[]
+  readonly stages: readonly (readonly PlannedLane[])[]
   readonly defaults: Method & Selection
   /** What `--smoke` changes. */
   readonly smoke: Partial<Method & Selection>
@@ -61,6 +68,7 @@ export const TOTAL: Matrix = {
     'grpc-node': 'gRPC Node.js SDK, with transactions',
     'grpc-go': 'gRPC Go SDK, with transactions',
     'grpc-python': 'gRPC Python SDK, with transactions',
+    [ROCKETMQ_CLIENT]: 'Stock Java, direct, on **RocketMQ 5.5.1 in controller mode**',
   },
   // The clients that recover quickly get the machine to themselves. The others mostly wait, so each cell gets a lane.
   stages: [
@@ -70,6 +78,7 @@ export const TOTAL: Matrix = {
       ...AT_LEADER.map((cell) => ({ clients: ['java-direct', 'grpc-direct'] as const, cells: [cell] })),
       { clients: ['grpc-direct'], cells: TOTAL_CELLS.filter(({ client }) => client === 'grpc-direct') },
     ],
+    [{ clients: [ROCKETMQ_CLIENT], cells: AT_LEADER, layout: 'rocketmq' }],
   ],
   defaults: {
     layout: 'plain',
@@ -124,7 +133,9 @@ export function planStages(matrix: Matrix, given: Partial<Selection>, isSmoke: b
         .filter((one) => one.fault === undefined || (fault?.includes(one.fault) ?? true))
         .filter((one) => one.fault === undefined || (target?.includes(one.client ? 'connected' : 'leader') ?? true))
         .map(({ name }) => name)
-      return clients.length === 0 || cells.length === 0 ? [] : [{ ...method, clients, cells }]
+      return clients.length === 0 || cells.length === 0
+        ? []
+        : [{ ...method, layout: lane.layout ?? method.layout, clients, cells }]
     }),
   )
 }

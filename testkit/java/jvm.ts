@@ -22,32 +22,32 @@ export interface JavaOptions {
   readonly home?: string
 }
 
+export function javaArguments(options: JavaOptions & { readonly home: string }): string[] {
+  const { home, heapMegabytes: heap = 256 } = options
+  return [
+    `-Xms${Math.min(heap, 64)}m`,
+    `-Xmx${heap}m`,
+    '-XX:MaxDirectMemorySize=256m',
+    ...SHORT_LIVED,
+    ...opens,
+    `-Duser.home=${home}`,
+    '-Dfile.encoding=UTF-8',
+    ...Object.entries(options.properties ?? {}).map(([name, value]) => `-D${name}=${value}`),
+    '-cp',
+    options.classPath,
+    options.main,
+    ...(options.arguments ?? []),
+  ]
+}
+
 /** Starts a Java program with an isolated home directory. */
 export function startJava(options: JavaOptions): ChildProcess {
   const home = options.home ?? cacheDirectory('home')
-  const heap = options.heapMegabytes ?? 256
-  return spawn(
-    'java',
-    [
-      `-Xms${Math.min(heap, 64)}m`,
-      `-Xmx${heap}m`,
-      '-XX:MaxDirectMemorySize=256m',
-      ...SHORT_LIVED,
-      ...opens,
-      `-Duser.home=${home}`,
-      '-Dfile.encoding=UTF-8',
-      ...Object.entries(options.properties ?? {}).map(([name, value]) => `-D${name}=${value}`),
-      '-cp',
-      options.classPath,
-      options.main,
-      ...(options.arguments ?? []),
-    ],
-    {
-      cwd: home,
-      env: { ...process.env, ROCKETMQ_HOME: home, NAMESRV_ADDR: '', ...options.environment },
-      stdio: ['pipe', 'pipe', 'pipe'],
-    },
-  )
+  return spawn('java', javaArguments({ ...options, home }), {
+    cwd: home,
+    env: { ...process.env, ROCKETMQ_HOME: home, NAMESRV_ADDR: '', ...options.environment },
+    stdio: ['pipe', 'pipe', 'pipe'],
+  })
 }
 
 export interface Finished {
