@@ -15,7 +15,7 @@ export interface Settings {
   readonly profileDir: string | undefined
   /** The duration of each measurement of the workload matrix. */
   readonly rowSeconds: number
-  /** Node.js executables that run RaftMQ in addition to the current one. */
+  /** Node.js executables that run RaftMQ: for `end-to-end` besides the current one, and otherwise instead of it. */
   readonly runtimes: readonly string[]
   readonly floorProgram: string | undefined
   readonly firstRound: number
@@ -94,13 +94,17 @@ export function command(names: readonly string[]): Command {
     .option('--dir <dir>', "parent of the data directories (default: the system's temporary directory)")
     .option('--json <file>', 'write all samples to the file')
     .option('--compare <file>', 'compare with an earlier --json file; exit with 1 on a regression')
-    .optionsGroup('workloads, end-to-end, goodput, backlog, queues and tail:')
-    .option('--publish', 'write the results into bench/README.md or docs')
+    .optionsGroup('workloads, scaling, end-to-end, goodput, backlog, queues and tail:')
+    .option('--publish', 'write the results into bench/results and the pages that show them')
     .option('--systems <names>', 'comma-separated; see bench/method.md', list)
     .option('--rows <names>', 'comma-separated; see bench/method.md (default: all)', list)
     .option('--layouts <names>', 'of workloads, comma-separated (default: loopback,deployed)', list)
     .option('--profile <dir>', "write CPU profiles of RaftMQ's nodes for each row of workloads")
-    .option('--node <executables>', 'further Node.js executables to run RaftMQ on, comma-separated', list)
+    .option(
+      '--node <executables>',
+      'the Node.js executable to run RaftMQ on; for end-to-end, further ones, comma-separated',
+      list,
+    )
     .option('--floor <program>', 'a program that measures the limit of the machine; see bench/method.md')
     .option(
       '--first-round <n>',
@@ -108,7 +112,11 @@ export function command(names: readonly string[]): Command {
       argument(integer(1)),
     )
     .option('--sizes <bytes>', 'body sizes, comma-separated (default: 128,1024)', sizes)
-    .option('--seconds <n>', 'duration of each measurement (default: 8 for workloads, otherwise 3)', atLeast(0.1))
+    .option(
+      '--seconds <n>',
+      'duration of each measurement (default: 8 for workloads and scaling, otherwise 3)',
+      atLeast(0.1),
+    )
     .option('--warm-up <n>', 'factor for the warm-up times and their limits (default: 1)', atLeast(0))
     .option('--saturated', 'skip the latency at half of the peak rate')
     .option('--messages <n>', 'size of the backlog; 0 skips it (default: 1e7)', atLeast(0))

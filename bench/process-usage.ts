@@ -1,12 +1,30 @@
 /** Reads the CPU time and memory of another process from /proc. The functions return undefined on other platforms. */
 import { execFileSync } from 'node:child_process'
-import { readdirSync, readFileSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
+import { readProcFile } from '../src/lib/platform.ts'
 
 /** User and system CPU time of all threads of the process, in microseconds. */
 export function cpuMicrosOf(pid: number): number | undefined {
   const stat = readProc(pid, 'stat')
   return stat === undefined ? undefined : cpuTicks(stat) * (1_000_000 / ticksPerSecond())
 }
+
+/** Like `cpuMicrosOf`, but only of the thread that runs the event loop of Node.js. */
+export function mainThreadMicrosOf(pid: number): number | undefined {
+  const stat = readProc(pid, `task/${pid}/stat`)
+  return stat === undefined ? undefined : cpuTicks(stat) * (1_000_000 / ticksPerSecond())
+}
+
+/** The CPU time of all processes and interrupts since the machine started, in microseconds. */
+export function machineCpuMicros(): number | undefined {
+  const fields = /^cpu +(.*)/.exec(readProcFile('stat') ?? '')?.[1]?.split(' ')
+  if (fields === undefined) return undefined
+  const [user = 0, nice = 0, system = 0, , , interrupts = 0, softInterrupts = 0] = fields.map(Number)
+  return (user + nice + system + interrupts + softInterrupts) * (1_000_000 / ticksPerSecond())
+}
+
+export const childrenOf = (pid: number): number[] =>
+  (readProc(pid, `task/${pid}/children`)?.match(/\d+/g) ?? []).map(Number)
 
 export interface Thread {
   readonly id: number
@@ -80,13 +98,7 @@ export function rssMegabytes(status: string): number | undefined {
   return kibibytes === undefined ? undefined : (Number(kibibytes) * 1024) / 1e6
 }
 
-function readProc(pid: number, file: string): string | undefined {
-  try {
-    return readFileSync(`/proc/${pid}/${file}`, 'utf8')
-  } catch {
-    return undefined
-  }
-}
+const readProc = (pid: number, file: string): string | undefined => readProcFile(`${pid}/${file}`)
 
 let ticks: number | undefined
 function ticksPerSecond(): number {

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { checkout } from '../testkit/paths.ts'
 
 /** Replaces the text between `<!-- generated: NAME -->` and the next `<!-- end -->`. */
-export function publishSection(name: string, markdown: string, path = 'bench/README.md'): void {
+export function publishSection(name: string, markdown: string, path = `bench/results/${name}.md`): void {
   const file = join(checkout, path)
   const section = new RegExp(`(?<=<!-- generated: ${name} -->).*?(?=<!-- end -->)`, 's')
   const page = readFileSync(file, 'utf8')

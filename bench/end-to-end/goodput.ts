@@ -11,7 +11,7 @@ import type { Row } from './systems.ts'
 import { sizeText } from './tables.ts'
 
 /** Per broker. The load generator needs about one core to offer five times what such a group can take. */
-export const LIMIT_CORES = 0.2
+export const LIMIT = { cores: 0.2, periodMs: 100 }
 
 const CAPACITY_SETTLE_SECONDS = 3
 /**
@@ -46,7 +46,7 @@ export async function measureGoodput(session: Session, row: Row, settings: Setti
   await session.warmUp(bodyBytes, row.warmSeconds * warmUpFactor, row.warmSeconds * warmUpFactor)
   // A consumer that is still catching up would take its CPU time from the sends.
   await session.open()
-  const steps = await withCpuLimit(session.pids, LIMIT_CORES, async () => {
+  const steps = await withCpuLimit(session.pids, LIMIT, async () => {
     const capacity = await offer(0, CAPACITY_SETTLE_SECONDS)
     await session.stop()
     const windows = [{ title: 'Closed loop', ...capacity }]
@@ -88,7 +88,7 @@ export function goodputTable(curves: readonly Curve[]): string {
     'Delivered/s',
   ]
   return [
-    `**${sizeText(curves[0]?.bodyBytes ?? 0)}, one message per request, ${LIMIT_CORES} cores per broker:**`,
+    `**${sizeText(curves[0]?.bodyBytes ?? 0)}, one message per request, ${LIMIT.cores} cores per broker:**`,
     markdownTable([heads, ...rows]),
     ...failureList(curves.map(({ title, steps }) => [title, sumOf(steps.map(({ failures }) => failures))])),
   ].join('\n\n')

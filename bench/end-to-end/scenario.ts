@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path'
 import * as z from 'zod/mini'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { checkout } from '../../testkit/paths.ts'
-import { withCpuLimit } from '../cpu-limit.ts'
+import { cpuLimitObstacle } from '../cpu-limit.ts'
 import { environmentOf } from '../environment.ts'
 import { WARM_PERCENT } from '../peers/compilers.ts'
 import { publishSection } from '../publish.ts'
@@ -14,7 +14,7 @@ import { startStealTimeMeter } from '../stolen-time.ts'
 import { chartOf } from './chart.ts'
 import { Deployments, type WithRow } from './deployments.ts'
 import { measureFloor } from './floor.ts'
-import { type Curve, goodputOf, goodputTable, LIMIT_CORES, measureGoodput } from './goodput.ts'
+import { type Curve, goodputOf, goodputTable, LIMIT, measureGoodput } from './goodput.ts'
 import type { Session } from './measure.ts'
 import { FLOOR, type Measurement, merge, Point } from './points.ts'
 import { GOODPUT_SYSTEMS, type Row, type System, systemsOn } from './systems.ts'
@@ -37,8 +37,8 @@ export const goodput: Scenario = {
   name: 'goodput',
   title: 'acknowledged sends at 0.5 to 5 times the capacity of RaftMQ and DLedger, with a CPU limit on every broker',
   async run(bench) {
-    const obstacle = await cpuLimitObstacle()
-    if (obstacle !== undefined) return { skipped: `it needs root and writable cgroups: ${obstacle}` }
+    const obstacle = await cpuLimitObstacle(LIMIT)
+    if (obstacle !== undefined) return { skipped: obstacle }
     return compare(bench, GOODPUT_SYSTEMS, true)
   },
 }
@@ -61,10 +61,6 @@ async function compare(bench: Bench, all: readonly System[], isGoodput: boolean)
   const failed = run.failures.length === 0 ? {} : { failed: run.failures.join('\n') }
   return { metrics: samples.metrics, notes, ...failed }
 }
-
-/** Tries the limit on this process, so that a long run does not fail at its end. */
-const cpuLimitObstacle = (): Promise<string | undefined> =>
-  withCpuLimit([process.pid], LIMIT_CORES, () => Promise.resolve(undefined)).catch(errorMessage)
 
 /** Selects the systems and rows, and downloads and compiles everything before the first measurement. */
 async function prepare(bench: Bench, all: readonly System[]): Promise<{ available: System[]; notes: string[] }> {
@@ -273,6 +269,6 @@ function publish(points: readonly Point[]): void {
   mkdirSync(dirname(PUBLISHED), { recursive: true })
   writeFileSync(PUBLISHED, JSON.stringify(points))
   writeFileSync(join(checkout, 'docs/images/end-to-end.svg'), chartOf(points))
-  const image = '![Delivered rate, p99 latency and server CPU time of each system](../docs/images/end-to-end.svg)'
+  const image = '![Delivered rate, p99 latency and server CPU time of each system](../../docs/images/end-to-end.svg)'
   publishSection('end-to-end', [image, tablesOf(points), conditionsOf(points)].join('\n\n'))
 }

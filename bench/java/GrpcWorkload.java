@@ -24,7 +24,7 @@ public final class GrpcWorkload extends Workload {
     private static final Duration INVISIBLE = Duration.ofSeconds(30);
 
     private final ClientServiceProvider provider = ClientServiceProvider.loadService();
-    private Producer producer;
+    private final List<Producer> producers = new ArrayList<>();
     private String topic;
     private boolean isFifo;
     private volatile boolean isClosed;
@@ -36,11 +36,24 @@ public final class GrpcWorkload extends Workload {
     @Override void open() throws Exception {
         topic = topic(0);
         isFifo = text("kind").equals("grpc-fifo");
+        List<ClientConfiguration> configurations = new ArrayList<>();
+        for (String address : text("address").split(",")) configurations.add(configurationOf(address));
+        // A proxy assigns connections to its workers in turn, so each worker gets as many consumers as producers.
+        for (ClientConfiguration configuration : configurations) startConsumer(configuration);
+        for (ClientConfiguration configuration : configurations)
+            producers.add(provider.newProducerBuilder().setClientConfiguration(configuration).setTopics(topic).build());
+        clients.addAll(producers);
+    }
+
+    private ClientConfiguration configurationOf(String address) {
         ClientConfigurationBuilder builder =
-            ClientConfiguration.newBuilder().setEndpoints(text("address")).setRequestTimeout(REQUEST_TIMEOUT);
+            ClientConfiguration.newBuilder().setEndpoints(address).setRequestTimeout(REQUEST_TIMEOUT);
         if (text("accessKey") != null)
             builder.setCredentialProvider(new StaticSessionCredentialsProvider(text("accessKey"), text("secretKey")));
-        ClientConfiguration configuration = builder.build();
+        return builder.build();
+    }
+
+    private void startConsumer(ClientConfiguration configuration) throws Exception {
         Map<String, FilterExpression> subscriptions = Map.of(topic, new FilterExpression(TAG));
         if (text("kind").equals("grpc-simple")) {
             SimpleConsumer consumer = provider.newSimpleConsumerBuilder()
@@ -65,8 +78,6 @@ public final class GrpcWorkload extends Workload {
                 })
                 .build());
         }
-        producer = provider.newProducerBuilder().setClientConfiguration(configuration).setTopics(topic).build();
-        clients.add(producer);
     }
 
     /** Receives a batch, and waits for its acknowledgements before the next. */
@@ -92,12 +103,12 @@ public final class GrpcWorkload extends Workload {
     }
 
     @Override void sendProbe(String name, int index, byte[] body) throws Exception {
-        send(index, body);
+        send(index, index, body);
     }
 
-    @Override void send(int sequence, byte[] body) throws Exception {
+    @Override void send(int sender, int sequence, byte[] body) throws Exception {
         MessageBuilder message = provider.newMessageBuilder().setTopic(topic).setTag(TAG).setKeys("order-" + sequence);
         if (isFifo) message.setMessageGroup("customer-" + sequence % ORDER_KEYS);
-        producer.send(message.setBody(body).build());
+        producers.get(sender % producers.size()).send(message.setBody(body).build());
     }
 }

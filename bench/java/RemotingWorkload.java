@@ -134,11 +134,12 @@ public final class RemotingWorkload extends Workload {
     }
 
     @Override int probesPerTopic() {
-        return number("queues");
+        return queues * number("brokers");
     }
 
-    @Override void sendProbe(String topic, int queueId, byte[] body) throws Exception {
-        check(producer.send(message(topic, AMOUNT_MIN, body), new MessageQueue(topic, BROKER, queueId)));
+    @Override void sendProbe(String topic, int index, byte[] body) throws Exception {
+        MessageQueue queue = new MessageQueue(topic, "broker-" + (char) ('a' + index / queues), index % queues);
+        check(producer.send(message(topic, AMOUNT_MIN, body), queue));
     }
 
     @Override void nudge() {
@@ -234,7 +235,7 @@ public final class RemotingWorkload extends Workload {
         return message;
     }
 
-    @Override void send(int sequence, byte[] body) throws Exception {
+    @Override void send(int sender, int sequence, byte[] body) throws Exception {
         Message message = message(topics[sequence % topics.length], sequence, body);
         if (kind.equals("timers")) message.setDeliverTimeMs(System.currentTimeMillis() + delayMs);
         if (kind.equals("delay-levels")) message.setDelayTimeLevel(DELAY_LEVEL);

@@ -66,8 +66,8 @@ abstract class Workload {
     /** Starts the producer and the consumers. */
     abstract void open() throws Exception;
 
-    /** Returns when the message is stored. */
-    abstract void send(int sequence, byte[] body) throws Exception;
+    /** Returns when the message is stored. {@code sender} numbers the sending thread. */
+    abstract void send(int sender, int sequence, byte[] body) throws Exception;
 
     /** How many probes reach every queue of a topic. */
     abstract int probesPerTopic();
@@ -242,8 +242,9 @@ abstract class Workload {
     private void start() {
         isSending = true;
         for (int thread = 0; thread < SENDERS; thread++) {
+            int sender = thread;
             senders.add(THREADS.submit(() -> {
-                while (isSending) sendNext();
+                while (isSending) sendNext(sender);
             }));
         }
     }
@@ -266,12 +267,12 @@ abstract class Workload {
         }
     }
 
-    private void sendNext() {
+    private void sendNext(int sender) {
         int sequence = sequences.getAndIncrement();
         long startNanos = System.nanoTime();
         boolean isStored = true;
         try {
-            send(sequence, body(sequence));
+            send(sender, sequence, body(sequence));
         } catch (Exception e) {
             failures.add(e, this::isRefusal);
             isStored = false;

@@ -1,7 +1,8 @@
-/** RocketMQ 5.5 as a master and slave, or with DLedger. */
+/** RocketMQ 5.5 as a master and slave, in controller mode, or with DLedger. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { controllerProperties, REPLICAS, replicaProperties, syncStateOf } from '../../testkit/java/controller-mode.ts'
 import { freePorts } from '../../testkit/ports.ts'
 import type { Endpoint, RunContext, Running } from './contender.ts'
 import {
@@ -20,7 +21,20 @@ const NAMESRV_HEAP_MEGABYTES = 256
  * The timeouts of DLedger cannot be configured. They expire on resuming, and the resulting election begins within this
  * time.
  */
-const RESUME_MS = 3_000
+const DLEDGER_RESUME_MS = 3_000
+/** The proxy creates a topic when it starts, and exits if the name server does not list that topic at once. */
+const PROXY_ATTEMPTS = 3
+const DAY_SECONDS = 86_400
+/** Clocks advance during a suspension. With the default timeouts, each server would take the others for dead. */
+const OUTLAST_SUSPENSION = {
+  scanNotActiveBrokerInterval: DAY_SECONDS * 1_000,
+  controllerHeartBeatTimeoutMills: DAY_SECONDS * 1_000,
+  haHousekeepingInterval: DAY_SECONDS * 1_000,
+  haMaxTimeSlaveNotCatchup: DAY_SECONDS * 1_000,
+  serverChannelMaxIdleTimeSeconds: DAY_SECONDS,
+  clientChannelMaxIdleTimeSeconds: DAY_SECONDS,
+  clientCloseSocketIfTimeout: 'false',
+}
 /** A broker uses its listen port, the VIP port two below it, and two more. */
 const PORTS_OF_A_BROKER = 5
 
@@ -29,6 +43,7 @@ type Properties = Readonly<Record<string, string | number>>
 /** The ports of one run. */
 interface Ports {
   readonly namesrv: number
+  readonly controller: number
   /** The client port of broker `n`. */
   broker(n: number): number
   /** The replication port of broker `n`. */
@@ -39,7 +54,12 @@ interface Ports {
 interface Kind {
   readonly brokers: number
   readonly broker: (n: number, ports: Ports) => Properties
+  readonly namesrv?: (ports: Ports) => Properties
+  /** What must hold besides the registration of all brokers, of which `master` is one. */
+  readonly isReady?: (master: string, ports: Ports) => boolean | Promise<boolean>
 }
+
+const controllerAt = ({ controller }: Ports): string => `127.0.0.1:${controller}`
 
 const kinds = {
   // Without `totalReplicas` the master rejects sends, and without `inSyncReplicas` it does not wait for the slave.
@@ -54,6 +74,12 @@ const kinds = {
       inSyncReplicas: 2,
     }),
   },
+  controller: {
+    brokers: REPLICAS,
+    broker: (n, ports) => ({ haListenPort: ports.peer(n), ...replicaProperties(controllerAt(ports)) }),
+    namesrv: (ports) => controllerProperties(controllerAt(ports)),
+    isReady: async (_, ports) => (await syncStateOf(controllerAt(ports)))?.inSyncReplicas.length === REPLICAS,
+  },
   dledger: {
     brokers: 3,
     broker: (n, ports) => ({
@@ -63,12 +89,18 @@ const kinds = {
       dLegerSelfId: `n${n}`,
       preferredLeaderId: 'n0',
     }),
+    // Another leader would run code that it has not compiled yet.
+    isReady: (master, ports) => master === `127.0.0.1:${ports.broker(0)}`,
   },
 } as const satisfies Readonly<Record<string, Kind>>
 
 export type Topology = keyof typeof kinds
 
 export interface RunningRocketmq extends Running {
+  /** The brokers, the name server and the proxy. */
+  allPids(): readonly number[]
+  suspend(): void
+  resume(): Promise<void>
   leaderPid(): Promise<number | undefined>
   /** Starts the proxy on the first call. */
   proxy(): Promise<Endpoint>
@@ -81,11 +113,12 @@ export async function startRocketmq(
   further: { readonly broker?: Properties; readonly proxy?: object } = {},
 ): Promise<RunningRocketmq> {
   const kind: Kind = kinds[topology]
-  const first = await freePorts(1 + PORTS_OF_A_BROKER * kind.brokers)
+  const first = await freePorts(2 + PORTS_OF_A_BROKER * kind.brokers)
   const ports: Ports = {
     namesrv: first,
-    broker: (n) => first + 3 + PORTS_OF_A_BROKER * n,
-    peer: (n) => first + 4 + PORTS_OF_A_BROKER * n,
+    controller: first + 1,
+    broker: (n) => first + 4 + PORTS_OF_A_BROKER * n,
+    peer: (n) => first + 5 + PORTS_OF_A_BROKER * n,
   }
   const servers: JavaServer[] = []
   const close = (): Promise<void> => killAll(turn, servers)
@@ -94,7 +127,7 @@ export async function startRocketmq(
       name: 'namesrv',
       main: 'org.apache.rocketmq.namesrv.NamesrvStartup',
       heapMegabytes: NAMESRV_HEAP_MEGABYTES,
-      properties: { listenPort: ports.namesrv },
+      properties: { listenPort: ports.namesrv, ...OUTLAST_SUSPENSION, ...kind.namesrv?.(ports) },
     })
     servers.push(namesrv)
     await waitUntilReady([namesrv], () => acceptsConnections(ports.namesrv))
@@ -113,9 +146,7 @@ export async function startRocketmq(
       waitUntilReady(servers, async () => {
         const brokers = await brokersOf(address)
         const master = brokers.get(MASTER_ID)
-        // The first DLedger node is the preferred leader. Another one would run code that it has not compiled yet.
-        const isPreferred = topology !== 'dledger' || master === `127.0.0.1:${ports.broker(0)}`
-        return brokers.size === kind.brokers && master !== undefined && isPreferred
+        return brokers.size === kind.brokers && master !== undefined && (kind.isReady?.(master, ports) ?? true)
       })
     await waitForBrokers()
     let proxy: Promise<Endpoint> | undefined
@@ -123,6 +154,7 @@ export async function startRocketmq(
     return {
       address,
       pids,
+      allPids: () => servers.flatMap(({ child }) => child.pid ?? []),
       async leaderPid() {
         const master = (await brokersOf(address)).get(MASTER_ID)
         return pids.find((_, n) => master === `127.0.0.1:${ports.broker(n)}`)
@@ -132,7 +164,7 @@ export async function startRocketmq(
       suspend: () => signalAll(servers, 'SIGSTOP'),
       async resume() {
         signalAll(servers, 'SIGCONT')
-        await sleep(RESUME_MS)
+        if (topology === 'dledger') await sleep(DLEDGER_RESUME_MS)
         await waitForBrokers()
       },
       output: () => servers.map((server) => server.output()).join('\n'),
@@ -168,6 +200,7 @@ function common(n: number, ports: Ports, dir: string): Properties {
     maxTransferCountOnMessageInMemory: 1_024,
     maxTransferBytesOnMessageInMemory: 4 * 1_024 * 1_024,
     registerNameServerPeriod: 10_000,
+    ...OUTLAST_SUSPENSION,
   }
 }
 
@@ -177,15 +210,22 @@ async function startProxy(turn: RunContext, settings: object, servers: JavaServe
   const config = join(turn.dir, 'rmq-proxy.json')
   const ports = { grpcServerPort: port, remotingListenPort: port + 1 }
   writeFileSync(config, JSON.stringify({ ...settings, rocketMQClusterName: 'DefaultCluster', ...ports }))
-  const proxy = await startJavaServer(turn, {
-    name: 'proxy',
-    release: 'proxy-5.5',
-    main: 'org.apache.rocketmq.proxy.ProxyStartup',
-    args: () => ['-pc', config],
-    heapMegabytes: HEAP_MEGABYTES,
-    properties: {},
-  })
-  servers.push(proxy)
-  await waitUntilReady([proxy], () => acceptsConnections(port))
-  return { address: `127.0.0.1:${port}`, proxyPids: [proxy.child.pid ?? 0] }
+  for (let attempt = 1; ; attempt++) {
+    const proxy = await startJavaServer(turn, {
+      name: 'proxy',
+      release: 'proxy-5.5',
+      main: 'org.apache.rocketmq.proxy.ProxyStartup',
+      args: () => ['-pc', config],
+      heapMegabytes: HEAP_MEGABYTES,
+      properties: {},
+    })
+    try {
+      await waitUntilReady([proxy], () => acceptsConnections(port))
+      servers.push(proxy)
+      return { address: `127.0.0.1:${port}`, proxyPids: [proxy.child.pid ?? 0] }
+    } catch (error) {
+      await killAll(turn, [proxy])
+      if (attempt === PROXY_ATTEMPTS) throw error
+    }
+  }
 }

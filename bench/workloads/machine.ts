@@ -3,10 +3,12 @@ import { execFile, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { hasHaproxy } from '../../testkit/haproxy.ts'
 import { checkout } from '../../testkit/paths.ts'
 import type { RunContext } from '../peers/contender.ts'
+import { cpuMicrosOf, machineCpuMicros } from '../process-usage.ts'
 
 export const ROUND_TRIP_MS = 2
 export const FLUSH_MS = 2
@@ -59,4 +61,29 @@ export async function slowDiskEnvironment(dir: string): Promise<Record<string, s
 /** Removes the files below `dir` from the page cache, including those that the processes have mapped. */
 export async function evict(dir: string, pids: readonly number[]): Promise<void> {
   await run(await compile(dir, 'bench/workloads/evict.c'), [dir, ...pids.map(String)])
+}
+
+/** Cores that may be busy before a measurement. Idle JVMs poll, so the servers are allowed more than the rest. */
+const IDLE_CORES = { servers: 0.7, others: 0.2 }
+const IDLE_SAMPLE_MS = 500
+
+/**
+ * Waits until the `servers` have finished their earlier work and nothing else runs on the machine. Returns what was
+ * still busy after `withinMs`, or undefined.
+ */
+export async function untilIdle(servers: readonly number[], withinMs: number): Promise<string | undefined> {
+  const read = (): { atMs: number; all: number; own: number } => ({
+    atMs: performance.now(),
+    all: machineCpuMicros() ?? 0,
+    own: servers.reduce((sum, pid) => sum + (cpuMicrosOf(pid) ?? 0), 0),
+  })
+  for (const endMs = performance.now() + withinMs; ; ) {
+    const before = read()
+    await sleep(IDLE_SAMPLE_MS)
+    const after = read()
+    const cores = (key: 'all' | 'own'): number => (after[key] - before[key]) / (after.atMs - before.atMs) / 1_000
+    const others = Math.max(0, cores('all') - cores('own'))
+    if (cores('own') <= IDLE_CORES.servers && others <= IDLE_CORES.others) return undefined
+    if (after.atMs > endMs) return `the servers used ${cores('own').toFixed(1)} cores, and others ${others.toFixed(1)}`
+  }
 }

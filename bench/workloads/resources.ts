@@ -4,6 +4,7 @@ import { Access, type AdminConnection } from '../../src/client/index.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { eventually } from '../children.ts'
 import type { Row } from './rows.ts'
+import type { System } from './systems.ts'
 
 /** The names of all topics and groups start with this. */
 export const PREFIX = 'Bench'
@@ -13,7 +14,7 @@ export const APPLICATION = { accessKey: 'application', secretKey: 'password-of-t
 const WAIT = { withinMs: 60_000, everyMs: 100 }
 
 /** A system that has just started or elected a leader refuses requests for a moment. */
-async function untilAccepted(change: () => Promise<unknown>): Promise<void> {
+export async function untilAccepted(change: () => Promise<unknown>): Promise<void> {
   for (const endMs = performance.now() + WAIT.withinMs; ; await sleep(WAIT.everyMs)) {
     try {
       return void (await change())
@@ -40,17 +41,17 @@ export async function createApplicationUser(connection: AdminConnection): Promis
 }
 
 /** The names are those of `bench/java/Workload.java`. Resolves when the name server has the routes. */
-export async function createResources(admin: AdminConnection, name: string, row: Row): Promise<void> {
+export async function createResources({ admin, brokers }: System, name: string, row: Row): Promise<void> {
   const numbered = (kind: string, length: number): string[] => [
     ...(row.backlog === undefined ? [] : [`${name}_Old`]),
     ...Array.from({ length }, (_, index) => `${name}_${kind}${index}`),
   ]
   const topics = numbered('T', row.topics)
   const groups = numbered('G', row.groups)
-  const send = (code: number, body: object): Promise<void> =>
-    untilAccepted(async () =>
-      admin.leader(await admin.brokerOf('broker-a'), { code, body: Buffer.from(JSON.stringify(body)) }),
-    )
+  const send = async (code: number, body: object): Promise<void> => {
+    const request = { code, body: Buffer.from(JSON.stringify(body)) }
+    for (const broker of brokers) await untilAccepted(async () => admin.leader(await admin.brokerOf(broker), request))
+  }
   const isFifo = row.name === 'grpc-fifo'
   for (const groupName of groups) {
     await send(RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, { groupName, consumeMessageOrderly: isFifo })
@@ -69,7 +70,7 @@ export async function createResources(admin: AdminConnection, name: string, row:
     await send(RequestCode.SET_MESSAGE_REQUEST_MODE, mode)
   }
   const last = topics.at(-1) ?? ''
-  if (!(await eventually(async () => (await admin.route(last)) !== undefined, WAIT))) {
+  if (!(await eventually(async () => (await admin.route(last))?.brokers.size === brokers.length, WAIT))) {
     throw new Error(`topic ${last} has no route after ${WAIT.withinMs / 1_000} s`)
   }
 }

@@ -55,12 +55,40 @@ export const ROWS: readonly Row[] = [
 ]
 
 /** The values for `--systems`, with their titles. */
-export const SYSTEMS = { raftmq: 'RaftMQ', pair: 'Master/slave', dledger: 'DLedger' } as const
+export const SYSTEMS = {
+  raftmq: 'RaftMQ',
+  pair: 'Master/slave',
+  controller: 'Controller mode',
+  dledger: 'DLedger',
+} as const
 export type SystemName = keyof typeof SYSTEMS
 
 /** The values for `--layouts`, with their titles. */
 export const LAYOUTS = { loopback: 'On loopback', deployed: 'As deployed' } as const
 export type LayoutName = keyof typeof LAYOUTS
+
+/** A way to add cores, which the scenario `scaling` measures with each of `COUNTS`. */
+export interface Series {
+  /** The value for `--rows`. */
+  readonly name: string
+  readonly title: string
+  readonly row: Row
+  readonly counts: 'groups' | 'workers'
+}
+
+const GRPC_PUSH = row('grpc-push', 'gRPC push', { client: 'grpc' })
+export const SERIES: readonly Series[] = [
+  { name: 'remoting', title: 'Groups, remoting', row: row('plain', 'Plain'), counts: 'groups' },
+  { name: 'grpc', title: 'Groups, gRPC', row: GRPC_PUSH, counts: 'groups' },
+  { name: 'workers', title: 'Proxy workers, gRPC', row: GRPC_PUSH, counts: 'workers' },
+]
+export const COUNTS = [1, 2, 3] as const
+
+/**
+ * Nine nodes and three workers then leave half a core of two to the load generator. With the usual period of 100 ms, a
+ * blocking sender would mostly wait for the next one.
+ */
+export const SCALING_LIMIT = { cores: 0.12, periodMs: 10 }
 
 /** The entries of `all` that `chosen` names, or all of them. @throws if a name is unknown. */
 export function select<Name extends string>(
@@ -71,4 +99,20 @@ export function select<Name extends string>(
   const unknown = chosen.find((name) => !all.some((one) => one === name))
   if (unknown !== undefined) throw new Error(`unknown ${kind} ${unknown}; choose from ${all.join(', ')}`)
   return all.filter((name) => chosen.includes(name))
+}
+
+/**
+ * The order of a run. A row has all its rounds before the next starts, because some rows leave work behind. The
+ * contenders take turns in alternating order, so that a drift in the machine's speed favors none of them.
+ */
+export function turnsOf<R, C>(
+  rows: readonly R[],
+  rounds: number,
+  contenders: readonly C[],
+): { row: R; round: number; contender: C }[] {
+  return rows
+    .flatMap((one) => Array.from({ length: rounds }, (_, at) => ({ row: one, round: at + 1 })))
+    .flatMap((turn, at) =>
+      (at % 2 === 0 ? contenders : contenders.toReversed()).map((contender) => ({ contender, ...turn })),
+    )
 }

@@ -18,14 +18,15 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import * as z from 'zod/mini'
 import { present } from '../../src/lib/assert.ts'
 import { type Children, eventually } from '../children.ts'
+import { type CpuLimit, withCpuLimit } from '../cpu-limit.ts'
 import { Generator, Window } from '../end-to-end/generator.ts'
 import { CpuPerMessage, meanOfRole } from '../load/cpu-per-message.ts'
 import { jsonBodies } from '../load/json-bodies.ts'
 import type { LoadCommand } from '../load/loads.ts'
 import { compilersOf, compilingFromNow, WARM_PERCENT } from '../peers/compilers.ts'
-import { threadsOf } from '../process-usage.ts'
+import { mainThreadMicrosOf, threadsOf } from '../process-usage.ts'
 import type { Measurement } from './cells.ts'
-import { evict } from './machine.ts'
+import { evict, untilIdle } from './machine.ts'
 import { APPLICATION, createResources, PREFIX } from './resources.ts'
 import type { ClientName, Row } from './rows.ts'
 import type { System } from './systems.ts'
@@ -50,10 +51,15 @@ const WARM_UP = {
   grpc: { min: 10, max: 70, calmSteps: 4 },
   ownCode: { min: 4, max: 24, calmSteps: 2 },
   further: { min: 2, max: 8, calmSteps: 2 },
+  repeated: { min: 2, max: 4, calmSteps: 1 },
 }
+type WarmUp = (typeof WARM_UP)[ClientName]
 const WARM_STEP_MS = 2_000
 /** Long enough for a retry, and beyond that for a consumer that kept up. */
 const DRAIN_MS = 2_000
+const IDLE_WITHIN_MS = 8_000
+/** Queues and batches take this long to adjust to a CPU limit. */
+const LIMIT_SETTLE_MS = 1_500
 const COMPILER_PRIORITY = -15
 
 export type Programs = Partial<Record<ClientName, LoadCommand>>
@@ -92,28 +98,43 @@ export interface SessionDeps {
   readonly warmUpFactor: number
   /** Where the CPU profiles of the nodes go, if they take any. */
   readonly profileDir: string | undefined
+  readonly isQuick: boolean
+  /** Applies to each node and proxy process after the warm-up. */
+  readonly limit?: CpuLimit
 }
+
+type Sample = Omit<Measurement, 'undelivered' | 'duplicates'>
 
 let opened = 0
 
 export class Session {
   readonly #deps: SessionDeps
-  /** A generator that replaces a failed one is cold again. */
-  readonly #warmGenerators = new Set<Generator<Report>>()
+  /** The clients and rows that have run, and the process ids of their generators. */
+  readonly #warm = new Set<string | number>()
 
   constructor(deps: SessionDeps) {
     this.#deps = deps
   }
 
-  async measure(row: Row): Promise<Measurement> {
-    const { system, generators } = this.#deps
+  /** @param warmSeconds replaces the warm-up that ends when the JVMs are warm. */
+  async measure(row: Row, warmSeconds?: number): Promise<Measurement> {
+    const { system, generators, isQuick, limit } = this.#deps
     const generator = generators.of(row.client)
     const { address, proxyPids } = await system.endpoint(row.client)
+    const servers = [...system.pids, ...proxyPids]
+    const notIdle = await untilIdle(system.allPids(), isQuick ? 0 : IDLE_WITHIN_MS)
+    let leaders: readonly number[]
+    let measurement: Measurement
     try {
       await this.#open(row, generator, address)
       await generator.run('start')
-      await this.#warmUp(row, generator, [...system.pids, ...proxyPids, generator.pid])
-      const measured = await this.#sample(row, generator, proxyPids)
+      const fixed = warmSeconds === undefined ? undefined : { min: warmSeconds, max: warmSeconds, calmSteps: 1 }
+      await this.#warmUp(row, fixed ?? this.#warmUpOf(row, generator), [...servers, generator.pid])
+      leaders = await system.leaderPids()
+      const sample = (): Promise<Sample> => this.#sample(row, generator, leaders, proxyPids)
+      const measured = await (limit === undefined
+        ? sample()
+        : withCpuLimit(servers, limit, () => sleep(LIMIT_SETTLE_MS).then(sample)))
       let last = await generator.run('stop')
       const isDrained = async (): Promise<boolean> => {
         last = await generator.run('report')
@@ -121,11 +142,24 @@ export class Session {
       }
       await eventually(isDrained, { withinMs: row.delayMs + DRAIN_MS, everyMs: 50 })
       await generator.run('close')
-      return { undelivered: last.backlog, duplicates: last.duplicates, ...measured }
+      measurement = { undelivered: last.backlog, duplicates: last.duplicates, notIdle, ...measured }
     } catch (error) {
       generator.kill()
       throw error
     }
+    if (leaders.length !== system.brokers.length || leaders.join() !== (await system.leaderPids()).join()) {
+      throw new Error('a group did not keep one leader during the measurement')
+    }
+    return measurement
+  }
+
+  #warmUpOf({ client, name, hasOwnCode }: Row, { pid }: Generator<Report>): WarmUp {
+    const [isClientWarm, isGeneratorWarm, isRowWarm] = [client, pid, name].map((key) => this.#warm.has(key))
+    this.#warm.add(client).add(pid).add(name)
+    if (!isClientWarm) return WARM_UP[client]
+    // A generator that replaces a failed one is cold again.
+    if (!isGeneratorWarm) return WARM_UP.ownCode
+    return isRowWarm ? WARM_UP.repeated : hasOwnCode === true ? WARM_UP.ownCode : WARM_UP.further
   }
 
   async #open(row: Row, generator: Generator<Report>, address: string): Promise<void> {
@@ -133,21 +167,22 @@ export class Session {
     const name = `${PREFIX}${opened++}`
     const bodies = join(dir, 'bodies')
     if (!existsSync(bodies)) writeFileSync(bodies, jsonBodies(BODY_BYTES))
-    await createResources(system.admin, name, row)
-    const settings = { ...row, kind: row.name, name, address, bodies, ...(isDeployed && APPLICATION) }
+    await createResources(system, name, row)
+    const settings = {
+      ...row,
+      kind: row.name,
+      name,
+      address,
+      bodies,
+      brokers: system.brokers.length,
+      ...(isDeployed && APPLICATION),
+    }
     await generator.run(['open', ...Object.entries(settings).map((pair) => pair.join('='))].join('\t'))
     if (row.backlog !== undefined) await evict(dir, system.pids)
   }
 
-  async #warmUp(
-    { client, delayMs, hasOwnCode }: Row,
-    generator: Generator<Report>,
-    pids: readonly number[],
-  ): Promise<void> {
+  async #warmUp({ delayMs }: Row, { min, max, calmSteps }: WarmUp, pids: readonly number[]): Promise<void> {
     const { warmUpFactor } = this.#deps
-    const further = hasOwnCode === true ? 'ownCode' : 'further'
-    const { min, max, calmSteps } = WARM_UP[this.#warmGenerators.has(generator) ? further : client]
-    this.#warmGenerators.add(generator)
     // Deliveries must have reached their steady rate, however short the warm-up is.
     const minMs = Math.max(Math.min(min, max * warmUpFactor) * 1_000, delayMs + 1_000)
     const endMs = performance.now() + max * warmUpFactor * 1_000
@@ -168,28 +203,28 @@ export class Session {
   async #sample(
     row: Row,
     generator: Generator<Report>,
+    leaders: readonly number[],
     proxyPids: readonly number[],
-  ): Promise<Omit<Measurement, 'undelivered' | 'duplicates'>> {
+  ): Promise<Sample> {
     const { system, seconds, profileDir } = this.#deps
-    const leaderPid = await system.leaderPid()
-    const brokers = system.pids.map((pid) => ({ role: pid === leaderPid ? 'leader' : 'follower', pid }))
+    const brokers = system.pids.map((pid) => ({ role: leaders.includes(pid) ? 'leader' : 'follower', pid }))
     const processes = [
       ...brokers,
       ...proxyPids.map((pid) => ({ role: 'proxy', pid })),
       { role: 'client', pid: generator.pid },
     ]
     const cpu = new CpuPerMessage(processes)
+    const mainThreads = new CpuPerMessage(brokers, mainThreadMicrosOf)
     if (profileDir !== undefined) for (const { pid } of brokers) process.kill(pid, 'SIGUSR2')
     const compiling = compilingFromNow(() => processes.flatMap(({ pid }) => threadsOf(pid)))
     await generator.run('begin')
     cpu.begin()
+    mainThreads.begin()
     const report = await generator.run(`measure\t${Math.round(seconds * 1_000)}`)
     const micros = cpu.end(report.acknowledged)
+    const [mainThreadMicros = 0] = meanOfRole(mainThreads.end(report.acknowledged), /leader/)
     const compilingPercent = compiling()
     if (profileDir !== undefined) await this.#saveProfiles(profileDir, row, brokers)
-    if (leaderPid === undefined || leaderPid !== (await system.leaderPid())) {
-      throw new Error('the group did not keep one leader during the measurement')
-    }
     return {
       sent: report.acknowledged / report.seconds,
       delivered: report.delivered / report.seconds,
@@ -198,6 +233,8 @@ export class Session {
       delayP50Ms: report.p50,
       delayP99Ms: report.p99,
       leaderMicros: meanOfRole(micros, /leader/)[0],
+      // The main thread of a JVM only starts the others.
+      mainThreadMicros: mainThreadMicros === 0 ? undefined : mainThreadMicros,
       followerMicros: meanOfRole(micros, /follower/)[0],
       proxyMicros: meanOfRole(micros, /proxy/)[0],
       clientMicros: meanOfRole(micros, /client/)[0],

@@ -2,17 +2,22 @@
 import { randomBytes } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { AdminConnection } from '../../src/client/index.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { Admin, AdminConnection } from '../../src/client/index.ts'
 import { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { haproxyCommand } from '../../testkit/haproxy.ts'
 import { checkout, distDir } from '../../testkit/paths.ts'
 import { freePorts } from '../../testkit/ports.ts'
 import type { Endpoint, RunContext } from '../peers/contender.ts'
-import { startRocketmq } from '../peers/rocketmq.ts'
+import { startRocketmq, type Topology } from '../peers/rocketmq.ts'
+import { untilAccepted } from './resources.ts'
 import type { ClientName, SystemName } from './rows.ts'
 
 const ADMIN = { accessKey: 'admin', secretKey: 'password-of-the-benchmark' }
 const REQUEST_TIMEOUT_MS = 60_000
+const BROKER = 'broker-a'
+/** The longest election timeout. If the suspension causes an election, it has begun by then. */
+const RESUME_MS = 1_000
 
 export interface SystemOptions extends RunContext {
   /** With access control and TLS, and for RaftMQ with the stable address. */
@@ -21,19 +26,31 @@ export interface SystemOptions extends RunContext {
   readonly isProfiled: boolean
 }
 
+/** What a row runs on. */
 export interface System {
   /** Has the permissions of a super user. */
   readonly admin: AdminConnection
-  /** The brokers. */
+  /** The names of the broker groups. */
+  readonly brokers: readonly string[]
+  /** Their nodes. */
   readonly pids: readonly number[]
-  leaderPid(): Promise<number | undefined>
-  /** Starts a proxy if the client needs one. */
+  /** Every server process. */
+  allPids(): readonly number[]
+  leaderPids(): Promise<readonly number[]>
+  /** Starts a proxy if the client needs one. For gRPC, each comma-separated address gets its own clients. */
   endpoint(client: ClientName): Promise<Endpoint>
+}
+
+export interface RunningSystem extends System {
+  /** Stops every process with SIGSTOP. */
+  suspend(): void
+  /** Resolves when the system serves again, under the leader that has warmed up. */
+  resume(): Promise<void>
   output(): string
   close(): Promise<void>
 }
 
-export const startSystem = (name: SystemName, options: SystemOptions): Promise<System> =>
+export const startSystem = (name: SystemName, options: SystemOptions): Promise<RunningSystem> =>
   name === 'raftmq' ? startRaftmq(options) : startStock(name, options)
 
 const ACCESS_CONTROL = {
@@ -44,7 +61,13 @@ const ACCESS_CONTROL = {
 
 const certificate = (file: string): string => join(checkout, 'test/support/certificates', file)
 
-async function startRaftmq({ dir, children, environment, isDeployed, isProfiled }: SystemOptions): Promise<System> {
+async function startRaftmq({
+  dir,
+  children,
+  environment,
+  isDeployed,
+  isProfiled,
+}: SystemOptions): Promise<RunningSystem> {
   const ids = ['n0', 'n1', 'n2']
   // Each node has a gRPC and a health port, and each of the two balancers a client and a status port.
   const first = await freePorts(2 * ids.length + 4)
@@ -101,10 +124,25 @@ async function startRaftmq({ dir, children, environment, isDeployed, isProfiled 
     requestTimeoutMs: REQUEST_TIMEOUT_MS,
     ...(isDeployed && { ...ADMIN, tls: { ca: readFileSync(certificate('authority.pem')) } }),
   })
+  const leader = await cluster.waitForLeader()
+  const allPids = (): number[] =>
+    [...cluster.processes, ...Object.values(balancers ?? {})].flatMap(({ pid }) => pid ?? [])
+  const signalAll = (signal: NodeJS.Signals): void => allPids().forEach((pid) => process.kill(pid, signal))
   return {
     admin,
+    brokers: [BROKER],
     pids: cluster.nodes.flatMap(({ pid }) => pid ?? []),
-    leaderPid: () => Promise.resolve(cluster.leader?.pid),
+    allPids,
+    leaderPids: () => Promise.resolve([cluster.leader?.pid ?? []].flat()),
+    suspend: () => signalAll('SIGSTOP'),
+    async resume() {
+      signalAll('SIGCONT')
+      await sleep(RESUME_MS)
+      await untilAccepted(async () => {
+        if (cluster.leader !== leader) await new Admin(admin).transferLeader({ broker: BROKER, to: leader.id })
+      })
+      await cluster.waitUntilServing()
+    },
     async endpoint(client) {
       const port = isDeployed ? stablePorts.grpc : grpcPort((await cluster.waitForLeader()).id)
       const address = client === 'grpc' ? `127.0.0.1:${port}` : cluster.namesrv
@@ -114,8 +152,7 @@ async function startRaftmq({ dir, children, environment, isDeployed, isProfiled 
       cluster.nodes.map(({ plan }) => readFileSync(join(plan.dir, 'node.log'), 'utf8').slice(-2_000)).join('\n'),
     async close() {
       admin.close()
-      await Promise.all(Object.values(balancers ?? {}).map((balancer) => children.stop(balancer)))
-      await cluster.kill()
+      await Promise.all([cluster.kill(), ...Object.values(balancers ?? {}).map((balancer) => children.stop(balancer))])
     },
   }
 }
@@ -123,7 +160,7 @@ async function startRaftmq({ dir, children, environment, isDeployed, isProfiled 
 const provider = (kind: string, name: string): string => `org.apache.rocketmq.${kind}.${name}MetadataProvider`
 
 /** RocketMQ accepts TLS by default, with a certificate that it generates. */
-async function startStock(topology: 'pair' | 'dledger', options: SystemOptions): Promise<System> {
+async function startStock(topology: Topology, options: SystemOptions): Promise<RunningSystem> {
   const credentials = { innerClientAuthenticationCredentials: JSON.stringify(ADMIN) }
   const secured = {
     broker: {
@@ -149,8 +186,12 @@ async function startStock(topology: 'pair' | 'dledger', options: SystemOptions):
   })
   return {
     admin,
+    brokers: [BROKER],
     pids: running.pids,
-    leaderPid: () => running.leaderPid(),
+    allPids: () => running.allPids(),
+    leaderPids: async () => [(await running.leaderPid()) ?? []].flat(),
+    suspend: () => running.suspend(),
+    resume: () => running.resume(),
     endpoint: (client) =>
       client === 'grpc' ? running.proxy() : Promise.resolve({ address: running.address, proxyPids: [] }),
     output: () => running.output(),

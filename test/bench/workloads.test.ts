@@ -1,57 +1,94 @@
 import { expect, test } from 'vitest'
-import { type Cell, type Measurement, sizingTableOf, tablesOf, withCell } from '../../bench/workloads/cells.ts'
-import { select } from '../../bench/workloads/rows.ts'
+import { type Cell, type Measurement, withEarlier } from '../../bench/workloads/cells.ts'
+import { select, turnsOf } from '../../bench/workloads/rows.ts'
+import { comparisonOf, scalingTableOf, sizingTableOf, tablesOf } from '../../bench/workloads/tables.ts'
 
-function cell(place: string, outcome: Partial<Measurement> | string, conditions = 'first run'): Cell {
-  const [layout = '', system = '', row = ''] = place.split(' ')
+const BUILD = { commit: 'abc123', node: 'v24.0.0', machine: 'two cores' }
+
+function cell(place: string, outcome: Partial<Measurement> | string = {}, build: Partial<Cell['build']> = {}): Cell {
+  const [layout = '', system = '', row = '', round = 1] = place.split(' ')
   const latencies = { sendP99Ms: 20, delayP50Ms: 5, delayP99Ms: 9 }
   const usual = { sent: 1_000, delivered: 1_000, failures: {}, undelivered: 0, duplicates: 0, ...latencies }
-  return { layout, system, row, conditions, outcome: typeof outcome === 'string' ? outcome : { ...usual, ...outcome } }
+  return {
+    layout,
+    system,
+    row,
+    round: Number(round),
+    build: { ...BUILD, ...build },
+    conditions: 'options',
+    outcome: typeof outcome === 'string' ? outcome : { ...usual, ...outcome },
+  }
 }
 
-test('a repeated row replaces only its own result, and the conditions name the rows of each run', () => {
-  const first = ['loopback pair plain', 'loopback raftmq plain', 'loopback raftmq pop', 'deployed raftmq pop']
-  const cells = withCell(
-    first.map((place) => cell(place, {})),
-    cell('loopback raftmq pop', { sent: 7 }, 'second run'),
-  )
-  const lines = tablesOf(cells).split('\n')
-  expect(lines.filter((line) => /^\|.* \| [\d,]+ \|/.test(line)).map((line) => line.split(' | 1,000 | 20')[0])).toEqual(
-    [
-      '| Plain | RaftMQ | 1,000',
-      '| | Master/slave | 1,000',
-      '| Push consumer in POP mode | RaftMQ | 7',
-      '| Push consumer in POP mode | RaftMQ | 1,000',
-    ],
-  )
-  expect(lines.filter((line) => line.startsWith('- '))).toEqual([
-    '- RaftMQ (plain): first run',
-    '- RaftMQ (pop): second run',
-    '- Master/slave: first run',
-    '- RaftMQ: first run',
+test('the systems take turns in an order that is reversed after every round', () => {
+  const turns = turnsOf(['x', 'y'], 2, ['A', 'B']).map(({ row, round, contender }) => `${row}${round}${contender}`)
+  expect(turns.join(' ')).toBe('x1A x1B x2B x2A y1A y1B y2B y2A')
+})
+
+test('a repeated row replaces that row for all systems, and keeps the other rows', () => {
+  const kept = [cell('loopback raftmq plain'), cell('deployed raftmq pop')]
+  const again = cell('loopback raftmq pop', { sent: 7 })
+  expect(withEarlier([...kept, cell('loopback raftmq pop'), cell('loopback pair pop')], [again])).toEqual([
+    ...kept,
+    again,
   ])
 })
 
-test('the tables show failed rows, failed sends and missing deliveries', () => {
+test.each([
+  ['another commit', { commit: 'def456' }, {}],
+  ['another Node.js', { node: 'v20.0.0' }, {}],
+  ['another machine', { machine: 'four cores' }, {}],
+  ['a commit with local changes', { commit: 'abc123+' }, { commit: 'abc123+' }],
+])('results of %s are not published beside new ones', (_, before, now) => {
+  const cells = [cell('loopback raftmq pop', {}, now)]
+  expect(withEarlier([cell('loopback raftmq plain', {}, before)], cells)).toEqual(cells)
+})
+
+test('ratios compare the measurements of one round, and a lost round is bold', () => {
+  const cells = [
+    cell('loopback raftmq plain 1', { delivered: 1_000 }),
+    cell('loopback pair plain 1', { delivered: 500, compilingPercent: 9 }),
+    cell('loopback controller plain 1', { delivered: 1_250 }),
+    cell('loopback raftmq plain 2', { delivered: 3_000, notIdle: 'busy' }),
+    cell('loopback pair plain 2', { delivered: 2_000 }),
+    cell('loopback controller plain 2', 'failed'),
+    cell('deployed raftmq plain 1', { delivered: 1 }),
+  ]
+  const text = comparisonOf(cells, 'en')
+  expect(text).toContain('| Plain | 1,000–3,000 | 1.50–2.00 | **0.80** |\n| 10% retries | – | – | – |')
+  expect(text).toMatch(/2 alternating rounds, on commit abc123 and Node.js v24.0.0. In 1 of RocketMQ's 3 .* idle: 2\.$/)
+  expect(comparisonOf(cells, 'zh')).toContain('| 普通消息 | 1,000–3,000 | 1.50–2.00 | **0.80** |')
+  expect(tablesOf(cells)).toContain('| Plain | Master/slave | 1.50–2.00 | 1,000 | 500–2,000 |')
+})
+
+test('the tables show failed rounds, a busy machine, failed sends and missing deliveries', () => {
   const text = tablesOf([
-    cell('loopback raftmq plain', 'a consumer has not started\nstack'),
+    cell('loopback raftmq plain 1', 'a consumer has not started\nstack'),
+    cell('loopback raftmq plain 2', { notIdle: 'busy' }),
     cell('loopback raftmq pop', { undelivered: 1_200, failures: { 'refused: busy': 3 } }),
   ])
-  expect(text).toContain('| **Failed:** `a consumer has not started` |')
+  expect(text).toContain('| 1 | **round 1 failed:** `a consumer has not started`; **not idle** before round 2: busy |')
   expect(text).toContain('| 1,200 undelivered; 3 failed sends |')
   expect(text).toContain('- Push consumer in POP mode, RaftMQ: 3 × `refused: busy`')
 })
 
-test('the sizing table plans for half of the lowest rate that consumers kept up with', () => {
+test('the sizing table derives its rates from the highest cost of a message that was also delivered', () => {
   const text = sizingTableOf([
-    cell('loopback raftmq groups', { sent: 3_000, delivered: 30_000, leaderMicros: 150 }),
-    cell('deployed raftmq groups', { sent: 2_800, delivered: 12_000, leaderMicros: 200 }),
-    cell('deployed pair groups', { sent: 1, delivered: 1 }),
-    cell('loopback raftmq sql', { sent: 4_000, delivered: 2_000 }),
-    cell('deployed raftmq sql', 'failed'),
+    cell('loopback raftmq groups 1', { sent: 3_000, delivered: 30_000, mainThreadMicros: 150 }),
+    cell('loopback raftmq groups 2', { sent: 3_000, delivered: 15_000, mainThreadMicros: 100 }),
+    cell('deployed raftmq sql 1', { sent: 4_000, delivered: 2_000, mainThreadMicros: 100 }),
+    cell('deployed raftmq sql 2', 'failed'),
   ])
-  expect(text).toContain('| Ten groups | 3,000 / 30,000 | 2,800 / 12,000 | 150, 200 | 600 |')
-  expect(text).toContain('| SQL filter, half match | 4,000 / 2,000 | | –, – | 2,000 |')
+  expect(text).toContain('| Ten groups | 150–200 | 5,000 | 2,500 |')
+  expect(text).toContain('| SQL filter, half match, as deployed | 100 | 10,000 | 5,000 |')
+})
+
+test('the scaling table compares each number with one, and shows how much of its share a leader used', () => {
+  const text = scalingTableOf([
+    cell('scaling 1 remoting', { sent: 400, delivered: 400, leaderMicros: 300 }),
+    cell('scaling 3 remoting', { sent: 1_000, delivered: 1_000, leaderMicros: 60 }),
+  ])
+  expect(text).toContain('| Groups, remoting | 1 | 400 | | 100% | |\n| Groups, remoting | 3 | 1,000 | 2.50 | 50% | |')
 })
 
 test('rejects an unknown name, and lists the known ones', () => {

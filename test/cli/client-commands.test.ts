@@ -431,7 +431,9 @@ describe('bench', () => {
     fake.fault = ({ code }) => (code === RequestCode.SEND_BATCH_MESSAGE ? { code: 13, remark: 'a batch' } : undefined)
     const { out, error } = await run(at)
     expect(error).toBeUndefined()
-    expect(out).toMatch(/133\.3 µs of CPU time per message sent, 40% of a core\n.* 7,500 such messages\/s; probably more/)
+    expect(out).toMatch(
+      /133\.3 µs of CPU time per message sent, 40% of a core\n.* 7,500 such messages\/s; probably more/,
+    )
     expect(JSON.parse((await run([...at, '--json'])).out).leaderCost).toMatchObject({ messagesPerSecondPerCore: 7_500 })
   })
 

@@ -24,7 +24,9 @@ test('the first commands, on a local cluster', async () => {
   })
 
   // Only nodes in processes of their own report their CPU time.
-  const measured = await operator.follow('sizing.md', 'Sizing', { values: { '--seconds 30': '--seconds 1 --rate 100' } })
+  const measured = await operator.follow('sizing.md', 'Sizing', {
+    values: { '--seconds 30': '--seconds 1 --rate 100' },
+  })
   expect(measured).toMatch(/µs of CPU time per message sent.*µs of CPU time per message consumed/s)
 
   operator.load('RAFTMQ_PROXY_REMOTING_LISTEN_PORT=8080 RAFTMQ_PROXY_BIND_ADDRESS=127.0.0.1 RAFTMQ_PROXY_WORKERS=1')

@@ -11,14 +11,26 @@ const IDLE = {
   putMessageTimesTotal: 50,
   getTransferredMsgCount: 20,
 }
-const BUSY = { 'raftmq.nowMs': 7_000, 'raftmq.mainThreadCpuMs': 1_700, putMessageTimesTotal: 10_050, getTransferredMsgCount: 40_020 }
+const BUSY = {
+  'raftmq.nowMs': 7_000,
+  'raftmq.mainThreadCpuMs': 1_700,
+  putMessageTimesTotal: 10_050,
+  getTransferredMsgCount: 40_020,
+}
 
 /** Each argument has, by a leader's address, how its runtime information differs from `IDLE`. */
 async function estimate(before: Leaders, after: Leaders, counted: 'sent' | 'consumed' = 'sent'): Promise<CostEstimate> {
   let leaders = before
   const admin: Parameters<typeof startLeaderCost>[0] = {
     route(topic) {
-      const groups = Object.keys(leaders).map((at) => ({ brokerName: at, cluster: 'C', addresses: new Map([[0, at], [1, 'follower']]) }))
+      const groups = Object.keys(leaders).map((at) => ({
+        brokerName: at,
+        cluster: 'C',
+        addresses: new Map([
+          [0, at],
+          [1, 'follower'],
+        ]),
+      }))
       const brokers = new Map(groups.map((group) => [group.brokerName, group]))
       return Promise.resolve({ topic, brokers, writeQueues: [], readQueues: [] })
     },
@@ -35,7 +47,11 @@ async function estimate(before: Leaders, after: Leaders, counted: 'sent' | 'cons
 }
 
 test("divides the CPU time of the leader's main thread by the messages of the run", async () => {
-  expect(await estimate({ a: {} }, { a: BUSY })).toEqual({ microsPerMessage: 100, busyPercent: 50, messagesPerSecondPerCore: 10_000 })
+  expect(await estimate({ a: {} }, { a: BUSY })).toEqual({
+    microsPerMessage: 100,
+    busyPercent: 50,
+    messagesPerSecondPerCore: 10_000,
+  })
   expect(await estimate({ a: {} }, { a: BUSY }, 'consumed')).toMatchObject({ microsPerMessage: 25 })
 })
 
