@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto'
-import { appendFileSync, existsSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { appendFileSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { parse } from 'yaml'
@@ -266,6 +266,21 @@ test.each(['--virtual-ip 10.0.0.9', '--load-balancer lb', '--no-tls'])(
     expect((await init(copy, '--recover')).error).toContain('use --update')
   },
 )
+
+test('a host that was down during --recover can be replaced', async () => {
+  const out = temporaryDirectory()
+  await init(out, '--hosts', 'a,b,c', '--no-tls')
+  const copy = copyOfHosts(out)
+  rmSync(join(copy, 'hosts/c'), { recursive: true })
+  await init(copy, '--recover')
+  expect(contentsOf(copy)['inventory.yml']).toMatch(/absent_hosts:\s+- c/)
+  for (const directory of [out, copy, copy]) {
+    expect((await init(directory, '--replace-host', 'c', '--hosts', 'd')).error).toBeUndefined()
+  }
+  for (const name of ['inventory.yml', 'hosts/a/broker-a.properties', 'hosts/d/broker-a.properties']) {
+    expect(contentsOf(copy)[name]).toEqual(contentsOf(out)[name])
+  }
+})
 
 test('--recover refuses the hosts of two clusters, and a host under another name', async () => {
   const out = temporaryDirectory()

@@ -1,5 +1,5 @@
 /** An operator's mistakes, none of which may change a running host, and the way back from a lost directory. */
-import { appendFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { appendFileSync, copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { copyTree } from '../../testkit/copy-tree.ts'
@@ -26,7 +26,7 @@ const states = (): Promise<string[]> =>
     ),
   )
 
-async function expectRefusal(reason: string, flags: string, directory?: string): Promise<void> {
+async function expectRefusal(reason: string | RegExp, flags: string, directory?: string): Promise<void> {
   const before = await states()
   await expect(deploy(flags, directory)).rejects.toThrow(reason)
   expect(await states()).toEqual(before)
@@ -59,6 +59,28 @@ test('--limit cannot leave out a running host, and neither can the inventory', a
   rmSync(join(out, 'hosts/mq2'), { recursive: true })
   await raftmq(['init', '--update', '--out', out])
   await expectRefusal('has a voter on mq2', ALL_FLAGS, out)
+  writeFileSync(join(out, 'admin/password'), 'outdated\n')
+  await expectRefusal('according to dLegerPeers', ALL_FLAGS, out)
+})
+
+test('two swapped machines are refused', async () => {
+  const inventory = join(copyOfDirectory('swapped'), 'inventory.yml')
+  const text = readFileSync(inventory, 'utf8')
+  writeFileSync(inventory, text.replace(/mq([01]): \{\}/g, (_, at) => `mq${at}: { ansible_host: mq${1 - at} }`))
+  await expectRefusal('has broker-a n1, which belongs on mq1', ALL_FLAGS, scratch('swapped'))
+})
+
+test('ports that the balancers do not lead to are refused', async () => {
+  const out = copyOfDirectory('ports')
+  appendFileSync(join(out, 'hosts/mq0/broker-a.properties'), 'listenPort=11911\n')
+  appendFileSync(join(out, 'hosts/mq1/proxy.env'), 'RAFTMQ_PROXY_GRPC_SERVER_PORT=9081\n')
+  await expectRefusal(/has the port 11911.*has the port 9081/s, ALL_FLAGS, out)
+})
+
+test("another host's key is refused", async () => {
+  const out = copyOfDirectory('keys')
+  copyFileSync(config('hosts/mq0/node.key'), join(out, 'hosts/mq1/node.key'))
+  await expectRefusal('hosts/mq1 are unusable', ALL_FLAGS, out)
 })
 
 test('an inventory that drops the virtual IP is refused while the files advertise it', async () => {

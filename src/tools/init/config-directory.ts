@@ -14,7 +14,7 @@ import {
   type PeerAddress,
   peerAddresses,
 } from '../../broker/foundation/config/options-values.ts'
-import { createPrivateFile } from '../../lib/directories.ts'
+import { createPrivateFile, makeDirectory } from '../../lib/directories.ts'
 import { editProperties } from '../../lib/edited-properties.ts'
 import { defineErrors } from '../../lib/errors.ts'
 import { parseProperties } from '../../lib/properties.ts'
@@ -249,19 +249,23 @@ export class ConfigDirectory {
     if (oldHost === newHost) {
       throw refused(`${newHost} keeps its address, so its files stay the same: run the playbook deploy.yml`)
     }
+    const moves = layout.groups.flatMap(({ name, members, absentMembers }) =>
+      [...members, ...absentMembers]
+        .filter(({ host }) => host === oldHost)
+        .map(({ id }) => ({ brokerName: name, replace: id })),
+    )
     const retired = namesIn(join(this.#root, 'admin/retired')).map((name) => name.replace(/^\d+-/, ''))
-    const isDone = !existsSync(directoryOf(oldHost))
+    const isDone = moves.length === 0 && !existsSync(directoryOf(oldHost))
     if (isDone && !(retired.includes(oldHost) && layout.hosts.includes(newHost))) {
       throw refused(`${replaced} is not a host of this cluster, which has ${layout.hosts.join(', ')}`)
     }
-    const moves = layout.groups.flatMap(({ name, members }) =>
-      members.filter(({ host }) => host === oldHost).map(({ id }) => ({ brokerName: name, replace: id })),
-    )
     for (const { brokerName } of moves) this.#checkAbsent(newHost, brokerName)
     if (layout.nameServers.includes(oldHost) && layout.nameServers.includes(newHost)) {
       throw refused(`${newHost} already runs a name server, so it cannot take over that of ${oldHost}: use a new host`)
     }
     this.#checkDistinct([newHost])
+    // A directory that was recovered while the old host was down has no files of it.
+    if (!isDone) makeDirectory(directoryOf(oldHost))
     // The operator's own settings move along. The console's file names its host, so the new host gets its own.
     for (const name of namesIn(directoryOf(oldHost))) {
       const isCopied = name === 'namesrv.properties' || (name.endsWith('.env') && name !== 'console.env')
@@ -346,7 +350,8 @@ export class ConfigDirectory {
       )
       const metricsPort = Number(model.settings['metricsPromExporterPort'] ?? METRICS_PORT)
       const hasStableAddress = model.settings['stableAddress'] !== undefined
-      return { name, port: portOf(model), metricsPort, hasStableAddress, members }
+      const absentMembers = model.members.filter(({ id }) => !members.some((member) => member.id === id))
+      return { name, port: portOf(model), metricsPort, hasStableAddress, members, absentMembers }
     })
     const cluster = this.#clusterOf(nodes[0])
     const nameServers = (parseAddresses(cluster.namesrvAddr) ?? [])

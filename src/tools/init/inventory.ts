@@ -24,6 +24,8 @@ export interface GroupLayout {
   readonly metricsPort: number
   readonly hasStableAddress: boolean
   readonly members: readonly { readonly id: string; readonly host: string; readonly peerAddress: string }[]
+  /** The members that the files list, but that have no file of their own: they were removed, or that file is lost. */
+  readonly absentMembers: readonly { readonly id: string; readonly host: string }[]
 }
 
 /** The playbooks run on this group of the inventory. */
@@ -77,12 +79,13 @@ export function inventoryText(layout: Layout, previous: string | undefined): str
     raftmq_data_dir: layout.dataDir,
     raftmq_tls: layout.tls,
     raftmq_name_servers: layout.nameServers,
-    raftmq_groups: layout.groups.map(({ name, port, metricsPort, hasStableAddress, members }) => ({
+    raftmq_groups: layout.groups.map(({ name, port, metricsPort, hasStableAddress, members, absentMembers }) => ({
       name,
       port,
       metrics_port: metricsPort,
       has_stable_address: hasStableAddress,
       members: members.map(({ id, host, peerAddress }) => ({ id, host, peer_address: peerAddress })),
+      ...(absentMembers.length > 0 && { absent_hosts: absentMembers.map(({ host }) => host) }),
     })),
   }
   for (const [name, value] of Object.entries(variables)) {

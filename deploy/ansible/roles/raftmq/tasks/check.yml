@@ -142,6 +142,25 @@
       CLI. Merge them into {{ raftmq_host_dir }}, and then pass -e raftmq_overwrite=true.
     quiet: true
 
+# A running server would keep its previous certificate, and fail only at its next start.
+- name: Check a new certificate on this machine
+  ansible.builtin.command:
+    argv: [node, "{{ role_path }}/files/handshake.mjs", "{{ raftmq_host_dir }}", "{{ inventory_hostname }}"]
+  when: "'node.pem' in raftmq_checksums and raftmq_changed_files | select('search', raftmq_certificate_pattern) | list | length > 0"
+  register: raftmq_handshake
+  delegate_to: localhost
+  become: false
+  changed_when: false
+  check_mode: false
+
+- name: Check that clients would accept it
+  ansible.builtin.assert:
+    that: not raftmq_handshake.get('stdout')
+    fail_msg: >-
+      node.pem, node.key and ca.pem in {{ raftmq_host_dir }} are unusable: {{ raftmq_handshake.get('stdout') }}. Restore
+      them, or run "raftmq cert renew" (docs/operations/tls.md).
+    quiet: true
+
 - name: Read the members of the running groups
   ansible.builtin.shell: "{{ raftmq_cli }} member list --json --broker {{ item.name | quote }}"
   loop: "{{ raftmq_groups }}"
@@ -157,19 +176,22 @@
   # A group without a majority has no leader to ask, and starting its nodes is the repair.
   failed_when: false
 
-# The balancers would drop such a member, and its host would take the virtual IP too.
+# The balancers would drop such a member, and its host would take the virtual IP too. If the group cannot be asked, for
+# whatever reason, the members in the files count.
 - name: Check that the inventory has every voter
   vars:
     unlisted_hosts: >-
-      {{ (item.stdout | from_json).members | selectattr('role', 'eq', 'voter') | rejectattr('id', 'in', item.item.members | map(attribute='id') | list)
+      {{ item.item.absent_hosts | default([]) if item.rc != 0 else
+         (item.stdout | from_json).members | selectattr('role', 'eq', 'voter') | rejectattr('id', 'in', item.item.members | map(attribute='id') | list)
          | map(attribute='peerAddress') | map('regex_replace', raftmq_address_pattern, '\1') | list }}
   ansible.builtin.assert:
     that: unlisted_hosts | map('lower') | list in [[], [raftmq_replaced_host | default('') | lower]]
     fail_msg: >-
       {{ item.item.name }} has a voter on {{ unlisted_hosts | join(', ') }}, which is not in the inventory. Restore its files and
       run "raftmq init --update", or replace that machine with replace.yml, or remove it from the group (docs/operations/membership.md).
+      {{ 'The group could not be asked, so this is according to dLegerPeers: ' + item.stderr if item.rc != 0 else '' }}
     quiet: true
-  loop: "{{ raftmq_member_lists.results | selectattr('rc', 'defined') | selectattr('rc', 'eq', 0) | list }}"
+  loop: "{{ raftmq_member_lists.results | selectattr('rc', 'defined') | list }}"
   loop_control: { label: "{{ item.item.name }}" }
   run_once: true
 
