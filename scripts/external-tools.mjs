@@ -6,6 +6,8 @@ import { root } from './steps.mjs'
 
 const TOXIPROXY_MODULE = 'github.com/Shopify/toxiproxy/v2/cmd/server@v2.12.0'
 const ACTIONLINT_VERSION = '1.7.12'
+/** Instruction counts change with every release of Node.js, so bench/cost/baseline.json is valid for only one. */
+const COUNTED_NODE_VERSION = '24.16.0'
 const SEAWEEDFS_VERSION = '4.18'
 const EXE = process.platform === 'win32' ? '.exe' : ''
 
@@ -55,6 +57,11 @@ const TOOLS = {
     ...apt('chromium', 'fonts-dejavu-core'),
     needs: 'Chromium or Chrome on the PATH or in CHROMIUM_PATH, or root to install the Debian package',
   },
+  'counted-node': {
+    find: () => firstExisting(inModules(`.node-${COUNTED_NODE_VERSION}/bin/node`)),
+    needs: 'micromamba or conda',
+    installers: conda(`.node-${COUNTED_NODE_VERSION}`, `nodejs=${COUNTED_NODE_VERSION}`),
+  },
   faults: debian('libfaketime', 'nftables', 'iproute2'),
   haproxy: {
     find: () => onPath('haproxy') && onPath('ip'),
@@ -73,6 +80,7 @@ const TOOLS = {
     installers: [['go', 'install', TOXIPROXY_MODULE]],
     env: { GOBIN: inModules('.toxiproxy') },
   },
+  valgrind: debian('valgrind', 'gcc', 'libc6-dev'),
   wine: debian('wine', 'wine64', 'binutils-mingw-w64-x86-64'),
 }
 

@@ -2,6 +2,7 @@
 import { spawnSync } from 'node:child_process'
 import { readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { benchCost } from './bench-cost.mjs'
 import { installTool, toolNames } from './external-tools.mjs'
 import { setUp } from './setup.mjs'
 import { main, npm, root, runNode, tool } from './steps.mjs'
@@ -35,6 +36,7 @@ const COMMANDS = {
   'chaos failover': harness('chaos/failover/main.js', 'server'),
   'chaos fuzz': harness('chaos/fuzz/main.js', 'server', 'console'),
   bench: harness('bench/main.js', 'server', 'console'),
+  'bench cost': benchCost,
   docs: withoutOptions(buildDocs, 'npm run docs: builds the site in docs/.vitepress/dist; fails on dead links'),
   tools: installTools,
 }

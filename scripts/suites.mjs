@@ -153,6 +153,11 @@ export const SUITES = {
     steps: { tests: 'npm test -- console' },
     covers: ['console/', 'src/http-api/', ...under('src/tools', 'chaos-panel/', 'faults/', 'load/', 'verify/')],
   },
+  // It counts instructions, so it also passes on a busy machine.
+  cost: {
+    steps: { tools: 'npm run tools -- valgrind counted-node', counts: 'npm run bench -- cost' },
+    covers: ['bench/cost/', ...BROKER, ...PROTOCOLS, ...under('src', 'client/', 'process/', 'server/')],
+  },
   // The next three judge real durations, so they need an idle machine.
   timing: {
     steps: {

@@ -74,6 +74,7 @@ jobs:
           - timing
           - chaos
           - abuse
+          - cost
           - interop-1
           - interop-2
           - interop-3
