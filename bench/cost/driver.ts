@@ -32,6 +32,8 @@ const V8_FLAGS = [
   '--invocation-count-for-turbofan=150',
   '--minimum-invocations-after-ic-update=30',
 ]
+/** The young generation of a larger node would be collected too rarely for a short run. */
+const MEMORY_BYTES = 2 ** 30
 /** The driver's turns are not counted, so it can wait longer than grpc-js needs to pass on a response. */
 const QUIET_TURNS = 12
 const SETUP_STEP_MS = 100
@@ -92,7 +94,7 @@ if (mode !== 'bytes') {
 const orders = openPipe(join(dir, 'orders'))
 const replies = openPipe(join(dir, 'replies'))
 const baton = new Baton(replies.input, orders.output)
-const { env, execArgv } = nodeProcessOptions({ env: { PATH: process.env['PATH'] }, execArgv: V8_FLAGS })
+const { env, execArgv } = nodeProcessOptions({ env: { PATH: process.env['PATH'] }, execArgv: V8_FLAGS }, MEMORY_BYTES)
 const program = [fileURLToPath(new URL('counted.mjs', import.meta.url)), name, dir, String(site.firstPort), mode]
 const node = [process.execPath, ...execArgv, ...(mode === 'profile' ? PROFILE_FLAGS : []), ...program]
 const [command = '', ...args] = mode === 'bytes' ? node : ['valgrind', ...callgrindOptions(dir), ...node]

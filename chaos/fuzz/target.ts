@@ -4,9 +4,12 @@ import { randomBytes } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
+import { withYoungGeneration } from '../../src/process/node-environment.ts'
 import { distDir } from '../../testkit/paths.ts'
 
 export const admin = { accessKey: 'admin', secretKey: 'the password of the fuzzed cluster' } as const
+
+const SMALL_NODE_BYTES = 2 ** 30
 
 export interface TargetOptions {
   readonly dir: string
@@ -39,6 +42,8 @@ export function startTarget(options: TargetOptions): Promise<ProcessCluster> {
     replication: 'sync',
     properties: (id) => Object.entries({ ...broker, ...properties?.(id) }),
     namesrvProperties: Object.entries(common),
+    // The limits on memory use are those of a small node. A larger one lets its young generation grow further.
+    environment: () => ({ NODE_OPTIONS: withYoungGeneration(process.env['NODE_OPTIONS'], SMALL_NODE_BYTES) }),
     startTimeoutMs: 120_000,
   })
 }

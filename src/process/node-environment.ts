@@ -1,3 +1,5 @@
+import { totalmem } from 'node:os'
+
 /**
  * glibc malloc settings for node processes; other allocators ignore them.
  *
@@ -17,12 +19,20 @@ const ALLOCATOR: Readonly<Record<string, string>> = {
 /** Twice libuv's default, because the store keeps half of the threads for writes to the log. */
 const THREAD_POOL = { UV_THREADPOOL_SIZE: '8' }
 
-/**
- * The V8 semi-space size in MB. A larger one only holds more garbage, because per-message objects die within one event
- * loop turn.
- */
+/** Without a limit, `constrainedMemory` is undefined, 0 or huge, depending on the version of Node.js. */
+export const usableMemoryBytes = (): number => Math.min(totalmem(), process.constrainedMemory() || Infinity)
+
 const YOUNG_GENERATION = '--max-semi-space-size'
-const YOUNG_GENERATION_MB = 8
+const AMPLE_MEMORY_BYTES = 2 ** 31
+
+/**
+ * Adds the limit of a V8 semi-space, in MiB, to `nodeOptions` unless they have one. Each scavenge copies the requests
+ * in flight, so a busy node saves CPU time with fewer of them. V8 grows the space only while objects survive.
+ */
+export function withYoungGeneration(nodeOptions: string | undefined, memoryBytes: number): string {
+  if (nodeOptions?.includes(YOUNG_GENERATION) === true) return nodeOptions
+  return `${nodeOptions ?? ''} ${YOUNG_GENERATION}=${memoryBytes < AMPLE_MEMORY_BYTES ? 8 : 32}`.trim()
+}
 
 /**
  * V8's memory reducer treats a process as idle after 100 s without a full collection, which also describes a busy
@@ -39,11 +49,12 @@ export interface ProcessOptions {
 }
 
 /** Adds the memory and thread pool settings for a node process without overriding the caller's. */
-export function nodeProcessOptions({ env, execArgv }: ProcessOptions): ProcessOptions {
-  const options = env['NODE_OPTIONS'] ?? ''
-  const semiSpaceFlag = options.includes(YOUNG_GENERATION) ? '' : `${YOUNG_GENERATION}=${YOUNG_GENERATION_MB}`
+export function nodeProcessOptions(
+  { env, execArgv }: ProcessOptions,
+  memoryBytes = usableMemoryBytes(),
+): ProcessOptions {
   return {
-    env: { ...ALLOCATOR, ...THREAD_POOL, ...env, NODE_OPTIONS: `${options} ${semiSpaceFlag}`.trim() },
+    env: { ...ALLOCATOR, ...THREAD_POOL, ...env, NODE_OPTIONS: withYoungGeneration(env['NODE_OPTIONS'], memoryBytes) },
     // V8 uses the last of conflicting flags, so the caller's take precedence.
     execArgv: [NO_MEMORY_REDUCER, ...execArgv],
   }

@@ -4,7 +4,7 @@
  * metrics port and decides the connection quotas. It never reads from a client port.
  */
 import cluster from 'node:cluster'
-import { availableParallelism, totalmem } from 'node:os'
+import { availableParallelism } from 'node:os'
 import type { Clock, Timer } from '../lib/clock.ts'
 import { type Deferred, deferred } from '../lib/deferred.ts'
 import { defineErrors } from '../lib/errors.ts'
@@ -18,6 +18,7 @@ import { serverSockets } from '../net/tls/server-sockets.ts'
 import { NamedConnections, type QuotaClaim } from '../net/worker-connections.ts'
 import { proxyExposition, proxyMetricsServer, STOPPING, workerFamilies } from '../server/proxy-metrics.ts'
 import type { ProxyOptions } from '../server/proxy-options.ts'
+import { usableMemoryBytes } from './node-environment.ts'
 import { type FromWorker, type ToWorker, WORKER_FLAG, type WorkerStart } from './proxy-channel.ts'
 import { countCrash, restartDelayMs } from './restart-backoff.ts'
 import { describeError } from './user-errors.ts'
@@ -45,9 +46,6 @@ export function defaultWorkerCount(cores = availableParallelism(), memoryBytes =
   if (cluster.isWorker) return 1
   return Math.max(1, Math.floor(Math.min(DEFAULT_WORKERS_MAX, cores / 2, memoryBytes / WORKER_BYTES)))
 }
-
-/** Without a limit, `constrainedMemory` is undefined, 0 or huge, depending on the version of Node.js. */
-const usableMemoryBytes = (): number => Math.min(totalmem(), process.constrainedMemory() || Infinity)
 
 export interface WorkerHandle {
   readonly pid: number | undefined

@@ -1,8 +1,10 @@
 import { execFileSync } from 'node:child_process'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { applyMemorySettings, nodeProcessOptions, type ReplaceableProcess } from '../../src/process/node-environment.ts'
 
-const nodeEnvironment = (env: NodeJS.ProcessEnv): NodeJS.ProcessEnv => nodeProcessOptions({ env, execArgv: [] }).env
+const GIB = 2 ** 30
+const nodeEnvironment = (env: NodeJS.ProcessEnv, memoryBytes = GIB): NodeJS.ProcessEnv =>
+  nodeProcessOptions({ env, execArgv: [] }, memoryBytes).env
 
 /** The effective V8 memory reducer flag for a node started with `given`. */
 function memoryReducerWith(given: string[]): string | undefined {
@@ -27,6 +29,20 @@ describe('node environment', () => {
     expect(nodeEnvironment({})['NODE_OPTIONS']).toBe('--max-semi-space-size=8')
     const { NODE_OPTIONS } = nodeEnvironment({ NODE_OPTIONS: '--enable-source-maps' })
     expect(NODE_OPTIONS).toBe('--enable-source-maps --max-semi-space-size=8')
+  })
+
+  test('spends memory to save CPU time only if the node may use 2 GiB', () => {
+    expect(nodeEnvironment({}, 2 * GIB - 1)).toEqual(nodeEnvironment({}))
+    expect(nodeEnvironment({}, 2 * GIB)).toMatchObject({
+      NODE_OPTIONS: '--max-semi-space-size=32',
+      MALLOC_MMAP_THRESHOLD_: '16384',
+    })
+  })
+
+  test('stays small within the memory limit of its cgroup', () => {
+    const limit = vi.spyOn(process, 'constrainedMemory').mockReturnValue(GIB)
+    onTestFinished(() => limit.mockRestore())
+    expect(nodeProcessOptions({ env: {}, execArgv: [] }).env).toEqual(nodeEnvironment({}))
   })
 
   test('disables the V8 memory reducer, which would treat a follower as idle', () => {
