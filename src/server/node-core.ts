@@ -247,7 +247,7 @@ export class NodeCore {
 
   /** Proposes entries to the local log while this node is the leader. */
   #newLocalProposals(): LocalProposals {
-    const { options, parts, replicated, leadership } = this.#deps
+    const { options, parts, replicated, leadership, network } = this.#deps
     return new LocalProposals({
       log: this.replica,
       leadership,
@@ -268,6 +268,7 @@ export class NodeCore {
       formatError: (command) =>
         replicated.formatError(command) ??
         replicated.tables.featureLevel.refusal(replicated.featureLevelOf(command), command.table),
+      isSaturated: () => network.server.isBusy,
       clock: parts.clock,
       options: proposalOptionsOf(options),
     })

@@ -1,6 +1,7 @@
 /**
  * Admits proposals to the Raft log. Requests that arrive in one event loop turn are batched into as few entries as
- * possible at the end of the turn, and in-flight entries are tracked by index.
+ * possible at the end of the turn, and in-flight entries are tracked by index. A saturated leader collects them for
+ * longer (`#holdsBack`).
  *
  * Every request completes exactly once, with one of these outcomes:
  * - Stored: its entry is committed (sync replication) or stable on this node (async replication, within the bounds). An
@@ -96,6 +97,8 @@ export interface ProposalsDeps {
     queuedBytes: number,
     owner: string,
   ) => Error | undefined
+  /** Whether requests have lately been waiting for this node's CPU. */
+  readonly isSaturated: () => boolean
   readonly clock: Clock
   readonly options: ProposalOptions
 }
@@ -107,6 +110,8 @@ const COMMAND_BYTES = 256
  * limit bounds how long one owner's commands delay those of other owners.
  */
 const OWNER_COMMANDS_MAX = 2_048
+/** A saturated leader on a local network completes a round within this time. A longer round is not waited for. */
+const HOLD_BACK_MAX_MS = 10
 const DISK_FULL = 'disk full after the request entered the log; it may take effect when space is freed'
 
 export class LocalProposals implements Proposals {
@@ -367,6 +372,7 @@ export class LocalProposals implements Proposals {
     // A large request has just left the log and updated the measured throughput. At that throughput, a queued large
     // request may no longer be stored before its deadline, so reject it before it is proposed.
     if (this.#hasDrainedLarge) this.#expireQueued(nowMs)
+    if (this.#holdsBack(nowMs)) return
     let isProposed = false
     while (!this.#queue.isEmpty) {
       const rejection = leadership.isReady ? log.proposalRejection() : 'notLeader'
@@ -389,6 +395,21 @@ export class LocalProposals implements Proposals {
       isProposed = true
     }
     if (isProposed) log.flush()
+  }
+
+  /**
+   * A round of replication costs as much CPU time as several messages, so a saturated leader lets the queue grow while
+   * a round is in flight. The end of that round, the next request and the sweep each schedule `#propose` again.
+   */
+  #holdsBack(nowMs: number): boolean {
+    const { leadership, options, isSaturated } = this.#deps
+    return (
+      leadership.isReady &&
+      this.#sharing.logged.total > 0 &&
+      this.#queue.bytes < options.maxEntryBytes &&
+      nowMs - this.#queue.oldestMs < HOLD_BACK_MAX_MS &&
+      isSaturated()
+    )
   }
 
   #append(items: readonly ProposalItem[]): void {

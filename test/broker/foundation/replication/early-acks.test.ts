@@ -65,6 +65,7 @@ class Fixture {
       mayBegin: () => true,
       proposing: () => {},
       formatError: () => undefined,
+      isSaturated: () => false,
       clock: this.clock,
       options: {
         maxInFlightBytes: 100_000,

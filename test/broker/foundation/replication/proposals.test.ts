@@ -536,3 +536,48 @@ test('assigns each message of a batch its own queueOffset, and continues after t
   proposals.applied({ index: 1, term: 3 }, undefined)
   expect(outcomes).toEqual(['stored 0', 'batch 1@100,2@200,3@300', 'stored 4'])
 })
+
+function duringRound(isSaturated: boolean) {
+  const fixture = setup()
+  fixture.isSaturated = isSaturated
+  for (let turn = 0; turn < 3; turn++) {
+    fixture.send('a')
+    fixture.clock.turn()
+  }
+  return { ...fixture, entries: () => fixture.log.entries.map(({ entry }) => entry.records.length) }
+}
+
+describe('a send that arrives during a round of replication', () => {
+  test('is proposed at once by a leader that has time', () => {
+    expect(duringRound(false).entries()).toEqual([1, 1, 1])
+  })
+
+  test('shares the next round on a saturated leader', () => {
+    const { proposals, clock, entries } = duringRound(true)
+    expect(entries()).toEqual([1])
+    proposals.committed(1)
+    clock.turn()
+    expect(entries()).toEqual([1, 2])
+  })
+
+  test('does not wait for a slow round', () => {
+    const { clock, entries } = duringRound(true)
+    clock.advance(30)
+    expect(entries()).toEqual([1, 2])
+  })
+
+  test('does not wait once an entry is full', () => {
+    const { send, clock, entries } = duringRound(true)
+    send('a', 1, 10_000)
+    clock.turn()
+    expect(entries()).toEqual([1, 2, 1])
+  })
+
+  test('is refused at once when the leadership ends', () => {
+    const { proposals, leadership, clock, outcomes } = duringRound(true)
+    leadership.isReady = false
+    proposals.roleChanged()
+    clock.turn()
+    expect(outcomes).toEqual(['BROKER_NOT_LEADER', 'BROKER_NOT_LEADER'])
+  })
+})
