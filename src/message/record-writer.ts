@@ -2,6 +2,7 @@
 // The global `Buffer` is a getter that would run on every use.
 import { Buffer } from 'node:buffer'
 import { assert } from '../lib/assert.ts'
+import { rememberLast } from '../lib/remember-last.ts'
 import { writeInt32, writeInt64 } from './int64.ts'
 import { bodyCrc, PROPERTIES_BYTES_MAX, RECORD_MAGIC_V1, RECORD_MAGIC_V2, recordBodyLength } from './record.ts'
 import { recordBodyStart, recordPropertiesStart, recordSysFlag, storeHostLength, storeTimestampAt } from './record.ts'
@@ -10,6 +11,9 @@ import { SysFlag } from './sys-flag.ts'
 
 /** Maximum topic length of a V1 record: Java reads the length as a signed byte. */
 const V1_TOPIC_BYTES_MAX = 127
+
+/** Admission, the statistics and the log each ask for the length of a record. */
+const topicLength = rememberLast((topic: string) => Buffer.byteLength(topic))
 
 /** The fields that differ between the records of a batch. */
 export interface RecordContent {
@@ -27,7 +31,7 @@ export function recordLength(draft: RecordDraft): number {
 
 /** The encoded size of a record excluding its body and properties. */
 export function emptyRecordLength(head: RecordHead): number {
-  const topicBytes = Buffer.byteLength(head.topic)
+  const topicBytes = topicLength(head.topic)
   return recordHeadLength(head) + (topicBytes > V1_TOPIC_BYTES_MAX ? 4 : 3) + topicBytes
 }
 
@@ -59,7 +63,7 @@ export function writeRecordOf(
   stamp: RecordStamp,
 ): number {
   const { bornHost, storeHost, topic } = head
-  const topicBytes = Buffer.byteLength(topic)
+  const topicBytes = topicLength(topic)
   const isV2 = topicBytes > V1_TOPIC_BYTES_MAX
   assert(topicBytes <= 32_767, 'record topic exceeds 32,767 bytes')
   // The survivor bit is cleared, so that it comes neither from a client nor from a survivor that is copied, as for a

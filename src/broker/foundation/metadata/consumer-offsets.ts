@@ -9,6 +9,7 @@ import { assert } from '../../../lib/assert.ts'
 import { parseLiteQueueName } from '../../../message/logical-queues.ts'
 import { command, commandGrowth, commandHandlers, defineCommands } from '../common/commands.ts'
 import { arrayOf, isString } from '../../../lib/guards.ts'
+import { topicGroupKey } from '../common/group-keys.ts'
 import { restartQueue } from '../common/queue-commands.ts'
 import type { ReplicatedTable, TopicReaders } from '../common/ports.ts'
 import { type Growth, sumOf, type TableBudget } from '../common/budgets.ts'
@@ -110,12 +111,12 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
 
   /** The next queueOffset to consume, or undefined if the group has never committed one for this queue. */
   get(topic: string, group: string, queueId: number): number | undefined {
-    return this.stored.get(keyOf(topic, group))?.get(queueId)
+    return this.stored.get(topicGroupKey(topic, group))?.get(queueId)
   }
 
   /** The group's committed offsets for the topic, by queueId. */
   ofTopic(topic: string, group: string): ReadonlyMap<number, number> {
-    return this.stored.get(keyOf(topic, group)) ?? new Map()
+    return this.stored.get(topicGroupKey(topic, group)) ?? new Map()
   }
 
   /**
@@ -123,7 +124,7 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
    * have no offset yet.
    */
   growth(topic: string, group: string, queueIds: readonly number[] | number): number {
-    const key = keyOf(topic, group)
+    const key = topicGroupKey(topic, group)
     const queues = this.stored.get(key)
     const added = typeof queueIds === 'number' ? queueIds : sumOf(queueIds, (id) => (queues?.has(id) === true ? 0 : 1))
     return QUEUE_BYTES * added + (queues === undefined ? TableRows.bytesOfNew(key, ROW_BYTES) : 0)
@@ -140,7 +141,7 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
   /** Whether the offset was reset or deleted, with no commit above 0 since. */
   isMoved(topic: string, group: string, queueId: number): boolean {
     const { moved } = this.#deps
-    return !moved.isEmpty && moved.has(keyOf(topic, group), queueId)
+    return !moved.isEmpty && moved.has(topicGroupKey(topic, group), queueId)
   }
 
   /** All rows: `topic@group` → queueId → queueOffset. */
@@ -159,7 +160,9 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
         const [topic, group] = commit
         for (const queueId of queueIdsOf(commit)) {
           this.#deps.onReset({ topic, group, queueId })
-          if (this.get(topic, group, queueId) !== undefined) this.#deps.moved.add(keyOf(topic, group), [queueId])
+          if (this.get(topic, group, queueId) !== undefined) {
+            this.#deps.moved.add(topicGroupKey(topic, group), [queueId])
+          }
         }
       }
       this.#deps.moved.evict()
@@ -175,7 +178,7 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
 
   /** Called during apply. */
   remove(topic: string, group: string): void {
-    this.stored.delete(keyOf(topic, group))
+    this.stored.delete(topicGroupKey(topic, group))
   }
 
   /** The offsets in the lite topics of a parent. The iterator remains valid while the table changes. */
@@ -191,7 +194,7 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
    */
   startAtBeginning(topic: string, group: string, first: number, end: number): void {
     if (first >= end) return
-    const key = keyOf(topic, group)
+    const key = topicGroupKey(topic, group)
     const queues: Queues = this.stored.get(key) ?? new Map<number, number>()
     for (let queueId = first; queueId < end; queueId++) if (!queues.has(queueId)) queues.set(queueId, 0)
     this.stored.set(key, queues)
@@ -214,13 +217,13 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
     let room = QUEUES_KEPT
     const note = (group: string, queueIds: readonly number[]): void => {
       room -= queueIds.length
-      if (room >= 0) moved.add(keyOf(topic, group), queueIds)
+      if (room >= 0) moved.add(topicGroupKey(topic, group), queueIds)
     }
     const allQueues = Array.from({ length: queues }, (_, queueId) => queueId)
     for (const group of readers) note(group, allQueues)
     for (const group of this.groupsOfTopic(topic).sort()) {
       if (room > 0) note(group, [...this.ofTopic(topic, group).keys()])
-      this.stored.delete(keyOf(topic, group))
+      this.stored.delete(topicGroupKey(topic, group))
     }
     moved.evict()
   }
@@ -232,8 +235,8 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
   forgetGroup(group: string, withOffsets = true): void {
     if (!withOffsets) return
     for (const topic of this.topicsOfGroup(group)) {
-      this.#deps.moved.remove(keyOf(topic, group), this.ofTopic(topic, group).keys())
-      this.stored.delete(keyOf(topic, group))
+      this.#deps.moved.remove(topicGroupKey(topic, group), this.ofTopic(topic, group).keys())
+      this.stored.delete(topicGroupKey(topic, group))
     }
   }
 
@@ -243,7 +246,7 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
 
   #commit(commit: EncodedCommit): void {
     const [topic, group] = commit
-    const key = keyOf(topic, group)
+    const key = topicGroupKey(topic, group)
     let queues = this.stored.get(key)
     if (queues === undefined) {
       if (!this.#deps.isKnown(topic, group)) return
@@ -257,10 +260,6 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
     const advanced = queueIdsOf(commit).filter((queueId) => queues.get(queueId) !== 0)
     this.#deps.moved.remove(key, advanced)
   }
-}
-
-function keyOf(topic: string, group: string): string {
-  return topic + SEPARATOR + group
 }
 
 /** `[queueId, queueOffset, …]` sorted by queueId, so that the encoding does not depend on insertion order. */

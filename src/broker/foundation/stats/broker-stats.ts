@@ -8,6 +8,7 @@ import { errorCode } from '../../../lib/errors.ts'
 import { countsSince, Histogram } from '../../../lib/histogram.ts'
 import { SetMap } from '../../../lib/set-map.ts'
 import { BUSY_CAUSES, busyCauseOf } from '../common/errors.ts'
+import { topicGroupKey } from '../common/group-keys.ts'
 import { type MessagesDraft, draftMessages, draftLength } from '../../../message/batch-draft.ts'
 import { messagesInRecord } from '../../../message/batch-record.ts'
 import { type RecordDraft, recordSize, recordStoreTimestampMs } from '../../../message/record.ts'
@@ -235,7 +236,7 @@ export class BrokerStats {
     }
     this.#counters.getFound++
     this.#counters.getMessages += messages
-    const key = `${topic}@${group}`
+    const key = topicGroupKey(topic, group)
     this.add('GROUP_GET_NUMS', key, messages, requester)
     this.add('GROUP_GET_SIZE', key, bytes, requester)
     this.add('BROKER_GET_NUMS', this.#deps.clusterName, messages)
@@ -246,7 +247,7 @@ export class BrokerStats {
   }
 
   sentBack(topic: string, group: string, requester: OwnerSource): void {
-    this.add('SNDBCK_PUT_NUMS', `${topic}@${group}`, 1, requester)
+    this.add('SNDBCK_PUT_NUMS', topicGroupKey(topic, group), 1, requester)
   }
 
   add(name: StatName, key: string, value: number, requester?: OwnerSource): void {

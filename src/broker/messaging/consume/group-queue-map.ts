@@ -3,6 +3,7 @@
  * scan.
  */
 import { SetMap } from '../../../lib/set-map.ts'
+import { groupQueueKey } from '../../foundation/common/group-keys.ts'
 import { BudgetedMap } from '../../foundation/limits/budgeted-map.ts'
 import type { Budget } from '../../foundation/limits/ledger.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
@@ -15,7 +16,6 @@ export type QueueScope =
 /** The memory of one row, including its index entries. */
 const ROW_BYTES = 288
 
-const keyOf = (topic: string, group: string, queueId: number): string => `${topic}@${group}@${queueId}`
 const scopesOf = ({ topic, group }: GroupQueue): string[] => [`${topic}@`, `@${group}`, `${topic}@${group}`]
 
 export class GroupQueueMap<Row extends GroupQueue> {
@@ -36,17 +36,17 @@ export class GroupQueueMap<Row extends GroupQueue> {
   }
 
   get(topic: string, group: string, queueId: number): Row | undefined {
-    return this.#rows.get(keyOf(topic, group, queueId))
+    return this.#rows.get(groupQueueKey(topic, group, queueId))
   }
 
   /** See `BudgetedMap.set`. */
   set(row: Row, owner: string): void {
-    const key = keyOf(row.topic, row.group, row.queueId)
+    const key = groupQueueKey(row.topic, row.group, row.queueId)
     this.#rows.set(key, row, owner, ROW_BYTES + 2 * key.length + this.#extraBytes(row))
   }
 
   delete(topic: string, group: string, queueId: number): void {
-    this.#rows.delete(keyOf(topic, group, queueId))
+    this.#rows.delete(groupQueueKey(topic, group, queueId))
   }
 
   deleteIn({ topic = '', group = '' }: QueueScope, matches: (row: Row) => boolean = () => true): void {

@@ -7,6 +7,7 @@ import { type Clock, sleep, type Timer } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import { type ConsumerOffsets, offsetCommands, type GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
 import { brokerError, busy } from '../../foundation/common/errors.ts'
+import { topicGroupKey } from '../../foundation/common/group-keys.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
 import { FairShares } from '../../../lib/fair-shares.ts'
@@ -103,7 +104,7 @@ export class OffsetCommits {
    */
   commit({ topic, group, queueId, queueOffset, owner }: OwnedOffset, done?: Done): void {
     this.#checkOpen()
-    const key = `${topic}@${group}`
+    const key = topicGroupKey(topic, group)
     let row = this.#pending.get(key)
     const isNew = row?.offsets.has(queueId) !== true
     if (isNew && !this.#hasRoom(row?.owner ?? owner)) {
@@ -124,7 +125,7 @@ export class OffsetCommits {
     const { topic, group, queueId, queueOffset } = offset
     const isKnown = this.#deps.offsets.get(topic, group, queueId) === queueOffset
     if (isKnown && this.pending(topic, group, queueId) === undefined) return
-    if (this.#isClosed || !this.#hasRoom(this.#pending.get(`${topic}@${group}`)?.owner ?? offset.owner)) return
+    if (this.#isClosed || !this.#hasRoom(this.#pending.get(topicGroupKey(topic, group))?.owner ?? offset.owner)) return
     this.commit(offset)
   }
 
@@ -147,7 +148,7 @@ export class OffsetCommits {
 
   /** An offset that was received but is not applied yet. The queue's next consumer should start there. */
   pending(topic: string, group: string, queueId: number): number | undefined {
-    const key = `${topic}@${group}`
+    const key = topicGroupKey(topic, group)
     return this.#pending.get(key)?.offsets.get(queueId) ?? this.#inFlight.get(key)?.offsets.get(queueId)
   }
 
@@ -280,7 +281,7 @@ export class OffsetCommits {
         if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED') failure ??= toError(error)
         else {
           for (const { topic, group, offsets } of commits) {
-            const key = `${topic}@${group}`
+            const key = topicGroupKey(topic, group)
             refusals.set(key, toError(error))
             for (const queueId of offsets.keys()) rows.get(key)?.offsets.delete(queueId)
           }
@@ -294,7 +295,7 @@ export class OffsetCommits {
     }
     if (term === this.#term) this.#inFlight = new Map()
     for (const { done, queue } of waiting) {
-      const key = queue === undefined || refusals.size === 0 ? '' : `${queue.topic}@${queue.group}`
+      const key = queue === undefined || refusals.size === 0 ? '' : topicGroupKey(queue.topic, queue.group)
       const isDropped = queue !== undefined && rows.get(key)?.offsets.has(queue.queueId) !== true
       done((isDropped ? refusals.get(key) : undefined) ?? failure)
     }
