@@ -79,9 +79,14 @@ export class WriteGuards {
   /** Like `WriteGuard.charge`, and before it, for a write of any topic that lists a message in a logical queue. */
   chargeListings: WriteGuard['charge']
   readonly #guards: WriteGuard[] = []
+  /** The guards that have the methods which every send calls. Guards differ in shape, so asking each one is slow. */
+  readonly #refusingNew: WriteGuard[] = []
+  readonly #charging: WriteGuard[] = []
 
   add(guard: WriteGuard): void {
     this.#guards.push(guard)
+    if (guard.refusalOfNew !== undefined || guard.refusalOfWrite !== undefined) this.#refusingNew.push(guard)
+    if (guard.charge !== undefined) this.#charging.push(guard)
   }
 
   /** The first error that a guard returns for a topic. */
@@ -94,8 +99,7 @@ export class WriteGuards {
   }
 
   refusalOfNew(sends: readonly PreparedSend[]): Error | undefined {
-    for (const guard of this.#guards) {
-      if (guard.refusalOfNew === undefined && guard.refusalOfWrite === undefined) continue
+    for (const guard of this.#refusingNew) {
       for (const send of sends) {
         if (!guard.scope(topicOf(send))) continue
         const isHandedOver = send.draft.topic.startsWith(OUTBOX_TOPIC_PREFIX)
@@ -114,9 +118,7 @@ export class WriteGuards {
 
   charge(sends: readonly PreparedSend[]): Error | undefined {
     let excess = sends.some(isListed) ? this.chargeListings?.(sends) : undefined
-    for (const guard of this.#guards) {
-      if (guard.charge !== undefined && concerns(guard.scope, sends)) excess ??= guard.charge(sends)
-    }
+    for (const guard of this.#charging) if (concerns(guard.scope, sends)) excess ??= guard.charge?.(sends)
     return excess
   }
 
