@@ -63,26 +63,11 @@ export function writeBatchMember({ flag, body, properties }: BatchMember, bytes:
   writeInt32(bytes, at + 16, body.length)
   bytes.set(body, at + BODY_AT)
   const propertiesAt = at + BATCH_FIXED_BYTES + body.length
-  const propertiesBytes = writeText(properties, bytes, propertiesAt)
+  const propertiesBytes = bytes.write(properties, propertiesAt)
   bytes[propertiesAt - 2] = propertiesBytes >>> 8
   bytes[propertiesAt - 1] = propertiesBytes
   writeInt32(bytes, at, BATCH_FIXED_BYTES + body.length + propertiesBytes)
   return propertiesAt + propertiesBytes
-}
-
-/** Up to this length, a loop is faster than a call into native code. */
-const SHORT_TEXT_LENGTH = 96
-
-/** Writes `text` as UTF-8 and returns its length in bytes. */
-function writeText(text: string, bytes: Buffer, at: number): number {
-  const { length } = text
-  if (length > SHORT_TEXT_LENGTH) return bytes.write(text, at)
-  for (let n = 0; n < length; n++) {
-    const code = text.charCodeAt(n)
-    if (code > 0x7f) return bytes.write(text, at)
-    bytes[at + n] = code
-  }
-  return length
 }
 
 /** The byte range of a batch within a buffer. */
