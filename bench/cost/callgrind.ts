@@ -26,13 +26,15 @@ const dumpIn = (dir: string): string => readFileSync(join(dir, 'callgrind.1-01')
 
 export const countedInstructions = (dir: string): number => Number(/^totals: (\d+)/m.exec(dumpIn(dir))?.[1])
 
+/** V8 aligns code to 32 bytes. */
+const slotOf = (address: number): number => Math.floor(address / 32)
+
 /** Returns a function that names the compiled JavaScript function at an address. */
 function compiledFunctions(pid: number): (address: number) => string | undefined {
   // V8 offers no other directory on Node.js 20.
   const path = `/tmp/perf-${pid}.map`
   const names = new Map<number, string>()
-  // Code is aligned to 32 bytes. A later function replaces one that was collected.
-  const slotOf = (address: number): number => Math.floor(address / 32)
+  // A later function replaces one that was collected.
   for (const [, start = '', size = '', name = ''] of readFileSync(path, 'utf8').matchAll(/^(\w+) (\w+) (.*)$/gm)) {
     if (!/^(JS|LazyCompile|Function|RegExp)/.test(name)) continue
     const first = Number.parseInt(start, 16)

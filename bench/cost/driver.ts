@@ -72,7 +72,9 @@ async function settle(firstOrder: number = Order.NONE): Promise<void> {
 /** Opening files and databases takes real time, so the steps of the setup leave some. */
 async function setUpUntil(untilMs: number, work?: Promise<unknown>): Promise<void> {
   let isDone = work === undefined
-  void work?.then(() => (isDone = true))
+  void work?.finally(() => {
+    isDone = true
+  })
   for (; nowMs < untilMs; nowMs += SETUP_STEP_MS) {
     await settle()
     await sleep(isDone ? 5 : 50)
