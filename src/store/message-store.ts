@@ -20,7 +20,7 @@ import {
 } from '../message/entry-frame.ts'
 import { pace } from '../lib/pacing.ts'
 import { plainRecordSize } from '../message/batch-record.ts'
-import type { Lease } from '../lib/buffer-pool.ts'
+import { Lease } from '../lib/buffer-pool.ts'
 import { isLmq } from '../message/logical-queues.ts'
 import { isLost, type LostMessage } from '../message/lost-entry.ts'
 import {
@@ -58,6 +58,7 @@ import { SnapshotFile } from './snapshot/snapshot-format.ts'
 import { StoreTimestamps, type TimeBoundary } from './indexes/time-index.ts'
 import type { TablesSnapshot } from './metadata/table-store.ts'
 import type { TimerIndex } from './indexes/timer-index.ts'
+import { readRecords, type RecordsByOffset } from './consumequeue/record-reader.ts'
 import { searchQueue } from './consumequeue/queue-search.ts'
 
 /** What a client's request for a small message costs, in the units of `pace`. */
@@ -405,16 +406,28 @@ export class MessageStore {
    * request can name a large message.
    */
   async recordAt(offset: number, owner?: string): Promise<Buffer | undefined> {
-    const frame = await this.frameAt(offset)
-    if (frame === undefined) return undefined
-    if (owner !== undefined) {
-      await pace(this.#clock, frameRecordCount(frame, 0) >> 5, owner)
-      const at = recordContaining(frame, offset - frameOffset(frame, 0))
-      const bytes = at === undefined ? 0 : plainRecordSize(frame, at)
-      // Properties cost more per byte than a body, because they are searched many times while a body is only copied.
-      await pace(this.#clock, READ_UNITS + (Math.min(bytes, PROPERTIES_BYTES_MAX) >> 5) + (bytes >> 10), owner)
+    const lease = new Lease()
+    try {
+      const frame = await this.frameAt(offset, lease)
+      if (frame === undefined) return undefined
+      if (owner !== undefined) {
+        await pace(this.#clock, frameRecordCount(frame, 0) >> 5, owner)
+        const at = recordContaining(frame, offset - frameOffset(frame, 0))
+        const bytes = at === undefined ? 0 : plainRecordSize(frame, at)
+        // Properties cost more per byte than a body, because they are searched many times while a body is only copied.
+        await pace(this.#clock, READ_UNITS + (Math.min(bytes, PROPERTIES_BYTES_MAX) >> 5) + (bytes >> 10), owner)
+      }
+      const record = recordInFrame(frame, offset, this.#batches)
+      // A view would keep the frame's whole block from returning to the pool, and a new block costs more than a copy.
+      return record && Buffer.from(record)
+    } finally {
+      lease.end()
     }
-    return recordInFrame(frame, offset, this.#batches)
+  }
+
+  /** Like `recordAt`, for many offsets. The records stay valid until `lease` ends, or indefinitely without one. */
+  recordsAt(offsets: readonly number[], lease?: Lease): Promise<RecordsByOffset> {
+    return readRecords(offsets, (offset) => this.frameAt(offset, lease), this.#batches)
   }
 
   /** The applied entry that contains `offset`, or undefined. Rejects like `recordAt`. */

@@ -90,6 +90,8 @@ test.each([undefined, 'lz4'] as const)(
         messages.find((message) => message.offset === offset)?.record,
       )
     }
+    const together = await harness.store.recordsAt(messages.map(({ offset }) => offset))
+    expect(together).toEqual(new Map(messages.map(({ offset, record }) => [offset, record])))
     const { records } = await harness.store.byKey({ topic: 'a', key: 'batch-id', ...ALL_TIME })
     const found = records.map((record) => decodeRecord(record, 0))
     expect(found.map(({ sysFlag, properties }) => [sysFlag, properties.toString()])).toEqual([

@@ -1,6 +1,6 @@
 import { test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
-import { errorCode } from '../../../src/lib/errors.ts'
+import { errorCode, toError } from '../../../src/lib/errors.ts'
 import { FRAME_HEADER_BYTES } from '../../../src/message/entry-frame.ts'
 import { recordLength, writeRecord } from '../../../src/message/record-writer.ts'
 import { storeErrors } from '../../../src/store/common/errors.ts'
@@ -368,6 +368,14 @@ describe('records by offset', () => {
     const uncommitted = harness.log.endOffset + 56
     harness.log.append([], [])
     expect(await harness.store.recordAt(uncommitted)).toBeUndefined()
+  })
+
+  test('reads many offsets in any order as it reads each, and reports an error only where it occurs', async () => {
+    const { store, log } = await corruptStore(4)
+    const offsets = Array.from({ length: log.endOffset + 1 }, (_, at) => log.endOffset - at)
+    const found = await store.recordsAt(offsets)
+    for (const offset of offsets) expect(found.get(offset)).toEqual(await store.recordAt(offset).catch(toError))
+    expect([...found.values()].filter((record) => record instanceof Buffer)).toHaveLength(9)
   })
 
   test('does not return a forged record embedded in a message body', async () => {
