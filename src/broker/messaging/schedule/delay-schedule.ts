@@ -2,10 +2,11 @@
  * Delivers delayed messages when they are due (RocketMQ ScheduleMessageService). Runs on the leader. The delivered
  * messages and the new offset share one entry, so a failover neither repeats nor skips a delivery.
  */
+import { Lease } from '../../../lib/buffer-pool.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { recordLength } from '../../../message/record-writer.ts'
-import { decodeRecords, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
+import { decodeRecord, type RecordDraft, recordSize, type StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import { MessageAgeTracker, type MessageStore, type PullRequest, type PullResult } from '../../../store/index.ts'
 import { type Proposals, RETENTION_OWNER } from '../../foundation/common/ports.ts'
@@ -44,8 +45,8 @@ interface Level {
   unresolved: { readonly term: number; readonly next: number } | undefined
 }
 
-/** Selects the prefix of the pending messages to process. */
-type Select = (pending: readonly StoredMessage[]) => readonly StoredMessage[]
+/** Whether to process a pending message. The first one that is not selected ends the pass. */
+type Select = (message: StoredMessage) => boolean
 /** Returns the record that replaces a pending message, or undefined to drop it. */
 type Transform = (message: StoredMessage) => RecordDraft | undefined
 
@@ -84,7 +85,7 @@ export class DelaySchedule {
    * level's queue they would wait behind newer messages. Skips levels with a delivery in progress or unresolved.
    */
   async rewriteBefore(offset: number): Promise<void> {
-    const select: Select = (pending) => pending.filter((message) => message.offset < offset)
+    const select: Select = (message) => message.offset < offset
     for (const level of this.#levels) {
       if (level.isBusy || this.#isUnresolved(level)) continue
       await this.#whileBusy(level, select, (message) => this.#rolled(level, message), RETENTION_OWNER)
@@ -108,7 +109,7 @@ export class DelaySchedule {
       if (isNewTerm) level.unresolved = undefined
       if (isNewTerm || level.delayMs !== levels.delayMs(level.level)) Object.assign(level, timingOf(level.level))
       if (level.isBusy || !this.#mayBeDue(level)) continue
-      const select: Select = (pending) => this.#due(level, pending)
+      const select: Select = (message) => this.#isDue(level, message)
       const deliver = (): Promise<void> => this.#whileBusy(level, select, (message) => this.#delivered(message))
       void this.#task.attempt(deliver, `level ${level.level}`)
     }
@@ -147,7 +148,7 @@ export class DelaySchedule {
     return from < bounds.max ? from : undefined
   }
 
-  /** Processes messages from the head of the level's queue until `select` returns none. */
+  /** Processes messages from the head of the level's queue until one is not selected. */
   async #process(level: Level, select: Select, transform: Transform, owner?: string): Promise<void> {
     const { leadership } = this.#deps
     const { term } = leadership
@@ -155,7 +156,8 @@ export class DelaySchedule {
       const from = this.#nextOf(level)
       if (from === undefined) return
       const position = { topic: SystemTopic.schedule, queueId: delayQueueId(level.level), queueOffset: from }
-      const read = await this.#read(position)
+      const lease = new Lease()
+      const read = await this.#read({ lease, ...position })
       const corrupt = read === undefined ? await this.#deps.corruptMessages.lostRunLength(position) : 0
       if (!leadership.isReady || leadership.term !== term) return
       if (read === undefined) {
@@ -165,47 +167,45 @@ export class DelaySchedule {
         continue
       }
       if (read.status !== 'found') return
-      const pending = read.slices.flatMap((slice) => decodeRecords(slice))
-      const selected = select(pending)
+      const selected = selectedIn(read.slices, select)
       const last = selected.at(-1)
-      if (last === undefined) return
       const drafts = selected.flatMap((message) => transform(message) ?? [])
-      if (!(await this.#advance(level, drafts, last.queueOffset + 1, owner))) return
+      const isAdvanced = last !== undefined && (await this.#advance(level, drafts, last.queueOffset + 1, owner))
+      lease.end()
+      // Messages that have become due meanwhile wait for the next tick. Under steady load there always are some, and
+      // each few would take a read of a whole batch and an entry.
+      if (!isAdvanced || selected.length < read.count) return
       if (!leadership.isReady || leadership.term !== term || this.#nextOf(level) === from) return
     }
   }
 
   /** Returns undefined if the first message is unrecoverable. */
-  async #read(position: Pick<PullRequest, 'topic' | 'queueId' | 'queueOffset'>): Promise<PullResult | undefined> {
+  async #read(
+    position: Pick<PullRequest, 'topic' | 'queueId' | 'queueOffset' | 'lease'>,
+  ): Promise<PullResult | undefined> {
     try {
-      return await this.#deps.store.pull({ ...position, maxCount: BATCH_MESSAGES, maxBytes: BATCH_BYTES })
+      return await this.#deps.store.pull({ maxCount: BATCH_MESSAGES, maxBytes: BATCH_BYTES, ...position })
     } catch (error) {
       if (this.#deps.corruptMessages.isUnrecoverable(error)) return undefined
       throw error
     }
   }
 
-  /** Returns the prefix of `pending` that is due, and records the due time of the next message. */
-  #due(level: Level, pending: readonly StoredMessage[]): StoredMessage[] {
+  /** If the message is not due, records its due time. */
+  #isDue(level: Level, message: StoredMessage): boolean {
     const { clock } = this.#deps
-    const due: StoredMessage[] = []
-    for (const message of pending) {
-      const isKnownHead = level.head?.queueOffset === message.queueOffset
-      const dueMs = isKnownHead ? (level.head?.dueMs ?? 0) : clock.monotonicMs() + this.#remainingMs(level, message)
-      if (dueMs > clock.monotonicMs()) {
-        level.head = { queueOffset: message.queueOffset, dueMs }
-        break
-      }
-      due.push(message)
-    }
-    return due
+    const { queueOffset } = message
+    const nowMs = clock.monotonicMs()
+    const dueMs =
+      level.head?.queueOffset === queueOffset ? level.head.dueMs : nowMs + this.#remainingMs(level, message, nowMs)
+    if (dueMs > nowMs) level.head = { queueOffset, dueMs }
+    return dueMs <= nowMs
   }
 
   /** The remaining delay. The wall clock age is clamped to the bounds observed on the monotonic clock. */
-  #remainingMs({ level, seen }: Level, { queueOffset, storeTimestampMs }: StoredMessage): number {
+  #remainingMs({ level, seen }: Level, { queueOffset, storeTimestampMs }: StoredMessage, monotonicMs: number): number {
     const { clock, levels } = this.#deps
     const delayMs = levels.delayMs(level)
-    const monotonicMs = clock.monotonicMs()
     const ageMs = Math.min(clock.nowMs() - storeTimestampMs, seen.maxAgeMs(queueOffset, monotonicMs))
     return delayMs - Math.max(ageMs, seen.ageMs(queueOffset, monotonicMs))
   }
@@ -220,7 +220,11 @@ export class DelaySchedule {
   #rolled(level: Level, pending: StoredMessage): RecordDraft | undefined {
     const delivered = deliveredDraft(pending)
     if (delivered === undefined) return undefined
-    const draft = timerDraft(delivered, Math.ceil(this.#deps.clock.nowMs() + this.#remainingMs(level, pending)))
+    const { clock } = this.#deps
+    const draft = timerDraft(
+      delivered,
+      Math.ceil(clock.nowMs() + this.#remainingMs(level, pending, clock.monotonicMs())),
+    )
     this.#rewrittenBytes += recordLength(draft)
     return draft
   }
@@ -241,4 +245,17 @@ export class DelaySchedule {
       return false
     }
   }
+}
+
+/** Decodes records up to the first one that is not selected. */
+function selectedIn(slices: readonly Buffer[], select: Select): StoredMessage[] {
+  const selected: StoredMessage[] = []
+  for (const slice of slices) {
+    for (let at = 0; at < slice.length; at += recordSize(slice, at)) {
+      const message = decodeRecord(slice, at)
+      if (!select(message)) return selected
+      selected.push(message)
+    }
+  }
+  return selected
 }

@@ -37,7 +37,7 @@ export interface ScheduleServicesDeps {
   readonly topics: Topics
   readonly messageHomes: MessageHomes
   readonly recoveries: TransactionsDeps['recoveries']
-  readonly store: DelayScheduleDeps['store'] & TransactionsDeps['store']
+  readonly store: DelayScheduleDeps['store'] & TimerScheduleDeps['store'] & TransactionsDeps['store']
   readonly timerIndex: TimerScheduleDeps['timers']
   readonly proposals: Proposals
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>

@@ -4,8 +4,8 @@
  * failover neither repeats nor skips a delivery.
  */
 import { STOCK_TIMER_SLOT_MS } from '../../../message/stock-state.ts'
+import { Lease } from '../../../lib/buffer-pool.ts'
 import { type Clock, sleep } from '../../../lib/clock.ts'
-import { errorCode } from '../../../lib/errors.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { recordLength } from '../../../message/record-writer.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
@@ -23,7 +23,7 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import { type Proposals, type SendReceipt, RETENTION_OWNER } from '../../foundation/common/ports.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { MessageHomes } from '../outbox/homes.ts'
-import { Claims } from '../../foundation/replication/claims.ts'
+import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { deliveredTimer, rolledTimer } from './timer-messages.ts'
@@ -32,7 +32,7 @@ import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 
 export interface TimerScheduleDeps {
   readonly timers: Pick<TimerIndex, 'due' | 'withHash' | 'before' | 'from' | 'watch' | 'earliestMs' | 'findEarliest'>
-  readonly store: Pick<MessageStore, 'recordAt'>
+  readonly store: Pick<MessageStore, 'recordsAt'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly messageHomes: Pick<MessageHomes, 'place'>
@@ -225,7 +225,7 @@ export class TimerSchedule {
       const found = await this.#deps.timers.from(offset, COUNT_TIMERS)
       const step = Math.ceil(found.length / SIZE_SAMPLES)
       for (const timer of found.filter((_timer, at) => at % step === 0)) {
-        const message = (await this.#read(timer))?.message
+        const message = (await this.#read([timer]))[0]?.message
         const topic = message && this.#delivered(message) && deliveredTimer(message, 0)?.topic
         if (message !== undefined && topic !== undefined) {
           sizes.set(topic, (sizes.get(topic) ?? 0) + step * message.size)
@@ -247,8 +247,9 @@ export class TimerSchedule {
         const due = await timers.due(clock.nowMs(), LIST_TIMERS)
         if (due.length === 0) return await timers.findEarliest()
         const delivered = await this.#removeAll(due, watch, (message) => this.#delivered(message))
-        // All due timers are claimed by entries that are in flight or have an unknown outcome.
-        if (delivered === 0) return
+        // Timers that have become due meanwhile wait for the next tick. Under steady load there always are some, and
+        // each few would take a scan of the index and an entry. If none was delivered, all are claimed or corrupt.
+        if (due.length < LIST_TIMERS || delivered === 0) return
       } finally {
         watch.end()
       }
@@ -281,7 +282,8 @@ export class TimerSchedule {
     const { term } = leadership
     let count = 0
     for (let from = 0; from < timers.length; ) {
-      const read = await this.#readBatch(timers.slice(from, from + ENTRY_TIMERS))
+      const lease = new Lease()
+      const read = await this.#readBatch(timers.slice(from, from + ENTRY_TIMERS), lease)
       from += read.length
       if (prepare !== undefined) await prepare(read.flatMap((loaded) => loaded?.message ?? []))
       for (let at = 0; at < read.length; ) {
@@ -292,16 +294,16 @@ export class TimerSchedule {
         for (const { offset } of entry.lost) this.#deps.corruptMessages.recordSkipped(SystemTopic.timer, { offset }, 1)
         count += entry.timers.length
       }
+      lease.end()
     }
     return count
   }
 
   /** Reads `timers` from the start, and stops once their records fill an entry. */
-  async #readBatch(timers: readonly PendingTimer[]): Promise<(LoadedTimer | undefined)[]> {
+  async #readBatch(timers: readonly PendingTimer[], lease: Lease): Promise<(LoadedTimer | undefined)[]> {
     const read: (LoadedTimer | undefined)[] = []
     while (read.length < timers.length && sumOf(read, (loaded) => loaded?.message?.size ?? 0) < BATCH_BYTES) {
-      const next = timers.slice(read.length, read.length + READ_CONCURRENCY)
-      read.push(...(await Promise.all(next.map((timer) => this.#read(timer)))))
+      read.push(...(await this.#read(timers.slice(read.length, read.length + READ_CONCURRENCY), lease)))
     }
     return read
   }
@@ -338,10 +340,10 @@ export class TimerSchedule {
     let first: PendingTimer = { dueMs, keyHash: timerKeyHash(uniqueKey), offset: 0 }
     for (;;) {
       const timers = await this.#deps.timers.withHash(first, READ_CONCURRENCY)
-      const read = await Promise.all(
-        timers.map(async (timer): Promise<LoadedTimer> => (await this.#read(timer)) ?? { timer, message: undefined }),
-      )
-      const copies = read.filter(({ message }) => message === undefined || isTarget(message, target))
+      const read = await this.#read(timers)
+      const copies = timers
+        .map((timer, at) => ({ timer, message: read[at]?.message }))
+        .filter(({ message }) => message === undefined || isTarget(message, target))
       const last = timers.at(-1)
       if (copies.length > 0 || last === undefined) return copies
       first = { ...last, offset: last.offset + 1 }
@@ -362,29 +364,29 @@ export class TimerSchedule {
     owner?: string,
     writer?: string,
   ): Promise<void> {
-    const release = this.#claims.take(timers.map(({ offset }) => offset))
-    try {
-      await this.#deps.proposals.commandWithRecords({ owner, ...timerCommands.remove(timers) }, drafts, receipt, writer)
-    } catch (error) {
-      // Keep the claim while the outcome is unknown, so that the removal is not proposed twice.
-      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()
-      throw error
-    }
-    release()
-    this.#deps.stats.delivered(drafts)
+    const { proposals, stats } = this.#deps
+    const command = { owner, ...timerCommands.remove(timers) }
+    const offsets = timers.map(({ offset }) => offset)
+    await whileClaimed(this.#claims, offsets, () => proposals.commandWithRecords(command, drafts, receipt, writer))
+    stats.delivered(drafts)
   }
 
-  /** Returns undefined if the record is corrupt but may be repaired from a peer. Other timers do not wait for that. */
-  async #read(timer: PendingTimer): Promise<LoadedTimer | undefined> {
-    let record: Buffer | undefined
-    try {
-      record = await this.#deps.store.recordAt(timer.offset)
-    } catch (error) {
-      if (!isCorruption(error)) throw error
-      if (!this.#deps.corruptMessages.isUnrecoverable(error)) return undefined
-    }
-    const message = record === undefined ? undefined : decodeRecord(record, 0)
-    return { timer, message: message?.topic === SystemTopic.timer ? message : undefined }
+  /** Has undefined for a record that is corrupt but may be repaired from a peer. Other timers do not wait for that. */
+  async #read(timers: readonly PendingTimer[], lease?: Lease): Promise<(LoadedTimer | undefined)[]> {
+    const { store, corruptMessages } = this.#deps
+    const records = await store.recordsAt(
+      timers.map(({ offset }) => offset),
+      lease,
+    )
+    return timers.map((timer) => {
+      const record = records.get(timer.offset)
+      if (record instanceof Error) {
+        if (!isCorruption(record)) throw record
+        return corruptMessages.isUnrecoverable(record) ? { timer, message: undefined } : undefined
+      }
+      const message = record && decodeRecord(record, 0)
+      return { timer, message: message?.topic === SystemTopic.timer ? message : undefined }
+    })
   }
 }
 

@@ -8,7 +8,6 @@
  * leader that a check was sent.
  */
 import type { Clock } from '../../../lib/clock.ts'
-import { errorCode } from '../../../lib/errors.ts'
 import { encodeOffsetMessageId } from '../../../message/message-id.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
@@ -29,7 +28,7 @@ import { type Proposals, type Stored, RETENTION_OWNER } from '../../foundation/c
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import { topicConfig } from '../../foundation/metadata/topics.ts'
-import type { Claims } from '../../foundation/replication/claims.ts'
+import { type Claims, whileClaimed } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { Clients } from '../../foundation/sessions/clients.ts'
 import type { Member } from '../../foundation/sessions/member.ts'
@@ -319,22 +318,10 @@ export class TransactionChecks {
     })
   }
 
-  async #end(
-    queueOffsets: readonly number[],
-    drafts: readonly RecordDraft[],
-    owner?: string,
-  ): Promise<readonly Stored[]> {
+  #end(queueOffsets: number[], drafts: readonly RecordDraft[], owner?: string): Promise<readonly Stored[]> {
     const { claims, proposals } = this.#deps
-    const release = claims.take(queueOffsets)
-    try {
-      const stored = await proposals.commandWithRecords(halfMessageCommands.end(queueOffsets), drafts, undefined, owner)
-      release()
-      return stored
-    } catch (error) {
-      // The entry may be in the log, so it is not proposed again until its outcome is known.
-      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()
-      throw error
-    }
+    const command = halfMessageCommands.end(queueOffsets)
+    return whileClaimed(claims, queueOffsets, () => proposals.commandWithRecords(command, drafts, undefined, owner))
   }
 
   /**

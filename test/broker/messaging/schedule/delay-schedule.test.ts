@@ -1,5 +1,6 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { wait } from '../../../gateway/remoting/bindings/topic-harness.ts'
+import { sleep } from '../../../../src/lib/clock.ts'
 import { decodeProperties } from '../../../../src/message/properties.ts'
 import { delayLevels } from '../../../../src/broker/messaging/schedule/delay-levels.ts'
 import { DelaySchedule } from '../../../../src/broker/messaging/schedule/delay-schedule.ts'
@@ -40,6 +41,22 @@ describe('a delayed message', () => {
     // The same properties as from a stock broker.
     expect(properties.get('DELAY')).toBe('2')
     expect(properties.get('UNIQ_KEY')).toBe('late')
+  })
+
+  test('shares an entry with the others of its tick, even if more become due during each delivery', async () => {
+    const harness = scheduled()
+    for (let at = 0; at < 100; at++) {
+      await send(harness, `m${at}`, 1)
+      harness.clock.advance(5)
+    }
+    const propose = harness.log.commandWithRecords.bind(harness.log)
+    const proposals = vi.spyOn(harness.log, 'commandWithRecords').mockImplementation(async (...args) => {
+      await sleep(harness.clock, 10)
+      return propose(...args)
+    })
+    for (let step = 0; step < 300; step++) await wait(harness, 5)
+    expect(delivered(harness)).toHaveLength(100)
+    expect(proposals.mock.calls.length).toBeLessThanOrEqual(6)
   })
 
   test('is not delivered again after a restart', async () => {

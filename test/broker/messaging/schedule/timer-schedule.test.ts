@@ -5,6 +5,7 @@ import type { Proposals } from '../../../../src/broker/foundation/common/ports.t
 import { encodeRecallHandle } from '../../../../src/broker/messaging/schedule/recall-handle.ts'
 import { TimerSchedule } from '../../../../src/broker/messaging/schedule/timer-schedule.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
+import { sleep } from '../../../../src/lib/clock.ts'
 import { decodeProperties } from '../../../../src/message/properties.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 import { createHarness, type Harness, sendHeader } from '../../../gateway/remoting/bindings/harness.ts'
@@ -126,6 +127,22 @@ describe('a timer message', () => {
     await wait(harness, 2_500)
     expect(delivered(harness)).toEqual(keys.toReversed())
     expect(harness.log.commands.length - before).toBeLessThan(20)
+  })
+
+  test('shares an entry with the others of its tick, even if more become due during each delivery', async () => {
+    const harness = withTopic()
+    for (let at = 0; at < 100; at++) {
+      await send(harness, 'TIMER_DELAY_MS\u00011000', `m${at}`)
+      harness.clock.advance(5)
+    }
+    const propose = harness.log.commandWithRecords.bind(harness.log)
+    const proposals = vi.spyOn(harness.log, 'commandWithRecords').mockImplementation(async (...args) => {
+      await sleep(harness.clock, 10)
+      return propose(...args)
+    })
+    for (let step = 0; step < 300; step++) await wait(harness, 5)
+    expect(delivered(harness)).toHaveLength(100)
+    expect(proposals.mock.calls.length).toBeLessThanOrEqual(6)
   })
 
   test('is dropped if its topic is deleted', async () => {

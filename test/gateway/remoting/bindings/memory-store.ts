@@ -1,7 +1,9 @@
+import { toError } from '../../../../src/lib/errors.ts'
 import { findProperty } from '../../../../src/message/properties.ts'
 import { decodeRecord, recordStoreTimestampMs, recordTopic } from '../../../../src/message/record.ts'
 import { tagsCode } from '../../../../src/message/tags-code.ts'
 import type { PullRequest, PullResult, PullStatus } from '../../../../src/store/consumequeue/consume-queue-pull.ts'
+import type { RecordsByOffset } from '../../../../src/store/consumequeue/record-reader.ts'
 import type { KeyQuery, KeyResult } from '../../../../src/store/indexes/key-query.ts'
 import { storeErrors } from '../../../../src/store/common/errors.ts'
 import type { LogicalQueues } from '../../../../src/store/logical/logical-queues.ts'
@@ -128,6 +130,11 @@ export class MemoryStore {
     await this.#beforeRead()
     if (this.corruptOffsets.has(offset)) throw this.#corruptionError()
     return this.#log.all().find((record) => decodeRecord(record, 0).offset === offset)
+  }
+
+  async recordsAt(offsets: readonly number[]): Promise<RecordsByOffset> {
+    const records = await Promise.all(offsets.map((offset) => this.recordAt(offset).catch(toError)))
+    return new Map(offsets.map((offset, at) => [offset, records[at]]))
   }
 
   async byKey(query: KeyQuery): Promise<KeyResult> {
