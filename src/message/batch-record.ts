@@ -25,7 +25,7 @@ import { INDEX_HASH_BYTES, INDEX_ROW_BYTES } from './batch-index.ts'
 import { BATCH_FIXED_BYTES, badBatch, bodyLengthInBatch, checkedEndInBatch, contentInBatch } from './batch.ts'
 import { decompressBody } from './compression.ts'
 import { readInt32, readUInt16, writeInt32 } from './int64.ts'
-import { appendProperty, PropertyName } from './properties.ts'
+import { EditedProperties, PropertyName } from './properties.ts'
 import {
   BATCH_MAGIC_BIT,
   decodeRecord,
@@ -337,7 +337,7 @@ export function asInnerBatch(bytes: Buffer, batches: BatchOpener): Buffer {
     ...stored,
     sysFlag: stored.sysFlag | SysFlag.innerBatch | SysFlag.needUnwrap,
     body: batches.open(record),
-    properties: appendProperty(stored.properties, PropertyName.INNER_NUM, String(record.messages)),
+    properties: EditedProperties.of(stored.properties).with(PropertyName.INNER_NUM, String(record.messages)).toBuffer(),
   }
   const target = Buffer.allocUnsafe(recordLength(draft))
   writeRecord(draft, target, 0, stored)

@@ -103,7 +103,8 @@ const EMPTY = Buffer.alloc(0)
 export function encodeProperties(properties: Iterable<readonly [name: string, value: string]>): Buffer {
   let text = ''
   for (const [name, value] of properties) text += pair(name, value)
-  return checkPropertiesLength(Buffer.from(text))
+  checkPropertiesBytes(Buffer.byteLength(text))
+  return Buffer.from(text)
 }
 
 /** The inverse of `parseProperties`, for pairs that are known to be valid. */
@@ -239,10 +240,7 @@ export function hasProperty(bytes: Buffer, start: number, end: number, names: Na
 
 const WELL_KNOWN_NAMES = new Map<string, Buffer>(Object.values(PropertyName).map((name) => [name, Buffer.from(name)]))
 
-/**
- * Returns the value of one property without decoding the others. Scheduling and delivering a timer calls it a dozen
- * times.
- */
+/** Returns the value of one property without decoding the others. */
 export function findProperty(bytes: Buffer, name: string): string | undefined {
   const known = WELL_KNOWN_NAMES.get(name)
   if (known === undefined && (name === '' || hasSeparator(name))) return undefined
@@ -265,27 +263,19 @@ export function findProperty(bytes: Buffer, name: string): string | undefined {
 /** Below this size, visiting every pair is faster than a native search. */
 const NATIVE_SEARCH_BYTES_MIN = 512
 
-/**
- * Where `findProperty` starts: at the first pair that contains the bytes of `name`, or at the end if none does. This
- * pays off because copying a message looks for a dozen names, most of them absent or last.
- */
+/** Where `findProperty` starts: at the first pair that contains the bytes of `name`, or at the end if none does. */
 function firstCandidate(bytes: Buffer, name: Buffer): number {
   if (bytes.length < NATIVE_SEARCH_BYTES_MIN) return 0
   const at = bytes.indexOf(name)
   return at < 0 ? bytes.length : bytes.lastIndexOf(VALUE_END, at) + 1
 }
 
-/** Returns a copy of `bytes` with a pair appended. Throws `MESSAGE_BAD_PROPERTIES`. */
-export function appendProperty(bytes: Buffer, name: string, value: string): Buffer {
-  const added = Buffer.from(pair(name, value))
-  const isClosed = bytes.length === 0 || bytes[bytes.length - 1] === VALUE_END
-  const parts = isClosed ? [bytes, added] : [bytes, Buffer.of(VALUE_END), added]
-  return checkPropertiesLength(Buffer.concat(parts))
-}
-
 /** Removes all pairs with this name. Returns `bytes` itself if there are none. */
 export function removeProperty(bytes: Buffer, name: string): Buffer {
-  if (findProperty(bytes, name) === undefined) return bytes
+  return findProperty(bytes, name) === undefined ? bytes : withoutPairs(bytes, name)
+}
+
+function withoutPairs(bytes: Buffer, name: string): Buffer {
   const expected = Buffer.from(name)
   const kept = Buffer.allocUnsafe(bytes.length)
   let length = 0
@@ -298,24 +288,79 @@ export function removeProperty(bytes: Buffer, name: string): Buffer {
   return length === 0 ? EMPTY : kept.subarray(0, length)
 }
 
-/** Sets `name` to `value`, replacing existing pairs. Throws `MESSAGE_BAD_PROPERTIES`. */
-export function replaceProperty(bytes: Buffer, name: string, value: string): Buffer {
-  return appendProperty(removeProperty(bytes, name), name, value)
+/**
+ * Encoded properties on their way to a copy of a message. A series of edits converts the bytes once in each direction,
+ * and searches them natively. Each edit returns a new object. The names must be ASCII.
+ */
+export class EditedProperties {
+  /** In Latin-1, which has one character for each byte and preserves invalid UTF-8. */
+  readonly #text: string
+
+  private constructor(text: string) {
+    this.#text = text
+  }
+
+  static of(bytes: Buffer): EditedProperties {
+    return new EditedProperties(bytes.toString('latin1'))
+  }
+
+  has(name: string): boolean {
+    const text = this.#text
+    for (let at = text.indexOf(name); at >= 0; at = text.indexOf(name, at + 1)) {
+      const value = at + name.length + 1
+      const isName = (at === 0 || text.charCodeAt(at - 1) === VALUE_END) && text.charCodeAt(value - 1) === NAME_END
+      if (isName && value < text.length && text.charCodeAt(value) !== VALUE_END) return true
+    }
+    return false
+  }
+
+  /** Whether there is room for the pair, without counting on the room of one that it replaces. */
+  fits(name: string, value: string): boolean {
+    return this.#text.length + name.length + Buffer.byteLength(value) + 3 <= PROPERTIES_BYTES_MAX
+  }
+
+  /** Removes all pairs with these names. */
+  without(...names: readonly string[]): EditedProperties {
+    return names.reduce<EditedProperties>((left, name) => left.#without(name), this)
+  }
+
+  /** Appends the pair, in place of any with that name. Throws `MESSAGE_BAD_PROPERTIES`. */
+  with(name: string, value: string): EditedProperties {
+    const others = this.#without(name).#text
+    const isClosed = others === '' || others.charCodeAt(others.length - 1) === VALUE_END
+    const text = (isClosed ? others : `${others}\u0002`) + pair(name, toLatin1(value))
+    checkPropertiesBytes(text.length)
+    return new EditedProperties(text)
+  }
+
+  /** Like `with`, for informational properties: changes nothing if the pair would not fit. */
+  withIfFits(name: string, value: string): EditedProperties {
+    return this.fits(name, value) ? this.with(name, value) : this
+  }
+
+  /** Like `withIfFits`, but an existing value stays. */
+  withIfAbsent(name: string, value: string): EditedProperties {
+    return this.has(name) ? this : this.withIfFits(name, value)
+  }
+
+  toBuffer(): Buffer {
+    return Buffer.from(this.#text, 'latin1')
+  }
+
+  #without(name: string): EditedProperties {
+    return this.has(name) ? EditedProperties.of(withoutPairs(this.toBuffer(), name)) : this
+  }
 }
 
-/** Like `replaceProperty`, for informational properties: returns `bytes` unchanged if the pair would not fit. */
-export function setPropertyIfFits(bytes: Buffer, name: string, value: string): Buffer {
-  const added = Buffer.byteLength(name) + Buffer.byteLength(value) + 3
-  return bytes.length + added > PROPERTIES_BYTES_MAX ? bytes : replaceProperty(bytes, name, value)
-}
+/** The UTF-8 bytes of `text`, with one character for each. */
+export const toLatin1 = (text: string): string =>
+  Buffer.byteLength(text) === text.length ? text : Buffer.from(text).toString('latin1')
+
+/** `EditedProperties.withIfFits`, for a single edit. */
+export const setPropertyIfFits = (bytes: Buffer, name: string, value: string): Buffer =>
+  EditedProperties.of(bytes).withIfFits(name, value).toBuffer()
 
 /** Throws `MESSAGE_BAD_PROPERTIES` above 32,767 bytes. */
-function checkPropertiesLength(bytes: Buffer): Buffer {
-  checkPropertiesBytes(bytes.length)
-  return bytes
-}
-
-/** Like `checkPropertiesLength`, for a byte count. */
 export function checkPropertiesBytes(bytes: number): number {
   if (bytes <= PROPERTIES_BYTES_MAX) return bytes
   throw messageErrors.create(

@@ -2,7 +2,7 @@
  * Delayed, timer and half messages are stored under a system topic, with their real destination in the REAL_TOPIC and
  * REAL_QID properties, as in RocketMQ.
  */
-import { findProperty, PropertyName, removeProperty, replaceProperty } from './properties.ts'
+import { type EditedProperties, findProperty, PropertyName } from './properties.ts'
 import type { RecordDraft } from './record.ts'
 import { SystemTopic } from './topic-name.ts'
 
@@ -22,17 +22,8 @@ const GROWTH_BYTES = 256
 export const deliveredBytes = (bytes: number, topic: string): number => bytes + topic.length + GROWTH_BYTES
 
 /** Adds the real destination to `properties`. Throws `MESSAGE_BAD_PROPERTIES` if it does not fit. */
-export function withRealDestination(properties: Buffer, { topic, queueId }: Destination): Buffer {
-  return replaceProperty(
-    replaceProperty(properties, PropertyName.REAL_TOPIC, topic),
-    PropertyName.REAL_QID,
-    String(queueId),
-  )
-}
-
-/** Removes the real destination from `properties`. */
-export function withoutRealDestination(properties: Buffer): Buffer {
-  return removeProperty(removeProperty(properties, PropertyName.REAL_TOPIC), PropertyName.REAL_QID)
+export function withRealDestination(properties: EditedProperties, { topic, queueId }: Destination): Buffer {
+  return properties.with(PropertyName.REAL_TOPIC, topic).with(PropertyName.REAL_QID, String(queueId)).toBuffer()
 }
 
 /** Reads the real destination; undefined if it is missing or invalid. */

@@ -1,7 +1,7 @@
 /**
  * The properties without which a retry or dead letter would reach the wrong consumers, or escape the ACL of its topic.
  */
-import { parseProperties, PropertyName, propertyText, removeProperty, setPropertyIfFits } from './properties.ts'
+import { EditedProperties, parseProperties, PropertyName, propertyText, toLatin1 } from './properties.ts'
 import { PROPERTIES_BYTES_MAX } from './record.ts'
 
 /** The RETURNED_BY of a message that was found in a retry topic with no record of where it came from. */
@@ -18,12 +18,11 @@ const KEPT_VALUE_BYTES_MAX = 256
  * Sets `name` to `value`, which has at most 256 bytes, even if the properties are full. Expendable properties make room
  * first. If that is not enough, so do the largest others, and PROPERTIES_DROPPED says so.
  */
-export function setRequiredProperty(bytes: Buffer, name: string, value: string): Buffer {
-  const others = removeProperty(bytes, name)
-  const fitted = setPropertyIfFits(others, name, value)
-  if (fitted !== others) return fitted
+export function withRequiredProperty(edited: EditedProperties, name: string, value: string): EditedProperties {
+  const others = edited.without(name)
+  if (others.fits(name, value)) return others.with(name, value)
   // Latin-1 has one character for each byte, and preserves invalid UTF-8.
-  const properties = parseProperties(others.toString('latin1')).set(name, Buffer.from(value).toString('latin1'))
+  const properties = parseProperties(others.toBuffer().toString('latin1')).set(name, toLatin1(value))
   const excessBytes = (): number => propertyText(properties).length - PROPERTIES_BYTES_MAX
   for (const expendable of EXPENDABLE) properties.delete(expendable)
   if (excessBytes() > 0) {
@@ -44,5 +43,5 @@ export function setRequiredProperty(bytes: Buffer, name: string, value: string):
       leftBytes -= size
     }
   }
-  return Buffer.from(propertyText(properties), 'latin1')
+  return EditedProperties.of(Buffer.from(propertyText(properties), 'latin1'))
 }

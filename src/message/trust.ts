@@ -182,13 +182,13 @@ export const propertiesFrom = (...sources: readonly Source[]): string[] =>
 /** How a message arrives: from a producer, from an MQTT connection, or from a consumer that returns it. */
 export type Sender = 'producer' | 'mqtt' | 'consumer'
 
-const UNTRUSTED: Readonly<Record<Sender, readonly string[]>> = {
-  producer: propertiesFrom('broker', 'mqtt', 'returned'),
-  mqtt: propertiesFrom('broker', 'returned'),
-  consumer: propertiesFrom('broker'),
+const UNTRUSTED: Readonly<Record<Sender, ReadonlySet<string>>> = {
+  producer: new Set(propertiesFrom('broker', 'mqtt', 'returned')),
+  mqtt: new Set(propertiesFrom('broker', 'returned')),
+  consumer: new Set(propertiesFrom('broker')),
 }
 
 /** Removes the properties that `sender` may not set. */
 export function removeUntrusted(properties: Map<string, string>, sender: Sender): void {
-  for (const name of UNTRUSTED[sender]) properties.delete(name)
+  for (const name of properties.keys()) if (UNTRUSTED[sender].has(name)) properties.delete(name)
 }

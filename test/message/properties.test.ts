@@ -2,15 +2,14 @@ import { fc, test } from '@fast-check/vitest'
 import { describe, expect, vi } from 'vitest'
 import {
   PropertyName,
-  appendProperty,
   decodeProperties,
+  EditedProperties,
   encodeProperties,
   findProperty,
   indexedRanges,
   locateIndexed,
   parseProperties,
   removeProperty,
-  replaceProperty,
 } from '../../src/message/properties.ts'
 import { anyProperties } from './drafts.ts'
 import { thrown } from '../support/error-code.ts'
@@ -69,10 +68,13 @@ describe('properties', () => {
   })
 
   test.prop([malformedText, fc.constantFrom('TAGS', 'KEYS', 'a')])(
-    'replaceProperty changes only the named property',
+    'an edit changes only the named property',
     (text, name) => {
-      const expected = naive(text).set(name, 'new')
-      expect(decodeProperties(replaceProperty(Buffer.from(text), name, 'new'))).toEqual(expected)
+      const edited = EditedProperties.of(Buffer.from(text))
+      expect(edited.has(name)).toBe(naive(text).has(name))
+      expect(decodeProperties(edited.with(name, 'né').toBuffer())).toEqual(naive(text).set(name, 'né'))
+      expect(findProperty(edited.withIfAbsent(name, 'né').toBuffer(), name)).toBe(naive(text).get(name) ?? 'né')
+      expect(edited.without(name).toBuffer()).toEqual(removeProperty(Buffer.from(text), name))
     },
   )
 
@@ -126,11 +128,22 @@ describe('properties', () => {
     const fitting = encodeProperties([['a', 'x'.repeat(32_764)]])
     expect(fitting.length).toBe(32_767)
     expect(thrown(() => encodeProperties([['a', 'x'.repeat(32_765)]]))).toBe('MESSAGE_BAD_PROPERTIES')
-    expect(thrown(() => appendProperty(fitting, 'b', 'y'))).toBe('MESSAGE_BAD_PROPERTIES')
+    expect(thrown(() => EditedProperties.of(fitting).with('b', 'y'))).toBe('MESSAGE_BAD_PROPERTIES')
+  })
+
+  test('an optional property is measured in bytes, and left out if it does not fit', () => {
+    const full = EditedProperties.of(encodeProperties([['a', 'é'.repeat(16_379)]]))
+    expect(full.withIfFits('b', 'yy').has('b')).toBe(true)
+    expect(full.withIfFits('b', 'yé').has('b')).toBe(false)
+  })
+
+  test('an edit preserves invalid UTF-8', () => {
+    const bytes = Buffer.of(0x61, 1, 0xff, 2)
+    expect(EditedProperties.of(bytes).with('b', 'c').without('b').toBuffer()).toEqual(bytes)
   })
 
   test('appends after a missing final separator', () => {
-    expect(decodeProperties(appendProperty(Buffer.from('a\u0001b'), 'c', 'd'))).toEqual(
+    expect(decodeProperties(EditedProperties.of(Buffer.from('a\u0001b')).with('c', 'd').toBuffer())).toEqual(
       new Map([
         ['a', 'b'],
         ['c', 'd'],

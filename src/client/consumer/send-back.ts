@@ -1,9 +1,9 @@
 /** Returns a failed message to its broker, for a retry or as a dead letter. */
 import { errorCode } from '../../lib/errors.ts'
 import { FIRST_RETRY_LEVEL } from '../../domain/rocketmq-constants.ts'
-import { PropertyName, propertyText, setPropertyIfFits } from '../../message/properties.ts'
+import { EditedProperties, PropertyName, propertyText } from '../../message/properties.ts'
 import { incrementReconsumeTimes } from '../../message/reconsume-times.ts'
-import { setRequiredProperty } from '../../message/retry-properties.ts'
+import { withRequiredProperty } from '../../message/retry-properties.ts'
 import { COMPRESSION_MASK, SysFlag } from '../../message/sys-flag.ts'
 import { retryTopic, SystemTopic } from '../../message/topic-name.ts'
 import { propertiesFrom } from '../../message/trust.ts'
@@ -73,11 +73,12 @@ function copyRequest(message: ReceivedMessage, delayLevel: number, options: Send
   const isDeadLetter = delayLevel < 0 || reconsumeTimes >= options.maxReconsumeTimes
   const { RETRY_TOPIC, ORIGIN_MESSAGE_ID, DELAY } = PropertyName
   const copied = Buffer.from(propertyText([...message.properties].filter(([name]) => !NOT_COPIED.has(name))))
-  let properties = setRequiredProperty(copied, RETRY_TOPIC, message.property(RETRY_TOPIC) ?? message.storedTopic)
+  const origin = message.property(RETRY_TOPIC) ?? message.storedTopic
   const originId = message.property(ORIGIN_MESSAGE_ID) ?? message.offsetMessageId
-  properties = setPropertyIfFits(properties, ORIGIN_MESSAGE_ID, originId)
+  let properties = withRequiredProperty(EditedProperties.of(copied), RETRY_TOPIC, origin)
+  properties = properties.withIfFits(ORIGIN_MESSAGE_ID, originId)
   const level = delayLevel === 0 ? FIRST_RETRY_LEVEL + reconsumeTimes : delayLevel
-  if (!isDeadLetter) properties = setPropertyIfFits(properties, DELAY, String(level))
+  if (!isDeadLetter) properties = properties.withIfFits(DELAY, String(level))
   const header = {
     producerGroup: 'CLIENT_INNER_PRODUCER',
     topic: retryTopic(options.group),
@@ -87,7 +88,7 @@ function copyRequest(message: ReceivedMessage, delayLevel: number, options: Send
     sysFlag: message.sysFlag & (SysFlag.compressed | COMPRESSION_MASK),
     bornTimestamp: message.bornTimestampMs,
     flag: message.flag,
-    properties: properties.toString(),
+    properties: properties.toBuffer().toString(),
     reconsumeTimes: incrementReconsumeTimes(reconsumeTimes),
     maxReconsumeTimes: isDeadLetter ? 0 : options.maxReconsumeTimes,
   }

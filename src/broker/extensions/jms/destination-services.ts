@@ -5,7 +5,7 @@
 import { oncePerTurn } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import { isExpired, JmsProperty } from '../../../message/jms-properties.ts'
-import { decodeProperties, PropertyName, removeProperty, setPropertyIfFits } from '../../../message/properties.ts'
+import { decodeProperties, EditedProperties, PropertyName } from '../../../message/properties.ts'
 import { decodeRecord, type RecordDraft } from '../../../message/record.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { deadLetterOf } from '../../messaging/delivery/dead-letters.ts'
@@ -172,11 +172,10 @@ export class DestinationServices implements Lifecycle {
     if (record === undefined) return undefined
     const message = decodeRecord(record, 0)
     if (isExpired(decodeProperties(message.properties), this.#deps.clock.nowMs())) return undefined
-    const properties = setPropertyIfFits(
-      removeProperty(message.properties, JmsProperty.domain),
-      PropertyName.RETRY_TOPIC,
-      subscription.topic,
-    )
+    const properties = EditedProperties.of(message.properties)
+      .without(JmsProperty.domain)
+      .withIfFits(PropertyName.RETRY_TOPIC, subscription.topic)
+      .toBuffer()
     const owner = this.#deps.owners.ownerOf('jmsSubscriptions', group)
     return deadLetterOf(this.#deps.autoCreate, { ...message, properties }, { group, owner, reconsumeTimes: failures })
   }

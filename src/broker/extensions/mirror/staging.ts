@@ -9,7 +9,7 @@ import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { arrayOf, type Guard, isCount, tupleOf } from '../../../lib/guards.ts'
 import { withStockListings } from '../../../message/logical-queues.ts'
-import { findProperty, PropertyName, removeProperty } from '../../../message/properties.ts'
+import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { draftFrom, realDestination } from '../../../message/real-destination.ts'
 import { bodyCrc, decodeRecord, decodeRecords, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
 import { STOCK_TIMER_SLOT_MS } from '../../../message/stock-state.ts'
@@ -107,7 +107,7 @@ export class Stager {
   async addMessage(message: RecordDraft, dueMs: number | undefined, mayBeCopied: boolean): Promise<void> {
     const { identity, autoCreate, uniqueId } = this.#deps
     if (!this.isDryRun && this.#isRepeated(identityOf(message), dueMs)) return
-    const properties = removeProperty(restarted(message.properties), PropertyName.TRANSACTION_CHECK_TIMES)
+    const properties = restarted(message.properties).without(PropertyName.TRANSACTION_CHECK_TIMES).toBuffer()
     const own = draftFrom(message, {
       storeHost: identity.storeHost,
       preparedTransactionOffset: 0,

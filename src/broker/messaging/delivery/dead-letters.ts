@@ -2,10 +2,10 @@
  * Dead letters, whichever way a message runs out of retries: a send-back, a send to a retry topic, or a JMS consumer.
  */
 import { encodeOffsetMessageId } from '../../../message/message-id.ts'
-import { findProperty, PropertyName, removeProperty, setPropertyIfFits } from '../../../message/properties.ts'
+import { EditedProperties, PropertyName } from '../../../message/properties.ts'
 import { draftFrom } from '../../../message/real-destination.ts'
 import type { RecordDraft, StoredMessage } from '../../../message/record.ts'
-import { setRequiredProperty, UNKNOWN_SENDER } from '../../../message/retry-properties.ts'
+import { UNKNOWN_SENDER, withRequiredProperty } from '../../../message/retry-properties.ts'
 import { dlqTopic, isDlqTopic, isRetryTopic } from '../../../message/topic-name.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import { topicConfig } from '../../foundation/metadata/topics.ts'
@@ -38,7 +38,7 @@ export async function deadLetterOf(
 ): Promise<RecordDraft> {
   const { topicName: topic } = await deadLetterTopic(autoCreate, group, owner)
   // A dead letter that is resent must not expire at once.
-  const properties = removeProperty(failureProperties(message, 0, popTimeMs), PropertyName.FIRST_STORE_MS)
+  const properties = failureProperties(message, 0, popTimeMs).without(PropertyName.FIRST_STORE_MS).toBuffer()
   return draftFrom(message, { topic, queueId: 0, reconsumeTimes, preparedTransactionOffset: 0, properties })
 }
 
@@ -51,39 +51,40 @@ export function markDiverted(properties: Map<string, string>): void {
   properties.delete(PropertyName.FIRST_POP_TIME)
 }
 
-const setFirst = (properties: Buffer, name: string, value: string): Buffer =>
-  findProperty(properties, name) === undefined ? setPropertyIfFits(properties, name, value) : properties
-
 /**
  * Records the origin of a message from `topic`, however full its properties are. Only a retry or a dead letter keeps
  * the RETRY_TOPIC that it has. In any other topic that property came from a producer, because release 0.1.0 did not
  * remove it.
  */
-export function withRetryTopic(properties: Buffer, topic: string): Buffer {
+export function withRetryTopic(properties: EditedProperties, topic: string): EditedProperties {
   const { RETRY_TOPIC, RETURNED_BY } = PropertyName
   const isRetry = isRetryTopic(topic)
-  if ((isRetry || isDlqTopic(topic)) && findProperty(properties, RETRY_TOPIC) !== undefined) return properties
-  const named = setRequiredProperty(properties, RETRY_TOPIC, topic)
+  if ((isRetry || isDlqTopic(topic)) && properties.has(RETRY_TOPIC)) return properties
+  const named = withRequiredProperty(properties, RETRY_TOPIC, topic)
   // The broker's own retries always have RETRY_TOPIC, so a client sent this one. The name of the retry topic does not
   // prove where the message came from, so its sender is marked as unknown.
-  const isUnmarked = isRetry && findProperty(named, RETURNED_BY) === undefined
-  return isUnmarked ? setRequiredProperty(named, RETURNED_BY, UNKNOWN_SENDER) : named
+  const isUnmarked = isRetry && !named.has(RETURNED_BY)
+  return isUnmarked ? withRequiredProperty(named, RETURNED_BY, UNKNOWN_SENDER) : named
 }
 
 /**
  * The properties of a message that has failed, for its retry or its dead letter (RocketMQ consumerSendMsgBack). Except
  * for the origin, a property that does not fit is left out, because the message must be able to leave its queue.
  */
-export function failureProperties(message: StoredMessage, delayLevel: number, popTimeMs: number | undefined): Buffer {
+export function failureProperties(
+  message: StoredMessage,
+  delayLevel: number,
+  popTimeMs: number | undefined,
+): EditedProperties {
   const { ORIGIN_GROUP, ORIGIN_MESSAGE_ID, WAIT, DELAY, FIRST_POP_TIME } = PropertyName
   // ORIGIN_GROUP would assign the message to the group of an earlier POP retry (`consume/retry-topics.ts`).
-  let properties = removeProperty(message.properties, ORIGIN_GROUP)
-  properties = withRetryTopic(properties, message.topic)
-  properties = setFirst(properties, ORIGIN_MESSAGE_ID, encodeOffsetMessageId(message.storeHost, message.offset))
-  properties = setPropertyIfFits(setPropertyIfFits(properties, WAIT, 'false'), DELAY, String(delayLevel))
+  const properties = withRetryTopic(EditedProperties.of(message.properties).without(ORIGIN_GROUP), message.topic)
+    .withIfAbsent(ORIGIN_MESSAGE_ID, encodeOffsetMessageId(message.storeHost, message.offset))
+    .withIfFits(WAIT, 'false')
+    .withIfFits(DELAY, String(delayLevel))
   // Only popped messages get FIRST_POP_TIME. It routes a resent dead letter to the POP retry topic, which only POP
   // consumers read (`send-validator.ts`).
   return popTimeMs === undefined
-    ? removeProperty(properties, FIRST_POP_TIME)
-    : setFirst(properties, FIRST_POP_TIME, String(popTimeMs))
+    ? properties.without(FIRST_POP_TIME)
+    : properties.withIfAbsent(FIRST_POP_TIME, String(popTimeMs))
 }

@@ -3,7 +3,7 @@
  * original message, so that both expire together.
  */
 import { subscribedTopicOf } from '../../../message/pop-retries.ts'
-import { findProperty, PropertyName, setPropertyIfFits } from '../../../message/properties.ts'
+import { type EditedProperties, findProperty, PropertyName } from '../../../message/properties.ts'
 import type { StoredMessage } from '../../../message/record.ts'
 import { isDlqTopic, isRetryTopic } from '../../../message/topic-name.ts'
 import type { PullRequest, PullResult } from '../../../store/index.ts'
@@ -39,8 +39,12 @@ export function firstStoreMs(message: Pick<StoredMessage, 'topic' | 'properties'
 }
 
 /** Adds the age of `message` to the `properties` of its retry. For a dead letter, the age restarts. */
-export function withAge(properties: Buffer, message: StoredMessage, topics: Pick<Topics, 'get'>): Buffer {
+export function withAge(
+  properties: EditedProperties,
+  message: StoredMessage,
+  topics: Pick<Topics, 'get'>,
+): EditedProperties {
   const topic = isDlqTopic(message.topic) ? undefined : topics.get(subscribedTopicOf(message) ?? '')
   if (topic === undefined || limitsOf(topic).maxAgeMs === undefined) return properties
-  return setPropertyIfFits(properties, PropertyName.FIRST_STORE_MS, String(firstStoreMs(message)))
+  return properties.withIfFits(PropertyName.FIRST_STORE_MS, String(firstStoreMs(message)))
 }

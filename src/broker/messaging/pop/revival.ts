@@ -6,11 +6,11 @@
 import { type Clock, nextTurn } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import { findProperty, setPropertyIfFits, PropertyName, removeProperty } from '../../../message/properties.ts'
+import { EditedProperties, PropertyName } from '../../../message/properties.ts'
 import { copyUnits, draftFrom } from '../../../message/real-destination.ts'
 import { incrementReconsumeTimes } from '../../../message/reconsume-times.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
-import { setRequiredProperty } from '../../../message/retry-properties.ts'
+import { withRequiredProperty } from '../../../message/retry-properties.ts'
 import { isRetryTopic } from '../../../message/topic-name.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
 import { popRetryDestination, type RetryTables } from '../consume/retry-topics.ts'
@@ -165,21 +165,21 @@ export class PopRevival {
       queueId: retryQueueId,
       reconsumeTimes: isUncounted ? message.reconsumeTimes : incrementReconsumeTimes(message.reconsumeTimes),
       preparedTransactionOffset: 0,
-      properties: withAge(propertiesOf(message, { topic, group, popTimeMs }), message, this.#deps.topics),
+      properties: withAge(propertiesOf(message, { topic, group, popTimeMs }), message, this.#deps.topics).toBuffer(),
     })
   }
 }
 
 /** Records the group and topic, and the time of the first pop if it fits. */
 function propertiesOf(
-  { properties: own }: StoredMessage,
+  message: StoredMessage,
   { topic, group, popTimeMs }: Pick<Checkpoint, 'topic' | 'group' | 'popTimeMs'>,
-): Buffer {
+): EditedProperties {
   const { POP_CK, ORIGIN_GROUP, FIRST_POP_TIME } = PropertyName
+  const own = EditedProperties.of(message.properties)
   // ORIGIN_GROUP decides who receives the message (`retry-topics.ts`).
-  const properties = withRetryTopic(setRequiredProperty(removeProperty(own, POP_CK), ORIGIN_GROUP, group), topic)
-  const isFirst = findProperty(own, FIRST_POP_TIME) === undefined
-  return isFirst ? setPropertyIfFits(properties, FIRST_POP_TIME, String(popTimeMs)) : properties
+  const properties = withRetryTopic(withRequiredProperty(own.without(POP_CK), ORIGIN_GROUP, group), topic)
+  return own.has(FIRST_POP_TIME) ? properties : properties.withIfFits(FIRST_POP_TIME, String(popTimeMs))
 }
 
 /** Identifies one message of a checkpoint. */

@@ -132,7 +132,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
       storeHost,
       reconsumeTimes,
       preparedTransactionOffset: 0,
-      properties: withAge(failureProperties(message, delayLevel, popTimeMs), message, deps.topics),
+      properties: withAge(failureProperties(message, delayLevel, popTimeMs), message, deps.topics).toBuffer(),
     })
     return delayLevel > 0 ? delayedIfFits(draft, delayLevel) : draft
   }

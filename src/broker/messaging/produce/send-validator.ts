@@ -25,6 +25,7 @@ import { messageTypeOf, parsePriority } from '../../../message/message-type.ts'
 import {
   encodeProperties,
   parseProperties,
+  type Properties,
   PropertyName,
   findProperty,
   nameSet,
@@ -362,8 +363,8 @@ export class SendValidator {
     const isSpecial =
       isRetryTopic(request.topic) || (isMqtt ? SPECIAL_FROM_MQTT : SPECIAL).test(properties) || isLiteTopic(topic)
     let names: string[] | undefined
-    if (isSpecial) {
-      const sanitized = parseProperties(properties)
+    const sanitized = isSpecial ? parseProperties(properties) : undefined
+    if (sanitized !== undefined) {
       const listed = this.#sanitize(sanitized, topic, isMqtt ? 'mqtt' : isReturn(request) ? 'consumer' : 'producer')
       if (head.topic !== request.topic && isDlqTopic(head.topic)) markDiverted(sanitized)
       else if (head.topic !== request.topic) sanitized.set(PropertyName.ORIGIN_GROUP, sendBackGroupOf(request.topic))
@@ -374,7 +375,7 @@ export class SendValidator {
       properties = propertyText(sanitized)
     }
     // As in RocketMQ, a priority selects the queue whatever the type of the topic.
-    const priority = isSpecial ? parsePriority(lastProperty(properties, PropertyName.PRIORITY)) : undefined
+    const priority = parsePriority(sanitized?.get(PropertyName.PRIORITY))
     const queueId = priority === undefined ? head.queueId : Math.max(0, Math.min(priority, topic.writeQueueNums - 1))
     let uniqueKey = lastProperty(properties, PropertyName.UNIQ_KEY)
     if (uniqueKey === undefined) {
@@ -399,10 +400,10 @@ export class SendValidator {
       properties: encoded,
     }
     let ackWhen = ackWhenOf(properties)
-    const isHalf = isSpecial && this.#isHalfMessage(request, properties)
-    if (isSpecial) {
+    const isHalf = sanitized !== undefined && this.#isHalfMessage(request, sanitized)
+    if (sanitized !== undefined) {
       // Also validates the delay of a half message: an error at commit time would never reach its producer.
-      const scheduled = scheduledMessages.schedule(draft)
+      const scheduled = scheduledMessages.schedule(draft, sanitized)
       draft = isHalf ? halfDraft(draft, uniqueKey) : scheduled
       if (isHalf) ackWhen = 'applied'
     }
@@ -440,9 +441,8 @@ export class SendValidator {
     return acceptListings(topic, properties, isPassedOn, queueLocations)
   }
 
-  #isHalfMessage(request: SendRequest, text: string): boolean {
+  #isHalfMessage(request: SendRequest, properties: Properties): boolean {
     const { options, identity } = this.#deps
-    const properties = parseProperties(text)
     if (properties.get(PropertyName.TRAN_MSG)?.toLowerCase() !== 'true') return false
     // Clients before 4.6.1 keep the transaction marker on a message that they return for a retry.
     if ((request.reconsumeTimes ?? 0) > 0 && Number.parseInt(properties.get(PropertyName.DELAY) ?? '0', 10) > 0) {

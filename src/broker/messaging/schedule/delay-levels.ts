@@ -3,7 +3,7 @@
  * properties.
  */
 import { errorCode } from '../../../lib/errors.ts'
-import { checkPropertiesBytes } from '../../../message/properties.ts'
+import { checkPropertiesBytes, EditedProperties } from '../../../message/properties.ts'
 import { draftFrom, realDestination, withRealDestination } from '../../../message/real-destination.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
@@ -41,10 +41,15 @@ export function delayQueueId(level: number): number {
 
 /**
  * Converts `draft` to a delayed message, moving its topic and queue into properties (RocketMQ
- * HookUtils.transformDelayLevelMessage). Throws `MESSAGE_BAD_PROPERTIES` if they do not fit.
+ * HookUtils.transformDelayLevelMessage). `own` replaces the draft's properties. Throws `MESSAGE_BAD_PROPERTIES` if the
+ * destination does not fit.
  */
-export function delayedDraft(draft: RecordDraft, level: number): RecordDraft {
-  const properties = withRealDestination(draft.properties, draft)
+export function delayedDraft(
+  draft: RecordDraft,
+  level: number,
+  own = EditedProperties.of(draft.properties),
+): RecordDraft {
+  const properties = withRealDestination(own, draft)
   checkPropertiesBytes(properties.length + GROWTH_BYTES)
   return { ...draft, topic: SystemTopic.schedule, queueId: delayQueueId(level), properties }
 }

@@ -1,5 +1,5 @@
 /** Redirects delayed and timer messages to their system topics (RocketMQ HookUtils.handleScheduleMessage). */
-import { decodeProperties, PropertyName, removeProperty, replaceProperty } from '../../../message/properties.ts'
+import { decodeProperties, EditedProperties, type Properties, PropertyName } from '../../../message/properties.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import { SysFlag, transactionType } from '../../../message/sys-flag.ts'
 import type { Clock } from '../../../lib/clock.ts'
@@ -29,12 +29,12 @@ export class ScheduledMessages {
   /**
    * Returns the record to store: `draft` itself, or its scheduled form if its properties request a delay. Throws
    * `BROKER_MESSAGE_ILLEGAL`, `BROKER_REJECTED` or `BROKER_UNSUPPORTED` for an invalid delay, and
-   * `MESSAGE_BAD_PROPERTIES` if the destination does not fit in the properties.
+   * `MESSAGE_BAD_PROPERTIES` if the destination does not fit in the properties. A caller that has parsed the draft's
+   * `properties` passes them.
    */
-  schedule(draft: RecordDraft): RecordDraft {
+  schedule(draft: RecordDraft, properties: Properties = decodeProperties(draft.properties)): RecordDraft {
     const type = transactionType(draft.sysFlag)
     if (type !== 0 && type !== SysFlag.transactionCommit) return draft
-    const properties = decodeProperties(draft.properties)
     const level = levelOf(properties.get(PropertyName.DELAY))
     if (level > 0) return this.#atLevel(draft, Math.min(level, this.#deps.delayLevels.max))
     if (!properties.has(PropertyName.TIMER_OUT_MS) && TIMER_PROPERTIES.some((name) => properties.has(name))) {
@@ -64,10 +64,8 @@ export class ScheduledMessages {
 
   /** A delay level takes precedence over timer properties. */
   #atLevel(draft: RecordDraft, level: number): RecordDraft {
-    let { properties } = draft
-    for (const name of TIMER_PROPERTIES) properties = removeProperty(properties, name)
-    properties = replaceProperty(properties, PropertyName.DELAY, String(level))
-    return delayedDraft({ ...draft, properties }, level)
+    const others = EditedProperties.of(draft.properties).without(...TIMER_PROPERTIES)
+    return delayedDraft(draft, level, others.with(PropertyName.DELAY, String(level)))
   }
 }
 

@@ -1,5 +1,5 @@
 /** Conversions between the stored and delivered forms of a timer message (RocketMQ HookUtils, TimerMessageStore). */
-import { findProperty, setPropertyIfFits, PropertyName, replaceProperty } from '../../../message/properties.ts'
+import { EditedProperties, findProperty, PropertyName, setPropertyIfFits } from '../../../message/properties.ts'
 import { draftFrom, realDestination, withRealDestination } from '../../../message/real-destination.ts'
 import type { RecordDraft, StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
@@ -8,11 +8,8 @@ import { SystemTopic } from '../../../message/topic-name.ts'
  * Converts `draft` to a timer message due at `dueMs`. Throws `MESSAGE_BAD_PROPERTIES` if its destination does not fit.
  */
 export function timerDraft(draft: RecordDraft, dueMs: number): RecordDraft {
-  const properties = withRealDestination(
-    replaceProperty(draft.properties, PropertyName.TIMER_OUT_MS, String(dueMs)),
-    draft,
-  )
-  return { ...draft, topic: SystemTopic.timer, queueId: 0, properties }
+  const timed = EditedProperties.of(draft.properties).with(PropertyName.TIMER_OUT_MS, String(dueMs))
+  return { ...draft, topic: SystemTopic.timer, queueId: 0, properties: withRealDestination(timed, draft) }
 }
 
 /**
@@ -22,12 +19,11 @@ export function timerDraft(draft: RecordDraft, dueMs: number): RecordDraft {
 export function deliveredTimer(pending: StoredMessage, nowMs: number): RecordDraft | undefined {
   const destination = realDestination(pending)
   if (destination === undefined) return undefined
-  const since = String(pending.storeTimestampMs)
-  const properties = setPropertyIfFits(pending.properties, PropertyName.TIMER_ENQUEUE_MS, since)
-  return draftFrom(pending, {
-    properties: setPropertyIfFits(properties, PropertyName.TIMER_DEQUEUE_MS, String(nowMs)),
-    ...destination,
-  })
+  const properties = EditedProperties.of(pending.properties)
+    .withIfFits(PropertyName.TIMER_ENQUEUE_MS, String(pending.storeTimestampMs))
+    .withIfFits(PropertyName.TIMER_DEQUEUE_MS, String(nowMs))
+    .toBuffer()
+  return draftFrom(pending, { properties, ...destination })
 }
 
 /** A copy of `pending` to rewrite at the end of the log, with its roll count incremented. */

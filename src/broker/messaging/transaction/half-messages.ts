@@ -4,18 +4,12 @@
  */
 import {
   checkPropertiesBytes,
+  EditedProperties,
   findProperty,
   PropertyName,
   removeProperty,
-  replaceProperty,
-  setPropertyIfFits,
 } from '../../../message/properties.ts'
-import {
-  draftFrom,
-  type Destination,
-  withoutRealDestination,
-  withRealDestination,
-} from '../../../message/real-destination.ts'
+import { draftFrom, type Destination, withRealDestination } from '../../../message/real-destination.ts'
 import type { Host, RecordDraft, StoredMessage } from '../../../message/record.ts'
 import { recordLength, writeRecord } from '../../../message/record-writer.ts'
 import { SysFlag, withTransactionType } from '../../../message/sys-flag.ts'
@@ -31,10 +25,8 @@ const RESERVED_PROPERTY_BYTES = 128
 
 /** Converts a message for `draft.topic` into a half message. Throws `MESSAGE_BAD_PROPERTIES`. */
 export function halfDraft(draft: RecordDraft, uniqueKey: string): RecordDraft {
-  const properties = withRealDestination(
-    replaceProperty(draft.properties, PropertyName.TRANSACTION_ID, uniqueKey),
-    draft,
-  )
+  const identified = EditedProperties.of(draft.properties).with(PropertyName.TRANSACTION_ID, uniqueKey)
+  const properties = withRealDestination(identified, draft)
   checkPropertiesBytes(properties.length + RESERVED_PROPERTY_BYTES)
   const sysFlag = withTransactionType(draft.sysFlag, 0)
   return { ...draft, topic: SystemTopic.transactionHalf, queueId: 0, sysFlag, properties }
@@ -46,7 +38,9 @@ export function halfDraft(draft: RecordDraft, uniqueKey: string): RecordDraft {
  */
 export function committedDraft(half: StoredMessage, destination: Destination): RecordDraft {
   const sysFlag = withTransactionType(half.sysFlag, SysFlag.transactionCommit)
-  const properties = removeProperty(withoutRealDestination(half.properties), PropertyName.TRAN_BEGIN_MS)
+  const properties = EditedProperties.of(half.properties)
+    .without(PropertyName.REAL_TOPIC, PropertyName.REAL_QID, PropertyName.TRAN_BEGIN_MS)
+    .toBuffer()
   return draftFrom(half, { sysFlag, preparedTransactionOffset: half.offset, properties, ...destination })
 }
 
@@ -55,14 +49,11 @@ export function committedDraft(half: StoredMessage, destination: Destination): R
  * so far.
  */
 export function renewedHalf(half: StoredMessage, checkTimes: number, nowMs: number): RecordDraft {
-  let { properties } = half
-  if (checkTimes > 0) properties = replaceProperty(properties, PropertyName.TRANSACTION_CHECK_TIMES, String(checkTimes))
-  properties = replaceProperty(properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET, String(originalQueueOffset(half)))
-  properties = setPropertyIfFits(
-    properties,
-    PropertyName.TRAN_BEGIN_MS,
-    String(Math.floor(Math.min(beginMsOf(half), nowMs))),
-  )
+  const own = EditedProperties.of(half.properties)
+  const properties = (checkTimes > 0 ? own.with(PropertyName.TRANSACTION_CHECK_TIMES, String(checkTimes)) : own)
+    .with(PropertyName.TRAN_PREPARED_QUEUE_OFFSET, String(originalQueueOffset(half)))
+    .withIfFits(PropertyName.TRAN_BEGIN_MS, String(Math.floor(Math.min(beginMsOf(half), nowMs))))
+    .toBuffer()
   return draftFrom(half, { topic: SystemTopic.transactionHalf, queueId: 0, properties })
 }
 
@@ -79,8 +70,8 @@ export function beginMsOf(half: StoredMessage): number {
 }
 
 /** The properties of a half message that starts again: without the position and time of its earlier transaction. */
-export function restarted(properties: Buffer): Buffer {
-  return removeProperty(removeProperty(properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET), PropertyName.TRAN_BEGIN_MS)
+export function restarted(properties: Buffer): EditedProperties {
+  return EditedProperties.of(properties).without(PropertyName.TRAN_PREPARED_QUEUE_OFFSET, PropertyName.TRAN_BEGIN_MS)
 }
 
 /** Moves an unresolved half message to TRANS_CHECK_MAX_TIME_TOPIC, where operators can find it. */

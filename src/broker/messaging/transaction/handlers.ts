@@ -1,7 +1,7 @@
 /** Ends transactions and resumes their checks (RocketMQ EndTransactionProcessor, resumeCheckHalfMessage). */
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { decodeOffsetMessageId, isNamedBy } from '../../../message/message-id.ts'
-import { PropertyName, replaceProperty } from '../../../message/properties.ts'
+import { PropertyName } from '../../../message/properties.ts'
 import { decodeRecord, type RecordDraft, recordQueueOffset, recordTopic } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
@@ -62,12 +62,11 @@ export function transactionHandlers(
       authorizer.checkMessage(transactionOperations.resumeTransactionCheck, context, record, (half) =>
         onTopic(originalTopic(half), 'Update'),
       )
-      const properties = restarted(message.properties)
       const draft: RecordDraft = {
         ...message,
         topic: SystemTopic.transactionHalf,
         queueId: 0,
-        properties: replaceProperty(properties, PropertyName.TRANSACTION_CHECK_TIMES, '0'),
+        properties: restarted(message.properties).with(PropertyName.TRANSACTION_CHECK_TIMES, '0').toBuffer(),
       }
       await deps.writePath.writeCopy(context, draft)
     },

@@ -1,12 +1,14 @@
 import { expect, test } from 'vitest'
 import { forMessage } from '../../../../src/broker/foundation/auth/contained-topics.ts'
 import { withRetryTopic } from '../../../../src/broker/messaging/delivery/dead-letters.ts'
-import { findProperty } from '../../../../src/message/properties.ts'
+import { EditedProperties, findProperty } from '../../../../src/message/properties.ts'
 import { PROPERTIES_BYTES_MAX } from '../../../../src/message/record.ts'
-import { setRequiredProperty } from '../../../../src/message/retry-properties.ts'
+import { withRequiredProperty } from '../../../../src/message/retry-properties.ts'
 
 const full = (start: string, fill: string | number = 'z'): Buffer =>
   Buffer.concat([Buffer.from(start), Buffer.alloc(PROPERTIES_BYTES_MAX - start.length, fill)])
+
+const retriedFrom = (topic: string): Buffer => withRetryTopic(EditedProperties.of(full('z\u0001')), topic).toBuffer()
 
 const needed = (properties: Buffer): string[] =>
   forMessage({ topic: '%DLQ%bank', properties }, ['Sub'], () => [
@@ -15,8 +17,8 @@ const needed = (properties: Buffer): string[] =>
 
 test('a dead letter that has lost its origin may be from any denied topic', () => {
   expect(needed(full('z\u0001'))).toEqual(['payments'])
-  expect(needed(withRetryTopic(full('z\u0001'), '%RETRY%bank'))).toEqual(['payments'])
-  expect(needed(withRetryTopic(full('z\u0001'), 'orders'))).toEqual([])
+  expect(needed(retriedFrom('%RETRY%bank'))).toEqual(['payments'])
+  expect(needed(retriedFrom('orders'))).toEqual([])
 })
 
 test.each([
@@ -26,7 +28,7 @@ test.each([
   ['an oversized mark', '__RETURNED_BY\u0001', 'z'],
 ])('a required property fits beside %s, and displaces no id, origin or mark', (_, start, fill) => {
   const before = full(`UNIQ_KEY\u0001A\u0002RETRY_TOPIC\u0001T\u0002__RETURNED_BY\u0001"u"\u0002${start}`, fill)
-  const after = setRequiredProperty(before, 'ORIGIN_GROUP', 'g'.repeat(120))
+  const after = withRequiredProperty(EditedProperties.of(before), 'ORIGIN_GROUP', 'g'.repeat(120)).toBuffer()
   expect(after.length).toBeLessThanOrEqual(PROPERTIES_BYTES_MAX)
   for (const name of ['UNIQ_KEY', 'RETRY_TOPIC', '__RETURNED_BY', 'ORIGIN_GROUP', '__PROPERTIES_DROPPED']) {
     expect(findProperty(after, name)).toBeDefined()
