@@ -20,13 +20,17 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { deadLetterOf, deadLetterTopic, failureProperties } from '../delivery/dead-letters.ts'
 import { withAge } from '../delivery/retry-ages.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
-import { groupNotFound, type SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
+import { type AutoCreate, retryTopicConfig } from '../../foundation/metadata/auto-create.ts'
+import {
+  groupNotFound,
+  type SubscriptionGroup,
+  type SubscriptionGroups,
+} from '../../foundation/metadata/subscription-groups.ts'
 import { isWritable, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
 import { type DelayLevels, delayedIfFits } from '../schedule/delay-levels.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { PopCheckpoints } from '../pop/checkpoints.ts'
-import { isDlqTopic } from '../../../message/topic-name.ts'
+import { isDlqTopic, retryTopic } from '../../../message/topic-name.ts'
 import type { Requester } from '../../foundation/api/context.ts'
 import { type ProduceHandlers, produceOperations } from './operations.ts'
 import type { WritePath } from './write-path.ts'
@@ -36,6 +40,7 @@ export interface SendBackDeps {
   readonly authorizer: Authorizer
   readonly autoCreate: AutoCreate
   readonly topics: Pick<Topics, 'get'>
+  readonly groups: Pick<SubscriptionGroups, 'has'>
   readonly checkpoints: Pick<PopCheckpoints, 'popTimeOf'>
   readonly store: Pick<MessageStore, 'anyRecordAt' | 'isVisible'>
   readonly writePath: Pick<WritePath, 'writeCopy'>
@@ -48,7 +53,7 @@ export interface SendBackDeps {
 }
 
 export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sendBack'> {
-  const { autoCreate, identity, options } = deps
+  const { autoCreate, topics, identity, options } = deps
   return {
     async sendBack(request, context) {
       const owner = ownerOf(context)
@@ -59,12 +64,13 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
       }
       if (group.retryQueueNums <= 0) return
       const flags = { sysFlag: request.unitMode === true ? TopicFlag.unitSub : 0 }
-      const planned = await autoCreate.preview.retryTopic(group, flags, owner)
+      const planned = topics.get(retryTopic(group.groupName)) ?? retryTopicConfig(group, flags)
       if (!isWritable(planned)) {
         throw brokerError('BROKER_NO_PERMISSION', `the topic[${planned.topicName}] sending message is forbidden`)
       }
       const record = await deps.store.anyRecordAt(request.offset, owner)
-      if (record === undefined || !isNamedBy(decodeRecord(record, 0), request.messageId)) {
+      const original = record && decodeRecord(record, 0)
+      if (record === undefined || original === undefined || !isNamedBy(original, request.messageId)) {
         throw brokerError('BROKER_REJECTED', `look message by offset failed, ${request.offset}`)
       }
       deps.authorizer.checkMessage(produceOperations.sendBack, context, record, (stored) =>
@@ -73,11 +79,12 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
       // A removed message gets no retry. The request still succeeds, because after an error the consumer would send its
       // own copy to the retry topic.
       if (!deps.store.isVisible(record)) return
-      const consumed = asConsumed(decodeRecord(record, 0), context)
+      const consumed = asConsumed(original, context)
       const reconsumeTimes = Math.max(consumed.reconsumeTimes, request.reconsumeTimes ?? consumed.reconsumeTimes)
       const message = { ...consumed, reconsumeTimes }
-      await autoCreate.all({ groups: [group], topics: [planned] }, owner)
-      const retries = await autoCreate.retryTopic(group, flags, owner)
+      const exists = deps.groups.has(group.groupName) && topics.get(planned.topicName) !== undefined
+      if (!exists) await autoCreate.all({ groups: [group], topics: [planned] }, owner)
+      const retries = topics.get(planned.topicName) ?? planned
       await deps.writePath.writeCopy(context, await retryDraft(request, message, group, retries, owner))
       deps.stats.sentBack(
         findProperty(message.properties, PropertyName.RETRY_TOPIC) ?? message.topic,
@@ -132,7 +139,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sen
       storeHost,
       reconsumeTimes,
       preparedTransactionOffset: 0,
-      properties: withAge(failureProperties(message, delayLevel, popTimeMs), message, deps.topics).toBuffer(),
+      properties: withAge(failureProperties(message, delayLevel, popTimeMs), message, topics).toBuffer(),
     })
     return delayLevel > 0 ? delayedIfFits(draft, delayLevel) : draft
   }
