@@ -215,6 +215,8 @@ const sources = filesIn('src')
 const imports = sources.flatMap((path) => importsOf(path))
 const violations = (isViolation: (edge: Import) => boolean): string[] => imports.filter(isViolation).map(format)
 
+const quoted = (cell: string): string[] => cell.match(/(?<=`)[\w./-]+(?=`)/g) ?? []
+
 describe('src', () => {
   test('imports only lower layers, and no test code', () => {
     expect(violations(breaksLayers)).toEqual([])
@@ -226,7 +228,6 @@ describe('src', () => {
 
   test('names an extension in the core exactly where docs/architecture.md says so', () => {
     const [, table = ''] = /^### Exceptions$(.*?)^#/ms.exec(read('docs/architecture.md')) ?? []
-    const quoted = (cell: string): string[] => cell.match(/(?<=`)[\w./-]+(?=`)/g) ?? []
     const listed = table.split('\n').flatMap((row) => {
       const [, extensions = '', files = ''] = row.split('|')
       return quoted(extensions).flatMap((name) => quoted(files).map((file) => `src/broker/${file} names ${name}`))

@@ -66,7 +66,10 @@ test('--limit cannot leave out a running host, and neither can the inventory', a
 test('two swapped machines are refused', async () => {
   const inventory = join(copyOfDirectory('swapped'), 'inventory.yml')
   const text = readFileSync(inventory, 'utf8')
-  writeFileSync(inventory, text.replace(/mq([01]): \{\}/g, (_, at) => `mq${at}: { ansible_host: mq${1 - at} }`))
+  writeFileSync(
+    inventory,
+    text.replace(/mq([01]): \{\}/g, (_, at) => `mq${at}: { ansible_host: mq${1 - at} }`),
+  )
   await expectRefusal('has broker-a n1, which belongs on mq1', ALL_FLAGS, scratch('swapped'))
 })
 

@@ -105,6 +105,8 @@ test('the tests that are said to run a section refer to it', () => {
   expect(unread).toEqual([])
 })
 
+const unindented = (code: string): string => code.replaceAll(/^ +/gm, '')
+
 test.each([
   ['Java client', 'xml', 'classic/pom.xml'],
   ['Java client', 'java', 'classic/src/main/java/shop/Shop.java'],
@@ -112,7 +114,6 @@ test.each([
   ['Spring Boot', 'java', 'spring/src/main/java/shop/Shop.java'],
   ['Spring Boot', 'properties', 'spring/src/main/resources/application.properties'],
 ])('the Java guide shows under "%s" the %s of the example project', (heading, language, file) => {
-  const unindented = (code: string): string => code.replaceAll(/^ +/gm, '')
   const shown = blocksOf('java.md', heading, language).join('')
   expect(unindented(readPage(`examples/java/${file}`))).toContain(unindented(shown))
 })

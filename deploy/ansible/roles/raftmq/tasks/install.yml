@@ -2,7 +2,8 @@
 
 # The directory comes first, so that it knows whatever a host has after an interruption.
 - name: Add this version to the history of the directory
-  ansible.builtin.lineinfile: { path: "{{ raftmq_history_path }}", line: "{{ raftmq_version }}", create: true, mode: "0600" }
+  ansible.builtin.lineinfile:
+    { path: "{{ raftmq_history_path }}", line: "{{ raftmq_version }}", create: true, mode: "0600" }
   when: raftmq_version not in raftmq_history
   delegate_to: localhost
   become: false
