@@ -308,7 +308,7 @@ export function popHandlers(deps: PopHandlersDeps) {
       },
     }
     if (!hold(poll, context, request.filter)) return complete(pop, 'tooManyWaiters')
-    consumer.isDeferred ||= yields
+    consumer.isDeferred ||= yields || consumer.isOverThreshold(clock.monotonicMs(), true)
     pop.waiting.end(0, 0)
   }
 
@@ -349,7 +349,7 @@ export function popHandlers(deps: PopHandlersDeps) {
         keys.flatMap((key) => deps.checkpoints.get(key) ?? []),
         isExtra(pop),
       )
-      if (remaining > 0) prefetch.wake(consumer)
+      if (remaining > 0) prefetch.wake(consumer, 1)
     }
     done(undefined, { outcome: 'found', popTimeMs, queues, slices, lease, remaining })
   }

@@ -8,7 +8,7 @@
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { evictFairly } from '../../../lib/evict-oldest.ts'
-import { STOCK_POP_MESSAGES_MAX } from '../../../message/pop-limits.ts'
+import { EXTRA_POP_QUEUE_IDS, STOCK_POP_MESSAGES_MAX } from '../../../message/pop-limits.ts'
 import type { ClientSession, RequestContext } from '../../foundation/api/context.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
@@ -59,7 +59,7 @@ export class PrefetchingConsumer {
   readonly key: string
   readonly subscription: string
   readonly owner: string
-  /** Whether a pop of this consumer other than an extra one waits until the consumer has room again. */
+  /** Whether a pop of this consumer waits until the consumer has settled more messages. */
   isDeferred = false
   hasExtraPops = false
   /** The session of the unanswered pop, and until when the consumer counts as asking for messages. */
@@ -181,7 +181,9 @@ export class Prefetch {
     consumer.settle(count, nowMs)
     this.#addCandidate(consumer)
     if (!consumer.isDeferred) return
-    if (consumer.hasExtraPops ? !consumer.isOverThreshold(nowMs, false) : hasRoom(consumer, nowMs)) this.wake(consumer)
+    if (consumer.hasExtraPops ? consumer.isOverThreshold(nowMs, false) : !hasRoom(consumer, nowMs)) return
+    // There may be room for several pops. They are resumed until one has to wait again.
+    this.wake(consumer, EXTRA_POP_QUEUE_IDS.length)
   }
 
   /**
@@ -201,11 +203,13 @@ export class Prefetch {
     return false
   }
 
-  /** Resumes one ordinary pop and one extra pop of those that wait for this consumer, in that order. */
-  wake(consumer: PrefetchingConsumer): void {
+  /** Resumes one ordinary pop and then up to `extraPopsMax` extra pops of those that wait for this consumer. */
+  wake(consumer: PrefetchingConsumer, extraPopsMax: number): void {
     consumer.isDeferred = false
     this.#deps.polls.wake(CONSUMER_EVENT, consumer.key)
-    if (consumer.hasExtraPops) this.#deps.polls.wake(EXTRA_POP_EVENT, consumer.key)
+    for (let pops = 0; consumer.hasExtraPops && pops < extraPopsMax && !consumer.isDeferred; pops++) {
+      this.#deps.polls.wake(EXTRA_POP_EVENT, consumer.key)
+    }
   }
 
   #addCandidate(consumer: PrefetchingConsumer): void {

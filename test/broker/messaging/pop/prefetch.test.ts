@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import type { PopResult } from '../../../../src/broker/foundation/api/shapes.ts'
 import { Session } from '../../../../src/gateway/grpc/session.ts'
+import { sleep } from '../../../../src/lib/clock.ts'
 import { encodeBatch } from '../../../../src/message/batch.ts'
 import { EXTRA_POP_QUEUE_IDS } from '../../../../src/message/pop-limits.ts'
 import { callAsync, type RequestOf } from '../../../../testkit/operations.ts'
@@ -10,8 +11,8 @@ const QUEUES = 4
 const PUSH = { prefetchMaxCount: 256 }
 const EXTRA = { queueId: EXTRA_POP_QUEUE_IDS[0] ?? 0 }
 
-async function withBacklog(perQueue: number) {
-  const harness = withTopic(QUEUES, { options: { popInflightMessageThreshold: 10_000 } })
+async function withBacklog(perQueue: number, queues = QUEUES) {
+  const harness = withTopic(queues, { options: { popInflightMessageThreshold: 10_000 } })
   const subscription = { topic: 'T', group: 'G' }
   const consumer = (port: number) => {
     const session = new Session({ remoteHost: '127.0.0.1', remotePort: port })
@@ -50,8 +51,8 @@ async function withBacklog(perQueue: number) {
     harness.clock.advance(ms)
     await harness.turn(20)
   }
-  if (perQueue > 0) for (let queueId = 0; queueId < QUEUES; queueId++) await send(queueId, perQueue)
-  return { consumer, send, advance }
+  if (perQueue > 0) for (let queueId = 0; queueId < queues; queueId++) await send(queueId, perQueue)
+  return { harness, consumer, send, advance }
 }
 
 describe('a push consumer', () => {
@@ -160,6 +161,45 @@ describe('an extra pop', () => {
     const answered = java.counts.length
     for (let pops = 0; pops < 6; pops++) await java.pop()
     expect(java.counts.slice(answered)).toEqual([32, 32, 32, 32, 32, 32])
+  })
+
+  // A sender gets one message through for each round trip: a round of replication, and the time of its client.
+  test.each([
+    [1, 1],
+    [4, 1],
+    [1, 4],
+  ])('lets a consumer take 128 messages per round trip of %i and %i ms', async (roundMs, clientMs) => {
+    const { harness, consumer, advance } = await withBacklog(800, 8)
+    const { context, consume } = consumer(1)
+    await consume(16)
+    const subscription = { topic: 'T', group: 'G' }
+    let count = 0
+    const pop = async (queueId: number): Promise<void> => {
+      const request = { ...subscription, queueId, maxCount: 32, invisibleMs: 600_000, waitMs: 15_000 }
+      const { queues, popTimeMs } = await callAsync(harness.broker, 'pop', context, request)
+      await sleep(harness.clock, clientMs)
+      void pop(queueId)
+      for (const { queueId: source, start, offsets } of queues) {
+        const ack = { ...subscription, queueId: source, receipt: { start, popTimeMs, ordered: false } }
+        for (const queueOffset of offsets) void callAsync(harness.broker, 'ack', context, { queueOffset, ...ack })
+        count += offsets.length
+      }
+    }
+    harness.log.isHolding = true
+    for (const queueId of [-1, ...EXTRA_POP_QUEUE_IDS]) void pop(queueId)
+    const rounds: (() => void)[][] = []
+    const run = async (roundTrips: number): Promise<number> => {
+      count = 0
+      for (let ms = 0; ms < roundTrips * (roundMs + clientMs); ms++) {
+        await advance(1)
+        rounds.push(harness.log.held.splice(0))
+        if (rounds.length > roundMs) for (const commit of rounds.shift() ?? []) commit()
+        await harness.turn(20)
+      }
+      return count / roundTrips
+    }
+    await run(10)
+    expect(await run(20)).toBe(128)
   })
 
   test('gives nothing to an application that has chosen a smaller count', async () => {
