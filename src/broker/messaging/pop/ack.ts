@@ -3,6 +3,7 @@
  * ChangeInvisibleTimeProcessor). As in RocketMQ, a receipt for a message that is no longer in flight succeeds without
  * effect, but only after this node has confirmed that it is still the leader.
  */
+import { Batches } from '../../../lib/batches.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { BATCH_ACK_MESSAGES_MAX, CHECKPOINT_MESSAGES_MAX, STOCK_POP_MESSAGES_MAX } from '../../../message/pop-limits.ts'
 import type { MessageStore } from '../../../store/index.ts'
@@ -71,10 +72,18 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
   const renewals = new PopRenewals(deps)
   /** The number of messages in unfinished acknowledgements, by queue key. */
   const acknowledging = new Map<string, number>()
+  /** Stock clients acknowledge messages one by one. Those of a checkpoint that arrive together share one change. */
+  const singleAcks = new Batches<number>(CHECKPOINT_MESSAGES_MAX)
 
   return {
-    ack: (request, context) =>
-      acknowledge(checkedQueue(request), request.receipt, [request.queueOffset], ownerOf(context)),
+    ack(request, context) {
+      const queue = checkedQueue(request)
+      const { receipt, queueOffset } = request
+      const owner = ownerOf(context)
+      if (receipt.ordered) return acknowledge(queue, receipt, [queueOffset], owner)
+      const key = `${checkpointKey(queue, receipt.start, receipt.popTimeMs)} ${owner}`
+      return singleAcks.add(key, queueOffset, (offsets) => acknowledge(queue, receipt, offsets, owner))
+    },
 
     async ackBatch({ acks }, context) {
       if (acks.length === 0) throw brokerError('BROKER_NO_MESSAGE', 'the batch has no acknowledgements')
@@ -187,9 +196,12 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
       const pending = checkpoints.get(key)?.pending
       return pending === undefined ? [] : offsets.filter((offset) => pending.has(offset))
     }
+    let left = inFlight()
     // A deposed leader does not know the messages that its successor delivered.
-    if (inFlight().length < offsets.length) await leadership.readBarrier()
-    const left = inFlight()
+    if (left.length < offsets.length) {
+      await leadership.readBarrier()
+      left = inFlight()
+    }
     if (ordered) {
       if (left.length === 0) return
       // All receipts of a batch that have waited for the barrier continue in the same turn, so their work is paced
@@ -209,18 +221,18 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
 
   async function remove(queue: PopQueue, key: string, left: readonly number[], owner: string): Promise<void> {
     deps.prefetch.settled(checkpoints.get(key), left.length)
-    countAcknowledging(queue, left.length)
+    const keyOfQueue = queueKey(queue)
+    countAcknowledging(keyOfQueue, left.length)
     try {
       await deps.acks.during(key, left, () => proposer.proposeFor(owner, popChanges.ack(key, left)))
       // Waiting pops were blocked by the in-flight limit, so no new message would wake them.
       if (hasLeftLimit(queue)) deps.polls.wake(queue.topic, queue.group)
     } finally {
-      countAcknowledging(queue, -left.length)
+      countAcknowledging(keyOfQueue, -left.length)
     }
   }
 
-  function countAcknowledging(queue: PopQueue, messages: number): void {
-    const key = queueKey(queue)
+  function countAcknowledging(key: string, messages: number): void {
     const count = (acknowledging.get(key) ?? 0) + messages
     if (count === 0) acknowledging.delete(key)
     else acknowledging.set(key, count)

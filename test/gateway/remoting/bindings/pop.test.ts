@@ -523,3 +523,17 @@ describe('queue assignment', () => {
     expect((await setMode(harness, 0, { mode: 'PUSH' })).code).toBe(29)
   })
 })
+
+test('logs the acknowledgements of a checkpoint that arrive together as one change, and answers them once it commits', async () => {
+  const harness = await withMessages(6, 2)
+  const receipts = receiptsOf(await pop(harness))
+  harness.log.isHolding = true
+  const replies = receipts.map((receipt) => harness.send(200_051, { ...receipt }))
+  await harness.turn(10)
+  expect(replies.flat()).toEqual([])
+  harness.log.release()
+  await harness.turn(10)
+  expect(replies.flat().map(({ code }) => code)).toEqual([0, 0, 0, 0, 0, 0])
+  const change = ['ack', expect.any(String), [0, 1, 2]]
+  expect(harness.log.commands.at(-1)?.args).toEqual([[change, change]])
+})
