@@ -61,7 +61,12 @@ const TABLE = 'popCheckpoints'
 const checkpointBytes = (key: string, messages: number): number => 480 + key.length + 32 * messages
 
 interface Row extends Checkpoint {
+  readonly queueKey: string
   readonly pending: Set<number>
+}
+
+type Delivery = Pick<Checkpoint, 'start' | 'popTimeMs' | 'invisibleMs' | 'isUncounted'> & {
+  readonly offsets: readonly number[]
 }
 
 /** The checkpoints of one queue. */
@@ -259,16 +264,9 @@ export class PopCheckpoints implements ReplicatedTable {
   }
 
   /** Adds a checkpoint that comes with its queue from another broker group. */
-  restore(
-    { topic, group, queueId }: PopQueue,
-    moved: Pick<Checkpoint, 'start' | 'popTimeMs' | 'invisibleMs' | 'isUncounted'> & {
-      readonly offsets: readonly number[]
-    },
-  ): void {
-    const { start, popTimeMs, invisibleMs, isUncounted, offsets } = moved
-    const key = checkpointKey({ topic, group, queueId }, start, popTimeMs)
-    if (this.#rows.has(key) || offsets.length === 0) return
-    this.#add({ topic, group, queueId, key, start, popTimeMs, invisibleMs, isUncounted, pending: new Set(offsets) })
+  restore(queue: PopQueue, moved: Delivery): void {
+    const row = rowOf(queue, moved)
+    if (!this.#rows.has(row.key) && moved.offsets.length > 0) this.#add(row)
   }
 
   forgetQueue(queue: Omit<PopQueue, 'group'>): void {
@@ -354,20 +352,9 @@ export class PopCheckpoints implements ReplicatedTable {
     if ((this.#deps.offsetOf(queue) ?? -1) !== from) return false
     const start = offsets[0]
     if (start !== undefined) {
-      const key = checkpointKey(queue, start, popTimeMs)
-      if (this.#rows.has(key)) return false
-      // A spread would give every row a hidden class of its own.
-      this.#add({
-        topic: queue.topic,
-        group: queue.group,
-        queueId: queue.queueId,
-        key,
-        start,
-        popTimeMs,
-        invisibleMs,
-        isUncounted: uncounted === 1,
-        pending: new Set(offsets),
-      })
+      const row = rowOf(queue, { start, popTimeMs, invisibleMs, isUncounted: uncounted === 1, offsets })
+      if (this.#rows.has(row.key)) return false
+      this.#add(row)
     }
     this.#deps.commit(queue, next)
     return true
@@ -377,18 +364,14 @@ export class PopCheckpoints implements ReplicatedTable {
     const row = this.#rows.get(key)
     if (row?.pending.has(offset) !== true) return false
     this.#acknowledge(row.key, [offset])
-    const { topic, group, queueId } = row
-    const moved = checkpointKey(row, offset, popTimeMs)
-    const pending = new Set([offset])
-    const isUncounted = uncounted === 1
-    this.#add({ topic, group, queueId, key: moved, start: offset, popTimeMs, invisibleMs, isUncounted, pending })
+    this.#add(rowOf(row, { start: offset, popTimeMs, invisibleMs, isUncounted: uncounted === 1, offsets: [offset] }))
     return true
   }
 
   #acknowledge(key: string, offsets: readonly number[]): void {
     const row = this.#rows.get(key)
     if (row === undefined) return
-    const inFlight = this.#queues.get(queueKey(row))
+    const inFlight = this.#queues.get(row.queueKey)
     assert(inFlight !== undefined, 'every checkpoint is indexed by its queue')
     let count = 0
     for (const offset of offsets) if (row.pending.delete(offset)) count++
@@ -403,7 +386,7 @@ export class PopCheckpoints implements ReplicatedTable {
   }
 
   #index(row: Row): void {
-    const key = queueKey(row)
+    const key = row.queueKey
     let inFlight = this.#queues.get(key)
     if (inFlight === undefined) {
       inFlight = { rows: new Set(), popTimes: new Map(), pending: 0 }
@@ -416,7 +399,7 @@ export class PopCheckpoints implements ReplicatedTable {
 
   #delete(row: Row): void {
     this.#rows.delete(row.key)
-    const key = queueKey(row)
+    const key = row.queueKey
     const inFlight = this.#queues.get(key)
     if (inFlight === undefined) return
     inFlight.rows.delete(row)
@@ -432,6 +415,21 @@ export function checkpointKey(queue: PopQueue, start: number, popTimeMs: number)
   return `${queueKey(queue)}@${start}@${popTimeMs}`
 }
 
+function rowOf(queue: PopQueue, { start, popTimeMs, invisibleMs, isUncounted, offsets }: Delivery): Row {
+  return {
+    topic: queue.topic,
+    group: queue.group,
+    queueId: queue.queueId,
+    queueKey: queueKey(queue),
+    key: checkpointKey(queue, start, popTimeMs),
+    start,
+    popTimeMs,
+    invisibleMs,
+    isUncounted,
+    pending: new Set(offsets),
+  }
+}
+
 /** Offsets are delta-encoded to keep the numbers small. */
 function encode({ invisibleMs, isUncounted, pending }: Row): unknown {
   const sorted = [...pending].sort((a, b) => a - b)
@@ -441,12 +439,10 @@ function encode({ invisibleMs, isUncounted, pending }: Row): unknown {
 function decode(key: string, value: unknown): Row {
   const [topic = '', group = '', queueId, start, popTimeMs] = key.split('@')
   const [invisibleMs = 0, uncounted, ...deltas] = numbersOf(value)
-  const pending = new Set<number>()
-  let last = 0
-  for (const delta of deltas) {
-    last += delta
-    pending.add(last)
-  }
-  const position = { topic, group, queueId: Number(queueId), start: Number(start) }
-  return { key, ...position, popTimeMs: Number(popTimeMs), invisibleMs, isUncounted: uncounted === 1, pending }
+  const offsets: number[] = []
+  for (const delta of deltas) offsets.push((offsets.at(-1) ?? 0) + delta)
+  return rowOf(
+    { topic, group, queueId: Number(queueId) },
+    { start: Number(start), popTimeMs: Number(popTimeMs), invisibleMs, isUncounted: uncounted === 1, offsets },
+  )
 }

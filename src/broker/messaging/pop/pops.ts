@@ -247,8 +247,8 @@ export class Pops {
     const byPriority = this.#followsPriority(request)
     for (const queue of this.#queues(request, byPriority)) {
       if (byPriority && this.#isContended(queue)) return false
-      if (this.#deps.claims.has(queueKey(queue)) || this.#isFull(queue)) continue
-      if (!this.#isBlocked(queue, request) && this.#remaining(queue) > 0) return true
+      if (this.#remaining(queue) === 0 || this.#deps.claims.has(queueKey(queue))) continue
+      if (!this.#isFull(queue) && !this.#isBlocked(queue, request)) return true
     }
     return false
   }
@@ -334,8 +334,12 @@ export class Pops {
 
   #queuesOf(topic: string, group: string): PopQueue[] {
     const count = consumableTopic(this.#deps.topics, topic)?.readQueueNums ?? 0
-    const all = Array.from({ length: count }, (_, queueId) => ({ topic, group, queueId }))
-    return all.filter((queue) => !this.#deps.isPopClosed(queue))
+    const queues: PopQueue[] = []
+    for (let queueId = 0; queueId < count; queueId++) {
+      const queue = { topic, group, queueId }
+      if (!this.#deps.isPopClosed(queue)) queues.push(queue)
+    }
+    return queues
   }
 
   #remaining(queue: PopQueue): number {
@@ -395,9 +399,10 @@ export class Pops {
     lease: Lease,
   ): Promise<ClaimedBatch | Error | undefined> {
     const { claims } = this.#deps
-    if (claims.has(queueKey(queue)) || this.#isFull(queue) || this.#isAtEnd(queue)) return undefined
-    if (this.#isBlocked(queue, request)) return undefined
-    const release = claims.take([queueKey(queue)])
+    if (this.#isAtEnd(queue)) return undefined
+    const key = queueKey(queue)
+    if (claims.has(key) || this.#isFull(queue) || this.#isBlocked(queue, request)) return undefined
+    const release = claims.take([key])
     try {
       const taken = await this.#read(queue, capacity, request, lease)
       if (taken !== undefined) return { release, ...taken }
