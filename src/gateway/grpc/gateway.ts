@@ -2,7 +2,7 @@
  * The gRPC gateway: `apache.rocketmq.v2.MessagingService` over a `ClusterApi` (RocketMQ GrpcMessagingApplication).
  * Importing this module loads protobufjs and `node:http2`, so import it dynamically.
  */
-import type { SignedCredentials } from '../../broker/foundation/api/context.ts'
+import type { ClientSession, Principal, SignedCredentials } from '../../broker/foundation/api/context.ts'
 import { CLIENT_TIMEOUT_MAX_MS } from '../../domain/wait-limits.ts'
 import { errorCode, formatErrorForLog, isOperationalError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -39,6 +39,15 @@ export interface GrpcGatewayDeps extends HandlerDeps {
   readonly log: Log
 }
 
+/** An authenticated call. */
+interface Caller {
+  readonly authorization: string
+  readonly time: string
+  /** The second of the wall clock in which the call began. */
+  readonly second: number
+  readonly principal: Principal
+}
+
 /**
  * The broker's deadline is this much earlier than the client's, so that the client receives the reason for a failure
  * instead of timing out.
@@ -58,6 +67,8 @@ export class GrpcGateway {
   readonly #transport: Transport
   readonly #warnings: RateLimitedLogger
   readonly #requests = new Map<string, Map<string, number>>()
+  /** By connection. */
+  readonly #lastCallers = new WeakMap<ClientSession, Caller>()
 
   constructor(deps: GrpcGatewayDeps) {
     this.#deps = deps
@@ -129,7 +140,7 @@ export class GrpcGateway {
   // oxlint-disable-next-line typescript/no-unnecessary-type-parameters
   async #handle<Name extends MethodName>(call: Call, name: Name, bytes: Buffer): Promise<void> {
     try {
-      const context = await this.#authenticate(call)
+      const context = this.#contextOf(call, this.#knownPrincipal(call) ?? (await this.#authenticate(call)))
       this.#clients.heardFrom(context)
       // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- a request is decoded with its method's definition
       const response = await call.decode(bytes, (request) => this.#handlers[name](request as Requests[Name], context))
@@ -152,34 +163,54 @@ export class GrpcGateway {
     call.write(...messages)
   }
 
-  async #authenticate(call: Call): Promise<CallContext> {
-    const { cluster, clock, options } = this.#deps
-    const { method, connection: session } = call
-    const isPoll = method.responseStream && !method.requestStream
-    const { remainingMs } = call
-    const timeoutMaxMs = remainingMs === Infinity ? DEFAULT_TIMEOUT_MS : CLIENT_TIMEOUT_MAX_MS
-    const maxMs = timeoutMaxMs + (isPoll ? options.grpcClientConsumerMaxLongPollingTimeoutMillis : 0)
-    const deadlineMs = clock.monotonicMs() + Math.min(remainingMs - RESPONSE_MARGIN_MS, maxMs)
-    const protocolRequest = { name: method.name, code: -1 }
-    const credentials = credentialsOf(call)
+  /**
+   * SDKs sign only the time, in seconds, so most calls repeat the credentials of the previous one and need no check
+   * here. The broker still verifies every operation. A stream outlasts its second, so its messages are always checked.
+   */
+  #knownPrincipal(call: Call): Principal | undefined {
+    const last = this.#lastCallers.get(call.connection)
+    const isRepeated =
+      last?.second === secondOf(call) &&
+      last.authorization === header(call, 'authorization') &&
+      last.time === header(call, 'x-mq-date-time')
+    return isRepeated && !call.method.requestStream ? last.principal : undefined
+  }
+
+  async #authenticate(call: Call): Promise<Principal> {
+    const { cluster, options } = this.#deps
+    const { connection: session } = call
+    const authorization = header(call, 'authorization')
+    const time = header(call, 'x-mq-date-time')
+    const credentials = credentialsOf(authorization, time)
     // Compare with the start of the call, because a stream is signed only once, when it begins.
-    const stale = credentials && stalenessOf(header(call, 'x-mq-date-time'), call.startedAtMs, options)
+    const stale = credentials && stalenessOf(time, call.startedAtMs, options)
     // Stale credentials are dropped instead of rejected, so that a cluster without authentication still accepts the
     // call.
     const principal = await cluster
-      .authenticate(stale === undefined ? credentials : undefined, session, protocolRequest)
+      .authenticate(stale === undefined ? credentials : undefined, session, protocolRequestOf(call))
       .catch((error: unknown) => {
         const isStale = stale !== undefined && errorCode(error) === 'BROKER_UNAUTHENTICATED'
         throw isStale ? new StatusError('UNAUTHORIZED', stale) : error
       })
     const refusal = session.socket.inbound.authenticated(principal.username)
     if (refusal !== undefined) throw new StatusError('TOO_MANY_REQUESTS', refusal)
+    this.#lastCallers.set(session, { authorization, time, second: secondOf(call), principal })
+    return principal
+  }
+
+  #contextOf(call: Call, principal: Principal): CallContext {
+    const { clock, options } = this.#deps
+    const { method, connection: session, remainingMs } = call
+    const isPoll = method.responseStream && !method.requestStream
+    const timeoutMaxMs = remainingMs === Infinity ? DEFAULT_TIMEOUT_MS : CLIENT_TIMEOUT_MAX_MS
+    const maxMs = timeoutMaxMs + (isPoll ? options.grpcClientConsumerMaxLongPollingTimeoutMillis : 0)
+    const deadlineMs = clock.monotonicMs() + Math.min(remainingMs - RESPONSE_MARGIN_MS, maxMs)
     const clientId = header(call, 'x-mq-client-id')
     if (clientId.trim() === '') throw new StatusError('CLIENT_ID_REQUIRED', 'client id cannot be empty')
     if (clientId.length > CLIENT_ID_LENGTH_MAX) {
       throw new StatusError('CLIENT_ID_REQUIRED', `x-mq-client-id must have 1 to ${CLIENT_ID_LENGTH_MAX} characters`)
     }
-    return { principal, session, deadlineMs, protocolRequest, call, clientId }
+    return { principal, session, deadlineMs, protocolRequest: protocolRequestOf(call), call, clientId }
   }
 
   #count(method: string, status: string): void {
@@ -192,15 +223,16 @@ export class GrpcGateway {
   }
 }
 
+const secondOf = ({ startedAtMs }: Call): number => Math.floor(startedAtMs / 1_000)
+const protocolRequestOf = ({ method }: Call) => ({ name: method.name, code: -1 })
+
 /**
  * `MQv2-HMAC-SHA1 Credential=user, SignedHeaders=x-mq-date-time, Signature=hex` (RocketMQ
  * DefaultAuthenticationContextBuilder). Malformed credentials count as none. The signed text must look like a time.
  * Otherwise the content and the signature of a captured remoting request would pass as a credential.
  */
-function credentialsOf(call: Call): SignedCredentials | undefined {
-  const authorization = header(call, 'authorization')
+function credentialsOf(authorization: string, time: string): SignedCredentials | undefined {
   if (authorization === '') return undefined
-  const time = header(call, 'x-mq-date-time')
   const username = /[ ,]Credential=([^,/]+)/.exec(authorization)?.[1]
   const signature = /[ ,]Signature=([\da-f]{40})(?:,|$)/i.exec(authorization)?.[1]
   if (username === undefined || signature === undefined || !/^\d[\dTZ:.+-]{9,34}$/.test(time)) return undefined

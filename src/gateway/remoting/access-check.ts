@@ -4,7 +4,12 @@
  * the broker's (`Authorizer`).
  */
 import { randomBytes } from 'node:crypto'
-import type { Principal, RequestContext } from '../../broker/foundation/api/context.ts'
+import type {
+  ClientSession,
+  Principal,
+  RequestContext,
+  SignedCredentials,
+} from '../../broker/foundation/api/context.ts'
 import { brokerError } from '../../broker/foundation/common/errors.ts'
 import type { Authorizer } from '../../broker/foundation/auth/authorizer.ts'
 import type { PlainAcl } from '../../broker/foundation/auth/plain-acl.ts'
@@ -49,7 +54,17 @@ const UNSIGNED_FIELD = '_UNIQUE_KEY_QUERY'
 /** Limits the body that `repeatsOwnPassword` parses, because its sender is not authenticated yet. */
 const PASSWORD_UPDATE_BYTES_MAX = 4_096
 
+/** The credentials of gRPC, MQTT and AMQP sign less than this, and are repeated in many calls of a session. */
+const REPEATED_CONTENT_BYTES_MAX = 64
+
 type Failure = readonly [kind: AuthRejection, remark: string]
+
+/** A valid signature, and the content that it covers. */
+interface Proof {
+  readonly key: SigningKey
+  readonly text: string
+  readonly signature: string
+}
 
 /** A user name and its proof, in any protocol. */
 interface Claim extends Pick<RequestFrame, 'code' | 'connection'> {
@@ -64,6 +79,8 @@ export class AccessCheck {
   readonly #skipsAuthorization: ReadonlySet<number>
   /** Derived once for each version of a user. */
   readonly #keys = new WeakMap<User, SigningKey>()
+  /** The last valid signature of each session. A new password has a new key, so it does not match any more. */
+  readonly #lastProofs = new WeakMap<ClientSession, Proof>()
   /** Stands in for the key of an unknown user, so that the rejection takes as long as for a wrong password. */
   readonly #decoy = new SigningKey(randomBytes(32).toString('hex'))
 
@@ -91,14 +108,24 @@ export class AccessCheck {
    * @throws `BROKER_UNAUTHENTICATED`, which is counted and logged if `isFinal`.
    */
   verify({ principal, session: connection, protocolRequest }: RequestContext, isFinal: boolean): Principal {
-    const { username = '', content, signature = '' } = principal.credentials ?? {}
+    const { credentials } = principal
+    const username = credentials?.username ?? ''
     const { code, name: request } = protocolRequest ?? { code: -1, name: 'unknown' }
     const isSignedBy = (key: SigningKey): boolean =>
-      content !== undefined && isSameSignature(key.sign('', [content]), signature)
+      credentials !== undefined && this.#proves(credentials, key, connection)
     const failure = this.#claimFailure({ code, connection, username, isSignedBy })
     if (failure === undefined) return { username, isWhitelisted: this.#skipsAuthorization.has(code) }
     if (isFinal) this.#deps.authThrottle.record(failure[0], { request, connection }, username, failure[1])
     throw brokerError('BROKER_UNAUTHENTICATED', failure[1])
+  }
+
+  #proves({ content, signature }: SignedCredentials, key: SigningKey, session: ClientSession): boolean {
+    const text = content.length <= REPEATED_CONTENT_BYTES_MAX ? content.toString('latin1') : undefined
+    const last = this.#lastProofs.get(session)
+    if (last?.key === key && last.text === text && last.signature === signature) return true
+    if (!isSameSignature(key.sign('', [content]), signature)) return false
+    if (text !== undefined) this.#lastProofs.set(session, { key, text, signature })
+    return true
   }
 
   #reject(call: CheckedCall, failure: Failure | undefined, isFinal: boolean): Reply | undefined {

@@ -52,6 +52,18 @@ test('every method rejects missing and wrong credentials', async () => {
   }
 })
 
+test('rejects wrong credentials that follow valid ones on a connection', async () => {
+  const user = { ...root }
+  const client = servers.connect(0, { user })
+  const codes: string[] = []
+  // The gateway refuses a send without messages itself, so no broker checks these credentials.
+  for (const password of ['secret', 'wrong', 'secret', 'wrong']) {
+    user.password = password
+    codes.push((await client.call('SendMessage', {})).code)
+  }
+  expect(codes).toEqual(['MESSAGE_CORRUPTED', 'UNAUTHORIZED', 'MESSAGE_CORRUPTED', 'UNAUTHORIZED'])
+})
+
 const route = (client: GrpcClient, name: string) => client.call('QueryRoute', { topic: { name } })
 
 test.each(['broker-a', 'broker-b'])('Pub and Sub are enough, and required, for topics on %s', async (broker) => {

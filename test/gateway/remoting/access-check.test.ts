@@ -7,6 +7,8 @@ import { Fields } from '../../../src/remoting/fields.ts'
 import { requestSigner } from '../../../src/remoting/signature.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { AuthThrottle } from '../../../src/net/auth-throttle.ts'
+import { SigningKey } from '../../../src/net/signing-key.ts'
+import { ForwardedSession } from '../../../src/broker/foundation/api/context.ts'
 import { requiredFields } from './bindings/request-headers.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { type AccessCheckDeps, AccessCheck } from '../../../src/gateway/remoting/access-check.ts'
@@ -289,4 +291,21 @@ describe('authorization', () => {
       remark: 'parse authorization context error.',
     })
   })
+})
+
+test('accepts a repeated signature only with the same content and user, and until the user changes', () => {
+  const { check, users } = createFixture()
+  const session = new ForwardedSession('10.0.0.1', 1)
+  const content = Buffer.from('20260101T000000Z')
+  const valid = { username: 'app', content, signature: new SigningKey('secret').sign('', [content]) }
+  const verify =
+    (overrides: Partial<typeof valid> = {}) =>
+    () =>
+      check.verify({ session, principal: { username: 'app', credentials: { ...valid, ...overrides } } }, true)
+  for (const forged of [{ content: Buffer.from('20260101T000001Z') }, { signature: 'x' }, { username: 'nobody' }]) {
+    expect(verify()).not.toThrow()
+    expect(verify(forged)).toThrow('check signature failed')
+  }
+  users.apply('update', ['app', { password: 'changed' }, true])
+  expect(verify()).toThrow('check signature failed')
 })
