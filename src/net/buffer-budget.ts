@@ -43,7 +43,7 @@ export class BufferBudget {
   #whole: BufferBudget | undefined
   readonly #ownerBytes = new Map<string, number>()
   readonly #clock: Pick<Clock, 'monotonicMs'>
-  readonly #held = new Map<BufferHolder, Usage & { readonly activeMs: number }>()
+  readonly #held = new Map<BufferHolder, { bytes: number; readonly sinceMs: number; activeMs: number }>()
   /** Declared lengths of the large frames being received, oldest first. */
   readonly #reserved = new Map<BufferHolder, Usage & { readonly isOverdue: boolean }>()
   #bytes = 0
@@ -132,7 +132,11 @@ export class BufferBudget {
     const nowMs = this.#clock.monotonicMs()
     this.#add(holder, bytes - (before?.bytes ?? 0))
     if (bytes === 0) this.#held.delete(holder)
-    else this.#held.set(holder, { bytes, sinceMs: before?.sinceMs ?? nowMs, activeMs: nowMs })
+    else if (before === undefined) this.#held.set(holder, { bytes, sinceMs: nowMs, activeMs: nowMs })
+    else {
+      before.bytes = bytes
+      before.activeMs = nowMs
+    }
   }
 
   #unreserve(holder: BufferHolder): void {

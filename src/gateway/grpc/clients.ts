@@ -436,5 +436,6 @@ export class Clients {
 
 const bytesOf = (context: CallContext, text: string): number => CLIENT_BYTES + 4 * (keyOf(context).length + text.length)
 
+/** The length separates the two names, which may contain any character. */
 const keyOf = ({ clientId, principal, session }: CallContext): string =>
-  JSON.stringify([clientId, principal.username, session.remoteHost])
+  `${session.remoteHost} ${clientId.length} ${clientId} ${principal.username}`

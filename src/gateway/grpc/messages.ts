@@ -63,7 +63,8 @@ const isBlank = (text: string): boolean => text.trim() === ''
 const pair = (name: string, value: string): string => (value === '' ? '' : `${name}\u0001${value}\u0002`)
 
 function checkText(text: string, what: string, code: ConstructorParameters<typeof StatusError>[0]): string {
-  if (text !== '' && isBlank(text)) throw new StatusError(code, `${what} cannot be the char sequence of whitespace`)
+  if (text === '') return text
+  if (isBlank(text)) throw new StatusError(code, `${what} cannot be the char sequence of whitespace`)
   if (CONTROL.test(text)) throw new StatusError(code, `${what} cannot contain control character`)
   return text
 }

@@ -91,7 +91,7 @@ export class Metadata {
     brokerName: string,
     code: 'BAD_REQUEST' | 'INVALID_RECEIPT_HANDLE' = 'BAD_REQUEST',
   ): Promise<TopicRouteData['queueDatas'][number]> {
-    const route = await this.route(topic)
+    const route = this.#deps.cluster.cachedRoute(topic) ?? (await this.route(topic))
     // Any group serves a static queue, so the named group need not be in the route. It may have been removed.
     const any = staticRouteOf(route) && route.queueDatas[0]
     const queues = route.queueDatas.find((data) => data.brokerName === brokerName) ?? any

@@ -35,6 +35,14 @@ interface Queue {
   readonly queueId: number
 }
 
+type Messages = readonly [Outgoing, ...Outgoing[]]
+
+/** The outcome of one message. */
+interface Entry {
+  readonly status: Status
+  readonly messageId: string
+}
+
 /** The texts are RocketMQ's. The master has stored the message in each case. */
 const STATUSES: Readonly<Record<SendResult['status'], Status>> = {
   stored: OK,
@@ -86,7 +94,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
         const errors = messages.map(({ properties }) => unknownOutcomes.errorFor(topic, properties, overdue))
         throw errors.find((error) => error !== overdue) ?? notStored
       }
-      const route = await metadata.route(topic)
+      const route = deps.cluster.cachedRoute(topic) ?? (await metadata.route(topic))
       await checkTypes(topic, messages, context)
       if (messages.some(({ type }) => type === 'TRANSACTION')) deps.clients.learnProducer(context, topic)
       const isPlain = ({ type, orderKey }: Outgoing): boolean =>
@@ -137,7 +145,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
     },
   } satisfies Partial<MethodHandlers>
 
-  function validate([first, ...rest]: readonly Message[]): [topic: string, messages: [Outgoing, ...Outgoing[]]] {
+  function validate([first, ...rest]: readonly Message[]): [topic: string, messages: Messages] {
     if (first === undefined) throw new StatusError('MESSAGE_CORRUPTED', 'no message to send')
     const topic = topicOf(first.topic)
     const nowMs = clock.nowMs()
@@ -179,9 +187,14 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
    * to its owner and delays no send with a shorter deadline. Also retries a send that a draining group has refused: the
    * group starts to refuse sends a moment before the cached route shows it as read-only.
    */
-  async function send(...[topic, route, messages, context]: Parameters<typeof sendOnce>): ReturnType<typeof sendOnce> {
+  async function send(
+    topic: string,
+    route: TopicRouteData,
+    messages: Messages,
+    context: CallContext,
+  ): Promise<Entry[]> {
     const { call, session } = context
-    const [{ orderKey }] = messages
+    const { orderKey } = messages[0]
     const key = orderKey === '' ? undefined : `${session.remoteAddress} ${topic} ${orderKey}`
     if (key !== undefined) latestSends.set(key, messages)
     const isOvertaken = (): boolean => key !== undefined && latestSends.get(key) !== messages
@@ -212,9 +225,9 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
   async function sendOnce(
     topic: string,
     route: TopicRouteData,
-    messages: readonly [Outgoing, ...Outgoing[]],
+    messages: Messages,
     context: CallContext,
-  ): Promise<{ readonly status: Status; readonly messageId: string }[]> {
+  ): Promise<Entry[]> {
     const [first] = messages
     const { brokerName, queueId } = selectQueue(route, first)
     const isBatch = messages.length > 1

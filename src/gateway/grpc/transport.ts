@@ -101,8 +101,8 @@ const TIMEOUT_UNITS_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60
 /** Infinity without a `grpc-timeout` header; NaN if it is malformed. */
 function timeoutMsOf({ 'grpc-timeout': text }: IncomingHttpHeaders): number {
   if (text === undefined) return Infinity
-  const [, amount, unit = ''] = /^(\d{1,8})([HMSmun])$/.exec(String(text)) ?? []
-  return Number(amount) * (TIMEOUT_UNITS_MS[unit] ?? Number.NaN)
+  if (typeof text !== 'string' || !/^\d{1,8}[HMSmun]$/.test(text)) return Number.NaN
+  return Number.parseInt(text, 10) * (TIMEOUT_UNITS_MS[text.slice(-1)] ?? Number.NaN)
 }
 
 class Connection extends Session {
@@ -271,15 +271,15 @@ export class Call extends Session {
    * Resolves with undefined if the call has ended instead.
    */
   decode<Result>(bytes: Buffer, use: (request: object) => Promise<Result>): Promise<Result | undefined> {
-    return this.inTimeSlice(async () => {
+    return this.inTimeSlice<Result | undefined>(() => {
       const request = this.#decode(bytes)
-      return request && use(request)
+      return request === undefined ? Promise.resolve(undefined) : use(request)
     })
   }
 
-  /** Starts expensive work in the time slice of the connection's owner. */
+  /** Starts expensive work in the time slice of the connection's owner. `work` must reject instead of throwing. */
   inTimeSlice<Result>(work: () => Promise<Result>): Promise<Result> {
-    return new Promise((resolve) => this.connection.socket.run(() => resolve(work())))
+    return new Promise((resolve, reject) => this.connection.socket.run(() => void work().then(resolve, reject)))
   }
 
   /** Charges for memory that the request being handled has caused, such as a decompressed body. False: refuse it. */
