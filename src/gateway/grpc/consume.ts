@@ -3,6 +3,7 @@ import type { RequestContext } from '../../broker/foundation/api/context.ts'
 import { liteOperations } from '../../broker/extensions/lite/operations.ts'
 import { popOperations } from '../../broker/messaging/pop/operations.ts'
 import { produceOperations } from '../../broker/messaging/produce/operations.ts'
+import { Acknowledgements } from './acknowledgements.ts'
 import { type Clients, isPushConsumer } from './clients.ts'
 import {
   type CallContext,
@@ -29,16 +30,21 @@ const INVISIBLE_MAX_MS = 12 * 3_600_000
 
 export function consumeHandlers(deps: ConsumeDeps) {
   const { metadata, renewals, clock, options } = deps
+  const acknowledgements = new Acknowledgements(deps)
 
   return {
     async AckMessage(request, context) {
       const subscription = { topic: topicOf(request.topic), group: groupOf(request.group) }
-      const entries = limited(request.entries, 'entries').map(async (entry) => {
-        const status = await settle(subscription, entry, context, (message) => ack(deps, context, message)).then(
-          () => OK,
-          statusOf,
+      const acknowledge = (message: InFlight, isRenewed: boolean): Promise<void> =>
+        isRenewed && message.handle.liteTopic === undefined
+          ? acknowledgements.add(context, message)
+          : ack(deps, context, message)
+      const entries = limited(request.entries, 'entries').map((entry) => {
+        const { messageId, receiptHandle } = entry
+        return settle(subscription, entry, context, acknowledge).then(
+          () => ({ messageId, receiptHandle, status: OK }),
+          (error: unknown) => ({ messageId, receiptHandle, status: statusOf(error) }),
         )
-        return { messageId: entry.messageId, receiptHandle: entry.receiptHandle, status }
       })
       return withEntries(await Promise.all(entries))
     },
@@ -70,11 +76,12 @@ export function consumeHandlers(deps: ConsumeDeps) {
     subscription: Pick<InFlight, 'topic' | 'group'>,
     { receiptHandle }: OfMessage,
     context: CallContext,
-    action: (message: InFlight) => Promise<Result>,
+    action: (message: InFlight, isRenewed: boolean) => Promise<Result>,
     mayBeExpired = false,
   ): Promise<Result> {
     const { topic, group } = subscription
-    const renewed = await renewals.take(context, subscription, receiptHandle)
+    const taken = renewals.take(context, subscription, receiptHandle)
+    const renewed = taken instanceof Promise ? await taken : taken
     const handle = renewed?.handle ?? decodeReceipt(receiptHandle)
     const isExpired = expiryMs(handle) <= clock.nowMs()
     const registration = deps.clients.find(context)?.registration
@@ -96,7 +103,7 @@ export function consumeHandlers(deps: ConsumeDeps) {
       renewed?.forget()
       throw proxyError('INVALID_RECEIPT_HANDLE', 'receipt handle is expired')
     }
-    const result = await action({ topic, group, handle })
+    const result = await action({ topic, group, handle }, renewed !== undefined)
     renewed?.forget()
     return result
   }

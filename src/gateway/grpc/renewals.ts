@@ -115,15 +115,18 @@ export class Renewals {
     return () => this.#renewals.get(key) !== undefined
   }
 
-  /** Stops renewing a message and returns its current receipt; undefined if it is not being renewed. */
-  async take(context: RequestContext, subscription: Subscription, receiptHandle: string) {
+  /**
+   * Stops renewing a message and returns its current receipt, as a promise if a renewal is in flight. Undefined if it
+   * is not being renewed.
+   */
+  take(context: RequestContext, subscription: Subscription, receiptHandle: string) {
     const key = keyOf(context, subscription, receiptHandle)
     const renewal = this.#renewals.get(key)
     if (renewal === undefined) return undefined
     // Keep the entry until `forget`: if the request fails, the consumer retries it with the original receipt.
     renewal.dueMs = Infinity
-    await renewal.pending
-    return { handle: renewal.message.handle, forget: () => this.#renewals.delete(key) }
+    const taken = () => ({ handle: renewal.message.handle, forget: () => this.#renewals.delete(key) })
+    return renewal.pending?.then(taken) ?? taken()
   }
 
   /** Messages are not released: their consumers can acknowledge them through another gateway. */

@@ -166,7 +166,7 @@ test('a prompt acknowledgement needs neither a confirmation nor a renewal', asyn
   await advance(200)
   expect(report).toEqual(['consumer'])
   await advance(60_000)
-  expect(calls).toEqual(['pop 60000', 'ack'])
+  expect(calls).toEqual(['pop 60000', 'ackBatch'])
 })
 
 test.each([
