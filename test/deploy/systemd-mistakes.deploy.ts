@@ -59,7 +59,7 @@ test('--limit cannot leave out a running host, and neither can the inventory', a
   rmSync(join(out, 'hosts/mq2'), { recursive: true })
   await raftmq(['init', '--update', '--out', out])
   await expectRefusal('has a voter on mq2', ALL_FLAGS, out)
-  writeFileSync(join(out, 'admin/password'), 'outdated\n')
+  appendFileSync(join(out, 'admin/env.sh'), 'export RAFTMQ_ACCESS_KEY=unknown\n')
   await expectRefusal('according to dLegerPeers', ALL_FLAGS, out)
 })
 
