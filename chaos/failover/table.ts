@@ -92,7 +92,7 @@ export function recordedMatrix(recorded: string, results: readonly Result[], des
     ...rowsOf(results).map((cells) => ({ cells, run: description })),
   ]
   const rows = [...new Map(all.map((row) => [row.cells.slice(0, 2).join(), row])).values()]
-  const runs = [...new Set(rows.map(({ run }) => run))]
+  const runs = [...new Set([...descriptions, description])].filter((run) => rows.some((row) => row.run === run))
   const table = tableOf([
     [...HEADER, 'Run'],
     ...rows.map(({ cells, run }) => [...cells, String(runs.indexOf(run) + 1)]),
