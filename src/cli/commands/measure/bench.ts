@@ -85,10 +85,10 @@ async function benchSend(flags: SendFlags, io: ClientIo, admin: Admin): Promise<
         group: 'raftmq_bench',
         maxInFlight: inFlight,
         idempotent: flags.idempotent,
-        ...(!flags.batch && { batch: false }),
         compressOverBytes: Number.POSITIVE_INFINITY,
         clock,
         ...io.connectionOptions,
+        ...(!flags.batch && { batch: false }),
       }),
   )
   const body = Buffer.alloc(size, 0x61)
