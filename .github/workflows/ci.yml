@@ -71,10 +71,10 @@ jobs:
           - simulation
           - seeds
           - console
+          - cost
           - timing
           - chaos
           - abuse
-          - cost
           - interop-1
           - interop-2
           - interop-3
