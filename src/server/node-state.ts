@@ -197,6 +197,8 @@ async function checkSupported(tableStore: TableStore, { byName }: NodeStateDeps[
 /** Whether the stored tables end before the log starts, so that replaying the log cannot bring them up to date. */
 export const areTablesLost = ({ tableStore, log }: StoredState): boolean => tableStore.appliedIndex < log.start.index
 
+const PACKED_TIMERS_LEVEL = 4
+
 /** Opens the consume queues and indexes. Rejects with `STORE_FILE_MISSING` if the log cannot rebuild them. */
 export function openMessageStore(
   directory: DataDirectory,
@@ -210,6 +212,7 @@ export function openMessageStore(
     clock: parts.clock,
     logger: parts.log,
     timers,
+    mayPackTimers: () => directory.featureLevel >= PACKED_TIMERS_LEVEL,
     reserve,
     unrecoverable: unrecoverable.ranges,
     companionRows: () => tables.changedRows,

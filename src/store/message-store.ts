@@ -93,6 +93,8 @@ export interface MessageStoreDeps {
   /** See `CheckpointWriterDeps`. */
   readonly timers?: TimerIndex
   /** See `CheckpointWriterDeps`. */
+  readonly mayPackTimers?: () => boolean
+  /** See `CheckpointWriterDeps`. */
   readonly reserve?: { readonly isReleased: boolean }
   /** Corrupt ranges that no replica can repair and that are skipped when applying (`unrecoverable-entries.ts`). */
   readonly unrecoverable?: readonly CorruptRange[]

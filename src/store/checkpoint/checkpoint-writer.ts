@@ -30,6 +30,7 @@ import { DERIVED_DEFAULTS, type DerivedOptions } from './derived-options.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 import { KeyIndex } from '../indexes/key-index.ts'
 import { decodeKeyParts } from '../indexes/key-index-state.ts'
+import type { DueSoon } from '../indexes/timer-index.ts'
 import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
 import type { LogSource } from '../consumequeue/log-source.ts'
 import { PageFiles } from '../pages/page-files.ts'
@@ -61,9 +62,11 @@ export interface CheckpointWriterDeps {
   readonly timers?: {
     readonly persistedIndex: number
     readonly waitingBytes: number
-    capture(index: number): () => Promise<void>
+    capture(index: number, soon?: DueSoon): () => Promise<void>
     clear(): Promise<void>
   }
+  /** Whether the feature level lets the timer index save the timers that are due soon in one row. */
+  readonly mayPackTimers?: () => boolean
   /** While it is released, the free space is needed elsewhere, and only requested checkpoints are written. */
   readonly reserve?: { readonly isReleased: boolean }
   readonly fatal: (error: Error) => void
@@ -347,6 +350,13 @@ export class CheckpointWriter {
     )
   }
 
+  /** The timers that are due within a few checkpoints, but so few that their memory cannot start one by itself. */
+  get #dueSoon(): DueSoon | undefined {
+    if (this.#deps.mayPackTimers?.() !== true) return undefined
+    const { checkpointPeriodMs, dirtyBytes } = this.options
+    return { untilMs: this.#position.clockHistory.lastTimestampMs + 3 * checkpointPeriodMs, limit: dirtyBytes / 512 }
+  }
+
   get #isDirty(): boolean {
     return (
       this.#changed.size > 0 ||
@@ -374,7 +384,7 @@ export class CheckpointWriter {
     const isFull = this.file.needsFullRecord
     const writeCompanion = this.#deps.captureCompanion?.()
     this.#isCompanionSaved = writeCompanion === undefined
-    const writeTimers = this.#deps.timers?.capture(position.index)
+    const writeTimers = this.#deps.timers?.capture(position.index, this.#dueSoon)
     const written = capturePages(changed, this.pages, isSpilling)
     const keyCapture = this.keys.capture(isFull)
     const logicalCapture = this.logical.capture()

@@ -4,7 +4,11 @@
  * is idempotent, so the index may be ahead of the checkpoint but never behind it (`checkpoint-writer.ts`). A timer that
  * is added and removed between two checkpoints is never written.
  *
+ * Writing and deleting the rows of a timer costs more than storing and delivering its message. So from feature level 4,
+ * timers that are due soon stay in memory, and each checkpoint saves them together in one row.
+ *
  *     t…, o…, k…    each timer in three orders (`timer-rows.ts`)
+ *     soon          the timers that have no such rows, because they are due soon
  *     index         the last entry applied
  */
 import { errorCode, errorMessage } from '../../lib/errors.ts'
@@ -14,11 +18,13 @@ import { exhaustionCodeOf } from '../fs/resource-retry.ts'
 import {
   hashKey,
   offsetKey,
+  packTimers,
   type PendingTimer,
   rowsAdded,
   rowsRemoved,
   timeKey,
   timerOf,
+  unpackTimers,
 } from '../metadata/timer-rows.ts'
 
 interface TimerQuery {
@@ -30,7 +36,14 @@ interface TimerQuery {
   readonly order: (a: PendingTimer, b: PendingTimer) => number
 }
 
+/** Selects up to `limit` timers that are due by `untilMs`. */
+export interface DueSoon {
+  readonly untilMs: number
+  readonly limit: number
+}
+
 const INDEX_KEY = 'index'
+const SOON_KEY = 'soon'
 const LAST_OFFSET = Number.MAX_SAFE_INTEGER
 
 /** Collects the offsets removed while it is open, so that a reader can revalidate timers after an await. */
@@ -76,7 +89,9 @@ export class TimerIndex {
   static async open(directory: string, openDatabase: OpenDatabase): Promise<TimerIndex> {
     try {
       const database = await openDatabase(directory)
-      return new TimerIndex(directory, database, Number((await database.get(INDEX_KEY))?.toString() ?? 0))
+      const index = new TimerIndex(directory, database, Number((await database.get(INDEX_KEY))?.toString() ?? 0))
+      for (const timer of unpackTimers((await database.get(SOON_KEY)) ?? Buffer.alloc(0))) index.add(timer)
+      return index
     } catch (cause) {
       const remedy = exhaustionCodeOf(cause) === 'ENOSPC' ? 'free disk space' : 'delete the directory to rebuild it'
       const message = `cannot open the timer index in ${directory}; ${remedy}: ${errorMessage(cause)}`
@@ -89,7 +104,7 @@ export class TimerIndex {
     return this.#persistedIndex
   }
 
-  /** Memory used by unwritten changes, including captured ones whose write failed. */
+  /** Memory used by unwritten changes, including captured ones whose write failed, and by timers that are due soon. */
   get waitingBytes(): number {
     return this.#current.bytes + (this.#writing?.bytes ?? 0)
   }
@@ -164,15 +179,20 @@ export class TimerIndex {
   }
 
   /** Captures the changes up to entry `index` and returns a function that writes them. Unwritten changes carry over. */
-  capture(index: number): () => Promise<void> {
-    this.#writing = this.#writing?.mergedWith(this.#current) ?? this.#current
+  capture(index: number, soon?: DueSoon): () => Promise<void> {
+    const changes = this.#writing?.mergedWith(this.#current) ?? this.#current
+    const kept = soon === undefined ? [] : changes.dueSoon(soon)
+    this.#writing = changes
     this.#current = new TimerChanges()
-    const changes = this.#writing
+    for (const timer of kept) this.#current.add(timer)
     return async () => {
       for (const timer of await this.#storedTransients(changes)) changes.remove(timer)
       // Write the index last, so that a partial write is replayed after a crash.
-      for (const batch of changes.batches()) await this.#write(batch)
-      await this.#write([{ type: 'put', key: INDEX_KEY, value: Buffer.from(String(index)) }])
+      for (const batch of changes.batches(new Set(kept))) await this.#write(batch)
+      await this.#write([
+        { type: 'put', key: INDEX_KEY, value: Buffer.from(String(index)) },
+        kept.length === 0 ? { type: 'del', key: SOON_KEY } : { type: 'put', key: SOON_KEY, value: packTimers(kept) },
+      ])
       this.#persistedIndex = index
       if (this.#writing === changes) this.#writing = undefined
     }
@@ -313,10 +333,10 @@ class TimerChanges {
   readonly #removed = new Map<number, PendingTimer>()
   /** The offsets of timers that were added and then removed, which need no rows. */
   readonly transient = new Set<number>()
-  /** The last added offset for each key hash. */
-  readonly #last = new Map<number, number>()
+  /** The last linked offset for each key hash. Only a recall needs it, so the first one builds it. */
+  #last: Map<number, number> | undefined
   /** Links each offset to the previous one with the same hash. Removed offsets stay in the chain. */
-  readonly #previous = new Map<number, number>()
+  readonly #previous = new Map<number, number | undefined>()
 
   get bytes(): number {
     return (this.#added.size + this.#removed.size) * ENTRY_BYTES + this.transient.size * TRANSIENT_BYTES
@@ -331,16 +351,22 @@ class TimerChanges {
     return this.#added.has(offset) || this.#removed.has(offset) || this.transient.has(offset)
   }
 
-  /** Offsets arrive in log order; a repeated one is not linked again. */
   add(timer: PendingTimer): void {
-    const { offset, keyHash } = timer
-    this.#removed.delete(offset)
-    this.transient.delete(offset)
-    this.#added.set(offset, timer)
-    const last = this.#last.get(keyHash)
-    if (last !== undefined && last >= offset) return
-    if (last !== undefined) this.#previous.set(offset, last)
+    this.#removed.delete(timer.offset)
+    this.transient.delete(timer.offset)
+    this.#added.set(timer.offset, timer)
+    this.#link(timer)
+  }
+
+  /** A replay repeats offsets, which are not linked again. */
+  #link({ keyHash, offset }: PendingTimer): void {
+    if (this.#last === undefined || this.#previous.has(offset)) return
+    this.#previous.set(offset, this.#last.get(keyHash))
     this.#last.set(keyHash, offset)
+  }
+
+  dueSoon({ untilMs, limit }: DueSoon): PendingTimer[] {
+    return [...this.#added.values()].filter(({ dueMs }) => dueMs <= untilMs).slice(0, limit)
   }
 
   remove(timer: PendingTimer): void {
@@ -348,8 +374,12 @@ class TimerChanges {
     else this.#removed.set(timer.offset, timer)
   }
 
-  /** The added timers with this hash, newest first. */
+  /** The added timers with this hash. */
   *withHash(keyHash: number): Generator<PendingTimer> {
+    if (this.#last === undefined) {
+      this.#last = new Map()
+      for (const timer of this.#added.values()) this.#link(timer)
+    }
     for (let offset = this.#last.get(keyHash); offset !== undefined; offset = this.#previous.get(offset)) {
       const timer = this.#added.get(offset)
       if (timer !== undefined) yield timer
@@ -371,13 +401,14 @@ class TimerChanges {
   }
 
   /** The changes as database batches, removals last. If a crash interrupts them, the log is replayed. */
-  *batches(): Generator<DatabaseChange[]> {
+  *batches(omitted: ReadonlySet<PendingTimer>): Generator<DatabaseChange[]> {
     let batch: DatabaseChange[] = []
     for (const { timers, rowsOf } of [
       { timers: this.#added, rowsOf: rowsAdded },
       { timers: this.#removed, rowsOf: rowsRemoved },
     ]) {
       for (const timer of timers.values()) {
+        if (omitted.has(timer)) continue
         batch.push(...rowsOf(timer))
         if (batch.length < CHANGES_PER_BATCH) continue
         yield batch

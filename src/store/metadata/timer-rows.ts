@@ -67,6 +67,24 @@ export function timerOf(key: string, value: Buffer): PendingTimer {
   return { dueMs, offset: numberIn(key, 0), keyHash }
 }
 
+const PACKED_BYTES = 20
+
+/** Several timers as one value: the due time, offset (doubles) and key hash (32 bits) of each. Big-endian. */
+export function packTimers(timers: readonly PendingTimer[]): Buffer {
+  const value = Buffer.allocUnsafe(timers.length * PACKED_BYTES)
+  let at = 0
+  for (const { dueMs, offset, keyHash } of timers) {
+    at = value.writeUInt32BE(keyHash, value.writeDoubleBE(offset, value.writeDoubleBE(dueMs, at)))
+  }
+  return value
+}
+
+export function* unpackTimers(value: Buffer): Generator<PendingTimer> {
+  for (let at = 0; at < value.length; at += PACKED_BYTES) {
+    yield { dueMs: value.readDoubleBE(at), offset: value.readDoubleBE(at + 8), keyHash: value.readUInt32BE(at + 16) }
+  }
+}
+
 /**
  * The first key of a row's checksum partition (`LazyVerification`), which spans 2^18 ms of due times or 2^24 bytes of
  * log.

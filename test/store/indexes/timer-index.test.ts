@@ -28,6 +28,8 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant('captureOnly'), at: fc.nat(1) }) },
 )
 
+const SOON = { untilMs: 30, limit: 5 }
+
 const byDue = (a: PendingTimer, b: PendingTimer): number => a.dueMs - b.dueMs || a.offset - b.offset
 
 const sameDueTimer = (at: number): PendingTimer => ({ dueMs: 5, offset: at * 100, keyHash: timerKeyHash(`key ${at}`) })
@@ -58,8 +60,8 @@ describe('the timer index', () => {
           if (chosen === undefined) continue
           model.delete(chosen[0])
           index.remove(chosen[1])
-        } else if (action === 'write') await index.capture(entry)()
-        else index.capture(entry)
+        } else if (action === 'write') await index.capture(entry, at === 0 ? undefined : SOON)()
+        else index.capture(entry, at === 0 ? undefined : SOON)
         const all = [...model.values()]
         expect(await index.due(25, 1000)).toEqual(all.filter(({ dueMs }) => dueMs <= 25).toSorted(byDue))
         expect(await index.due(100, 3)).toEqual(all.toSorted(byDue).slice(0, 3))
@@ -97,7 +99,7 @@ describe('the timer index', () => {
     index.add(sameDueTimer(1))
     index.remove(sameDueTimer(1))
     await index.capture(1)()
-    expect(keys).toEqual(['index'])
+    expect(keys).toEqual(['index', 'soon'])
     await index.close()
   })
 
@@ -126,6 +128,65 @@ describe('the timer index', () => {
     await index.capture(2)()
     expect(await index.due(5, 10)).toEqual([sameDueTimer(2)])
     expect(await index.from(0, 10)).toEqual([sameDueTimer(2)])
+    await index.close()
+  })
+
+  test('saves the timers that are due soon in one row, up to a limit', async () => {
+    const directory = temporaryDirectory()
+    const index = await TimerIndex.open(directory, openLevelDatabase)
+    for (const [offset, dueMs] of [2, 3, 1, 1].entries()) index.add({ dueMs, offset, keyHash: 0xff })
+    await index.capture(1, { untilMs: 2, limit: 2 })()
+    await index.close()
+    const level = await openLevelDatabase(directory)
+    const keys: string[] = []
+    for await (const [key] of level.rows('o', 'p')) keys.push(key)
+    expect(keys).toEqual([`o${hex(1)}`, `o${hex(3)}`])
+    // This is the stored form of feature level 4.
+    expect((await level.get('soon'))?.toString('hex')).toBe(
+      '40000000000000000000000000000000000000ff3ff00000000000004000000000000000000000ff',
+    )
+    await level.close()
+  })
+
+  test.prop([fc.array(step, { minLength: 20, maxLength: 60, size: 'max' }), fc.infiniteStream(fc.nat(5))], {
+    numRuns: 60,
+  })('recovers every pending timer by a replay, wherever a checkpoint is interrupted', async (steps, choices) => {
+    const directory = temporaryDirectory()
+    let failsIndex = false
+    const open: OpenDatabase = async (path) => {
+      const level = await openLevelDatabase(path)
+      const write = level.write.bind(level)
+      level.write = (changes) =>
+        failsIndex && changes[0]?.key === 'index' ? Promise.reject(new Error('disk full')) : write(changes)
+      return level
+    }
+    let index = await TimerIndex.open(directory, open)
+    const model = new Set<PendingTimer>()
+    let sinceCheckpoint: (readonly ['add' | 'remove', PendingTimer])[] = []
+    for (const [entry, { do: action, at }] of steps.entries()) {
+      if (action === 'add' || action === 'remove') {
+        const timer = action === 'add' ? { dueMs: at, offset: entry, keyHash: 7 } : [...model][at % model.size]
+        if (timer === undefined) continue
+        if (!model.delete(timer)) model.add(timer)
+        index[action](timer)
+        sinceCheckpoint.push([action, timer])
+        continue
+      }
+      // The index row fails, or the checkpoint record, or nothing. The node then goes on or crashes.
+      const choice = choices.next().value
+      failsIndex = choice % 3 === 0
+      await index
+        .capture(entry, at === 0 ? undefined : SOON)()
+        .catch(() => undefined)
+      if (choice % 3 === 2) sinceCheckpoint = []
+      if (choice >= 3) {
+        await index.close()
+        index = await TimerIndex.open(directory, open)
+        for (const [change, timer] of sinceCheckpoint) index[change](timer)
+      }
+      expect(await index.from(0, 100)).toEqual([...model])
+      for (const timer of model) expect(await index.withHash(timer, 1)).toEqual([timer])
+    }
     await index.close()
   })
 
