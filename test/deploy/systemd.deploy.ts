@@ -5,6 +5,7 @@ import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
 import { commandsOf } from '../docs/pages.ts'
+import { Application } from './applications.ts'
 import { Load } from './load.ts'
 import { addVirtualIp, administrator, config, deploy, initialize, journals, Machine, VIRTUAL_IP } from './machines.ts'
 import { injectOtherFaults, stopAtFirstFailure, verifyFaults } from './steps.ts'
@@ -16,6 +17,7 @@ const PREVIOUS = `-e raftmq_package=${sandbox('PREVIOUS')}`
 let machines: Machine[]
 let environment: Record<string, string>
 let load: Load
+let java: Application
 let previousLevels: string[]
 
 const machineAt = (position: number): Machine => present(machines[position], 'a machine')
@@ -26,6 +28,11 @@ async function levels(): Promise<string[]> {
   return nodes.map((node: Record<string, number>) => `${node['featureLevel']} of ${node['supportedFeatureLevel']}`)
 }
 
+async function checkJava(title: string): Promise<void> {
+  await java.progress()
+  console.log(`systemd, ${title}: ${java.takeSummary()}`)
+}
+
 beforeAll(async () => {
   environment = await initialize(HOSTS, { stableAddress: '' })
   machines = await Machine.boot(HOSTS)
@@ -34,10 +41,12 @@ beforeAll(async () => {
   const name = `node-${process.version}-linux-${process.arch}`
   await shell(`mkdir -p ${sandbox('SCRATCH')}/node/${process.version}/${name}/bin && cd ${sandbox('SCRATCH')}/node/${process.version}
     cp ${process.execPath} ${name}/bin && tar -c ${name} | gzip -1 >${name}.tar.gz && sha256sum *.gz >SHASUMS256.txt`)
-  load = new Load(administrator(environment))
+  const access = administrator(environment)
+  load = new Load(access)
+  java = new Application({ client: 'java', topic: 'stock', access, grpcEndpoint: '', directory: sandbox('LOGS') })
 })
 stopAtFirstFailure(() => journals(machines))
-afterAll(() => load.close())
+afterAll(() => Promise.all([load.close(), java.close()]))
 
 test('a host that fails its checks stops the playbook before it changes any', async () => {
   await machineAt(1).shell('systemd-run --unit=squatter python3 -m http.server 10911')
@@ -54,6 +63,9 @@ test('the playbook deploys the previous release without a network, and prints no
   }
   expect(output).not.toContain('PRIVATE KEY')
   await load.start()
+  await raftmq(['topic', 'create', 'stock', '--queues', '4'], environment)
+  await java.start()
+  await checkJava('previous release')
   expect(await findings()).toContainEqual(expect.stringContaining('there is no stable address for broker-a'))
 })
 
@@ -65,6 +77,7 @@ test('it adds a virtual IP once that is unused, and upgrades under load', async 
   await addVirtualIp()
   expect(await levels()).not.toEqual(previousLevels)
   await load.sendThrough(`${VIRTUAL_IP}:10917`)
+  await checkJava('first upgrade')
 })
 
 test('it rolls back and upgrades again under load', async () => {
@@ -73,10 +86,15 @@ test('it rolls back and upgrades again under load', async () => {
     if (flags === PREVIOUS) expect(await levels()).toEqual(previousLevels)
     // Stock clients that have a stale route send to a follower, which forwards.
     for (const host of HOSTS) await eventually(() => load.sendThrough(`${host}:10911`))
-    await load.check(`systemd, ${flags === PREVIOUS ? 'rollback' : 'upgrade'}`)
+    const step = flags === PREVIOUS ? 'rollback' : 'upgrade'
+    await load.check(`systemd, ${step}`)
+    await checkJava(step)
   }
   await raftmq(['upgrade', 'finalize', '--yes'], environment)
   await eventually(async () => expect(await findings()).toEqual([]))
+  await checkJava('finalization')
+  console.log(`systemd, all upgrades: ${await java.verify(administrator(environment))}`)
+  await java.close()
 })
 
 test('the group recovers from the faults of verify, with the commands of init', async () => {
