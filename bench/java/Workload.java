@@ -172,6 +172,9 @@ abstract class Workload {
                         row.configure(Arrays.copyOfRange(words, 1, words.length));
                         row.open();
                         row.awaitConsumers();
+                        // A consumer's first rebalance raises the version of its subscription, and its next pulls can
+                        // be refused until a heartbeat has told the broker. That takes 3 s, or 30 s without a nudge.
+                        row.awaitConsumers();
                         row.prepare();
                     }
                     case "start" -> row.start();
@@ -197,10 +200,7 @@ abstract class Workload {
         oldMessagesUnread = number("backlog");
         for (int group = 0; group < number("groups"); group++) {
             if (group == 0 || number("topics") == 1) received.add(new BitSet());
-            Set<Integer> probes = ConcurrentHashMap.newKeySet();
-            for (int probe = 0; probe < number("topics") * probesPerTopic(); probe++)
-                if (subscribes(group, probe / probesPerTopic())) probes.add(probe);
-            awaitedProbes.add(probes);
+            awaitedProbes.add(ConcurrentHashMap.newKeySet());
         }
     }
 
@@ -209,6 +209,10 @@ abstract class Workload {
      * otherwise leave its CPU time to the producer. Probes are repeated, because a consumer may start at a queue's end.
      */
     private void awaitConsumers() throws Exception {
+        for (int group = 0; group < number("groups"); group++) {
+            for (int probe = 0; probe < number("topics") * probesPerTopic(); probe++)
+                if (subscribes(group, probe / probesPerTopic())) awaitedProbes.get(group).add(probe);
+        }
         long startMs = System.currentTimeMillis();
         long probedMs = 0;
         long nudgedMs = startMs;
