@@ -240,34 +240,36 @@ export function hasProperty(bytes: Buffer, start: number, end: number, names: Na
 
 const WELL_KNOWN_NAMES = new Map<string, Buffer>(Object.values(PropertyName).map((name) => [name, Buffer.from(name)]))
 
-/** Returns the value of one property without decoding the others. */
+/**
+ * Returns the value of one property without decoding the others. It searches from the end, because the last pair of a
+ * name counts, and the broker appends its own properties.
+ */
 export function findProperty(bytes: Buffer, name: string): string | undefined {
   const known = WELL_KNOWN_NAMES.get(name)
   if (known === undefined && (name === '' || hasSeparator(name))) return undefined
   const expected = known ?? Buffer.from(name)
-  const end = bytes.length
-  let valueStart = -1
-  let valueStop = -1
-  for (let at = firstCandidate(bytes, expected); at < end; at++) {
-    let matched = 0
-    for (; at < end && matched < expected.length && bytes[at] === expected[matched]; at++) matched++
-    const nameEnd = at
-    while (at < end && bytes[at] !== VALUE_END) at++
-    if (matched < expected.length || at <= nameEnd + 1 || bytes[nameEnd] !== NAME_END) continue
-    valueStart = nameEnd + 1
-    valueStop = at
+  for (let end = lastCandidateEnd(bytes, expected); end > 0; ) {
+    let start = end
+    while (start > 0 && bytes[start - 1] !== VALUE_END) start--
+    const nameEnd = start + expected.length
+    if (nameEnd + 1 < end && bytes[nameEnd] === NAME_END && sameBytes(bytes, start, nameEnd, expected)) {
+      return bytes.toString('utf8', nameEnd + 1, end)
+    }
+    end = start - 1
   }
-  return valueStart < 0 ? undefined : bytes.toString('utf8', valueStart, valueStop)
+  return undefined
 }
 
 /** Below this size, visiting every pair is faster than a native search. */
 const NATIVE_SEARCH_BYTES_MIN = 512
 
-/** Where `findProperty` starts: at the first pair that contains the bytes of `name`, or at the end if none does. */
-function firstCandidate(bytes: Buffer, name: Buffer): number {
-  if (bytes.length < NATIVE_SEARCH_BYTES_MIN) return 0
-  const at = bytes.indexOf(name)
-  return at < 0 ? bytes.length : bytes.lastIndexOf(VALUE_END, at) + 1
+/** Where `findProperty` starts: at the end of the last pair that contains the bytes of `name`, or at 0 if none does. */
+function lastCandidateEnd(bytes: Buffer, name: Buffer): number {
+  if (bytes.length < NATIVE_SEARCH_BYTES_MIN) return bytes.length
+  const at = bytes.lastIndexOf(name)
+  if (at < 0) return 0
+  const end = bytes.indexOf(VALUE_END, at)
+  return end < 0 ? bytes.length : end
 }
 
 /** Removes all pairs with this name. Returns `bytes` itself if there are none. */
