@@ -2,9 +2,8 @@
  * Sends plain and compressed batches to a batch queue. Checks that each message is delivered from the position that was
  * acknowledged.
  */
-import type { SendResult } from '../../src/client/index.ts'
-import { present } from '../../src/lib/assert.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
+import { batchSender } from '../../testkit/workloads/batch-sender.ts'
 import { bodyOf } from '../../testkit/workloads/bodies.ts'
 import type { Workload } from '../../testkit/workloads/workload.ts'
 
@@ -37,17 +36,12 @@ export const batches: Workload = {
       run.finish(id)
     })
 
-    const ids: string[] = []
-    let next: Promise<readonly SendResult[]> | undefined
-    async function sendNext(): Promise<readonly SendResult[]> {
-      await driver.sleep(driver.random.next() * COLLECT_MS)
-      next = undefined
-      return producer.sendBatch(ids.splice(0).map((id) => ({ topic, body: bodyOf(id) })))
-    }
+    const sendInBatch = batchSender(driver, COLLECT_MS, (ids) =>
+      producer.sendBatch(ids.map((id) => ({ topic, body: bodyOf(id) }))),
+    )
     return {
       async send(id) {
-        const at = ids.push(id) - 1
-        const result = present((await (next ??= sendNext()))[at], 'a result for each message')
+        const result = await sendInBatch(id)
         checkPosition(id, result.queue.queueId, result.queueOffset)
         return result
       },

@@ -1,6 +1,7 @@
 /** The feature workloads that a scenario can enable. */
 import { jmsWorkload, mqttWorkload } from '../../testkit/workloads/gateways.ts'
 import { type WorkloadName, workloadNames, workloads } from '../../testkit/workloads/index.ts'
+import { lightQueues } from '../../testkit/workloads/light-queues.ts'
 import { lite } from '../../testkit/workloads/lite.ts'
 import { priorities } from '../../testkit/workloads/priorities.ts'
 import type { Workload } from '../../testkit/workloads/workload.ts'
@@ -16,6 +17,7 @@ export type FeatureName =
   | 'mqttQos2'
   | 'amqp'
   | 'lite'
+  | 'lightQueues'
   | 'priorities'
   | 'batches'
   | 'httpApi'
@@ -28,16 +30,18 @@ export interface FeatureRequirements {
 }
 
 const MQTT = { enableOption: 'enableMqtt', portOption: 'mqttPort' }
+const QUICK_TRANSACTION_CHECKS: FeatureRequirements = {
+  properties: [
+    ['transactionTimeOut', '300'],
+    ['transactionCheckInterval', '300'],
+    // Checks also fail during a fault, so allow many.
+    ['transactionCheckMax', '1000'],
+  ],
+}
 
 export const featureRequirements: Readonly<Partial<Record<FeatureName, FeatureRequirements>>> = {
-  transactions: {
-    properties: [
-      ['transactionTimeOut', '300'],
-      ['transactionCheckInterval', '300'],
-      // Checks also fail during a fault, so allow many.
-      ['transactionCheckMax', '1000'],
-    ],
-  },
+  transactions: QUICK_TRANSACTION_CHECKS,
+  lightQueues: QUICK_TRANSACTION_CHECKS,
   filters: {
     // A filter that times out on an overloaded machine would deliver a rejected message.
     properties: [
@@ -53,6 +57,7 @@ export const featureRequirements: Readonly<Partial<Record<FeatureName, FeatureRe
 /** `gatewayPorts` has the port of the feature's gateway on each node. */
 export function workloadOf(name: FeatureName, gatewayPorts: readonly number[]): Workload {
   if (name === 'lite') return lite
+  if (name === 'lightQueues') return lightQueues
   if (name === 'priorities') return priorities
   if (name === 'batches') return batches
   if (name === 'httpApi') return httpApi

@@ -10,6 +10,9 @@ import { kill, killLeader, killTwoLeaders } from './processes.ts'
 /** The features' invariants require a mode without loss. */
 const mode = { flush: 'sync', replication: 'sync' } as const
 
+const killAllOrLeader: Scenario['fault'] = (context) =>
+  context.round % 2 === 0 ? kill(context, context.cluster.nodes) : killLeader(context)
+
 export const featureScenarios: readonly Scenario[] = [
   {
     name: 'kill-leader-of-transactions',
@@ -80,7 +83,21 @@ export const featureScenarios: readonly Scenario[] = [
     skipsFeatures: true,
     mode,
     discardUnsynced: true,
-    fault: (context) => (context.round % 2 === 0 ? kill(context, context.cluster.nodes) : killLeader(context)),
+    fault: killAllOrLeader,
+    holdMs: 300,
+    recoverWithinMs: 60_000,
+  },
+  {
+    name: 'power-of-light-queues',
+    family: 'features',
+    number: '1, 4',
+    hypothesis:
+      'After a power failure of the leader or of all nodes, each light message queue has exactly the messages that name it, in order and at unchanged offsets.',
+    features: ['lightQueues'],
+    skipsFeatures: true,
+    mode,
+    discardUnsynced: true,
+    fault: killAllOrLeader,
     holdMs: 300,
     recoverWithinMs: 60_000,
   },

@@ -446,4 +446,13 @@ export const nodeMutants: readonly Mutant[] = [
     scope: 'node',
     reference: 'RocketMQ RIP-80: a pop skips a locked queue',
   },
+  {
+    name: 'a forgotten light message queue starts again at offset 0',
+    seed: 18,
+    file: 'store/logical/logical-index',
+    find: 'this.#starts.set(family, Math.max(',
+    replace: 'this.#starts.set(family, family === LMQ_PREFIX ? 0 : Math.max(',
+    scope: 'node',
+    reference: 'RaftMQ decision 45: a stored consumer offset never refers to another message',
+  },
 ]

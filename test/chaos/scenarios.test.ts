@@ -64,6 +64,7 @@ test('all features run in every scenario that can satisfy their invariants', () 
     'power-in-flush-window',
     'power-master-and-slave',
     'power-of-batch-queues',
+    'power-of-light-queues',
     'queues-move-while-leaders-die',
     'slave-replaces-master',
     'tier-faults-while-leaders-die',

@@ -1,6 +1,7 @@
 /** The optional workloads. The seed determines which ones a run includes. */
 import type { Random } from '../../../src/lib/prng.ts'
 import { type WorkloadName, workloadNames, workloads } from '../../../testkit/workloads/index.ts'
+import { lightQueues } from '../../../testkit/workloads/light-queues.ts'
 import { lite } from '../../../testkit/workloads/lite.ts'
 import { priorities } from '../../../testkit/workloads/priorities.ts'
 import { stepRandom } from '../../runtime/steps.ts'
@@ -34,6 +35,7 @@ const HELD_MESSAGES = 41_047
 const COMPACTION = 39_375
 const LITE = 40_690
 const PRIORITIES = 51_061
+const LIGHT_QUEUES = 51_220
 
 /** The step number of each workload that the simulator shares with the chaos suite. */
 const sharedSteps: Readonly<Record<WorkloadName, number>> = {
@@ -68,6 +70,7 @@ const features: Readonly<Record<number, FeatureFactory>> = {
   [HELD_MESSAGES]: (deps) => new HeldMessagesWorkload(deps),
   [LITE]: (deps) => sharedWorkload(lite, deps),
   [PRIORITIES]: (deps) => sharedWorkload(priorities, deps),
+  [LIGHT_QUEUES]: (deps) => sharedWorkload(lightQueues, deps),
   [UPGRADE]: (deps) => new UpgradeWorkload(deps),
   [RESENDS]: (deps) => new RecallWorkload(deps, { resends: true }),
 }
@@ -89,6 +92,7 @@ const probabilities: Readonly<Record<number, number>> = {
   [COMPACTION]: 0.1,
   [LITE]: 0.05,
   [PRIORITIES]: 0.05,
+  [LIGHT_QUEUES]: 0.05,
 }
 
 export function drawFeatures(seed: number, without: ReadonlySet<number>): readonly FeatureFactory[] {
