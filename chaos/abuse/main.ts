@@ -182,13 +182,14 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
   await asTenant(shop, deleteState)
   await attack('tables without a budget: silences', () => asTenant(shop, abandonLeases))
   await attack('tables without a budget: settings and mirrors', () => asTenant(shop, writeAdministratorsTables))
-  for (const [budget, fill] of [
+  for (const [name, fill] of [
     ['compactedMessages', fillCompactedTopics],
-    ['logicalQueues', fillLogicalQueues],
+    ['logicalQueues with lite topics', fillLogicalQueues('lite')],
+    ['logicalQueues with light message queues', fillLogicalQueues('light')],
     ['scheduledMessages', fillPendingMessages('scheduledMessages')],
     ['openTransactions', fillPendingMessages('openTransactions')],
   ] as const) {
-    await attack(`fill ${budget}`, () =>
+    await attack(`fill ${name}`, () =>
       asTenant(shop, (tenant) =>
         asTenant(visitor, async (other) => {
           const summary = await fill(tenant, other)

@@ -1,5 +1,6 @@
 /** Attacks that create state until they are refused, and the administrator's view of that state. */
 import { encodeBatch } from '../../src/message/batch.ts'
+import { LMQ_PREFIX } from '../../src/message/logical-queues.ts'
 import { PropertyName } from '../../src/message/properties.ts'
 import { type OperationName, operations, type ResultOf, tableBudgets } from '../../testkit/operations.ts'
 import { topicConfig } from '../../src/broker/foundation/metadata/topics.ts'
@@ -172,33 +173,45 @@ export function fillCompactedTopics(tenant: Tenant, other: Tenant): Promise<stri
 /** The group's `maxLogicalQueueBytes`. */
 export const LOGICAL_QUEUE_BYTES_MAX = 4 << 20
 
-/** Like `fillCompactedTopics`, with new keys of a lite topic. A key that exists must still accept messages. */
-export function fillLogicalQueues(tenant: Tenant, other: Tenant): Promise<string> {
-  const sender = async (caller: Caller, { username }: Tenant) => {
-    const topic = `${username}-${++names}`
-    await caller.call('updateTopics', { topics: [topicConfig(topic, { attributes: { '+message.type': 'LITE' } })] })
-    return (key: string): Promise<unknown> => {
-      const messages = Array.from({ length: 256 }, (_, at) => ({
-        flag: 0,
-        body: Buffer.from('x'),
-        properties: `${PropertyName.LITE_TOPIC}\u0001${`${at}-${key}`.padEnd(64, 'x')}\u0002`,
-      }))
-      return caller.call('send', { topic, queueId: 0, body: encodeBatch(messages), isBatch: true, bornMs: 0 })
-    }
-  }
-  return tenant.connect(async (caller) => {
-    const send = await sender(caller, tenant)
-    await send('first')
-    const measure = async (): Promise<number> => (await usageOf(tenant)).get('logicalQueues') ?? 0
-    const { refusal, failure, bytes } = await repeat(send, measure, STALLED_ROUNDS_MAX)
-    if (refusal === undefined) {
-      throw new Error(`logical queues hold ${bytes} bytes: ${errorMessage(failure ?? 'without an error')}`)
-    }
-    await send('first')
-    await other.connect(async (honest) => (await sender(honest, other))('k'))
-    return `logicalQueues ${Math.round(bytes / 1_024)} KiB`
-  })
+const LOGICAL_QUEUE_KINDS = {
+  lite: { attributes: { '+message.type': 'LITE' }, property: PropertyName.LITE_TOPIC, prefix: '' },
+  light: { attributes: {}, property: PropertyName.INNER_MULTI_DISPATCH, prefix: LMQ_PREFIX },
 }
+
+/**
+ * Like `fillCompactedTopics`, with new keys of a lite topic or new light message queues. A queue that exists must still
+ * accept messages.
+ */
+export const fillLogicalQueues =
+  (kind: keyof typeof LOGICAL_QUEUE_KINDS) =>
+  (tenant: Tenant, other: Tenant): Promise<string> => {
+    const { attributes, property, prefix } = LOGICAL_QUEUE_KINDS[kind]
+    const sender = async (caller: Caller, { username }: Tenant) => {
+      const topic = `${username}-${++names}`
+      await caller.call('updateTopics', { topics: [topicConfig(topic, { attributes })] })
+      return (key: string): Promise<unknown> => {
+        const messages = Array.from({ length: 256 }, (_, at) => ({
+          flag: 0,
+          body: Buffer.from('x'),
+          properties: `${property}\u0001${prefix}${`${topic}-${at}-${key}`.padEnd(64, 'x')}\u0002`,
+        }))
+        return caller.call('send', { topic, queueId: 0, body: encodeBatch(messages), isBatch: true, bornMs: 0 })
+      }
+    }
+    return tenant.connect(async (caller) => {
+      const send = await sender(caller, tenant)
+      // The queues of a deleted topic stay charged until the next measurement.
+      await until('the tenant can create queues', () => send('first').then(() => true))
+      const measure = async (): Promise<number> => (await usageOf(tenant)).get('logicalQueues') ?? 0
+      const { refusal, failure, bytes } = await repeat(send, measure, STALLED_ROUNDS_MAX)
+      if (refusal === undefined) {
+        throw new Error(`logical queues hold ${bytes} bytes: ${errorMessage(failure ?? 'without an error')}`)
+      }
+      await send('first')
+      await other.connect(async (honest) => (await sender(honest, other))('k'))
+      return `logicalQueues ${Math.round(bytes / 1_024)} KiB`
+    })
+  }
 
 /** The group's `maxPendingMessageBytes`. The default depends on the disk. */
 export const PENDING_BYTES_MAX = 16 << 20

@@ -22,7 +22,7 @@ export const visitor = userNamed('visitor')
 export const bridge = userNamed('bridge')
 
 const allOf = ({ accessKey }: Credentials): string[] =>
-  ['Topic:', 'Group:', 'Topic:MQTT/', 'Topic:JMS_TEMP_'].map((prefix) => `${prefix}${accessKey}*`)
+  ['Topic:', 'Group:', 'Topic:MQTT/', 'Topic:JMS_TEMP_', 'Topic:%LMQ%'].map((prefix) => `${prefix}${accessKey}*`)
 
 const resources = new Map([
   [nobody, []],
