@@ -1,5 +1,7 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { Admin } from '../../../src/client/admin/admin.ts'
+import { AdminConnection } from '../../../src/client/admin/base/connection.ts'
+import { GroupSettings } from '../../../src/client/admin/consumer-groups/group-settings.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { KeepAliveClock } from '../../support/keep-alive-clock.ts'
@@ -28,4 +30,13 @@ test('keeps the process alive only while retrying a request', async () => {
   expect(await clock.advanceThrough(admin.members('broker-a')).catch(errorCode)).toBe('CLIENT_NO_NAMESRV')
   expect(Math.min(...clock.holdsAtWaits)).toBe(1)
   expect(clock.holds).toBe(0)
+})
+
+test('does not report a change as done while no broker group is registered', async () => {
+  const connection = opened(new AdminConnection({ namesrv: '127.0.0.1:1' }))
+  vi.spyOn(connection, 'brokers').mockResolvedValue([])
+  const admin = new Admin(connection)
+  expect(await admin.createGroup('billing').catch(errorCode)).toBe('CLIENT_NO_LEADER')
+  expect(await admin.deleteGroup('billing').catch(errorCode)).toBe('CLIENT_NO_LEADER')
+  expect(await new GroupSettings(connection).create('billing').catch(errorCode)).toBe('CLIENT_NO_LEADER')
 })

@@ -43,6 +43,7 @@ async function changeClusters(
   groups: readonly BrokerGroup[],
   through: (group: BrokerGroup) => Promise<Reach>,
 ): Promise<ClusterChange> {
+  if (groups.length === 0) throw clientErrors.create('CLIENT_NO_LEADER', 'no broker group is registered')
   const reaches: Reach[] = []
   const failures = new Map<string, unknown>()
   const isReached = (name: string): boolean => reaches.some(({ members }) => members.includes(name))
