@@ -81,7 +81,8 @@ export async function locate(deps: StagesDeps, search: Search, { key, topics, ma
         .sort((a, b) => hasId(b) - hasId(a))
         .slice(0, (STAGING_TOPICS.length + 1) * (maxCount + 1))
     }
-    if (search.isOver) break
+    // If the time has ended during a complete lookup, the next one reports that the search is cut short.
+    if (isCutShort && search.isOver) break
   }
   const seen = new Set<string>()
   const distinct = found.filter((message) => {
