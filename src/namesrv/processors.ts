@@ -66,6 +66,11 @@ const FAQ_SUFFIX = '\nSee https://rocketmq.apache.org/docs/faq/ for further deta
 const success: Reply = { code: ResponseCode.SUCCESS }
 const disabled: Reply = { code: ResponseCode.SYSTEM_ERROR, remark: 'disable' }
 
+/** The audit log is a table of the broker groups, so this line is the only record of a change on a name server. */
+function logChange(log: Log, call: Call, details: object, summary: string): void {
+  log.info({ client: call.connection.remoteAddress, ...details }, summary)
+}
+
 const viewOf = (fields: Call['fields']): AddressView => (fields.get('raftmqNodeAddrs') === 'true' ? 'nodes' : 'stock')
 
 export function namesrvRoutes(deps: ProcessorDeps): Route<unknown>[] {
@@ -183,18 +188,18 @@ function brokers(deps: ProcessorDeps): Route<unknown>[] {
     route({
       code: RequestCode.WIPE_WRITE_PERM_OF_BROKER,
       request: WritePermOfBrokerRequestHeader,
-      handle({ brokerName }) {
+      handle({ brokerName }, call) {
         const wipeTopicCount = table.topics.wipeWrite(brokerName)
-        log.info({ broker: brokerName, topics: wipeTopicCount }, 'broker write permission removed')
+        logChange(log, call, { broker: brokerName, topics: wipeTopicCount }, 'broker write permission removed')
         return { ...success, header: { wipeTopicCount } }
       },
     }),
     route({
       code: RequestCode.ADD_WRITE_PERM_OF_BROKER,
       request: WritePermOfBrokerRequestHeader,
-      handle({ brokerName }) {
+      handle({ brokerName }, call) {
         const addTopicCount = table.topics.addWrite(brokerName)
-        log.info({ broker: brokerName, topics: addTopicCount }, 'broker write permission restored')
+        logChange(log, call, { broker: brokerName, topics: addTopicCount }, 'broker write permission restored')
         return { ...success, header: { addTopicCount } }
       },
     }),
@@ -355,10 +360,10 @@ function topics({ table, log }: ProcessorDeps): Route<unknown>[] {
     route({
       code: RequestCode.DELETE_TOPIC_IN_NAMESRV,
       request: DeleteTopicFromNamesrvRequestHeader,
-      handle({ topic, clusterName = '' }) {
+      handle({ topic, clusterName = '' }, call) {
         if (clusterName === '') table.topics.delete(topic)
         else for (const brokerName of table.groupsOf(clusterName)) table.topics.deleteOf(topic, brokerName)
-        log.info({ topic, cluster: clusterName }, 'topic removed from the routes')
+        logChange(log, call, { topic, cluster: clusterName }, 'topic removed from the routes')
         return success
       },
     }),
@@ -369,21 +374,26 @@ function topics({ table, log }: ProcessorDeps): Route<unknown>[] {
         const { queueDatas } = TopicRouteData.decode(call.body)
         // As in RocketMQ RouteInfoManager.registerTopic, one unregistered broker invalidates the whole request.
         const isKnown = queueDatas.every(({ brokerName }) => table.hasGroup(brokerName))
-        if (isKnown) table.putTopic(topic, queueDatas)
-        else log.warn({ topic }, 'topic registration ignored: it names an unregistered broker')
+        if (!isKnown) {
+          log.warn({ topic }, 'topic registration ignored: it names an unregistered broker')
+          return success
+        }
+        table.putTopic(topic, queueDatas)
+        logChange(log, call, { topic }, 'topic added to the routes')
         return success
       },
     }),
   ]
 }
 
-function kvConfig({ kv }: ProcessorDeps): Route<unknown>[] {
+function kvConfig({ kv, log }: ProcessorDeps): Route<unknown>[] {
   return [
     route({
       code: RequestCode.PUT_KV_CONFIG,
       request: PutKvConfigRequestHeader,
-      handle({ namespace, key, value }) {
+      handle({ namespace, key, value }, call) {
         kv.put(namespace, key, value)
+        logChange(log, call, { namespace, key }, 'KV entry set')
         return success
       },
     }),
@@ -399,8 +409,9 @@ function kvConfig({ kv }: ProcessorDeps): Route<unknown>[] {
     route({
       code: RequestCode.DELETE_KV_CONFIG,
       request: KvConfigRequestHeader,
-      handle({ namespace, key }) {
+      handle({ namespace, key }, call) {
         kv.delete(namespace, key)
+        logChange(log, call, { namespace, key }, 'KV entry deleted')
         return success
       },
     }),
@@ -423,7 +434,7 @@ function configuration({ options, log }: ProcessorDeps): Route<unknown>[] {
       request: EmptyHeader,
       handle(_, call) {
         if (call.body.length > 0) options.change(call.body.toString('utf8'))
-        log.info({ by: call.connection.remoteAddress }, 'configuration changed')
+        logChange(log, call, {}, 'configuration changed')
         return success
       },
     }),

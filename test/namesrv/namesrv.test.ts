@@ -378,6 +378,27 @@ describe('administration', () => {
     expect([response.code, response.remark]).toEqual([1, expect.stringContaining('no space left on device')])
   })
 
+  test('logs every change with the address of its client', async () => {
+    const logged: unknown[] = []
+    const log: Log = { ...silentLog, info: (fields, text) => logged.push([text, fields]) }
+    const { invoke } = await start('', undefined, undefined, log)
+    await invoke(RequestCode.REGISTER_BROKER, registerHeader, twoTopics)
+    const entry = { namespace: 'n', key: 'k' }
+    const changes: [summary: string, code: number, header: HeaderRecord, body?: Buffer][] = [
+      ['topic added to the routes', RequestCode.REGISTER_TOPIC_IN_NAMESRV, { topic: 'T3' }, routeBody('broker-a')],
+      ['topic removed from the routes', RequestCode.DELETE_TOPIC_IN_NAMESRV, { topic: 'T3' }],
+      ['broker write permission removed', RequestCode.WIPE_WRITE_PERM_OF_BROKER, { brokerName: 'broker-a' }],
+      ['broker write permission restored', RequestCode.ADD_WRITE_PERM_OF_BROKER, { brokerName: 'broker-a' }],
+      ['KV entry set', RequestCode.PUT_KV_CONFIG, { ...entry, value: 'v' }],
+      ['KV entry deleted', RequestCode.DELETE_KV_CONFIG, entry],
+      ['configuration changed', RequestCode.UPDATE_NAMESRV_CONFIG, {}, Buffer.from('orderMessageEnable=true')],
+    ]
+    for (const [summary, code, header, body] of changes) {
+      await invoke(code, header, body)
+      expect(logged.at(-1)).toMatchObject([summary, { client: expect.stringContaining('127.0.0.1') }])
+    }
+  })
+
   test('shows and changes the configuration', async () => {
     const { invoke } = await start()
     const change = (text: string): Promise<RemotingCommand> =>
