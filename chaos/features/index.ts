@@ -1,8 +1,10 @@
 /** The feature workloads that a scenario can enable. */
+import { auditLog } from '../../testkit/workloads/audit-log.ts'
 import { jmsWorkload, mqttWorkload } from '../../testkit/workloads/gateways.ts'
 import { type WorkloadName, workloadNames, workloads } from '../../testkit/workloads/index.ts'
 import { lightQueues } from '../../testkit/workloads/light-queues.ts'
 import { lite } from '../../testkit/workloads/lite.ts'
+import { messageStatuses } from '../../testkit/workloads/message-status.ts'
 import { priorities } from '../../testkit/workloads/priorities.ts'
 import type { Workload } from '../../testkit/workloads/workload.ts'
 import type { Mode, Scenario } from '../scenario.ts'
@@ -21,6 +23,8 @@ export type FeatureName =
   | 'priorities'
   | 'batches'
   | 'httpApi'
+  | 'messageStatus'
+  | 'auditLog'
 
 export interface FeatureRequirements {
   /** Broker settings that enable the feature or shorten its timers. */
@@ -61,6 +65,8 @@ export function workloadOf(name: FeatureName, gatewayPorts: readonly number[]): 
   if (name === 'priorities') return priorities
   if (name === 'batches') return batches
   if (name === 'httpApi') return httpApi
+  if (name === 'messageStatus') return messageStatuses
+  if (name === 'auditLog') return auditLog
   if (name === 'amqp') return jmsWorkload(amqpClients(gatewayPorts), { queues: 2 })
   if (name !== 'mqttQos1' && name !== 'mqttQos2') return workloads[name]
   const qos = name === 'mqttQos1' ? 1 : 2

@@ -9,6 +9,8 @@ const POLL_MS = 300
 export interface PopClientOptions {
   readonly group: string
   readonly topic: string
+  /** A tag expression. Default: all messages. */
+  readonly filter?: string
   readonly isOrdered: boolean
   /** The group is a wildcard group of lite topics. */
   readonly isLite?: boolean
@@ -26,12 +28,12 @@ export class PopClient {
 
   /** Resolves with undefined if the request fails. */
   async pop(): Promise<Popped[] | undefined> {
-    const { group, topic, isOrdered, invisibleMs } = this.#options
+    const { group, topic, filter = '*', isOrdered, invisibleMs } = this.#options
     const request = {
       group,
       topic,
       brokerName: this.#driver.brokerName,
-      subscription: subscriptionOf(topic, '*', 0),
+      subscription: subscriptionOf(topic, filter, 0),
       maxMessages: 4,
       invisibleMs,
       pollMs: POLL_MS,

@@ -227,11 +227,15 @@ export class WorkloadRun {
 
   /** Starts a consumer that reads `topic` from its first message. */
   async consume(
-    { topic, ...options }: Omit<PushConsumerOptions, 'namesrv'> & { readonly topic: string },
+    {
+      topic,
+      filter,
+      ...options
+    }: Omit<PushConsumerOptions, 'namesrv'> & { readonly topic: string; readonly filter?: string },
     handle: (id: string, message: ReceivedMessage, context: MessageContext) => Promise<void> | void,
   ): Promise<void> {
     const consumer = this.own(new PushConsumer({ ...this.driver.consumerOptions(), from: 'first', ...options }))
-    await consumer.subscribe(topic).run((message, context) => {
+    await consumer.subscribe(topic, filter).run((message, context) => {
       const id = this.idOf(message.body)
       if (id === undefined) return undefined
       this.driver.note(`${id} is delivered to ${options.group} after ${message.reconsumeTimes} retries`)

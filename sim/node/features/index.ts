@@ -1,8 +1,10 @@
 /** The optional workloads. The seed determines which ones a run includes. */
 import type { Random } from '../../../src/lib/prng.ts'
+import { auditLog } from '../../../testkit/workloads/audit-log.ts'
 import { type WorkloadName, workloadNames, workloads } from '../../../testkit/workloads/index.ts'
 import { lightQueues } from '../../../testkit/workloads/light-queues.ts'
 import { lite } from '../../../testkit/workloads/lite.ts'
+import { messageStatuses } from '../../../testkit/workloads/message-status.ts'
 import { priorities } from '../../../testkit/workloads/priorities.ts'
 import { stepRandom } from '../../runtime/steps.ts'
 import { RESERVED_HOURS } from '../node-options.ts'
@@ -31,6 +33,8 @@ const QUOTAS = 11_822
 const ORDERED = 12_003
 const LIMITS = 15_740
 const UPGRADE = 12_417
+const MESSAGE_STATUS = 600_141
+const AUDIT_LOG = 600_163
 const HELD_MESSAGES = 41_047
 const COMPACTION = 39_375
 const LITE = 40_690
@@ -73,6 +77,8 @@ const features: Readonly<Record<number, FeatureFactory>> = {
   [LIGHT_QUEUES]: (deps) => sharedWorkload(lightQueues, deps),
   [UPGRADE]: (deps) => new UpgradeWorkload(deps),
   [RESENDS]: (deps) => new RecallWorkload(deps, { resends: true }),
+  [MESSAGE_STATUS]: (deps) => sharedWorkload(messageStatuses, deps),
+  [AUDIT_LOG]: (deps) => sharedWorkload(auditLog, deps),
 }
 
 /** Fraction of runs that include a workload. Expensive workloads have a lower override. */
@@ -88,6 +94,8 @@ const probabilities: Readonly<Record<number, number>> = {
   [QUOTAS]: 0.08,
   [LIMITS]: 0.06,
   [ORDERED]: 0.06,
+  [MESSAGE_STATUS]: 0.05,
+  [AUDIT_LOG]: 0.05,
   [UPGRADE]: 0.12,
   [COMPACTION]: 0.1,
   [LITE]: 0.05,
