@@ -12,7 +12,7 @@ import { compareSchemas, type Document, incompatibilities, type Schema } from '.
 
 const BASELINE = 'openapi.json.golden'
 /** The routes of preview features, and those of the chaos panel. The support policy lists them too. */
-const NOT_FROZEN = new Set(['listAudit', 'listLiteTopics', 'getMessageStatus', ...Object.keys(sections.chaos)])
+const NOT_FROZEN = new Set(['listLiteTopics', ...Object.keys(sections.chaos)])
 
 /** A field of the API can be named `summary` too, but its schema is not a string. */
 const withoutProse = (key: string, value: unknown): unknown =>
