@@ -32,7 +32,7 @@ abstract class Workload {
     static final int BODY_BYTES = 1_024;
     /** The number of sharding keys or message groups of ordered messages. */
     static final int ORDER_KEYS = 1_000;
-    private static final int SENDERS = 64;
+    private static final int SENDERS_PER_GROUP = 64;
     private static final long START_WITHIN_MS = 75_000;
     private static final long PROBE_EVERY_MS = 3_000;
     private static final long NUDGE_EVERY_MS = 500;
@@ -245,7 +245,7 @@ abstract class Workload {
 
     private void start() {
         isSending = true;
-        for (int thread = 0; thread < SENDERS; thread++) {
+        for (int thread = 0; thread < SENDERS_PER_GROUP * number("brokers"); thread++) {
             int sender = thread;
             senders.add(THREADS.submit(() -> {
                 while (isSending) sendNext(sender);
