@@ -5,9 +5,22 @@ import type { Operation } from '../../../src/broker/foundation/api/operation.ts'
 import { callAsync, type OperationName, type RequestOf, type ResultOf } from '../../../testkit/operations.ts'
 import type { ClientHost } from '../client-host.ts'
 import { CLIENT_HOST, type Machine } from '../machine.ts'
+import type { FeatureDeps } from './feature.ts'
 
 const TIMEOUT_MS = 3_000
 const context = { principal: { username: '' }, session: new ForwardedSession(CLIENT_HOST, 1) }
+
+/**
+ * A running node. After the faults, it is one that knows a leader: a node that was never added to the group keeps running,
+ * and each call through it would waste seconds of the time that the workload has to finish.
+ */
+export function anyGateway({ cluster, host }: FeatureDeps, isAfterFaults: boolean): Machine | undefined {
+  const running = cluster.machines.filter(({ process: node }) => {
+    const status = node?.broker?.status
+    return status !== undefined && (!isAfterFaults || status.leader !== null)
+  })
+  return running[host.random.integer(0, running.length - 1)]
+}
 
 export function callAsGateway<Name extends OperationName>(
   host: ClientHost,

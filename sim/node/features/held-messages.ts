@@ -16,7 +16,7 @@ import { allowedLossesOf } from '../declared-loss.ts'
 import type { Machine } from '../machine.ts'
 import type { Feature, FeatureDeps, AuditContext } from './feature.ts'
 import { SendHistory } from '../../../testkit/workloads/send-history.ts'
-import { callAsGateway } from './gateway-call.ts'
+import { anyGateway, callAsGateway } from './gateway-call.ts'
 import { OrderedPopChecker } from './ordered-pop-checker.ts'
 import { WorkloadFixture } from './workload-fixture.ts'
 
@@ -181,8 +181,6 @@ export class HeldMessagesWorkload implements Feature {
   }
 
   #call<Name extends OperationName>(operation: Name, request: RequestOf<Name>): Promise<ResultOf<Name>> {
-    const { cluster, host } = this.#deps
-    const running = cluster.machines.filter((machine) => machine.process?.broker !== undefined)
-    return callAsGateway(host, running[host.random.integer(0, running.length - 1)], operation, request)
+    return callAsGateway(this.#deps.host, anyGateway(this.#deps, this.#isStopped), operation, request)
   }
 }

@@ -11,7 +11,7 @@ import { decodeRecord } from '../../../src/message/record.ts'
 import { type GatewayConnection, JMS_QUEUE, jmsWorkload } from '../../../testkit/workloads/gateways.ts'
 import type { Workload, WorkloadContext } from '../../../testkit/workloads/workload.ts'
 import type { FeatureDeps } from './feature.ts'
-import { callAsGateway } from './gateway-call.ts'
+import { anyGateway, callAsGateway } from './gateway-call.ts'
 
 const TARGET = 'jms-target'
 const LEASE_MS = 4_000
@@ -143,9 +143,7 @@ class Mover implements GatewayConnection<Buffer> {
   }
 
   #call<Name extends OperationName>(operation: Name, request: RequestOf<Name>): Promise<ResultOf<Name>> {
-    const { cluster, host } = this.#deps
-    const running = cluster.machines.filter((machine) => machine.process?.broker !== undefined)
-    return callAsGateway(host, running[host.random.integer(0, running.length - 1)], operation, request)
+    return callAsGateway(this.#deps.host, anyGateway(this.#deps, this.#run.isStopped), operation, request)
   }
 }
 
