@@ -33,6 +33,8 @@ import { startCluster } from '../support/cluster.ts'
 export interface Receipts {
   readonly recallHandle: string
   readonly deduplicatedId: string
+  /** From level 4, which stores a timer that is due soon differently. */
+  readonly hasShortTimer?: boolean
 }
 
 export const HOUR_MS = 3_600_000
@@ -204,7 +206,8 @@ export async function fill(node: Node): Promise<Receipts> {
       () => false,
     )
   await until('the mirror to copy', isCopied, PATIENT_MS)
-  return { recallHandle, deduplicatedId }
+  await producer.send({ topic: 'Scheduled', body: 'short timer', delayMs: 29_000 })
+  return { recallHandle, deduplicatedId, hasShortTimer: true }
 }
 
 async function receive(consumer: PushConsumer | PopConsumer | LiteConsumer, count: number): Promise<ReceivedMessage[]> {
@@ -215,7 +218,7 @@ async function receive(consumer: PushConsumer | PopConsumer | LiteConsumer, coun
 }
 
 /** Expects a node whose clock is between two hours and a day after `fill`. */
-export async function verify(node: Node, { recallHandle, deduplicatedId }: Receipts): Promise<void> {
+export async function verify(node: Node, { recallHandle, deduplicatedId, hasShortTimer }: Receipts): Promise<void> {
   const { options, admin, connection, call, ...clients } = clientsOf(node)
   const producer = await clients.producer()
   // Its first send registers the producer, so that the broker can ask it about the pending transaction.
@@ -231,7 +234,7 @@ export async function verify(node: Node, { recallHandle, deduplicatedId }: Recei
     Compacted: ['b=1', 'a=2'],
     Purged: ['kept'],
     Deduplicated: ['payment'],
-    Scheduled: ['delay level', 'timer'],
+    Scheduled: ['delay level', 'timer', ...(hasShortTimer === true ? ['short timer'] : [])],
     Transfers: ['commit', 'unknown'],
     Mirrored: ['copied'],
     Tiered: ['archived'],

@@ -31,6 +31,7 @@ export const RELEASED_ARCHIVES = [
   'fecca20b7973a8425adf1d49a3d6f4401ab5d04fd767c8471625ff3761bd8236',
   'f64f5383f9bf7dfd8092f6847d2fe75132c99dcf4dbffa1c1b847a1809b1f7af',
   '8f838105c02fa2b57724785f2b4cdc5c00071df54680b2e511efeef9b7dab9fe',
+  '7f3471dafdee6d7638803b261919c867a969441649ece63aa2ccf3b14a5a749f',
 ]
 
 const CONTENTS = 'contents.msgpack'
