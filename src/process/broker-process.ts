@@ -16,7 +16,7 @@ import { announce, brokerBootLine, proxyBootLine, whenBooted } from './boot-line
 import { checkAddresses, systemAddresses } from './broker-addresses.ts'
 import { supervisorChannel, type SupervisorChannel } from './child-channel.ts'
 import { loadClusterSecret } from './cluster-secret-file.ts'
-import { heapGrowthAdjuster, tuneGarbageCollector } from './garbage-collection.ts'
+import { allowYoungGenerationGrowth, heapGrowthAdjuster, tuneGarbageCollector } from './garbage-collection.ts'
 import { checkStores } from './image-homes.ts'
 import { machineOverrides } from './machine-overrides.ts'
 import { discoverNamesrvs } from './namesrv-discovery.ts'
@@ -111,6 +111,7 @@ async function run(
   } catch (error) {
     return fail(error, log, supervisor)
   }
+  allowYoungGenerationGrowth(true)
   supervisor?.send({ type: 'status', status: broker.status })
   log.info({ version, address: formatAddress(options.advertised), dir: options.storePathRootDir }, 'started')
   const lines = (): string[] => [brokerBootLine(options), ...(options.enableProxy ? [proxyBootLine()] : [])]

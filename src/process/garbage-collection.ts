@@ -58,3 +58,11 @@ export function heapGrowthAdjuster(
     }
   }
 }
+
+/**
+ * Growth is off while a node starts. Modules and tables survive every scavenge, which V8 takes for a heavy load: it
+ * would grow the young generation by about 15 MB, and an idle node would keep that memory.
+ */
+export function allowYoungGenerationGrowth(isAllowed: boolean): void {
+  setFlagsFromString(`--semi-space-growth-factor=${isAllowed ? 2 : 1}`)
+}

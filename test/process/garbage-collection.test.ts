@@ -25,6 +25,7 @@ describe('garbage collector tuning', () => {
   test('uses only flags that V8 supports', () => {
     const v8Options = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' })
     for (const flag of flagsSetFor([])) expect(v8Options).toContain(flag.replace(/^--no-/, '--').split('=')[0])
+    expect(v8Options).toContain('--semi-space-growth-factor')
   })
 })
 

@@ -4,6 +4,7 @@ import { type BrokerSources, loadBrokerConfiguration } from '../../../process/br
 import type { BrokerProcessOptions } from '../../../process/broker-process.ts'
 import { environmentKeys } from '../../../process/environment-settings.ts'
 import { javaTlsArguments } from '../../../process/java-properties.ts'
+import { allowYoungGenerationGrowth } from '../../../process/garbage-collection.ts'
 import { applyMemorySettings } from '../../../process/node-environment.ts'
 import { reviewArguments } from '../../../domain/file-policy.ts'
 import { describeOptions } from '../../support/option-report.ts'
@@ -65,6 +66,7 @@ export async function runBroker(
   { args, printConfig, ...processOptions }: BrokerRun,
 ): Promise<void> {
   if (!printConfig && platformHas.mallocSettings) applyMemorySettings()
+  if (!printConfig) allowYoungGenerationGrowth(false)
   const { properties, ...configuration } = await loadBrokerConfiguration(sources)
   const { effective } = configuration
   const warnings = [
