@@ -11,8 +11,8 @@ const TIMEOUT_MS = 3_000
 const context = { principal: { username: '' }, session: new ForwardedSession(CLIENT_HOST, 1) }
 
 /**
- * A running node. After the faults, it is one that knows a leader: a node that was never added to the group keeps running,
- * and each call through it would waste seconds of the time that the workload has to finish.
+ * A running node. After the faults, it is one that knows a leader: a node that was never added to the group keeps
+ * running, and each call through it would waste seconds of the time that the workload has to finish.
  */
 export function anyGateway({ cluster, host }: FeatureDeps, isAfterFaults: boolean): Machine | undefined {
   const running = cluster.machines.filter(({ process: node }) => {
