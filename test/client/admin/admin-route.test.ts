@@ -32,11 +32,14 @@ test('keeps the process alive only while retrying a request', async () => {
   expect(clock.holds).toBe(0)
 })
 
-test('does not report a change as done while no broker group is registered', async () => {
+test('reports neither a change as done nor a definition as missing while no broker group is registered', async () => {
   const connection = opened(new AdminConnection({ namesrv: '127.0.0.1:1' }))
   vi.spyOn(connection, 'brokers').mockResolvedValue([])
   const admin = new Admin(connection)
   expect(await admin.createGroup('billing').catch(errorCode)).toBe('CLIENT_NO_LEADER')
   expect(await admin.deleteGroup('billing').catch(errorCode)).toBe('CLIENT_NO_LEADER')
+  expect(await admin.groups().catch(errorCode)).toBe('CLIENT_NO_LEADER')
+  vi.spyOn(connection, 'route').mockResolvedValue(undefined)
+  expect(await admin.deleteTopic('orders').catch(errorCode)).toBe('CLIENT_NO_LEADER')
   expect(await new GroupSettings(connection).create('billing').catch(errorCode)).toBe('CLIENT_NO_LEADER')
 })

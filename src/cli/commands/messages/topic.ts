@@ -25,7 +25,7 @@ import {
 import { addMoveCommand } from '../cluster/queue-moves.ts'
 import { addQueueCommand } from './topic-queue.ts'
 import { addStatsCommand } from './topic-stats.ts'
-import { withLeaders } from '../../../client/admin/base/change-clusters.ts'
+import { atLeastOne, withLeaders } from '../../../client/admin/base/change-clusters.ts'
 import { topicStorage } from '../../../client/admin/topics/topic-limits.ts'
 import { compareText } from '../../../client/core/message-queue.ts'
 import { addPurgeCommand, storageLines, storageTable } from './topic-limits.ts'
@@ -70,10 +70,10 @@ async function list(
 ): Promise<void> {
   const admin = new Admin(connection)
   await warnOfMissingGroups(connection, io)
-  const brokers = all ? [] : await admin.brokers()
+  const brokers = atLeastOne(await admin.brokers())
   const topics = (await admin.topics()).filter((topic) => all || kindOfTopic(topic, brokers) === 'user')
   if (long) {
-    const rows = await topicStorage(connection, withLeaders(await admin.brokers()), topics)
+    const rows = await topicStorage(connection, withLeaders(brokers), topics)
     rows.sort((a, b) => compareText(a.topic, b.topic))
     return json ? printJson(io, rows) : print(io, storageTable(rows))
   }

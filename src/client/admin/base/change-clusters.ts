@@ -27,15 +27,24 @@ const TIMEOUT_MS = 10_000
 export const isUnsupported = (error: unknown): boolean =>
   responseCodeOf(error) === ResponseCode.REQUEST_CODE_NOT_SUPPORTED
 
+/**
+ * Without a registered group, nothing is known about the cluster, so an answer must not look like an empty one.
+ * @throws `CLIENT_NO_LEADER`
+ */
+export function atLeastOne(groups: readonly BrokerGroup[]): readonly BrokerGroup[] {
+  if (groups.length === 0) throw clientErrors.create('CLIENT_NO_LEADER', 'no broker group is registered')
+  return groups
+}
+
 /** The groups that have a leader, or all groups if none has one. Any of them can speak for its cluster. */
 export function withLeaders(groups: readonly BrokerGroup[]): readonly BrokerGroup[] {
   const led = groups.filter((group) => leaderOf(group) !== undefined)
-  return led.length === 0 ? groups : led
+  return led.length === 0 ? atLeastOne(groups) : led
 }
 
 /** The groups to ask for a table that every group has: `withLeaders`, or all of them if stale answers are accepted. */
 export function readableGroups(connection: AdminConnection, groups: readonly BrokerGroup[]): readonly BrokerGroup[] {
-  return connection.onStale === undefined ? withLeaders(groups) : groups
+  return connection.onStale === undefined ? withLeaders(groups) : atLeastOne(groups)
 }
 
 async function changeClusters(
@@ -43,12 +52,11 @@ async function changeClusters(
   groups: readonly BrokerGroup[],
   through: (group: BrokerGroup) => Promise<Reach>,
 ): Promise<ClusterChange> {
-  if (groups.length === 0) throw clientErrors.create('CLIENT_NO_LEADER', 'no broker group is registered')
   const reaches: Reach[] = []
   const failures = new Map<string, unknown>()
   const isReached = (name: string): boolean => reaches.some(({ members }) => members.includes(name))
   const refusingClusters = new Set<string>()
-  for (const group of groups) {
+  for (const group of atLeastOne(groups)) {
     if (isReached(group.brokerName) || refusingClusters.has(group.cluster)) continue
     try {
       reaches.push(await through(group))

@@ -83,7 +83,7 @@ export class GroupSettings {
     checkGroupName(group)
     const brokers = await this.#connection.brokers()
     const configs = await Promise.all(withLeaders(brokers).map((broker) => this.#configOf(broker, group)))
-    if (configs.length > 0 && !configs.includes(undefined)) return false
+    if (!configs.includes(undefined)) return false
     const config = configs.find(Boolean) ?? defaultGroupConfig(group)
     const attributes = new Map([...config.attributes].map(([name, value]) => [`+${name}`, value]))
     await defineGroup(this.#connection, brokers, { ...config, attributes })
