@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod/mini'
 import { Failures } from '../end-to-end/failures.ts'
+import { ROWS } from './rows.ts'
 
 /** Rates are per second. CPU times are per acknowledged send. */
 export const Measurement = z.object({
@@ -71,10 +72,15 @@ export function cellsAt(cells: readonly Cell[], place: Place): Cell[] {
   return cells.filter((cell) => keys.every((key) => (place[key] ?? cell[key]) === cell[key]))
 }
 
-/** For each round in which both were measured, what `place` delivered as a multiple of what the system `base` did. */
+/** The delivered rate, without the deliveries beyond what was sent, which only work off the backlog of the warm-up. */
+export function sustainedOf(row: string, { sent, delivered }: Measurement): number {
+  return Math.min(delivered, sent * (ROWS.find(({ name }) => name === row)?.deliveriesPerSend ?? 1))
+}
+
+/** For each round in which both were measured, what `place` sustained as a multiple of what the system `base` did. */
 export function ratiosOf(cells: readonly Cell[], place: Place, base: string): number[] {
   return cellsAt(cells, place).flatMap(({ layout, row, round, outcome }) => {
     const [other] = measurementsAt(cells, { layout, row, round, system: base })
-    return typeof outcome === 'string' || !other?.delivered ? [] : outcome.delivered / other.delivered
+    return typeof outcome === 'string' || !other?.delivered ? [] : sustainedOf(row, outcome) / sustainedOf(row, other)
   })
 }

@@ -3,7 +3,7 @@ import { median } from '../../src/tools/report/statistics.ts'
 import { formatNumber, markdownTable } from '../../src/tools/report/text.ts'
 import { countOf, failureList, sumOf } from '../end-to-end/failures.ts'
 import { WARM_PERCENT } from '../peers/compilers.ts'
-import { type Cell, cellsAt, type Measurement, measurementsAt, ratiosOf } from './cells.ts'
+import { type Cell, cellsAt, type Measurement, measurementsAt, ratiosOf, sustainedOf } from './cells.ts'
 import { COUNTS, LAYOUTS, ROWS, SCALING_LIMIT, SERIES, SYSTEMS } from './rows.ts'
 
 const whole = (value: number): string => formatNumber(Math.round(value))
@@ -133,7 +133,10 @@ export function comparisonOf(cells: readonly Cell[], language: keyof typeof READ
   const lines = Object.entries(COMPARED).map(([row, chinese]) => {
     const place = { row, system: 'raftmq' }
     const title = language === 'zh' ? chinese : (ROWS.find(({ name }) => name === row)?.title ?? row)
-    const rates = rangeOf(valuesOf(measurementsAt(shown, place), 'delivered'), rounded(2))
+    const rates = rangeOf(
+      measurementsAt(shown, place).map((one) => sustainedOf(row, one)),
+      rounded(2),
+    )
     const ratios = ['pair', 'controller'].map((base) => ratiosOf(shown, place, base))
     // A workload in which RaftMQ lost a round must stand out.
     const marked = ratios.map((some) => (Math.min(...some) < 1 ? `**${ratioRange(some)}**` : ratioRange(some)))

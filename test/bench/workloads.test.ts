@@ -48,9 +48,10 @@ test('ratios compare the measurements of one round, and a lost round is bold', (
   const cells = [
     cell('loopback raftmq plain 1', { delivered: 1_000 }),
     cell('loopback pair plain 1', { delivered: 500, compilingPercent: 9 }),
-    cell('loopback controller plain 1', { delivered: 1_250 }),
-    cell('loopback raftmq plain 2', { delivered: 3_000, notIdle: 'busy' }),
-    cell('loopback pair plain 2', { delivered: 2_000 }),
+    cell('loopback controller plain 1', { sent: 1_250, delivered: 1_250 }),
+    // Deliveries beyond the sends are left over from the warm-up.
+    cell('loopback raftmq plain 2', { sent: 3_000, delivered: 4_000, notIdle: 'busy' }),
+    cell('loopback pair plain 2', { sent: 2_000, delivered: 2_000 }),
     cell('loopback controller plain 2', 'failed'),
     cell('deployed raftmq plain 1', { delivered: 1 }),
   ]
