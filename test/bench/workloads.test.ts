@@ -59,7 +59,7 @@ test('ratios compare the measurements of one round, and a lost round is bold', (
   expect(text).toContain('| Plain | 1,000–3,000 | 1.50–2.00 | **0.80** |\n| 10% retries | – | – | – |')
   expect(text).toMatch(/2 alternating rounds, on commit abc123 and Node.js v24.0.0. In 1 of RocketMQ's 3 .* idle: 2\.$/)
   expect(comparisonOf(cells, 'zh')).toContain('| 普通消息 | 1,000–3,000 | 1.50–2.00 | **0.80** |')
-  expect(tablesOf(cells)).toContain('| Plain | Master/slave | 1.50–2.00 | 1,000 | 500–2,000 |')
+  expect(tablesOf(cells)).toContain('| Plain | Master/slave | 1.50–2.00 | 1,000–2,000 | 500–2,000 |')
 })
 
 test('the tables show failed rounds, a busy machine, failed sends and missing deliveries', () => {
