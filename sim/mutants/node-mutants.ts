@@ -4,7 +4,7 @@ import type { Mutant } from './mutant.ts'
 export const nodeMutants: readonly Mutant[] = [
   {
     name: 'a leader serves requests before applying an entry of its term',
-    seed: 2,
+    seed: 4,
     file: 'broker/foundation/replication/leadership',
     find: '&& this.#appliedTerm === this.#view.term',
     replace: '',
@@ -13,7 +13,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'queueOffset counters are kept from an earlier leadership',
-    seed: 4,
+    seed: 6,
     file: 'server/node-core',
     find: 'this.counters.clear()',
     replace: 'void 0',
@@ -59,7 +59,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'acknowledgements ignore the async flush limits',
-    seed: 11,
+    seed: 14,
     file: 'store/commitlog/group-commit',
     find: 'while (this.#unflushedRatio() >= 1)',
     replace: 'while (this.#unflushedRatio() >= Infinity)',
@@ -114,7 +114,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'saved lost messages are not reported',
-    seed: 24,
+    seed: 10,
     file: 'broker/foundation/group/loss-report',
     find: 'if (value.term === 0 || term <= value.term ||',
     replace: 'if (value.term >= 0 ||',
@@ -203,7 +203,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'in-flight proposal bytes are unbounded',
-    seed: 21,
+    seed: 61,
     file: 'broker/foundation/replication/proposals',
     find: '!shares.fits(owner, bytes, options.maxInFlightBytes)',
     replace: 'bytes < 0',
@@ -276,7 +276,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a recall succeeds before it is committed',
-    seed: 49,
+    seed: 21,
     file: 'broker/messaging/schedule/timer-schedule',
     find: 'await this.#propose(found, [], receipt?.(found.length > 0), owner)',
     replace: 'this.#propose(found, []).catch(() => undefined); return true',
@@ -322,7 +322,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a retried send is not looked up in the producer session',
-    seed: 1,
+    seed: 2,
     file: 'broker/messaging/deduplication/deduplicator',
     find: 'if (stored !== undefined)',
     replace: 'if (stored === null)',
@@ -466,7 +466,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a forgotten light message queue starts again at offset 0',
-    seed: 18,
+    seed: 31,
     file: 'store/logical/logical-index',
     find: 'this.#starts.set(family, Math.max(',
     replace: 'this.#starts.set(family, family === LMQ_PREFIX ? 0 : Math.max(',

@@ -22,7 +22,7 @@ export const tierMutants: readonly Mutant[] = [
   },
   {
     name: 'tiered pages are served without their checksum being verified',
-    seed: 4,
+    seed: 17,
     file: 'broker/extensions/tier/objects',
     find: 'checksum(key, page, stored.subarray(at, end)) !== stored.readUInt32BE(end)',
     replace: 'false',
