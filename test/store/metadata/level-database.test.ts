@@ -238,7 +238,7 @@ describe('lazy verification of a large timer index', () => {
   })
 
   test('detects missing rows in the orders that retention and recall use', async () => {
-    const timer = timerAt(19)
+    const timer = timerAt(10)
     const { open } = await create((level) =>
       level.batch([offsetKey(timer.offset), hashKey(timer)].map((key) => ({ type: 'del', key }))),
     )
