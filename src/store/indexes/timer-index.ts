@@ -178,7 +178,10 @@ export class TimerIndex {
     return this.#list({ range, limit, matches: (timer) => timer.offset >= offset, order: byOffset })
   }
 
-  /** Captures the changes up to entry `index` and returns a function that writes them. Unwritten changes carry over. */
+  /**
+   * Captures the changes up to entry `index` and returns a function that writes them. Unwritten changes carry over. The
+   * timers that `soon` selects stay in memory, and are written together in one row.
+   */
   capture(index: number, soon?: DueSoon): () => Promise<void> {
     const changes = this.#writing?.mergedWith(this.#current) ?? this.#current
     const kept = soon === undefined ? [] : changes.dueSoon(soon)
