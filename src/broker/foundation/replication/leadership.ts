@@ -49,6 +49,14 @@ export class Leadership {
     return this.#view.role === 'leader' && this.#appliedTerm === this.#view.term
   }
 
+  /**
+   * Whether this node has applied an entry of the current leader. Until then, a node that has restarted may be as far
+   * back as its last checkpoint.
+   */
+  get isCurrent(): boolean {
+    return this.#view.leader !== null && this.#appliedTerm === this.#view.term
+  }
+
   /** Whether this node is the leader and no quorum has disk space for a write. */
   get isReadOnly(): boolean {
     return this.#view.role === 'leader' && this.#isReadOnly

@@ -27,6 +27,8 @@ import {
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { fromPeer } from '../../foundation/peers/peer-wire.ts'
 import type { PeerServices } from '../../foundation/peers/peers.ts'
+import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
 import { GroupQueueMap } from './group-queue-map.ts'
 import type { GroupOffset, OffsetCommits, OwnedOffset } from './offset-commits.ts'
@@ -39,6 +41,7 @@ export interface ConsumerPositionsDeps
   extends StaleRangesDeps,
     OffsetResetNotifierDeps,
     Pick<RecoveryGuardDeps, 'recoveries'> {
+  readonly leadership: Pick<Leadership, 'isReady' | 'isCurrent' | 'isAlone' | 'isReadOnly' | 'view'>
   readonly topics: Pick<Topics, 'commands' | 'get' | 'has' | 'version'>
   readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic' | 'isMoved'>
   readonly commits: Pick<OffsetCommits, 'pending' | 'forget'>
@@ -123,6 +126,7 @@ export class ConsumerPositions implements Lifecycle {
   /**
    * The offset to redirect a pull to, or undefined. A follower also asks the leader, which receives the connection's
    * commits and must therefore know the readers. Without an answer, the next pull asks again.
+   * Rejects with `BROKER_NOT_LEADER` if the pull needs a redirect, and this node may not know the group's offset.
    */
   checkPull(pull: GroupOffset, context: RequestContext): number | undefined | Promise<number | undefined> {
     const preparing = this.recovery.prepare(pull)
@@ -144,6 +148,12 @@ export class ConsumerPositions implements Lifecycle {
     }
     const owner = ownerOf(context)
     const target = this.#check(pull, session, owner)
+    // The consumer would commit from an outdated target, and move its group back. A lone slave and a read-only leader
+    // cannot expect a newer state soon.
+    if (target !== undefined && !(leadership.isCurrent || leadership.isAlone || leadership.isReadOnly)) {
+      const reason = `this node cannot validate the position of ${pull.group} before it has caught up with a leader`
+      return Promise.reject(notLeader(reason))
+    }
     const leader = target !== undefined || leadership.isReady ? undefined : locator.current()
     if (leader === undefined) return target
     const { topic, group, queueId, queueOffset } = pull
