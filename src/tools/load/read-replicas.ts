@@ -88,13 +88,17 @@ async function readRange(
   const subscription = subscriptionOf(topic, '*', clock.nowMs())
   const request = { group, queue, subscription, maxMessages: PULL_MESSAGES, suspendTimeoutMs: SUSPEND_MS }
   let progressMs = clock.monotonicMs()
+  let redirectedTo: number | undefined
   for (let queueOffset = from; queueOffset < to; ) {
     let problem = 'it returned no messages; a RocketMQ slave needs slaveReadEnable=true'
     const before = queueOffset
     try {
-      const { status, body, minOffset } = await pull(invoke, address, { queueOffset, ...request })
+      const response = await pull(invoke, address, { queueOffset: redirectedTo ?? queueOffset, ...request })
+      const { status, body, minOffset, nextOffset } = response
+      // After a loss, a broker serves a connection only once it has pulled from the position that the broker names.
+      redirectedTo = status === 'offsetMoved' && nextOffset < queueOffset ? nextOffset : undefined
       for (const message of status === 'found' ? receivedMessages(body, queue, true) : []) {
-        if (message.queueOffset < to) onMessage(replica, message)
+        if (message.queueOffset >= queueOffset && message.queueOffset < to) onMessage(replica, message)
         queueOffset = Math.max(queueOffset, message.queueOffset + 1)
       }
       if (status !== 'found') queueOffset = Math.max(queueOffset, minOffset)
