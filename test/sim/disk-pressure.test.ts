@@ -1,10 +1,11 @@
 /** Whole groups on disks that other files fill, in simulated time. */
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { DiskView } from '../../sim/node/disk-view.ts'
-import { BROKER } from '../../sim/node/machine.ts'
+import { addressOf, BROKER } from '../../sim/node/machine.ts'
 import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
+import { present } from '../../src/lib/assert.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
-import { idleGroup, sendHeader } from './scripted-requests.ts'
+import { type Header, idleGroup, sendHeader } from './scripted-requests.ts'
 
 const BODY = 'x'.repeat(20_000)
 const SENT = 20
@@ -14,9 +15,9 @@ const DISK_BYTES = 10_000_000_000
  * A group whose topic `Full` has a few segments of messages, which the consumer groups `fast` and `slow` have begun to
  * read.
  */
-async function groupWith(properties: Record<string, string> = {}) {
+async function groupWith(properties: Record<string, string> = {}, seed = 1) {
   const trace: string[] = []
-  const deps = { nodes: 3, tracesLogs: true, trace: (line: string) => void trace.push(line) }
+  const deps = { seed, nodes: 3, tracesLogs: true, trace: (line: string) => void trace.push(line) }
   const group = await idleGroup(deps, (cluster) => {
     cluster.propertiesOf = () => properties
   })
@@ -143,18 +144,39 @@ test.each(['sends', 'another program'])('a consumer can return messages after %s
   expect(await remark()).toContain('disk full')
 })
 
-test('consumers and administrators can write while another program keeps taking all free space', async () => {
-  const { cluster, host, send, commit, wait } = await groupWith({ mappedFileSizeCommitLog: String(2 << 20) })
-  const takeFreeSpace = (): void => {
-    for (const { disk } of cluster.machines) disk.faults.capacityBytes = disk.usedBytes
-    cluster.scheduler.after(20, takeFreeSpace)
-  }
-  // What the program takes is no longer part of the disk.
-  takeFreeSpace()
-  while ((await send('Full', BODY).catch(() => undefined))?.code === 0);
-  await wait(5_000)
-  for (let queueOffset = 1; queueOffset <= 10; queueOffset++) await commit('slow', queueOffset)
-  for (const hours of ['48', '47', '46', '45']) {
-    await runWithTimeout(cluster, 10_000, 'a response', host.admin.updateConfig(BROKER, { fileReservedTime: hours }))
-  }
-})
+test.each([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12])(
+  'consumers and administrators can write while another program keeps taking all free space (seed %i)',
+  async (seed) => {
+    const { cluster, host, run, wait } = await groupWith({ mappedFileSizeCommitLog: String(2 << 20) }, seed)
+    const takeFreeSpace = (): void => {
+      for (const { disk } of cluster.machines) disk.faults.capacityBytes = disk.usedBytes
+      // A period that divides a second could coincide with every release.
+      cluster.scheduler.after(19, takeFreeSpace)
+    }
+    const invoke = (code: number, header: Header, body: Buffer): Promise<unknown> =>
+      host
+        .invoke(addressOf(present(cluster.leader, 'a leader')), { code, header, body })
+        .then((response) => expect(response.code).toBe(0))
+    // Each node releases space once per second. While a majority waits for that, the group refuses new writes.
+    const write = (work: () => Promise<unknown>): Promise<unknown> =>
+      runWithTimeout(cluster, 5_000, 'a write succeeds', host.retryForever(work))
+    const isStored = (): Promise<boolean> =>
+      invoke(RequestCode.SEND_MESSAGE, sendHeader('Full'), Buffer.from(BODY)).then(
+        () => true,
+        () => false,
+      )
+
+    // What the program takes is no longer part of the disk.
+    takeFreeSpace()
+    while (await run(isStored()));
+    await wait(5_000)
+    for (let commitOffset = 1; commitOffset <= 10; commitOffset++) {
+      const header = { topic: 'Full', queueId: 0, consumerGroup: 'slow', commitOffset }
+      await write(() => invoke(RequestCode.UPDATE_CONSUMER_OFFSET, header, Buffer.alloc(0)))
+      await wait(4_000)
+    }
+    for (const hours of ['48', '47', '46', '45']) {
+      await write(() => host.admin.updateConfig(BROKER, { fileReservedTime: hours }))
+    }
+  },
+)

@@ -12,7 +12,7 @@ import { decodeRecords } from '../../src/message/record.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import type { RemotingCommand } from '../../src/remoting/command.ts'
 
-type Header = Readonly<Record<string, string | number | boolean>>
+export type Header = Readonly<Record<string, string | number | boolean>>
 
 /** Makes a new group of several nodes start at an earlier feature level. */
 export const atLevel = (level: number) =>
