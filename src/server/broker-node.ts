@@ -173,7 +173,7 @@ export class BrokerNode implements RunningBroker {
           ((this.#isInitialized || this.#leadership.isReadOnly) && this.#registration?.isConfirmed === true)
         : this.#core !== undefined && this.#network.locator.current() !== undefined
     const mode = (this.#core && this.#replicated.tables.mode.current) ?? null
-    return { role, term, leader, isReady, mode, isDiskFull: this.#state?.log.isDiskFull ?? false }
+    return { role, term, leader, isReady, mode, isDiskFull: this.#state?.isDiskFull ?? false }
   }
 
   /** Undefined on a stale node, which may not know that a password has been replaced. */
@@ -417,7 +417,7 @@ export class BrokerNode implements RunningBroker {
       ],
       this.#accessCheck,
     )
-    core.replica.setHealth({ diskFull: state.log.isDiskFull })
+    core.replica.setHealth({ diskFull: state.isDiskFull })
     core.start()
     services.emit('start')
     // If the removal was reported during recovery, this starts a graceful shutdown.

@@ -32,6 +32,11 @@ export class DiskRetry {
     this.#deps = deps
   }
 
+  /** Whether a write to the log or to another file waits for space. */
+  get isWaiting(): boolean {
+    return this.#waiting.size > 0
+  }
+
   /** Rejects with `STORE_CLOSED` if it is aborted while it waits. */
   readonly run: WriteRetry = async (write) => {
     if (!this.#isEnabled) return write()
@@ -64,10 +69,10 @@ export class DiskRetry {
   }
 
   #setWaiting(writer: object | 'log', isWaiting: boolean): void {
-    const wasFull = this.#waiting.size > 0
+    const wasFull = this.isWaiting
     if (isWaiting) this.#waiting.add(writer)
     else this.#waiting.delete(writer)
-    if (wasFull !== this.#waiting.size > 0) this.#deps.onDiskFull(!wasFull)
+    if (wasFull !== this.isWaiting) this.#deps.onDiskFull(!wasFull)
   }
 
   /**

@@ -116,7 +116,7 @@ export class NodeCore {
   }
 
   /** The bytes that a leader has in flight, and those it acknowledged before commit. */
-  get pending(): Pick<LocalProposals, 'inFlightBytes' | 'unreplicatedBytes' | 'commitLatency'> {
+  get pending(): Pick<LocalProposals, 'inFlightBytes' | 'unreplicatedBytes' | 'commitLatency' | 'isStarved'> {
     return this.#local
   }
 

@@ -152,7 +152,7 @@ function raftRows(
     failingTasks: JSON.stringify(deps.tasks.failing()),
     // A leader rejects sends before any write fails, to leave space for consumers and for deleting segments.
     diskFull: String(
-      log.isDiskFull || state.reserve.isReleased || (deps.leadership.isReady && deps.retention.rejectsSends),
+      state.isDiskFull || state.reserve.isReleased || (deps.leadership.isReady && deps.retention.rejectsSends),
     ),
     followers: JSON.stringify(followers),
     // Possible data losses caused by elections (losses.ts), oldest first.

@@ -103,6 +103,7 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
     nameServers: namesrvs.namesrvs,
     probeNameServer: network.namesrvProbe.probe,
     hardStateSaves: core.hardStateSaves,
+    areProposalsStarved: () => core.pending.isStarved,
     balancerChecks: () => network.balancerChecks.count,
     canOpenFile: parts.canOpenFile ?? (() => true),
     openSource: (access, brokerName) =>

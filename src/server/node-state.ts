@@ -51,6 +51,8 @@ export interface NodeState {
   readonly directory: DataDirectory
   readonly log: CommitLog
   readonly reserve: SpaceReserve
+  /** Whether any write waits for disk space: one to the log, or to another file, such as that of Raft's vote. */
+  readonly isDiskFull: boolean
   /** Sets whether entries must be flushed to count as stable (`LogStore.setDurable`). */
   setDurable(durable: boolean): void
   readonly slowDisk: SlowDisk
@@ -284,6 +286,9 @@ async function loadNodeState(directory: DataDirectory, stored: StoredState, deps
     directory,
     log,
     reserve,
+    get isDiskFull() {
+      return retry.isWaiting
+    },
     setDurable: (durable) => flushSwitch.set(durable),
     slowDisk,
     early,

@@ -124,6 +124,8 @@ test.each([
     await wait(5_000)
     // A vote that cannot be saved is not cast.
     expect(cluster.leader).toBeUndefined()
+    const reports = others.map((machine) => machine.process?.broker?.status.isDiskFull)
+    expect(reports, 'a node that cannot save its vote reports a full disk').toContain(true)
     for (const disk of disks) disk.faults.capacityBytes = Infinity
     await wait(10_000)
     expect((await send('Stored', 'next')).code).toBe(0)

@@ -33,7 +33,8 @@ export interface FitnessDeps extends NameServerReachDeps {
   readonly state: {
     readonly slowDisk: Pick<SlowDisk, 'isSlow' | 'isTooSlow' | 'flushMs' | 'processPaused'>
     readonly reserve: { readonly isReleased: boolean }
-    readonly log: Pick<CommitLog, 'isDiskFull' | 'byteLength'>
+    readonly isDiskFull: boolean
+    readonly log: Pick<CommitLog, 'byteLength'>
   }
   /**
    * Counts the writes of Raft's term and vote. On an idle node they may be the only disk writes, and so the only way to
@@ -44,6 +45,8 @@ export interface FitnessDeps extends NameServerReachDeps {
   readonly canOpenFile: () => boolean
   /** The number of health checks that the balancers of the stable address have made. */
   readonly balancerChecks: () => number
+  /** See `LogBacklog.isStarved`. */
+  readonly areProposalsStarved: () => boolean
   readonly machine: Pick<StateMachine, 'appliedIndex' | 'committedIndex'>
   readonly replica: Pick<Replica<unknown>, 'status' | 'transferLeadership' | 'setHealth'>
   readonly leadership: Pick<Leadership, 'view' | 'isReady' | 'isServing' | 'isAlone' | 'isStale' | 'onChange'>
@@ -232,15 +235,16 @@ export class Fitness {
   }
 
   #measure({ term, leader, lastIndex, stableIndex, commitIndex }: ReplicaStatus): void {
-    const { clock, state, machine, leadership, hardStateSaves } = this.#deps
+    const { clock, state, machine, leadership, hardStateSaves, areProposalsStarved } = this.#deps
     this.#nowMs += CHECK_PERIOD_MS
     const nowMs = this.#nowMs
-    const { checkedAtMs } = this.#pauses
     this.#pauses.check(clock.monotonicMs())
-    if (this.#pauses.isStarved) {
+    // This check stays on time until an event loop turn exceeds its period, although every step of a write already
+    // waits that long. A leader checks its proposals ten times as often.
+    if (this.#pauses.isStarved || areProposalsStarved()) {
       this.#starvedAtMs = nowMs
       // A process that is paused, or starved of CPU, learns late that a write has ended.
-      state.slowDisk.processPaused(checkedAtMs, clock.monotonicMs())
+      state.slowDisk.processPaused(clock.monotonicMs())
       this.#logWriteLag.reset()
       this.#hardStateLag.reset()
       this.#commitLag.reset()
@@ -283,7 +287,7 @@ export class Fitness {
       isTransferring: this.#isTransferring,
       leaderlessMs: this.#nowMs - this.#hadLeaderAtMs,
       // A leader that has used up its reserve rejects sends that the other members could store.
-      isDiskFull: state.reserve.isReleased || state.log.isDiskFull,
+      isDiskFull: state.reserve.isReleased || state.isDiskFull,
       isDiskSlow: state.slowDisk.isSlow(clock.monotonicMs()),
       isDiskTooSlow: state.slowDisk.isTooSlow(clock.monotonicMs()),
       flushMs: this.#flushMs,

@@ -38,7 +38,10 @@ import type { Tasks } from '../tasks/tasks.ts'
 import { Fitness, type FitnessDeps } from './fitness.ts'
 
 export interface GroupServicesDeps
-  extends Pick<FitnessDeps, 'nameServers' | 'probeNameServer' | 'hardStateSaves' | 'canOpenFile' | 'balancerChecks'> {
+  extends Pick<
+    FitnessDeps,
+    'nameServers' | 'probeNameServer' | 'hardStateSaves' | 'canOpenFile' | 'balancerChecks' | 'areProposalsStarved'
+  > {
   readonly options: BrokerOptions
   readonly state: Pick<LossReportDeps, 'early' | 'lost'> &
     FitnessDeps['state'] & {

@@ -66,14 +66,16 @@ export class SlowDisk {
     this.#update(nowMs)
   }
 
-  /** Discards latencies measured between `fromMs` and `toMs`, when the process was paused. */
-  processPaused(fromMs: number, toMs: number): void {
-    if (this.#startedAtMs !== undefined) this.#startedAtMs = toMs
-    this.#samples = this.#samples.slice(this.#from).filter(({ endMs }) => endMs <= fromMs)
+  /**
+   * Starts measuring again, because the process was paused or starved of CPU until now. The earlier samples go too:
+   * starvation inflates them well before it is severe enough to be noticed.
+   */
+  processPaused(nowMs: number): void {
+    if (this.#startedAtMs !== undefined) this.#startedAtMs = nowMs
+    this.#samples = []
     this.#from = 0
-    const slow = this.#samples.filter(({ durationMs }) => durationMs > this.#options.limitMs)
-    this.#slowCount = slow.length
-    this.#lastSlowMs = slow.at(-1)?.endMs ?? 0
+    this.#slowCount = 0
+    this.#slowSinceMs = undefined
   }
 
   /** How long a recent fsync took, or the pending one has taken so far. It includes pauses of the process. */

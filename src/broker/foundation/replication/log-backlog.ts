@@ -86,6 +86,11 @@ export class LogBacklog {
     return this.#queuedBytes + this.#loggedBytes
   }
 
+  /** Whether requests are waiting while the process gets too little CPU time. */
+  get isStarved(): boolean {
+    return this.#pauses.isStarved && this.bytes > 0
+  }
+
   get queueTimeoutMs(): number {
     return this.#limitMs(this.#isStarved ? STARVED_WAIT_MAX_MS : QUEUE_WAIT_MAX_MS)
   }
@@ -172,7 +177,9 @@ export class LogBacklog {
     // After the process was paused for this long, every waiting request is old even if the log is fast. Start measuring
     // again instead of reporting a backlog.
     if (lateMs > BACKLOG_MAX_MS) return this.restart(nowMs)
-    if (nowMs - Math.max(oldestMs, this.#restartMs) >= this.queueTimeoutMs) {
+    // A starved node refuses most of an overload while it reads it, so few refusals here do not show that it is over.
+    const goesOn = this.#isStarved && this.#isBacklogged(nowMs)
+    if (goesOn || nowMs - Math.max(oldestMs, this.#restartMs) >= this.queueTimeoutMs) {
       this.#backloggedUntilMs = nowMs + OVERLOAD_MEMORY_MS
     }
   }

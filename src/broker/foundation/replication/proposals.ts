@@ -155,6 +155,11 @@ export class LocalProposals implements Proposals {
     return this.#queue.bytes + this.#flightBytes
   }
 
+  /** See `LogBacklog.isStarved`. */
+  get isStarved(): boolean {
+    return this.#backlog.isStarved
+  }
+
   admissionError(bytes: number, owner = BROKER_OWNER): Error | undefined {
     return this.#rejection(bytes, false, owner, this.#deps.clock.monotonicMs())
   }

@@ -35,6 +35,7 @@ class Node {
   uncommittedEntries = 0
   nameServers = IDS
   hasDescriptors = true
+  areProposalsStarved = false
   isChecked = true
   checks = 0
   readonly ignored: (string | undefined)[] = []
@@ -82,9 +83,11 @@ class Node {
       state: {
         slowDisk: this.slowDisk,
         reserve: this.reserve,
-        log: { isDiskFull: false, byteLength: (first, last) => (last - first + 1) * ENTRY_BYTES },
+        isDiskFull: false,
+        log: { byteLength: (first, last) => (last - first + 1) * ENTRY_BYTES },
       },
       balancerChecks: () => (this.isChecked ? ++this.checks : this.checks),
+      areProposalsStarved: () => this.areProposalsStarved,
       canOpenFile: () => this.hasDescriptors,
       nameServers: () => IDS,
       probeNameServer: (address) =>
@@ -326,6 +329,30 @@ test('a pause or starvation of the process is not blamed on the disk, and a hang
   await wait(1_800)
   expect(leader.log.texts).toEqual([])
   await wait(1_400)
+  expect(leader.unfit).toEqual(['n0 disk-slow'])
+})
+
+test('slow fsyncs between two periods of starvation are not blamed on the disk', async () => {
+  const { leader, clock, wait } = await group()
+  for (let round = 0; round < 5; round++) {
+    leader.slowDisk.syncStarted(clock.monotonicMs())
+    await wait(600)
+    leader.slowDisk.syncEnded(clock.monotonicMs())
+    await wait(200)
+    clock.stall(600)
+    await wait(200)
+  }
+  expect(leader.log.texts).toEqual([])
+})
+
+test('starvation that only the proposals notice is not blamed on the disk', async () => {
+  const { leader, clock, wait } = await group()
+  leader.slowDisk.syncStarted(clock.monotonicMs())
+  leader.areProposalsStarved = true
+  await wait(5_000)
+  expect(leader.unfit).toEqual([])
+  leader.areProposalsStarved = false
+  await wait(3_000)
   expect(leader.unfit).toEqual(['n0 disk-slow'])
 })
 

@@ -1,5 +1,6 @@
 /** Which sends admission control refuses. */
 import { describe, expect, test } from 'vitest'
+import { LogBacklog, SWEEP_PERIOD_MS } from '../../../../src/broker/foundation/replication/log-backlog.ts'
 import { LogModel } from './log-model.ts'
 
 const NO_FAILURES = { refused: 0, expired: 0, unknown: 0 }
@@ -139,4 +140,15 @@ describe('after an interruption of more than 2 s', () => {
     model.pauseProcess(2_100)
     expect(model.run(1_500, load)).toMatchObject(NO_FAILURES)
   })
+})
+
+test.each([
+  ['goes on while the process is starved', 200, false],
+  ['ends without refusals otherwise', SWEEP_PERIOD_MS, true],
+])('an overload %s', (_, turnMs, isAdmitted) => {
+  const backlog = new LogBacklog({ queueWaitMs: 200, proposalTimeoutMs: 2_500 })
+  backlog.queued(100_000, 0)
+  backlog.refused(0)
+  for (let nowMs = turnMs; nowMs <= 10_000; nowMs += turnMs) backlog.check(nowMs, nowMs)
+  expect(backlog.admits(1_000, 10_000)).toBe(isAdmitted)
 })
