@@ -215,6 +215,7 @@ export interface NodeContext extends Pick<BasicDeps, 'proposals' | 'clock' | 'lo
   readonly nameServerStates: HealthDeps['nameServerStates']
   readonly probeNameServer: GroupServicesDeps['probeNameServer']
   readonly hardStateSaves: GroupServicesDeps['hardStateSaves']
+  readonly areProposalsStarved: GroupServicesDeps['areProposalsStarved']
   readonly balancerChecks: GroupServicesDeps['balancerChecks']
   readonly canOpenFile: GroupServicesDeps['canOpenFile']
   readonly listGroups: ClusterMembershipDeps['listGroups']

@@ -7,6 +7,7 @@ import { type Clock, sleep } from '../../../lib/clock.ts'
 import { errorMessage, errorCode } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
+import { hasQuorum } from '../../../raft/membership/quorum.ts'
 import {
   type CommitLog,
   type DataDirectory,
@@ -545,12 +546,16 @@ export class RetentionService {
     this.#progressCheckMs = checkMs
     const { offset: checkedOffset } = state.log.end
     const reported = await this.#disks(others, ids)
-    // The segments that members have yet to delete do not count as free here, because entries need their space now.
-    this.#updateLimits(
-      checkedOffset,
-      availableForLog(reported, () => 0),
-      reported.own,
-    )
+    // Members that a full disk has stalled are not asked. If no quorum is left, the limits stay as they are: those of
+    // the leader's own disk would admit sends, which would use up the reserves of the others.
+    if (hasQuorum(others.members, (voter) => !(voter in others.progress) || ids.includes(voter))) {
+      // The segments that members have yet to delete do not count as free here, because entries need their space now.
+      this.#updateLimits(
+        checkedOffset,
+        availableForLog(reported, () => 0),
+        reported.own,
+      )
+    }
     const disks = allAfterDeletion(reported, table.offset)
     const { fullest, needed } = usedDisks(disks)
     const input = this.#retentionInput(fullest)

@@ -165,6 +165,17 @@ describe('retention', () => {
     expect(proposed.map(({ args }) => args)).toEqual([[300]])
   })
 
+  test('keeps refusing sends when a full disk has stalled a follower that the quorum needs', async () => {
+    const { state, service, advance } = setup({ followerMatch: 25 })
+    state.followerUsed = 1
+    const refusals = []
+    for (let check = 0; check < 3; check++) {
+      await advance()
+      refusals.push(service.spaceRefusal(undefined, 1, 0, 'a client'))
+    }
+    expect(refusals).not.toContain(undefined)
+  })
+
   test('deletes only expired segments for one full disk out of three, since a quorum can still write', async () => {
     const { state, disks, proposed, advance } = setup({ expired: 1, voters: ['n0', 'n1', 'n2'] })
     state.followerUsed = 0.9
