@@ -34,7 +34,7 @@ const server = {
   ...common,
   // The modules that are imported or started by path. All others run from dist/chunks, which is their
   // `import.meta.url`.
-  input: inputOf(['index', 'raft/index', 'cli/main', 'local-cluster/faults/fault-agent', 'store/common/fixed-sizes']),
+  input: inputOf(['index', 'raft/index', 'cli/main', 'local-cluster/faults/fault-agent', 'lib/fixed-sizes']),
   plugins: [serverFiles],
   output: {
     dir: 'dist',

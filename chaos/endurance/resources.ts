@@ -10,6 +10,7 @@ import { RowKeys } from '../../src/remoting/bodies/usage.ts'
 import { RaftmqCode } from '../../src/remoting/codes.ts'
 import { openLevelDatabase } from '../../src/store/metadata/level-database.ts'
 import { repeat, until } from '../consumers/round.ts'
+import type { MemoryReport } from './probe.ts'
 import type { Site, Sites } from './sites.ts'
 import type { Usage } from './usage.ts'
 import { copyTree } from '../../testkit/copy-tree.ts'
@@ -52,8 +53,9 @@ export async function fillAuditLog({ connection }: Site): Promise<void> {
 /** Call it between rounds, when the cluster is healthy and has no topics of applications. */
 export async function sampleResources(usage: Usage, { primary, standby, tierDir }: Sites): Promise<void> {
   const first = present(primary.nodes[0], 'a node')
-  const { heapUsed, external } = await collectGarbage(first)
+  const { heapUsed, external, code } = await collectGarbage(first)
   usage.add('the first node', 'MB of heap after a collection', heapUsed / 1e6)
+  usage.add('the first node', 'MB of heap without compiled code', (heapUsed - code) / 1e6)
   usage.add('the first node', 'MB of buffers after a collection', external / 1e6)
   usage.addProcesses('the first node', [first.pid])
   usage.addProcesses(
@@ -85,12 +87,12 @@ export async function sampleBudgets(usage: Usage, { connection }: Site): ReturnT
   return budgets
 }
 
-async function collectGarbage(node: NodeProcess): Promise<NodeJS.MemoryUsage> {
+async function collectGarbage(node: NodeProcess): Promise<MemoryReport> {
   const path = probeFileOf(node.plan)
   rmSync(path, { force: true })
   node.signal('SIGUSR2')
   await until(`${node.id} has reported its memory`, () => Promise.resolve(existsSync(path)))
-  const memory: NodeJS.MemoryUsage = JSON.parse(readFileSync(path, 'utf8'))
+  const memory: MemoryReport = JSON.parse(readFileSync(path, 'utf8'))
   return memory
 }
 

@@ -13,6 +13,7 @@ import { median } from '../../src/tools/report/statistics.ts'
 const TOLERANCES = {
   // Compiled code still grows a little, because rare faults reach new paths.
   'MB of heap after a collection': { percent: 5, amount: 2 },
+  'MB of heap without compiled code': { percent: 2, amount: 1 },
   'MB of buffers after a collection': { percent: 5, amount: 4 },
   // The threads of script filters come and go, and the allocator keeps some of what is freed.
   'MB of memory': { percent: 10, amount: 16 },

@@ -1,6 +1,7 @@
 /**
- * Sizes up to which files and buffers grow before their space is reused. No option changes them. The endurance run
- * lowers them in its own nodes, which would otherwise take hours to reach them (`chaos/endurance/probe.ts`).
+ * Sizes up to which files, buffers and journals grow before their space is reused. No option changes them. The
+ * endurance run lowers them in its own nodes, which would otherwise take hours to reach them
+ * (`chaos/endurance/probe.ts`).
  */
 export const FIXED_SIZES = {
   /** The checkpoint file is not compacted below this size. */
@@ -10,4 +11,6 @@ export const FIXED_SIZES = {
   levelCacheBytes: 8 * 1024 * 1024,
   /** 64 blocks make a file of 43 MB. The number is part of the format of the key index. */
   keyBlocksPerFile: 64,
+  /** The journal of changes to cluster-wide rows. When full, it takes about 4 MB. */
+  changeJournalRows: 65_536,
 } as const

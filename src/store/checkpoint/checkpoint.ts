@@ -8,7 +8,7 @@
  * previous one then applies. When the deltas outgrow the full record, the file is replaced atomically.
  */
 import { crc32 } from 'node:zlib'
-import { FIXED_SIZES } from '../common/fixed-sizes.ts'
+import { FIXED_SIZES } from '../../lib/fixed-sizes.ts'
 import { CheckpointReader, type CheckpointImage } from './checkpoint-codec.ts'
 import { storeErrors, syncOrFail } from '../common/errors.ts'
 import { readFile, type FileSystem, type OpenFile } from '../fs/file-system.ts'

@@ -5,7 +5,7 @@
  */
 import { present } from '../../lib/assert.ts'
 import type { BufferPool } from '../../lib/buffer-pool.ts'
-import { FIXED_SIZES } from '../common/fixed-sizes.ts'
+import { FIXED_SIZES } from '../../lib/fixed-sizes.ts'
 import {
   BLOCK_BYTES,
   BLOCK_MEMORY_BYTES,

@@ -2,6 +2,7 @@
  * Remembers which cluster-wide rows each recent log entry has changed, so that another group can copy just those. It is
  * kept only in memory. A group that is further behind than the journal reaches compares all rows instead.
  */
+import { FIXED_SIZES } from '../../../lib/fixed-sizes.ts'
 import { PAGE_ROWS, type SharedTables } from './shared-tables.ts'
 import type { Position, SharedRow } from './shapes.ts'
 
@@ -18,8 +19,7 @@ export interface ChangePage {
   readonly reached?: Position | undefined
 }
 
-/** The maximum size of the journal, in rows. Each step counts as `STEP_ROWS` additional rows. */
-const SIZE_MAX = 65_536
+/** Each step counts as this many additional rows in the size of the journal. */
 const STEP_ROWS = 4
 
 export class ChangeJournal {
@@ -35,9 +35,10 @@ export class ChangeJournal {
 
   /** Called for each id that is added to a step. */
   grown(): void {
-    if (++this.#size <= SIZE_MAX) return
+    const { changeJournalRows } = FIXED_SIZES
+    if (++this.#size <= changeJournalRows) return
     for (const [from, { ids }] of this.#steps) {
-      if (this.#size <= SIZE_MAX * 0.9 || this.#steps.size === 1) break
+      if (this.#size <= changeJournalRows * 0.9 || this.#steps.size === 1) break
       this.#steps.delete(from)
       this.#size -= STEP_ROWS + ids.size
     }
