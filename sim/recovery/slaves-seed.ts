@@ -140,6 +140,10 @@ export function runSlavesSeed(request: SeedRequest): Promise<SeedReport> {
     const healedMs = driver.nowMs()
     await run.until('a send returns SEND_OK', () => load.lastConfirmedMs > healedMs)
     await run.complete('the load stops', load.stop())
+    // Until then, a slave answers from its own state, which may be that of its last checkpoint.
+    await run.until('the slaves follow the master', () =>
+      slaves.every(({ process }) => (process?.broker?.status.leader ?? null) !== null),
+    )
     if (mayHaveLostCommitted()) {
       cluster.declared = await run.complete('the declared losses are known', operator.declaredLoss(master))
     }
@@ -157,7 +161,7 @@ export function runSlavesSeed(request: SeedRequest): Promise<SeedReport> {
     await run.until('the master returns', () => cluster.leader === master)
   }
 
-  /** A slave has everything up to the last message that it confirmed. */
+  /** A slave has everything up to the last message that it confirmed, unless its recovery warns that it does not. */
   async function loseMaster(): Promise<void> {
     const caughtUpMs = driver.nowMs()
     await run.complete('the load starts', load.start())
@@ -176,13 +180,14 @@ export function runSlavesSeed(request: SeedRequest): Promise<SeedReport> {
     await run.wait(2 * QUIET_MS)
     for (const machine of cluster.machines) cluster.kill(machine)
     cluster.forgetHistory(BROKER)
-    cluster.boot(await run.complete('a slave is recovered', recoverBestSlave()))
+    const { slave, wasCopyingLog } = await run.complete('a slave is recovered', recoverBestSlave())
+    cluster.boot(slave)
     const confirmed = { acknowledgedBeforeMs: Math.max(caughtUpMs, load.lastConfirmedMs), includesConfirmed: true }
-    await run.verify(isSyncMaster ? confirmed : { acknowledgedBeforeMs: caughtUpMs })
+    await run.verify(isSyncMaster && !wasCopyingLog ? confirmed : { acknowledgedBeforeMs: caughtUpMs })
   }
 
   /** Follows docs/operations/membership.md. */
-  async function recoverBestSlave(): Promise<Machine> {
+  async function recoverBestSlave(): Promise<{ readonly slave: Machine; readonly wasCopyingLog: boolean }> {
     const opened: { readonly slave: Machine; readonly recovery: SingleNodeRecovery }[] = []
     for (const slave of slaves) {
       const owner = await DataDirectory.ownerOf(cluster.startTool(slave).parts.fileSystem, '/store')
@@ -201,7 +206,7 @@ export function runSlavesSeed(request: SeedRequest): Promise<SeedReport> {
     await recovery.forceSingleNode()
     await recovery.close()
     cluster.kill(slave)
-    return slave
+    return { slave, wasCopyingLog: recovery.warnings.some((text) => text.startsWith('a snapshot has replaced')) }
   }
 
   return run.report(async () => {

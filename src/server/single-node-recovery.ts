@@ -57,8 +57,15 @@ interface ReplicaState {
   readonly hardState: HardState
   readonly membership: Membership
   readonly hasCorruption: boolean
+  readonly isCopyingLog: boolean
   readonly lost: LostState
 }
+
+/**
+ * A snapshot replaces the log, and has the tables of a later entry than the one at which the new log starts. The
+ * messages that the leader has moved out of deleted segments, such as pending timers, arrive only with that log.
+ */
+const isCopyingLog = ({ tableStore, log }: StoredState): boolean => tableStore.appliedIndex > log.end.index
 
 /** Reasons to prefer another replica, if one survives. */
 const warnings: readonly (readonly [has: (found: ReplicaState) => boolean, text: string])[] = [
@@ -66,6 +73,10 @@ const warnings: readonly (readonly [has: (found: ReplicaState) => boolean, text:
   [
     ({ hardState }) => !hardState.trusted && hardState.wasForced !== true,
     'its log is untrusted: entries that this node acknowledged may be missing',
+  ],
+  [
+    (found) => found.isCopyingLog,
+    'a snapshot has replaced it, and the node was still copying the rest: even messages that it confirmed may be missing',
   ],
   [({ id, membership }) => isRemoved(membership, id), 'the node had already been removed from the group'],
   [({ hasCorruption }) => hasCorruption, 'its log has corrupt entries and no peer is left to repair them'],
@@ -98,6 +109,7 @@ export class SingleNodeRecovery {
       lost,
       hardState: state.stableStore.load(),
       hasCorruption: state.log.corruptRanges().length > 0,
+      isCopyingLog: isCopyingLog(state),
     }
     this.warnings = warnings.filter(([has]) => has(found)).map(([, text]) => text)
   }
@@ -168,6 +180,8 @@ export class SingleNodeRecovery {
     const { log, tableStore } = this.#state
     const directory = this.#directory
     if (this.lost.tables) await tableStore.replace(log.start.index, [])
+    // Otherwise the commands of the next entries would be skipped as already applied.
+    if (isCopyingLog(this.#state)) await tableStore.capture(log.end.index, [])()
     if (this.lost.queueStarts) {
       await saveQueueStarts(directory.fileSystem, derivedPathOf(directory), log.start.offset, [])
     }
@@ -249,7 +263,8 @@ async function contentsOf(
   const corruptRanges = corrupt.filter(
     ({ first, last }) => !unrecoverable.ranges.some((one) => one.first <= first && one.last >= last),
   )
-  if (isOnlyVoter(membership, id) && corruptRanges.length === 0 && !lost.tables && !lost.queueStarts) {
+  const isWhole = corruptRanges.length === 0 && !lost.tables && !lost.queueStarts && !isCopyingLog(state)
+  if (isOnlyVoter(membership, id) && isWhole) {
     throw brokerError('BROKER_REJECTED', `${id} is already the only voter of its group: start it normally`)
   }
   return { membership, corruptRanges, lost }

@@ -34,10 +34,13 @@ interface ReplicaOptions {
   readonly membership?: Membership
   /** Whether the node had applied its entire log. */
   readonly isApplied?: boolean
+  /** The last entry in the tables of a snapshot. */
+  readonly tablesIndex?: number
 }
 
 /** A machine whose node was shut down gracefully. */
-async function stopped({ hard, membership = threeNodes, isApplied = true }: ReplicaOptions = {}): Promise<Machine> {
+async function stopped(replica: ReplicaOptions = {}): Promise<Machine> {
+  const { hard, membership = threeNodes, isApplied = true, tablesIndex } = replica
   const machine = new Machine()
   const { state, tables } = await machine.open()
   const { log, store } = state
@@ -53,6 +56,7 @@ async function stopped({ hard, membership = threeNodes, isApplied = true }: Repl
       store.apply(frame)
     }
   }
+  if (tablesIndex !== undefined) tables.loaded(tablesIndex)
   await withClockRunning(machine.clock, state.close())
   await state.directory.close()
   return machine
@@ -142,6 +146,16 @@ describe('recovery proceeds with a warning', () => {
     expect(membership.voters).toEqual(['n0'])
     expect(isRemoved(membership, 'n0')).toBe(false)
     expect(hard.isSynced).toBe(true)
+  })
+
+  test('if the node was copying the log after a snapshot, and its tables take the commands of new entries', async () => {
+    const machine = await stopped({ tablesIndex: 100 })
+    const recovery = await openRecovery(machine)
+    expect(recovery.warnings).toEqual([expect.stringContaining('still copying the rest')])
+    await recovery.forceSingleNode()
+    await withClockRunning(machine.clock, recovery.close())
+    const { tables } = await machine.open()
+    expect(tables.lastAppliedIndex).toBe(ENTRIES + 1)
   })
 
   test('if applied entries are corrupt', async () => {
