@@ -10,6 +10,8 @@ import type { RaftConfig } from '../protocol/config.ts'
 
 /** The half-life of `#lateMs`, as a multiple of `electionTimeoutMaxMs`. */
 const HALF_LIFE = 5
+/** The gap that shows a missed heartbeat, as a multiple of `heartbeatMs`. Jitter can make it a little less than 2. */
+const MISSED_GAP = 1.9
 
 export class SlowPeers {
   readonly #config: RaftConfig
@@ -32,7 +34,7 @@ export class SlowPeers {
     const gapMs = Math.max(0, nowMs - (this.#contactMs ?? nowMs))
     this.#contactMs = nowMs
     if (this.#lateMs > 0) this.#lateMs *= 0.5 ** (gapMs / (HALF_LIFE * electionTimeoutMaxMs))
-    if (gapMs < 2 * heartbeatMs) return
+    if (gapMs < MISSED_GAP * heartbeatMs) return
     const lateMs = this.#lateMs + Math.min(gapMs, electionTimeoutMinMs)
     this.#lateMs = Math.min(lateMs, electionTimeoutMinMs + electionTimeoutMaxMs)
   }

@@ -34,6 +34,10 @@ test.each([
   expect(campaignsWithin(node, 1_020)).toBe(true)
 })
 
+test('a missed heartbeat counts although jitter has shortened its gap', () => {
+  expect(followerAfter(times(10, 195)).core.node.slowPeers.graceMs).toBeGreaterThan(500)
+})
+
 test('a slow leader whose connection closes is replaced at once', () => {
   const node = followerAfter(times(10, 400))
   node.core.peerLost('b')
