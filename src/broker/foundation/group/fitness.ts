@@ -216,7 +216,9 @@ export class Fitness {
 
   get #flushMs(): number {
     const { state, clock } = this.#deps
-    return Math.max(state.slowDisk.flushMs(clock.monotonicMs()), this.#writeLagMs)
+    // A lag in which writes complete spans several flushes.
+    const stuckMs = Math.max(this.#logWriteLag.stuckMs, this.#hardStateLag.stuckMs)
+    return Math.max(state.slowDisk.flushMs(clock.monotonicMs()), stuckMs)
   }
 
   /** Does not wait for a leadership transfer, because the checks must go on during it. */

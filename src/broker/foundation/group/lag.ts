@@ -8,6 +8,10 @@ export class Lag {
   readonly #pending: { readonly target: number; readonly atMs: number }[] = []
   /** The age of the oldest target that has not been reached, as of the last update. */
   ms = 0
+  /** The part of `ms` in which the position has not moved. */
+  stuckMs = 0
+  #movedAtMs = 0
+  #position = 0
   /** Whether any target has been reached. Until then, `ms` is only a lower bound. */
   isKnown = false
 
@@ -22,10 +26,14 @@ export class Lag {
     }
     while (nowMs - (pending[1]?.atMs ?? nowMs) > LAG_MAX_MS) pending.shift()
     this.ms = nowMs - (pending[0]?.atMs ?? nowMs)
+    if (position !== this.#position) this.#movedAtMs = nowMs
+    this.#position = position
+    this.stuckMs = Math.min(this.ms, nowMs - this.#movedAtMs)
   }
 
   reset(): void {
     this.#pending.length = 0
     this.ms = 0
+    this.stuckMs = 0
   }
 }
