@@ -11,7 +11,7 @@ import type { History } from './history.ts'
 import { LongestLog } from './longest-log.ts'
 import { addressOf, type Machine } from './machine.ts'
 import { QUEUES, TOPIC } from './base-workload.ts'
-import { queueKey, type ReferenceQueue } from './reference-queues.ts'
+import { carriedQueueOffsets, queueKey, type ReferenceQueue } from './reference-queues.ts'
 import { type QueueContents, readQueue } from './read-queue.ts'
 import { unpadded } from './unpadded.ts'
 
@@ -62,7 +62,9 @@ export async function readAll(
     if (queue.topic === COMPACTED_TOPIC || isAgedRetryTopic(queue.topic)) continue
     const stored = await readQueue(host, machine, queue)
     // Messages may become due during the read, so the queue and the log can both grow.
-    expectSame(`${key} on ${machine.id}`, stored, { atLeast: queue, current: log.queues.get(key) ?? queue })
+    const current = log.queues.get(key) ?? queue
+    const carried = stored.minimum < current.first ? carriedQueueOffsets(machine.disk, key) : undefined
+    expectSame(`${key} on ${machine.id}`, stored, { atLeast: queue, current, carried })
     if (queue.topic !== TOPIC) continue
     history.read(machine.id, queue, stored)
     minimums.set(key, stored.minimum)
@@ -75,10 +77,17 @@ function emptyQueue(topic: string, queueId: number): ReferenceQueue {
   return { topic, queueId, first: 0, units: [] }
 }
 
+interface Expected {
+  readonly atLeast: ReferenceQueue
+  readonly current: ReferenceQueue
+  /** The queueOffsets of carried messages, if the queue starts before the log. */
+  readonly carried: ReadonlySet<number> | undefined
+}
+
 function expectSame(
   label: string,
   { minimum, messages }: QueueContents,
-  { atLeast, current }: { readonly atLeast: ReferenceQueue; readonly current: ReferenceQueue },
+  { atLeast, current, carried }: Expected,
 ): void {
   if (current.units.length === 0 && messages.length === 0) return
   const end = minimum + messages.length
@@ -90,7 +99,8 @@ function expectSame(
   }
   for (const { queueOffset, offset, bytes } of messages) {
     const unit = current.units[queueOffset - current.first]
-    if (unit?.offset === offset && unit.bytes === bytes) continue
+    if (unit === undefined ? carried?.has(queueOffset) === true : unit.offset === offset && unit.bytes === bytes)
+      continue
     throw new Violation(
       'queue',
       `${label}: queueOffset ${queueOffset} maps to offset ${offset}, but the log has it at ${unit?.offset}`,

@@ -53,6 +53,8 @@ interface ReferenceRecord extends ReferenceUnit {
   readonly body: Buffer
   /** Half messages, rolled-back messages and the copies that compaction writes are not appended to a queue. */
   readonly isHidden: boolean
+  /** A copy that compaction or retention has written, with the position of its original. */
+  readonly isSurvivor: boolean
 }
 
 /** The effect of one log entry on the queues. */
@@ -79,6 +81,13 @@ export function referenceQueues(disk: Disk, lastIndex: number): ReadonlyMap<stri
     }
   }
   return queues
+}
+
+/** The queueOffsets of the messages of a queue that retention has carried out of deleted segments. */
+export function carriedQueueOffsets(disk: Disk, key: string): ReadonlySet<number> {
+  const entries = segmentsOf(disk).flatMap((bytes) => [...referenceEntries(bytes, Infinity)])
+  const records = entries.flatMap((entry) => [...entry.records])
+  return new Set(records.flatMap((record) => (record.isSurvivor && queueKey(record) === key ? record.queueOffset : [])))
 }
 
 /** Yields the entries of a segment up to `lastIndex`, skipping corrupt ones. */
@@ -186,6 +195,7 @@ function recordAt(bytes: Buffer, at: number): ReferenceRecord {
     queueOffset: Number(bytes.readBigUInt64BE(at + 20)),
     body: bytes.subarray(body + 4, topic),
     isHidden: (transactionType !== 0 && transactionType !== COMMIT_TYPE) || (sysFlag & SURVIVOR) !== 0,
+    isSurvivor: (sysFlag & SURVIVOR) !== 0,
     offset: Number(bytes.readBigUInt64BE(at + 28)),
     bytes: bytes.readUInt32BE(at),
   }
