@@ -99,8 +99,7 @@ function expectSame(
   }
   for (const { queueOffset, offset, bytes } of messages) {
     const unit = current.units[queueOffset - current.first]
-    if (unit === undefined ? carried?.has(queueOffset) === true : unit.offset === offset && unit.bytes === bytes)
-      continue
+    if (unit === undefined ? carried?.has(queueOffset) : unit.offset === offset && unit.bytes === bytes) continue
     throw new Violation(
       'queue',
       `${label}: queueOffset ${queueOffset} maps to offset ${offset}, but the log has it at ${unit?.offset}`,
