@@ -20,7 +20,10 @@ export interface QueueStarts {
 
 const NAME = 'queue-starts'
 
-/** Replaces the file durably. `queues` is read synchronously. */
+/**
+ * Replaces the file durably. `queues` is read synchronously. Rejects with `STORE_SNAPSHOT_CORRUPT` if the disk corrupts
+ * the new file twice in a row.
+ */
 export async function saveQueueStarts(
   fileSystem: FileSystem,
   directory: string,
@@ -28,7 +31,14 @@ export async function saveQueueStarts(
   queues: Iterable<QueueStart>,
 ): Promise<void> {
   const start = { position: LOG_ORIGIN, logStart, tablesIndex: 0 }
-  await stageSnapshot(fileSystem, `${directory}/${NAME}`, encodeSnapshot(start, [...queues], []))
+  const starts = [...queues]
+  const save = () => stageSnapshot(fileSystem, `${directory}/${NAME}`, encodeSnapshot(start, starts, []))
+  try {
+    await save()
+  } catch (error) {
+    if (errorCode(error) !== 'STORE_SNAPSHOT_CORRUPT') throw error
+    await save()
+  }
 }
 
 interface QueueStartsDeps {
