@@ -23,8 +23,8 @@ public class Shop {
     String namesrv = env.getOrDefault("NAMESRV_ADDR", "127.0.0.1:9876");
     RPCHook user = null;
     if (env.containsKey("SHOP_USER")) {
-      user = new AclClientRPCHook(
-          new SessionCredentials(env.get("SHOP_USER"), env.get("SHOP_PASSWORD")));
+      String password = Objects.requireNonNull(env.get("SHOP_PASSWORD"), "SHOP_PASSWORD is not set");
+      user = new AclClientRPCHook(new SessionCredentials(env.get("SHOP_USER"), password));
     }
 
     DefaultMQProducer producer = new DefaultMQProducer("shop-checkout", user);
@@ -50,16 +50,17 @@ public class Shop {
       placeOrder(producer);
       consumer.start();
       for (int placed = 1; placed < count; placed++) placeOrder(producer);
-      while (!unbilled.isEmpty()) Thread.sleep(100);
+      awaitOrders();
     } finally {
       consumer.shutdown();
       producer.shutdown();
     }
   }
 
-  static void placeOrder(DefaultMQProducer producer) throws InterruptedException {
+  static void placeOrder(DefaultMQProducer producer) throws Exception {
     String order = "classic-" + UUID.randomUUID();
     unbilled.add(order);
+    int failures = 0;
     for (boolean isSent = false; !isSent; Thread.sleep(1000)) {
       try {
         producer.send(new Message("orders", order.getBytes(UTF_8)));
@@ -67,8 +68,14 @@ public class Shop {
         isSent = true;
       } catch (MQClientException | MQBrokerException | RemotingException | IllegalStateException e) {
         // The last of these means that no name server has answered.
+        if (++failures == 60) throw e;
         System.out.println("will retry " + order + ": " + e + ", caused by " + e.getCause());
       }
     }
+  }
+
+  static void awaitOrders() throws InterruptedException {
+    for (int seconds = 0; seconds < 60 && !unbilled.isEmpty(); seconds++) Thread.sleep(1000);
+    if (!unbilled.isEmpty()) throw new IllegalStateException("not received in 60 s: " + unbilled);
   }
 }

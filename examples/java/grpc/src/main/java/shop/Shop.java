@@ -16,11 +16,11 @@ public class Shop {
   public static void main(String[] args) throws Exception {
     Map<String, String> env = System.getenv();
     ClientConfigurationBuilder builder = ClientConfiguration.newBuilder()
-        .setEndpoints(env.getOrDefault("GRPC_ENDPOINTS", "127.0.0.1:8081"))
+        .setEndpoints(env.getOrDefault("GRPC_ENDPOINTS", "127.0.0.1:8084"))
         .enableSsl(Boolean.getBoolean("tls.enable"));
     if (env.containsKey("SHOP_USER")) {
-      builder.setCredentialProvider(
-          new StaticSessionCredentialsProvider(env.get("SHOP_USER"), env.get("SHOP_PASSWORD")));
+      String password = Objects.requireNonNull(env.get("SHOP_PASSWORD"), "SHOP_PASSWORD is not set");
+      builder.setCredentialProvider(new StaticSessionCredentialsProvider(env.get("SHOP_USER"), password));
     }
     ClientConfiguration configuration = builder.build();
 
@@ -42,14 +42,16 @@ public class Shop {
             .build()) {
       int count = Integer.parseInt(env.getOrDefault("SHOP_ORDERS", "3"));
       for (int placed = 0; placed < count; placed++) placeOrder(producer);
-      while (!unbilled.isEmpty()) Thread.sleep(100);
+      awaitOrders();
+      System.out.println("closing: the SDK waits up to 30 s for its open long polls");
     }
   }
 
-  static void placeOrder(Producer producer) throws InterruptedException {
+  static void placeOrder(Producer producer) throws Exception {
     String order = "grpc-" + UUID.randomUUID();
     unbilled.add(order);
     Message message = sdk.newMessageBuilder().setTopic("orders").setBody(order.getBytes(UTF_8)).build();
+    int failures = 0;
     for (boolean isSent = false; !isSent; Thread.sleep(1000)) {
       try {
         producer.send(message);
@@ -57,8 +59,14 @@ public class Shop {
         isSent = true;
       } catch (ClientException | RuntimeException e) {
         // The SDK reports a failed connection as an unchecked exception.
+        if (++failures == 60) throw e;
         System.out.println("will retry " + order + ": " + e);
       }
     }
+  }
+
+  static void awaitOrders() throws InterruptedException {
+    for (int seconds = 0; seconds < 60 && !unbilled.isEmpty(); seconds++) Thread.sleep(1000);
+    if (!unbilled.isEmpty()) throw new IllegalStateException("not received in 60 s: " + unbilled);
   }
 }

@@ -19,22 +19,29 @@ public class Shop {
       RocketMQTemplate template = context.getBean(RocketMQTemplate.class);
       int count = context.getEnvironment().getProperty("SHOP_ORDERS", Integer.class, 3);
       for (int placed = 0; placed < count; placed++) placeOrder(template);
-      while (!unbilled.isEmpty()) Thread.sleep(100);
+      awaitOrders();
     }
   }
 
-  static void placeOrder(RocketMQTemplate template) throws InterruptedException {
+  static void placeOrder(RocketMQTemplate template) throws Exception {
     String order = "spring-" + UUID.randomUUID();
     unbilled.add(order);
+    int failures = 0;
     for (boolean isSent = false; !isSent; Thread.sleep(1000)) {
       try {
         template.syncSend("orders", order);
         System.out.println("sent " + order);
         isSent = true;
       } catch (MessagingException e) {
+        if (++failures == 60) throw e;
         System.out.println("will retry " + order + ": " + e);
       }
     }
+  }
+
+  static void awaitOrders() throws InterruptedException {
+    for (int seconds = 0; seconds < 60 && !unbilled.isEmpty(); seconds++) Thread.sleep(1000);
+    if (!unbilled.isEmpty()) throw new IllegalStateException("not received in 60 s: " + unbilled);
   }
 
   @Component
