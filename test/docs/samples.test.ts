@@ -1,11 +1,12 @@
-/** Compiles the TypeScript samples of the documentation in a new project with the defaults of `tsc --init`. */
+/** Compiles the TypeScript samples of the documentation in a project that is set up as in "Getting started". */
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { codeBlocks, filesIn, readPage, root } from './pages.ts'
+import { present } from '../../src/lib/assert.ts'
+import { codeBlocks, commandsOf, filesIn, readPage, root } from './pages.ts'
 import { copyTree } from '../../testkit/copy-tree.ts'
 import { buildPackage } from '../support/package-processes.ts'
 
@@ -67,7 +68,8 @@ beforeAll(() => {
   for (const name of ['@nestjs', '@types', 'pino', 'rxjs', 'zod']) {
     symlinkSync(inRepository(`node_modules/${name}`), join(project, 'node_modules', name), 'junction')
   }
-  tsc('--init')
+  const init = commandsOf('getting-started.md', 'Node.js client').find((line) => line.startsWith('npx tsc --init'))
+  tsc(...present(init, 'the command that writes tsconfig.json').split(' ').slice(2))
 })
 
 afterAll(() => rmSync(project, { recursive: true }))
@@ -82,12 +84,12 @@ test('the samples in the guides compile', () => {
   const guides = ['docs/client/guide.md', 'docs/client/script-filters.md', 'docs/operations/security.md']
   const samples = [...guides, 'src/client/README.md'].flatMap((page) => codeBlocks(page, 'ts'))
   expect(samples.length).toBeGreaterThan(5)
-  expect(compile(samples, '--types', 'node')).toBe('')
+  expect(compile(samples)).toBe('')
 })
 
 test('the NestJS samples compile', () => {
   const samples = ['docs/client/nestjs.md', 'src/nestjs/README.md'].flatMap((page) => codeBlocks(page, 'ts'))
-  expect(compile(samples, '--types', 'node', '--experimentalDecorators', '--emitDecoratorMetadata')).toBe('')
+  expect(compile(samples, '--experimentalDecorators', '--emitDecoratorMetadata')).toBe('')
 })
 
 test('no sample has syntax that the oldest supported Node.js lacks', () => {
@@ -103,7 +105,7 @@ test('a sample with a built-in that the oldest supported Node.js lacks does not 
 
 test('a sample with a type error does not compile', () => {
   const sample = "import { startCluster } from 'raftmq'\nconst c = await startCluster()\nc.kill(c.leader())\n"
-  expect(compile([sample], '--types', 'node')).toContain('sample-0.ts(3,8): error TS2345')
+  expect(compile([sample])).toContain('sample-0.ts(3,8): error TS2345')
 })
 
 test('optional options accept undefined under exactOptionalPropertyTypes', () => {
@@ -128,5 +130,5 @@ test('optional options accept undefined under exactOptionalPropertyTypes', () =>
     type WithUndefined<T> = { [Key in keyof T]: {} extends Pick<T, Key> ? T[Key] | undefined : T[Key] }
     declare const options: { [Name in keyof All]: WithUndefined<All[Name]> }
     export const all: All = options`
-  expect(compile([sample], '--types', 'node', '--exactOptionalPropertyTypes')).toBe('')
+  expect(compile([sample], '--exactOptionalPropertyTypes')).toBe('')
 })
