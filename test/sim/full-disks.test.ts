@@ -147,3 +147,18 @@ test('reserved space lets full copy-on-write disks elect a leader', async () => 
   expect(cluster.leader).toBeDefined()
   expect(cluster.machines.every((machine, at) => machine.process === processes[at])).toBe(true)
 })
+
+test('a follower that a full disk has left behind finds a newer message by its offset message id', async () => {
+  const { cluster, sendRequest, send, wait } = await idleGroup({ nodes: 3 })
+  const follower = present(
+    cluster.machines.find((machine) => machine !== cluster.leader),
+    'a follower',
+  )
+  follower.disk.faults.capacityBytes = 0
+  for (let count = 0; count < 10; count++) await send('Stored', 'x'.repeat(20_000))
+  const messageId = present((await send('Stored', 'newer')).fields.get('msgId'), 'the offset message id')
+  await wait(5_000)
+  const offset = Number.parseInt(messageId.slice(-16), 16)
+  const found = await sendRequest(RequestCode.VIEW_MESSAGE_BY_ID, { offset }, undefined, follower)
+  expect(bodiesOf(found)).toEqual(['newer'])
+})

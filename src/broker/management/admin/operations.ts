@@ -432,11 +432,14 @@ export const adminOperations = defineOperations({
     permissions: onNamed('Sub', 'Get'),
     records: ({ records }) => records,
   }),
-  /** The stored record at a CommitLog offset. */
+  /**
+   * The stored record at a CommitLog offset. An offset message id names the node that stored the message, so clients
+   * ask that node even if it has since fallen behind.
+   */
   viewMessage: operation({
     request: shape({ topic: maybe(field.name), offset: isInteger }),
     result: bytes,
-    runsOn: 'node',
+    runsOn: 'replica',
     permissions: ({ topic }) => onMessage(topic, 'Get'),
   }),
   /**
