@@ -1,5 +1,5 @@
 /** Derives the configuration of Raft and the proposal pipeline from the broker options. */
-import { type RaftConfig, raftConfig, deriveTickTimes } from '../raft/protocol/config.ts'
+import { defaultRaftConfig, type RaftConfig, raftConfig, deriveTickTimes } from '../raft/protocol/config.ts'
 import type { Membership } from '../raft/protocol/types.ts'
 import type { ProposalOptions } from '../broker/foundation/replication/proposals.ts'
 import type { SlaveAcksDeps } from '../broker/foundation/replication/slave-acks.ts'
@@ -27,6 +27,7 @@ export function raftConfigOf(options: BrokerOptions): RaftConfig {
     spareDelayMs: options.raftSpareDelayMs,
     maxAppendBytes: options.raftMaxAppendBytes,
     maxInflightBytes: options.raftMaxInflightBytes,
+    snapshotChunkBytes: Math.min(defaultRaftConfig.snapshotChunkBytes, options.raftMaxAppendBytes),
   })
 }
 
