@@ -17,13 +17,18 @@ import { Flood, FLOOD_TOPIC, type Outcomes } from './flood.ts'
 const MODES = { flush: 'sync', replication: 'sync' } as const
 /** The defaults, because starvation is measured against the timeout of stock clients. */
 const TIMEOUTS = { raftHeartbeatMs: 100, raftElectionTimeoutMinMs: 500, raftElectionTimeoutMaxMs: 1_000 }
+/**
+ * More than a run writes. A new segment takes about ten file operations in sequence, and so up to two seconds on a
+ * starved node. By default that happens once per GiB, but the 64 KiB of the other scopes would make it the main cost.
+ */
+const SEGMENT_BYTES = 16 * 1024 * 1024
 const LIGHT_PER_SECOND = 20
 /** In which the backlog builds up, or drains, or a leader is elected. */
 const TRANSITION_MS = 4_000
 const MEASURED_MS = 6_000
 const RUN_MS = 120_000
-const GOODPUT_MIN_PER_SECOND = 20
-const UNKNOWN_MAX = 0.1
+const GOODPUT_MIN_PER_SECOND = 25
+const UNKNOWN_MAX = 0.01
 
 export async function runStarvationSeed({ seed, nodes = 3, trace }: SeedRequest): Promise<SeedReport> {
   const random = seededRandom(seed ^ 0xc9)
@@ -37,7 +42,7 @@ export async function runStarvationSeed({ seed, nodes = 3, trace }: SeedRequest)
     features: [],
   })
   const { cluster, messages, tables } = harness
-  cluster.propertiesOf = () => TIMEOUTS
+  cluster.propertiesOf = () => ({ mappedFileSizeCommitLog: SEGMENT_BYTES, ...TIMEOUTS })
   const host = new ClientHost(cluster)
   let target: Machine | undefined
   const flood = new Flood(host, () => {
