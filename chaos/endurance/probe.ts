@@ -23,6 +23,8 @@ const SMALL_SIZES: Record<keyof typeof FIXED_SIZES, number> = {
   levelCacheBytes: 256 * 1024,
   keyBlocksPerFile: 1,
   changeJournalRows: 4_096,
+  popConsumers: 256,
+  popAttemptIds: 256,
 }
 
 const path = process.env['RAFTMQ_PROBE_FILE']

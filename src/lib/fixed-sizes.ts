@@ -1,5 +1,5 @@
 /**
- * Sizes up to which files, buffers and journals grow before their space is reused. No option changes them. The
+ * Sizes up to which files, buffers and caches grow before their space is reused. No option changes them. The
  * endurance run lowers them in its own nodes, which would otherwise take hours to reach them
  * (`chaos/endurance/probe.ts`).
  */
@@ -13,4 +13,8 @@ export const FIXED_SIZES = {
   keyBlocksPerFile: 64,
   /** The journal of changes to cluster-wide rows. When full, it takes about 4 MB. */
   changeJournalRows: 65_536,
+  /** The POP consumers whose recent rate a leader remembers, at about 1 kB each. */
+  popConsumers: 20_000,
+  /** The attempt ids of ordered pops that a leader remembers, at about 1 kB each. */
+  popAttemptIds: 20_000,
 } as const

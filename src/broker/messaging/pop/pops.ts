@@ -6,6 +6,7 @@
 import { Lease } from '../../../lib/buffer-pool.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { evictFairly } from '../../../lib/evict-oldest.ts'
+import { FIXED_SIZES } from '../../../lib/fixed-sizes.ts'
 import type { Random } from '../../../lib/prng.ts'
 import { MESSAGE_TYPE, PRIORITY_FACTOR } from '../../../domain/topic-flags.ts'
 import { CHECKPOINT_MESSAGES_MAX } from '../../../message/pop-limits.ts'
@@ -132,7 +133,6 @@ const EXPIRED_MAX = 4_096
 const READ_RETRIES_MAX = 4
 /** A pop with an SQL92 or a script filter reads no further queues after this time. */
 const FILTER_BUDGET_MS = 250
-const SERVED_ATTEMPTS_MAX = 20_000
 /** SDKs use UUIDs. Longer ids are not remembered. */
 const ATTEMPT_ID_LENGTH_MAX = 128
 
@@ -381,7 +381,7 @@ export class Pops {
     // The id of a pop for a single queue is not remembered, because its client may use the same id for other queues.
     if (!ordered || queueId >= 0 || attemptId === '' || attemptId.length > ATTEMPT_ID_LENGTH_MAX) return
     this.#servedAttempts.set(`${group} ${attemptId}`, { owner })
-    evictFairly(this.#servedAttempts, SERVED_ATTEMPTS_MAX)
+    evictFairly(this.#servedAttempts, FIXED_SIZES.popAttemptIds)
   }
 
   #isFull(queue: PopQueue): boolean {

@@ -8,6 +8,7 @@
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { evictFairly } from '../../../lib/evict-oldest.ts'
+import { FIXED_SIZES } from '../../../lib/fixed-sizes.ts'
 import { EXTRA_POP_QUEUE_IDS, STOCK_POP_MESSAGES_MAX } from '../../../message/pop-limits.ts'
 import type { ClientSession, RequestContext } from '../../foundation/api/context.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
@@ -44,7 +45,6 @@ const HELD_PERIOD_MS = 60_000
 export const NEXT_POP_MS = 250
 /** A consumer yields to one that will have settled its messages this many times sooner. */
 const FASTER_FACTOR = 4
-const CONSUMERS_MAX = 20_000
 /**
  * The default `popThresholdForQueue` of a Java push consumer, which pops no more while it holds more messages. It does
  * not renew those in its cache, so any more than that could expire there if its handler slows down. It applies the
@@ -140,7 +140,7 @@ export class Prefetch {
     const consumer = this.#consumers.get(key) ?? new PrefetchingConsumer(key, subscription, ownerOf(context))
     this.#consumers.delete(key)
     this.#consumers.set(key, consumer)
-    for (const evicted of evictFairly(this.#consumers, CONSUMERS_MAX)) this.#dropCandidate(evicted)
+    for (const evicted of evictFairly(this.#consumers, FIXED_SIZES.popConsumers)) this.#dropCandidate(evicted)
     return consumer
   }
 

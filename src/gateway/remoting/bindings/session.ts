@@ -34,28 +34,34 @@ class RemotingSession implements ClientSession {
   readonly remoteHost: string
   readonly remotePort: number
   readonly isForwarded = false
-  readonly #connection: Origin
+  /** Undefined once it has closed, so that a table which still has the session does not keep the socket in memory. */
+  #connection: Origin | undefined
 
   constructor(connection: Origin) {
     this.#connection = connection
     this.remoteAddress = connection.remoteAddress
     this.remoteHost = connection.remoteHost
     this.remotePort = connection.remotePort
+    connection.onClose(() => {
+      this.#connection = undefined
+    })
   }
 
   get closed(): boolean {
-    return this.#connection.closed
+    return this.#connection?.closed ?? true
   }
 
   onClose(listener: () => void): void {
-    this.#connection.onClose(listener)
+    if (this.#connection === undefined) listener()
+    else this.#connection.onClose(listener)
   }
 
   notify(event: ClientEvent): void {
-    this.#connection.invokeOneway(encodeEvent(event))
+    this.#connection?.invokeOneway(encodeEvent(event))
   }
 
   async query(query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
+    if (this.#connection === undefined) throw brokerError('BROKER_CONSUMER_OFFLINE', 'the client has disconnected')
     const { code, remark, fields, body } = await this.#connection.invoke(encodeQuery(query), timeoutMs)
     const offsets =
       query.kind === 'offsets' && body.length > 0 ? GetConsumerStatusBody.decode(body).messageQueueTable : undefined
