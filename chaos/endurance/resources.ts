@@ -61,6 +61,7 @@ export async function sampleResources(usage: Usage, { primary, standby, tierDir 
   usage.addProcesses(
     'the other nodes',
     primary.nodes.slice(1).map(({ pid }) => pid),
+    'MB of memory between restarts',
   )
   usage.addProcesses('the name server', [primary.groups[0].processes[0]?.pid])
   usage.addProcesses('the clients', [process.pid])

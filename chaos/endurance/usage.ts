@@ -17,6 +17,8 @@ const TOLERANCES = {
   'MB of buffers after a collection': { percent: 5, amount: 4 },
   // The threads of script filters come and go, and the allocator keeps some of what is freed.
   'MB of memory': { percent: 10, amount: 16 },
+  // Memory falls with each restart, so a third with many restarts is no fair baseline.
+  'MB of memory between restarts': { percent: 10, amount: 16, isFromHigherThird: true },
   descriptors: { percent: 10, amount: 8 },
   // The checkpoint holds the open block of the key index up to twice, and that block takes many rounds to fill.
   'MB of disk': { percent: 10, amount: 2 },
@@ -41,9 +43,9 @@ export class Usage {
   }
 
   /** Records the largest of the processes. Does nothing without `/proc`. */
-  addProcesses(subject: string, pids: readonly (number | undefined)[]): void {
+  addProcesses(subject: string, pids: readonly (number | undefined)[], memoryUnit: Unit = 'MB of memory'): void {
     if (process.platform !== 'linux') return
-    this.add(subject, 'MB of memory', (Math.max(...pids.map(kibibytes)) * 1_024) / 1e6)
+    this.add(subject, memoryUnit, (Math.max(...pids.map(kibibytes)) * 1_024) / 1e6)
     this.add(subject, 'descriptors', Math.max(...pids.map((pid) => readdirSync(`/proc/${pid}/fd`).length)))
   }
 
@@ -72,7 +74,7 @@ export class Usage {
     for (const [name, { unit, values }] of this.#series) {
       const medians = thirdsOf(values)
       const text = `${name}: ${medians.map((value) => value.toFixed(1)).join(', ')}`
-      const [, middle, last] = medians
+      const [first = 0, middle, last] = medians
       if (middle === undefined || last === undefined) {
         lines.push(text)
         continue
@@ -83,7 +85,8 @@ export class Usage {
         lines.push(line)
         continue
       }
-      const isLevel = last <= middle * (1 + tolerance.percent / 100) + tolerance.amount
+      const baseline = 'isFromHigherThird' in tolerance ? Math.max(first, middle) : middle
+      const isLevel = last <= baseline * (1 + tolerance.percent / 100) + tolerance.amount
       lines.push(`${line}; ${isLevel ? 'level' : 'not level'} within ${tolerance.percent}% + ${tolerance.amount}`)
       if (!isLevel) violations.push(`no leveling off: ${line}`)
     }

@@ -24,6 +24,17 @@ test('steady growth is a violation, but a warm-up, a spike and a short run are n
   expect(violationsOf((round) => 150 + 20 * round, MIN_SAMPLES - 1)).toEqual([])
 })
 
+test('a dip in the middle of the run is excused only for processes that restart', () => {
+  const usage = new Usage()
+  for (let round = 0; round < 90; round++) {
+    const dipping = [242, 183, 220][Math.floor(round / 30)] ?? 0
+    usage.add('never restarted', 'MB of memory', dipping)
+    usage.add('restarted', 'MB of memory between restarts', dipping)
+    usage.add('leaking', 'MB of memory between restarts', 150 + 2 * round)
+  }
+  expect(usage.report().violations).toEqual([expect.stringContaining('never'), expect.stringContaining('leaking')])
+})
+
 test('the heap and the disk have narrower tolerances, and the report has the parts and the tables by third', () => {
   const usage = new Usage()
   for (let round = 0; round < 90; round++) {
