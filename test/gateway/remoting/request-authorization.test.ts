@@ -26,8 +26,8 @@ function createNode({
   const state = { isKnown: false, checks: 0 }
   const check = () => (state.checks++, state.isKnown ? undefined : rejection)
   const open = (): void => {
-    const routes = [LEADER_REQUEST, LOCAL_REQUEST, RequestCode.PULL_MESSAGE, RequestCode.VIEW_MESSAGE_BY_ID].map(
-      (code) => route({ code, request: EmptyHeader, handle: () => success }),
+    const routes = [LEADER_REQUEST, LOCAL_REQUEST, RequestCode.PULL_MESSAGE, RequestCode.QUERY_MESSAGE].map((code) =>
+      route({ code, request: EmptyHeader, handle: () => success }),
     )
     dispatcher.open(routes, { authenticate: check, precheck: check })
   }
@@ -95,7 +95,7 @@ test('a leader checks a forwarded request even if the peer did, because the peer
   expect(await fromPeer(true)).toMatchObject(success)
 })
 
-test.each([LEADER_REQUEST, RequestCode.PULL_MESSAGE, RequestCode.VIEW_MESSAGE_BY_ID])(
+test.each([LEADER_REQUEST, RequestCode.PULL_MESSAGE, RequestCode.QUERY_MESSAGE])(
   'a stale node lets the leader judge the credentials of request %i',
   (code) => {
     const { open, dispatch, state } = createNode({
@@ -120,5 +120,5 @@ test('a stale node without its leader reports only its status, and only to a use
   const refused = [{ remark: expect.stringContaining('no leader has verified') }]
   expect(dispatch(LOCAL_REQUEST)).toMatchObject(refused)
   state.isKnown = true
-  expect([dispatch(LOCAL_REQUEST), dispatch(RequestCode.VIEW_MESSAGE_BY_ID)]).toMatchObject([[success], refused])
+  expect([dispatch(LOCAL_REQUEST), dispatch(RequestCode.QUERY_MESSAGE)]).toMatchObject([[success], refused])
 })

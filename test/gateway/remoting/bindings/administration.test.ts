@@ -44,7 +44,7 @@ const mayRepeat = (code: number): boolean => policyOf(code)?.isUnsafeToRetry !==
 
 describe('request routing', () => {
   test('serves reads of committed messages locally and writes on the leader', () => {
-    expect([11, 361, 12, 33, 28].map(runsOnOf)).toEqual(['replica', 'replica', 'node', 'node', 'node'])
+    expect([11, 361, 33, 12, 28].map(runsOnOf)).toEqual(['replica', 'replica', 'replica', 'node', 'node'])
     expect([10, 310, 320, 14, 15, 36, 41, 42, 17, 200].every((code) => runsOnOf(code) === 'leader')).toBe(true)
     expect([34, 35].map(runsOnOf)).toEqual(['session', 'session'])
     expect(runsOnOf(999)).toBeUndefined()

@@ -102,6 +102,7 @@ export function createHarness(
   const onLeadershipChange: (() => void)[] = []
   const leadership = {
     isReady: true,
+    isCurrent: true,
     isAlone: false,
     isReadOnly: false,
     isServing: true,
