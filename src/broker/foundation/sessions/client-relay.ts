@@ -21,7 +21,7 @@ export interface ClientRelayDeps {
   readonly clients: Clients
   readonly locator: Pick<LeaderLocator, 'current'>
   readonly leadership: Pick<Leadership, 'isServing'>
-  readonly peers: PeerServices & Pick<Peers, 'notify'>
+  readonly peers: PeerServices & Pick<Peers, 'ids' | 'notify'>
 }
 
 const RelayedEvent = shape({ connectionId: isCount, event: ClientEvent })
@@ -92,11 +92,18 @@ export class ClientRelay {
 
   /** Forwards a change in this node's registry to the leader. */
   reportToLeader(report: ClientReport): void {
+    const { peers } = this.#deps
+    if (report.kind !== 'heartbeat') {
+      // A departure is never reported again, and this node may not know the leader right now, as after a pause. So it
+      // goes to every peer, and all but the leader ignore it. Otherwise a departed consumer would keep its share of the
+      // queues until it expired.
+      for (const peer of peers.ids) peers.notify(peer, METHOD.report, report)
+      return
+    }
     const leader = this.#remoteLeader()
     if (leader === undefined) return
-    const { peers } = this.#deps
     peers.notify(leader, METHOD.report, report)
-    if (report.kind !== 'heartbeat' || groupsIn(report.heartbeat) < LARGE_HEARTBEAT_GROUPS) return
+    if (groupsIn(report.heartbeat) < LARGE_HEARTBEAT_GROUPS) return
     const owner = ownerOf(report.registrant)
     const groups = groupsIn(report.heartbeat)
     const release = (): void => this.#unhandled.add(owner, -groups)
