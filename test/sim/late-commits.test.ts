@@ -6,23 +6,59 @@ import { CLIENT_TIMEOUT_MS } from '../../src/domain/wait-limits.ts'
 import { PullFlag, RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { idleGroup } from './scripted-requests.ts'
 
-test('a commit that its client has given up on does not undo a later one when its node returns', async () => {
+/** Isolates the leader. `overtake` commits offset 2 at the next leader, ends the isolation, and returns the final offset. */
+async function withIsolatedLeader() {
   const group = await idleGroup({ nodes: 3 }, (cluster) => {
     cluster.propertiesOf = () => ({ proposalTimeoutMs: 15_000 })
   })
-  const { cluster, host, send, sendRequest, wait } = group
+  const { cluster, host, send, sendRequest, wait, run } = group
   for (const body of ['a', 'b']) await send('T', body)
-  await runWithTimeout(cluster, 10_000, 'a response', host.admin.createGroup('g'))
+  await run(host.admin.createGroup('g'))
   const queue = { topic: 'T', queueId: 0, consumerGroup: 'g' }
   const isolated = present(cluster.leader, 'a leader')
+  const client = host.neighbor('10.0.9.9')
+  await run(client.invoke(addressOf(isolated), { code: RequestCode.QUERY_CONSUMER_OFFSET, header: queue }))
   cluster.network.partitions.isolate(isolated.host, cluster.hosts)
-  const early = { code: RequestCode.UPDATE_CONSUMER_OFFSET, header: { ...queue, commitOffset: 1 } }
-  host.invoke(addressOf(isolated), early, { timeoutMs: CLIENT_TIMEOUT_MS }).catch(() => undefined)
+  const successor = (): Machine | undefined => (cluster.leader === isolated ? undefined : cluster.leader)
+  return {
+    client,
+    wait,
+    election: () => cluster.run(cluster.scheduler.nowMs + 10_000, () => successor() !== undefined),
+    commitAtIsolated(): void {
+      const early = { code: RequestCode.UPDATE_CONSUMER_OFFSET, header: { ...queue, commitOffset: 1 } }
+      client.invoke(addressOf(isolated), early, { timeoutMs: CLIENT_TIMEOUT_MS }).catch(() => undefined)
+    },
+    async overtake(): Promise<string | undefined> {
+      expect((await sendRequest(RequestCode.UPDATE_CONSUMER_OFFSET, { ...queue, commitOffset: 2 })).code).toBe(0)
+      cluster.network.partitions.heal()
+      await wait(5_000)
+      return (await sendRequest(RequestCode.QUERY_CONSUMER_OFFSET, queue)).fields.get('offset')
+    },
+  }
+}
+
+test('a commit that a deposed leader had accepted does not undo a later one', async () => {
+  const { commitAtIsolated, election, overtake } = await withIsolatedLeader()
+  commitAtIsolated()
+  await election()
+  expect(await overtake()).toBe('2')
+})
+
+test('a commit that waits for a leader does not undo a later one after its client has timed out', async () => {
+  const { commitAtIsolated, wait, overtake } = await withIsolatedLeader()
+  await wait(3_000)
+  commitAtIsolated()
   await wait(CLIENT_TIMEOUT_MS)
-  expect((await sendRequest(RequestCode.UPDATE_CONSUMER_OFFSET, { ...queue, commitOffset: 2 })).code).toBe(0)
-  cluster.network.partitions.heal()
-  await wait(5_000)
-  expect((await sendRequest(RequestCode.QUERY_CONSUMER_OFFSET, queue)).fields.get('offset')).toBe('2')
+  expect(await overtake()).toBe('2')
+})
+
+test('a commit that waits for a leader does not undo a later one after its client has disconnected', async () => {
+  const { client, commitAtIsolated, wait, overtake } = await withIsolatedLeader()
+  await wait(3_000)
+  commitAtIsolated()
+  await wait(50)
+  client.close()
+  expect(await overtake()).toBe('2')
 })
 
 test('a node that has restarted without a leader does not rewind a consumer to an outdated offset', async () => {

@@ -182,6 +182,8 @@ export class CallForwarder {
       session: sessionOf(connection),
       isOneway: call.oneway,
       deadlineMs: this.#deadlines.get(call),
+      // A client that disconnects while it waits for a commit repeats it elsewhere, and then commits later offsets.
+      isObsolete: code === RequestCode.UPDATE_CONSUMER_OFFSET && !call.oneway ? () => connection.closed : undefined,
     }
     // Clients send END_TRANSACTION one-way, but between nodes it needs a response so that it is retried at the next
     // leader.

@@ -151,6 +151,9 @@ export class RequestDispatcher {
     if (errorCode(error) === 'BROKER_SUBSCRIPTION_NOT_EXIST') return this.#pullFromLeader(call)
     if (errorCode(error) !== 'BROKER_NOT_LEADER' || call instanceof AttemptedCall) return false
     if (!needsLeader(policyOf(call.code)?.runsOn) || this.#isClosed) return false
+    // This node accepted the commit as the leader, and has been replaced since. The consumer may already have committed
+    // a later offset at the new leader, which this one would overwrite.
+    if (call.code === RequestCode.UPDATE_CONSUMER_OFFSET && !this.#deps.leadership.isReady) return false
     this.#forward(call, toError(error))
     return true
   }
