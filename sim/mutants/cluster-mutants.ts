@@ -50,7 +50,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'the source of a move deletes a queue whose copy is not flushed',
-    seed: 2,
+    seed: 31,
     file: 'broker/extensions/static-topics/operations',
     find: "flushes: 'both'",
     replace: "flushes: 'caller'",

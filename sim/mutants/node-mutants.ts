@@ -13,7 +13,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'queueOffset counters are kept from an earlier leadership',
-    seed: 6,
+    seed: 3,
     file: 'server/node-core',
     find: 'this.counters.clear()',
     replace: 'void 0',
@@ -114,7 +114,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'saved lost messages are not reported',
-    seed: 10,
+    seed: 15,
     file: 'broker/foundation/group/loss-report',
     find: 'if (value.term === 0 || term <= value.term ||',
     replace: 'if (value.term >= 0 ||',
@@ -133,7 +133,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'loss reports are not synced in async flush',
-    seed: 34,
+    seed: 35,
     file: 'broker/foundation/replication/flush-changes',
     find: 'return isEarlyAckCommand(command) ||',
     replace: 'return',
@@ -203,7 +203,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'in-flight proposal bytes are unbounded',
-    seed: 61,
+    seed: 214,
     file: 'broker/foundation/replication/proposals',
     find: '!shares.fits(owner, bytes, options.maxInFlightBytes)',
     replace: 'bytes < 0',
