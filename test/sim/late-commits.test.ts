@@ -1,12 +1,11 @@
 import { expect, test } from 'vitest'
 import { addressOf, type Machine } from '../../sim/node/machine.ts'
-import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
 import { present } from '../../src/lib/assert.ts'
 import { CLIENT_TIMEOUT_MS } from '../../src/domain/wait-limits.ts'
 import { PullFlag, RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { idleGroup } from './scripted-requests.ts'
 
-/** Isolates the leader. `overtake` commits offset 2 at the next leader, ends the isolation, and returns the final offset. */
+/** Isolates the leader. `overtake` commits offset 2 at the next leader, heals the network, and reads the offset. */
 async function withIsolatedLeader() {
   const group = await idleGroup({ nodes: 3 }, (cluster) => {
     cluster.propertiesOf = () => ({ proposalTimeoutMs: 15_000 })
@@ -24,11 +23,11 @@ async function withIsolatedLeader() {
     client,
     wait,
     election: () => cluster.run(cluster.scheduler.nowMs + 10_000, () => successor() !== undefined),
-    commitAtIsolated(): void {
+    commitAtIsolated: (): void => {
       const early = { code: RequestCode.UPDATE_CONSUMER_OFFSET, header: { ...queue, commitOffset: 1 } }
       client.invoke(addressOf(isolated), early, { timeoutMs: CLIENT_TIMEOUT_MS }).catch(() => undefined)
     },
-    async overtake(): Promise<string | undefined> {
+    overtake: async (): Promise<string | undefined> => {
       expect((await sendRequest(RequestCode.UPDATE_CONSUMER_OFFSET, { ...queue, commitOffset: 2 })).code).toBe(0)
       cluster.network.partitions.heal()
       await wait(5_000)

@@ -21,20 +21,32 @@ function groupWithConsumer() {
     const clients = new Clients({ clock: new ManualClock(), budget, options: { expireMs: 120_000 } })
     onTestFinished(() => clients.close())
     const locator = new LeaderLocator(ownId)
-    locator.learn(ownId, { leader: LEADER, term: 3 })
-    const peers: Pick<Peers, 'ids' | 'handle' | 'notify'> = {
+    locator.learn(ownId, { role: ownId === LEADER ? 'leader' : 'follower', leader: LEADER, term: 3 })
+    const peers: Peers = {
       ids: IDS.filter((id) => id !== ownId),
       handle: (method, handler) => void handlers.set(`${ownId} ${method}`, handler),
       notify: (peer, method, meta) => void handlers.get(`${peer} ${method}`)?.(ownId, meta, Buffer.alloc(0)),
+      sendRequest: () => Promise.reject(new Error('unexpected request')),
     }
     const leadership = { isServing: ownId === LEADER }
-    return { clients, locator, relay: new ClientRelay({ ownId, clients, locator, leadership, peers: peers as Peers }) }
+    return { clients, locator, relay: new ClientRelay({ ownId, clients, locator, leadership, peers }) }
   }
-  const [follower, leader] = [nodeOf('n0'), nodeOf('n1'), nodeOf('n2')]
+  const follower = nodeOf('n0')
+  const leader = nodeOf(LEADER)
+  nodeOf('n2')
 
   const closeListeners: (() => void)[] = []
-  const session: Pick<ClientSession, 'onClose'> = { onClose: (listener) => void closeListeners.push(listener) }
-  const { connectionId } = follower.relay.locationOf(session as ClientSession)
+  const session: ClientSession = {
+    remoteAddress: '10.0.0.7:1',
+    remoteHost: '10.0.0.7',
+    remotePort: 1,
+    closed: false,
+    isForwarded: false,
+    onClose: (listener) => void closeListeners.push(listener),
+    notify: () => undefined,
+    query: () => Promise.reject(new Error('unexpected query')),
+  }
+  const { connectionId } = follower.relay.locationOf(session)
   const consumer = {
     groupName: GROUP,
     consumeType: 'CONSUME_PASSIVELY',
