@@ -77,7 +77,8 @@ test('ports that the balancers do not lead to are refused', async () => {
   const out = copyOfDirectory('ports')
   appendFileSync(join(out, 'hosts/mq0/broker-a.properties'), 'listenPort=11911\n')
   appendFileSync(join(out, 'hosts/mq1/proxy.env'), 'RAFTMQ_PROXY_GRPC_SERVER_PORT=9081\n')
-  await expectRefusal(/has the port 11911.*has the port 9081/s, ALL_FLAGS, out)
+  // The hosts run in parallel, so either may report first.
+  await expectRefusal(/^(?=.*has the port 11911)(?=.*has the port 9081)/s, ALL_FLAGS, out)
 })
 
 test("another host's key is refused", async () => {
