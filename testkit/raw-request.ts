@@ -8,6 +8,7 @@ export async function sendRaw(
   fields: Readonly<Record<string, string | number | boolean>> = {},
   body: string | Buffer = '',
   timeoutMs = 30_000,
+  version = 479,
 ): Promise<CapturedFrame> {
   const at = address.lastIndexOf(':')
   const header = Buffer.from(
@@ -17,7 +18,7 @@ export async function sendRaw(
       language: 'OTHER',
       opaque: 1,
       serializeTypeCurrentRPC: 'JSON',
-      version: 479,
+      version,
       extFields: Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, String(value)])),
     }),
   )

@@ -21,7 +21,7 @@ export const LanguageCode = {
 export const Version = {
   /** The last version whose clients add the unique-key query flag after signing (RocketMQ MQAdminImpl). */
   V4_9_3: 399,
-  /** The first version whose clients parse routes in standard JSON (RocketMQ ClientRequestProcessor). */
+  /** The first version whose clients parse routes in standard JSON (ClientRequestProcessor), and read LZ4 and zstd. */
   V4_9_4: 401,
   V5_0_0: 413,
   V5_3_1: 475,

@@ -24,6 +24,9 @@ export interface Converter {
  */
 export const COMPRESSION_PROPERTY = 'RAFTMQ_COMPRESSION'
 
+/** The most that one body may expand to. No `maxMessageSize` is larger. */
+export const PLAIN_BODY_BYTES_MAX = 16 * 1024 * 1024
+
 const SMALL_STORED_BYTES_MAX = 64 * 1024
 const SMALL_PLAIN_BYTES_MAX = 256 * 1024
 const SMALL_UNITS = 200
@@ -58,18 +61,18 @@ const onThreadPool =
   (body: Buffer, maxBytes: number, converter: Converter): Promise<Buffer | undefined> =>
     inTurn(converter, () => promisify(convert)(body, { level: 1, chunkSize: CHUNK_BYTES, maxOutputLength: maxBytes }))
 
-const inflate = onThreadPool(zlib.inflate)
-const largeGunzip = onThreadPool(zlib.gunzip)
+const largeUnzip = onThreadPool(zlib.unzip)
 
 /** Undefined if the result is no longer wanted. Rejects with a `RangeError` if it exceeds `maxBytes`. */
 export const pacedGzip = onThreadPool(zlib.gzip)
 
-/** Like `pacedGzip`. Also rejects if the body is not valid gzip. */
-export async function pacedGunzip(body: Buffer, maxBytes: number, converter: Converter): Promise<Buffer | undefined> {
-  const small = await ifSmall(body, maxBytes, converter, (maxOutputLength) =>
-    zlib.gunzipSync(body, { maxOutputLength }),
-  )
-  return small ?? largeGunzip(body, maxBytes, converter)
+/**
+ * Like `pacedGzip`. Also rejects if the body is neither gzip nor zlib. Their labels cannot be trusted: the C++ SDK
+ * labels zlib as gzip, and RocketMQ's proxy stores gzip with the flag of zlib.
+ */
+export async function pacedUnzip(body: Buffer, maxBytes: number, converter: Converter): Promise<Buffer | undefined> {
+  const small = await ifSmall(body, maxBytes, converter, (maxOutputLength) => zlib.unzipSync(body, { maxOutputLength }))
+  return small ?? largeUnzip(body, maxBytes, converter)
 }
 
 /** Like `decompressBody`. Undefined if the body is corrupt, exceeds `maxBytes` or is no longer wanted. */
@@ -79,15 +82,12 @@ export async function pacedDecompress(
   maxBytes: number,
   converter: Converter,
 ): Promise<Buffer | undefined> {
-  if ((sysFlag & SysFlag.compressed) === 0) return body
+  if ((sysFlag & SysFlag.compressed) === 0 || body.length === 0) return body
+  if (isZlib(sysFlag)) return pacedUnzip(body, maxBytes, converter).catch(() => undefined)
   const small = await ifSmall(body, maxBytes, converter, (limit) =>
     isCheapToDecompress(body, sysFlag) ? decompressBody(body, sysFlag, limit) : undefined,
   )
-  if (small !== undefined) return small
-  const large = isZlib(sysFlag)
-    ? inflate(body, maxBytes, converter)
-    : inTurn(converter, () => decompressBody(body, sysFlag, maxBytes))
-  return large.catch(() => undefined)
+  return small ?? inTurn(converter, () => decompressBody(body, sysFlag, maxBytes)).catch(() => undefined)
 }
 
 /** Undefined if the body or the result is large, or `convert` fails. */

@@ -3,7 +3,8 @@ import { gunzipSync, gzipSync } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { MqttRecord } from '../../src/broker/extensions/mqtt/records.ts'
 import { Sections, toAmqp } from '../../src/gateway/amqp/messages.ts'
-import { toMessage, transcoded } from '../../src/gateway/grpc/messages.ts'
+import { responseBodies } from '../../src/gateway/grpc/bodies.ts'
+import { toMessage } from '../../src/gateway/grpc/messages.ts'
 import { Encoding, toMs } from '../../src/gateway/grpc/protocol.ts'
 import { MQTT_TOPIC_PROPERTY } from '../../src/message/mqtt-names.ts'
 import { encodeProperties } from '../../src/message/properties.ts'
@@ -18,22 +19,25 @@ function recordOf(changes: Partial<RecordDraft>): Buffer {
 }
 
 const stored = (changes: Partial<RecordDraft>) => decodeRecord(recordOf(changes), 0)
-const converter = { clock: { endOfTurn: (run: () => void) => void setImmediate(run) }, owner: '', isWanted: () => true }
-const forGrpc = (body: Buffer) => transcoded(stored({ body, sysFlag: 0x301 }), 2 ** 22, converter)
-const LARGE = gzipSync(Buffer.alloc(2 ** 21))
+const clock = { endOfTurn: (run: () => void) => void setImmediate(run), monotonicMs: () => 0 }
+const forGrpc = (body: Buffer, zipsLarge = false) =>
+  responseBodies([stored({ body, sysFlag: 0x301 })], { clock, owner: '', isWanted: () => true }, zipsLarge)
+const LARGE = gzipSync(Buffer.alloc(2 ** 22))
 
 test.each([
   ['is corrupt', Buffer.from('1f8b010203', 'hex')],
   ['is truncated', LARGE.subarray(0, -4)],
-  ['expands beyond the limit', Buffer.concat(Array.from({ length: 9 }, () => LARGE))],
+  ['expands beyond the limit', Buffer.concat(Array.from({ length: 5 }, () => LARGE))],
 ])('gRPC: a gzip body that %s is not labeled as gzip', async (_name, body) => {
-  expect(await forGrpc(body)).toEqual({ bytes: body, encoding: Encoding.IDENTITY, compression: 'gzip' })
+  expect(await forGrpc(body, true)).toEqual([{ bytes: body, encoding: Encoding.IDENTITY, compression: 'gzip' }])
 })
 
 test('gRPC: a valid gzip body is delivered, without the trailing bytes that only some decoders ignore', async () => {
-  expect(await forGrpc(gzipSync('text'))).toEqual({ bytes: Buffer.from('text'), encoding: Encoding.IDENTITY })
-  const { bytes, encoding } = await forGrpc(Buffer.concat([LARGE, Buffer.alloc(8)]))
-  expect([encoding, gunzipSync(bytes).length, bytes.readUInt32LE(bytes.length - 4)]).toEqual([2, 2 ** 21, 2 ** 21])
+  expect(await forGrpc(gzipSync('text'))).toEqual([{ bytes: Buffer.from('text'), encoding: Encoding.IDENTITY }])
+  const bodies = await forGrpc(Buffer.concat([LARGE, Buffer.alloc(8)]), true)
+  expect(
+    bodies.map(({ bytes, encoding }) => [encoding, gunzipSync(bytes).length, bytes.readUInt32LE(bytes.length - 4)]),
+  ).toEqual([[Encoding.GZIP, 2 ** 22, 2 ** 22]])
 })
 
 test.each([
@@ -41,7 +45,8 @@ test.each([
   [9e15, 9999],
 ])('gRPC: the time %d is delivered as one in %d', (ms, year) => {
   const properties = new Map([['TIMER_DELIVER_MS', String(ms)]])
-  const { systemProperties: system } = toMessage(stored({ bornTimestampMs: ms }), properties, { topic: 'T' })
+  const body = { bytes: Buffer.of(1), encoding: Encoding.IDENTITY }
+  const { systemProperties: system } = toMessage(stored({ bornTimestampMs: ms }), properties, { topic: 'T' }, body)
   for (const time of [system?.bornTimestamp, system?.deliveryTimestamp]) {
     expect(new Date(toMs(time)).getUTCFullYear()).toBe(year)
   }

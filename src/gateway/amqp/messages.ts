@@ -19,7 +19,6 @@ import {
 } from '../../message/jms-properties.ts'
 import { decodeProperties, type Properties, PropertyName } from '../../message/properties.ts'
 import { READABLE_TIME_MS_MAX, type StoredMessage } from '../../message/record.ts'
-import { SysFlag } from '../../message/sys-flag.ts'
 import { isDlqTopic } from '../../message/topic-name.ts'
 import {
   Composite,
@@ -40,6 +39,7 @@ import {
 import { AmqpError } from './errors.ts'
 import { compressionTypeOf } from '../../message/compression.ts'
 import { COMPRESSION_PROPERTY } from '../../message/paced-compression.ts'
+import { isCompressed } from '../../message/plain-bodies.ts'
 
 /**
  * `text`, `data`, `binary` (a binary value) or `sections` (the encoded body sections). A RocketMQ client may set it
@@ -211,8 +211,6 @@ function typedOf(name: string, item: Value, sections: Sections): TypedProperty {
   }
   return { name, type: 'opaque', text: raw.toString('base64') }
 }
-
-export const isCompressed = ({ sysFlag }: StoredMessage): boolean => (sysFlag & SysFlag.compressed) !== 0
 
 /**
  * Encodes any stored message. A RocketMQ client may have set the AMQP properties to anything, so they are validated.

@@ -3,13 +3,15 @@ import { jmsOperations } from '../../broker/extensions/jms/operations.ts'
 import { compileSelector } from '../../filter/jms-selector.ts'
 import { nextTurn, sleep } from '../../lib/clock.ts'
 import { Perm } from '../../domain/topic-flags.ts'
-import { pacedDecompress } from '../../message/paced-compression.ts'
+import { pacedDecompress, PLAIN_BODY_BYTES_MAX } from '../../message/paced-compression.ts'
+import { isCompressed } from '../../message/plain-bodies.ts'
+import { isDlqTopic } from '../../message/topic-name.ts'
 import type { Reader } from './addresses.ts'
 import { type Composite, entriesOf } from './codec.ts'
 import { AmqpError, isTransient } from './errors.ts'
 import { BrowserFeed, ConsumerFeed, type Feed, type Fetched } from './feeds.ts'
 import type { Ending, Link, Port } from './link.ts'
-import { isCompressed, toAmqp } from './messages.ts'
+import { toAmqp } from './messages.ts'
 import { HOLDER } from './broker-client.ts'
 import { TAKE_MAX } from '../../broker/extensions/jms/shapes.ts'
 
@@ -242,19 +244,19 @@ export class OutgoingLink implements Link {
     this.resume()
   }
 
-  /**
-   * Decompresses a body, but only up to the size that the client accepts. A larger message would make its link fail.
-   */
   #decompress({ stored }: Fetched): Promise<Buffer | undefined> {
-    const { clock, username, maxMessageBytes } = this.#port.peer
-    const maxBytes = Math.min(maxMessageBytes, this.#maxMessageBytes || Infinity)
+    const { clock, username } = this.#port.peer
     const converter = { clock, owner: username, isWanted: () => !this.#isClosed }
-    return pacedDecompress(stored.body, stored.sysFlag, maxBytes, converter)
+    return pacedDecompress(stored.body, stored.sysFlag, PLAIN_BODY_BYTES_MAX, converter)
   }
 
   #send({ stored, failures, isSuspect, delivery }: Fetched, plain: Buffer | undefined): void {
     const { peer } = this.#port
     peer.hold(-stored.size)
+    // A body that cannot be decompressed is dead-lettered. Browsers and readers of dead letters get it as it is stored.
+    if (plain === undefined && isCompressed(stored) && delivery !== undefined && !isDlqTopic(stored.topic)) {
+      return void delivery.settle('reject')
+    }
     const payload = toAmqp(stored, failures, peer.clock.nowMs(), plain)
     if (this.#maxMessageBytes > 0 && payload.length > this.#maxMessageBytes) {
       void delivery?.settle('release')

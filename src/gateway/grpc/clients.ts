@@ -15,14 +15,15 @@ import { languageCode, Version } from '../../domain/client-versions.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { isOperationalError } from '../../lib/errors.ts'
 import { Liveness } from '../../lib/liveness.ts'
-import { PREFETCH_MESSAGES_MAX } from '../../message/pop-limits.ts'
+import { present } from '../../lib/assert.ts'
 import { decodeProperties, PropertyName } from '../../message/properties.ts'
 import { decodeRecord } from '../../message/record.ts'
 import { retryTopic } from '../../message/topic-name.ts'
 import { ownerOf } from '../../broker/foundation/limits/owner.ts'
 import { type CallContext, callBroker, type HandlerDeps, header } from './context.ts'
 import { encodeTransactionId } from './handles.ts'
-import { isCompressed, toMessage, transcoded } from './messages.ts'
+import { needsGzip, responseBodies } from './bodies.ts'
+import { toMessage } from './messages.ts'
 import { brokersOf } from './metadata.ts'
 import { parseFilter } from './polls.ts'
 import { Code, type Message, type Status } from './protocol.ts'
@@ -121,23 +122,18 @@ export class Client extends Session {
   isAnnouncementQueued = false
   /** How long the client is kept without a telemetry stream, since its last call, stream or connection. */
   timeoutMs = IDLE_MS
-  /**
-   * The most messages that a pop asks for. It is lowered when the decompressed messages of a pop do not fit into a
-   * response, and raised again while they do.
-   */
-  responseMessagesMax = PREFETCH_MESSAGES_MAX
   bytes = 0
   readonly owner: string
   readonly #clock: Clock
-  readonly #options: HandlerDeps['options']
+  readonly #needsGzip: boolean
   /** By nonce. */
   readonly #queries = new Map<string, (status: Status | null, text: string) => void>()
 
-  constructor(context: CallContext, { clock, options }: HandlerDeps) {
+  constructor(context: CallContext, { clock }: HandlerDeps) {
     super(context.session)
     this.owner = ownerOf(context)
     this.#clock = clock
-    this.#options = options
+    this.#needsGzip = needsGzip(context.call)
   }
 
   /** The replies have the bodies that `mqadmin` expects (RocketMQ ClientActivity). */
@@ -163,7 +159,7 @@ export class Client extends Session {
     const stored = decodeRecord(record, 0)
     const properties = decodeProperties(stored.properties)
     const converter = { clock: this.#clock, owner: this.owner, isWanted: () => !this.closed }
-    const body = isCompressed(stored) ? await transcoded(stored, this.#options.maxMessageSize, converter) : undefined
+    const body = present((await responseBodies([stored], converter, this.#needsGzip))[0], 'the first body always fits')
     return toMessage(stored, properties, { topic: properties.get(PropertyName.RETRY_TOPIC) ?? stored.topic }, body)
   }
 

@@ -96,12 +96,13 @@ export async function popLite(
   deps: LiteDeps,
   { call, polling }: { readonly call: CallContext; readonly polling: RequestContext },
   brokerName: string,
-  { topic, group, maxCount, invisibleMs, waitMs, attemptId, holder, roomBytes }: PopRequest,
+  { topic, group, maxCount, invisibleMs, waitMs, attemptId, holder, roomBytes, decompresses }: PopRequest,
 ) {
   // The Node.js SDK starts before its settings arrive, and so handles a response in parallel even in an ordered group.
   const maxPerKey = isNodeSdk(call.call) ? 1 : undefined
   const { clientId } = call
-  const request = { topic, group, clientId, maxCount, maxPerKey, invisibleMs, waitMs, attemptId, holder, roomBytes }
+  const limits = { maxCount, maxPerKey, roomBytes, decompresses }
+  const request = { topic, group, clientId, invisibleMs, waitMs, attemptId, holder, ...limits }
   const result = await callBroker(deps, [brokerName, liteOperations.popLite], polling, request)
   for (const liteTopic of result.unsubscribed) {
     deps.clients.find(call)?.telemetry?.write({ notifyUnsubscribeLiteCommand: { liteTopic } })

@@ -1,30 +1,13 @@
 /** Converts between gRPC messages and stored records (RocketMQ SendMessageActivity, GrpcConverter). */
 import { hash } from 'node:crypto'
-import { compressionTypeOf } from '../../message/compression.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
 import { type MessageTypeName, messageTypeOf, parsePriority } from '../../message/message-type.ts'
 import { KEY_SEPARATOR, type Properties, PropertyName } from '../../message/properties.ts'
 import { type Host, READABLE_TIME_MS_MAX, type StoredMessage } from '../../message/record.ts'
-import { SysFlag } from '../../message/sys-flag.ts'
-import {
-  COMPRESSION_PROPERTY,
-  type Converter,
-  pacedDecompress,
-  pacedGunzip,
-  pacedGzip,
-} from '../../message/paced-compression.ts'
-import { ownerOf } from '../../broker/foundation/limits/owner.ts'
-import { type CallContext, type GrpcOptions, type HandlerDeps, liteTopicOf } from './context.ts'
-import {
-  DigestType,
-  Encoding,
-  fromMs,
-  type Message,
-  MessageType,
-  type SystemProperties,
-  type Time,
-  toMs,
-} from './protocol.ts'
+import { COMPRESSION_PROPERTY } from '../../message/paced-compression.ts'
+import { type Body, bodyOf } from './bodies.ts'
+import { type GrpcOptions, liteTopicOf } from './context.ts'
+import { DigestType, fromMs, type Message, MessageType, type SystemProperties, type Time, toMs } from './protocol.ts'
 import { StatusError } from './status.ts'
 
 /** A validated message of a `SendMessage` request. */
@@ -75,7 +58,7 @@ interface SendContext {
   readonly options: GrpcOptions
 }
 
-/** `message` must have passed through `gunzipAll`. */
+/** `message` must have passed through `unzipAll`. */
 export function toOutgoing(message: Message, context: SendContext): Outgoing {
   const { topic, nowMs, options } = context
   const system: Partial<SystemProperties> = message.systemProperties ?? {}
@@ -140,49 +123,6 @@ function priorityText({ priority }: Partial<SystemProperties>): string {
   return String(priority ?? '')
 }
 
-const tooLarge = (maxBytes: number): Error =>
-  new StatusError('MESSAGE_BODY_TOO_LARGE', `message body cannot exceed the max ${maxBytes}`)
-
-function bodyOf({ body }: Message, maxBytes: number): Buffer {
-  if (!Buffer.isBuffer(body) || body.length === 0) {
-    throw new StatusError('MESSAGE_BODY_EMPTY', 'message body cannot be empty')
-  }
-  if (body.length > maxBytes) throw tooLarge(maxBytes)
-  return body
-}
-
-export const isGzip = ({ systemProperties }: Message): boolean => systemProperties?.bodyEncoding === Encoding.GZIP
-
-/**
- * A gzip body is stored uncompressed, because remoting consumers cannot read gzip. All bodies together may expand to
- * `maxBytes`. `charge` is called with the size of each.
- */
-export async function gunzipAll(
-  messages: readonly Message[],
-  maxBytes: number,
-  converter: Converter,
-  charge: (bytes: number) => void,
-): Promise<Message[]> {
-  const plain: Message[] = []
-  let left = maxBytes
-  for (const message of messages) {
-    if (!isGzip(message)) {
-      plain.push(message)
-      continue
-    }
-    const body = await pacedGunzip(bodyOf(message, maxBytes), Math.max(1, left), converter).catch((error: unknown) => {
-      throw error instanceof RangeError
-        ? tooLarge(maxBytes)
-        : new StatusError('MESSAGE_CORRUPTED', 'the body is not valid gzip')
-    })
-    if (body === undefined) throw new StatusError('BAD_REQUEST', 'the call has ended')
-    left -= body.length
-    charge(body.length)
-    plain.push({ ...message, body })
-  }
-  return plain
-}
-
 function userProperties(user: Message['userProperties'], { tag, keys = [] }: Partial<SystemProperties>): string {
   const names = Object.keys(user)
   if (names.length > USER_PROPERTIES_MAX) {
@@ -221,18 +161,6 @@ export interface Delivery {
   readonly deliveries?: number
 }
 
-export const isCompressed = ({ sysFlag }: StoredMessage): boolean => (sysFlag & SysFlag.compressed) !== 0
-
-/** A body as an SDK can read it. */
-export interface Body {
-  readonly bytes: Buffer
-  readonly encoding: number
-  /** The algorithm, if `bytes` are still as a remoting producer has compressed them. */
-  readonly compression?: string
-  /** What `bytes` expand to, if they are gzip. */
-  readonly plainBytes?: number
-}
-
 /**
  * Clamps a time to the range that SDKs can convert. A producer can set some times to any value, and an SDK that cannot
  * convert one fails the whole response.
@@ -243,7 +171,7 @@ export function toMessage(
   stored: StoredMessage,
   properties: Properties,
   delivery: Delivery,
-  { bytes: body, encoding: bodyEncoding, compression }: Body = { bytes: stored.body, encoding: Encoding.IDENTITY },
+  { bytes: body, encoding: bodyEncoding, compression }: Body,
 ): Message {
   const { topic, receiptHandle, deliveries = stored.reconsumeTimes } = delivery
   const user: Record<string, string> = {}
@@ -280,92 +208,6 @@ export function toMessage(
       deadLetterQueue:
         originTopic === undefined || originId === undefined ? undefined : { topic: originTopic, messageId: originId },
     },
-  }
-}
-
-/**
- * A decompressed body above this size is compressed again with gzip, so that a response with many of them stays small.
- */
-const PLAIN_BYTES_MAX = 1024 * 1024
-/** The most that one body may expand to. No `maxMessageSize` is larger. */
-const INFLATED_BYTES_MAX = 16 * 1024 * 1024
-/**
- * The most bytes of bodies in one response, unless the first body alone is larger. A pop returns no more than this
- * either.
- */
-const RESPONSE_BYTES_MAX = 4 * 1024 * 1024
-/** The most that the gzip bodies of one response may expand to, because the SDKs decompress all of them at once. */
-const RESPONSE_PLAIN_BYTES_MAX = 2 * INFLATED_BYTES_MAX
-/**
- * Converting the bodies of a response stops after this time, so that the response is sent well before the deadline of
- * its call.
- */
-const CONVERSION_MS = 1_000
-
-/**
- * Converts a compressed body for a gRPC consumer. Remoting producers compress with zlib, LZ4 or Zstandard, but gRPC
- * consumers know only gzip. The result is no larger than a message that could have been sent uncompressed, so it cannot
- * exhaust the consumer's memory. A body is labeled as gzip only if the gateway has compressed it itself, because an SDK
- * decompresses such a body without a limit, and fails the whole response if that does not work.
- */
-export async function transcoded(
-  { body, sysFlag }: StoredMessage,
-  maxMessageSize: number,
-  converter: Converter,
-  plainBytesMax = PLAIN_BYTES_MAX,
-): Promise<Body> {
-  // RocketMQ's proxy stores gzip bodies with the compressed flag.
-  const isStoredGzip = body[0] === 0x1f && body[1] === 0x8b
-  const plain = isStoredGzip
-    ? await pacedGunzip(body, INFLATED_BYTES_MAX, converter).catch(() => undefined)
-    : await pacedDecompress(body, sysFlag, INFLATED_BYTES_MAX, converter)
-  if (plain !== undefined && plain.length <= plainBytesMax) return { bytes: plain, encoding: Encoding.IDENTITY }
-  const zipped = plain && (await pacedGzip(plain, maxMessageSize, converter).catch(() => undefined))
-  if (plain && zipped) return { bytes: zipped, encoding: Encoding.GZIP, plainBytes: plain.length }
-  if (plain !== undefined && plain.length <= maxMessageSize) return { bytes: plain, encoding: Encoding.IDENTITY }
-  const compression = isStoredGzip ? 'gzip' : (compressionTypeOf(sysFlag) ?? 'unknown')
-  return { bytes: body, encoding: Encoding.IDENTITY, compression }
-}
-
-export function converterOf({ clock }: Pick<HandlerDeps, 'clock'>, context: CallContext): Converter {
-  return { clock, owner: ownerOf(context), isWanted: () => !context.call.closed }
-}
-
-/**
- * Transcodes the compressed bodies of one response, in order. The broker has limited the response by their stored size,
- * so the returned function resolves with undefined for a message that does not fit any more, and for all that follow.
- */
-export function responseBodies(
-  deps: Pick<HandlerDeps, 'clock' | 'options'>,
-  context: CallContext,
-): (stored: StoredMessage) => Body | Promise<Body | undefined> | undefined {
-  const { clock, options } = deps
-  let bytes = 0
-  let grownBytes = 0
-  let inflatedBytes = 0
-  let endMs = Infinity
-  let isFull = false
-  const convert = async (stored: StoredMessage): Promise<Body | undefined> => {
-    endMs = Math.min(endMs, clock.monotonicMs() + Math.min(CONVERSION_MS, context.call.remainingMs / 2))
-    // Once the response is half full, further bodies are compressed with gzip, so that all messages of an ordinary pop
-    // fit.
-    const plainBytesMax = Math.min(PLAIN_BYTES_MAX, RESPONSE_BYTES_MAX / 2 - bytes)
-    const body = await transcoded(stored, options.maxMessageSize, converterOf(deps, context), plainBytesMax)
-    grownBytes += body.bytes.length - stored.body.length
-    isFull = context.call.closed || (bytes > 0 && grownBytes > 0 && bytes + body.bytes.length > RESPONSE_BYTES_MAX)
-    if (!isFull) {
-      inflatedBytes += body.plainBytes ?? 0
-      isFull = inflatedBytes > RESPONSE_PLAIN_BYTES_MAX
-    }
-    bytes += body.bytes.length
-    return isFull ? undefined : body
-  }
-  return (stored) => {
-    isFull ||= isCompressed(stored) && bytes > 0 && clock.monotonicMs() > endMs
-    if (isFull) return undefined
-    if (isCompressed(stored)) return convert(stored)
-    bytes += stored.body.length
-    return { bytes: stored.body, encoding: Encoding.IDENTITY }
   }
 }
 

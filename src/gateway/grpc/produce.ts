@@ -20,10 +20,11 @@ import { isDlqTopic, isRetryTopic } from '../../message/topic-name.ts'
 import { OVERDUE } from '../../net/input-wait.ts'
 import type { TopicRouteData } from '../../remoting/bodies/route.ts'
 import { staticRouteOf } from '../../remoting/static-routes.ts'
+import { converterOf, isGzip, unzipAll } from './bodies.ts'
 import type { Clients } from './clients.ts'
 import { type CallContext, callBroker, type HandlerDeps, limited, type MethodHandlers, topicOf } from './context.ts'
 import { decodeTransactionId, encodeTransactionId } from './handles.ts'
-import { converterOf, gunzipAll, isGzip, type Outgoing, toOutgoing } from './messages.ts'
+import { type Outgoing, toOutgoing } from './messages.ts'
 import type { Metadata } from './metadata.ts'
 import { Code, type Message, type Status, TransactionResolution, TransactionSource } from './protocol.ts'
 import { byBrokerName, writeCount } from './routes.ts'
@@ -84,7 +85,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       }
       const [topic, messages] = validate(
         received.some(isGzip)
-          ? await gunzipAll(received, options.maxMessageSize, converterOf(deps, context), charge)
+          ? await unzipAll(received, options.maxMessageSize, converterOf(deps, context), charge)
           : received,
       )
       const [first] = messages

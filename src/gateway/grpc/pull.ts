@@ -6,8 +6,9 @@ import type { RequestContext } from '../../broker/foundation/api/context.ts'
 import { consumeOperations } from '../../broker/messaging/consume/operations.ts'
 import { decodeProperties } from '../../message/properties.ts'
 import { decodeRecords } from '../../message/record.ts'
+import { converterOf, needsGzip, responseBodies } from './bodies.ts'
 import { callBroker, filterOf, groupOf, type HandlerDeps, type MethodHandlers, topicOf } from './context.ts'
-import { responseBodies, toMessage } from './messages.ts'
+import { toMessage } from './messages.ts'
 import type { Metadata } from './metadata.ts'
 import { longPoll, tagMatcher } from './polls.ts'
 import { Code, type Int64, type MessageQueue, QueryOffsetPolicy, toMs, toNumber } from './protocol.ts'
@@ -47,17 +48,23 @@ export function pullHandlers(deps: HandlerDeps & { readonly metadata: Metadata }
         const message = `offset ${queueOffset} is outside the queue or was reset; continue at ${next.nextOffset}`
         return [{ status: { code: Code.ILLEGAL_OFFSET, message } }, next]
       }
-      const messages: object[] = []
-      const bodyOf = responseBodies(deps, context)
-      for (const stored of result?.slices.flatMap(decodeRecords) ?? []) {
-        const properties = decodeProperties(stored.properties)
-        if (!matches(properties)) continue
-        const converted = bodyOf(stored)
-        const body = converted instanceof Promise ? await converted : converted
-        if (body === undefined) return [{ status: OK }, ...messages, { nextOffset: stored.queueOffset }]
-        messages.push({ message: toMessage(stored, properties, { topic: queue.topic }, body) })
-      }
-      return [{ status: OK }, ...messages, next]
+      const matching = (result?.slices.flatMap(decodeRecords) ?? [])
+        .map((stored) => ({ stored, properties: decodeProperties(stored.properties) }))
+        .filter(({ properties }) => matches(properties))
+      const bodies = await responseBodies(
+        matching.map(({ stored }) => stored),
+        converterOf(deps, context),
+        needsGzip(context.call),
+      )
+      const messages = matching.flatMap(({ stored, properties }, at) => {
+        const body = bodies[at]
+        return body === undefined ? [] : { message: toMessage(stored, properties, { topic: queue.topic }, body) }
+      })
+      return [
+        { status: OK },
+        ...messages,
+        { nextOffset: matching[bodies.length]?.stored.queueOffset ?? next.nextOffset },
+      ]
     },
 
     async UpdateOffset(request, context) {

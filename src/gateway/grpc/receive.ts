@@ -9,13 +9,14 @@ import { liteOperations } from '../../broker/extensions/lite/operations.ts'
 import { popOperations } from '../../broker/messaging/pop/operations.ts'
 import { sleep } from '../../lib/clock.ts'
 import { CLIENT_TIMEOUT_MS, GATEWAY_HOLD_MS } from '../../domain/wait-limits.ts'
-import { STOCK_POP_MESSAGES_MAX } from '../../message/pop-limits.ts'
+import { PREFETCH_MESSAGES_MAX, STOCK_POP_MESSAGES_MAX } from '../../message/pop-limits.ts'
 import { retryFlag } from '../../message/pop-retries.ts'
 import { decodeProperties, type Properties, PropertyName } from '../../message/properties.ts'
 import { decodeRecords } from '../../message/record.ts'
-import { STATIC_BROKER_NAME } from '../../message/topic-name.ts'
+import { isDlqTopic, STATIC_BROKER_NAME } from '../../message/topic-name.ts'
 import { staticRouteOf } from '../../remoting/static-routes.ts'
 import { Arrivals, type Search } from './arrivals.ts'
+import { converterOf, needsGzip, responseBodies } from './bodies.ts'
 import type { Client, Clients } from './clients.ts'
 import { ack, deadLetter, invisibleMsOf } from './consume.ts'
 import {
@@ -31,7 +32,7 @@ import {
 } from './context.ts'
 import { encodeReceipt, type Popped } from './handles.ts'
 import { bindTopicOf, popLite } from './lite.ts'
-import { responseBodies, toMessage } from './messages.ts'
+import { toMessage } from './messages.ts'
 import { brokersOf, isUnavailable, type Metadata } from './metadata.ts'
 import { longPoll, tagMatcher } from './polls.ts'
 import { Code, fromMs, type Requests, toMs } from './protocol.ts'
@@ -151,7 +152,7 @@ export function receiveHandlers(deps: ReceiveDeps) {
       topic,
       queueId: isPinned ? (request.messageQueue?.id ?? -1) : -1,
       maxCount: Math.min(request.batchSize, STOCK_POP_MESSAGES_MAX),
-      prefetchMaxCount: ordered ? undefined : client && Math.min(request.batchSize, client.responseMessagesMax),
+      prefetchMaxCount: ordered ? undefined : client && Math.min(request.batchSize, PREFETCH_MESSAGES_MAX),
       invisibleMs,
       initMode: 'max',
       ordered,
@@ -159,6 +160,7 @@ export function receiveHandlers(deps: ReceiveDeps) {
       attemptId: ordered ? request.attemptId?.slice(0, 128) || randomUUID() : undefined,
       holder,
       filter,
+      decompresses: true,
     }
     // A push consumer has a receive in each group. A simple consumer has one in all, whichever group it names.
     const brokerNames = client === undefined ? await readableGroups(topic) : []
@@ -241,7 +243,7 @@ export function receiveHandlers(deps: ReceiveDeps) {
 
   /**
    * Returns a response for each message that the consumer is to receive. The other messages are acknowledged if their
-   * tag does not match, dead-lettered if they have no retry left, and released if the response is full.
+   * tag does not match, and dead-lettered if they have no retry left or a body that cannot be decompressed.
    */
   async function deliver(receive: Receive, popped: readonly Popped[]): Promise<object[]> {
     const { context, client, pop } = receive
@@ -252,23 +254,27 @@ export function receiveHandlers(deps: ReceiveDeps) {
       const isSettled = (): boolean => renewed.length > 0 && !renewed.some((isRenewed) => isRenewed())
       void recipients.follow(context, homeOf(deps, receive.brokerName, pop), holder, isSettled)
     }
-    if (client !== undefined && popped.length >= client.responseMessagesMax) client.responseMessagesMax++
-    const bodyOf = responseBodies(deps, context)
+    const converting = responseBodies(
+      popped.map(({ stored }) => stored),
+      converterOf(deps, context),
+      needsGzip(context.call),
+    )
+    const bodies =
+      converting instanceof Promise ? await converting.then((done) => (context.call.closed ? [] : done)) : converting
+    // Messages remain only if the call has ended meanwhile, or the leader has not decompressed them, as 0.4.0 does not.
+    releaseAll(context, popped.slice(bodies.length))
     for (const [at, message] of popped.entries()) {
       const { stored, handle, deliveries } = message
+      const body = bodies[at]
+      if (body === undefined) break
       const properties = decodeProperties(stored.properties)
+      // The reader of dead letters gets such a body as it is stored, because it has nowhere else to go.
+      const isUnreadable = body.compression !== undefined && !isDlqTopic(topic)
       // If the acknowledgement or the dead-lettering fails, the message reappears and is handled here again.
       if (!receive.matches(properties)) ack(deps, background(context), message).catch(statusOf)
-      else if (deliveries > receive.retryMaxTimes) {
+      else if (deliveries > receive.retryMaxTimes || isUnreadable) {
         deadLetter(deps, background(context), message, properties.get(PropertyName.UNIQ_KEY)).catch(statusOf)
       } else {
-        const converted = bodyOf(stored)
-        const body = converted instanceof Promise ? await converted : converted
-        if (body === undefined) {
-          if (client !== undefined) client.responseMessagesMax = at
-          releaseAll(context, popped.slice(at))
-          break
-        }
         const receiptHandle = encodeReceipt(handle)
         if (client !== undefined) renewed.push(renewals.add(context, client, { topic, group, handle }, receiptHandle))
         responses.push({ message: toMessage(stored, properties, { topic, receiptHandle, deliveries }, body) })

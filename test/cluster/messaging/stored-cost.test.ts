@@ -1,13 +1,9 @@
-/** What a producer stores may neither make its readers fail nor take the room of other producers. */
-import { randomBytes } from 'node:crypto'
-import { gunzipSync } from 'node:zlib'
+/** What a producer stores may not take the room of other producers. */
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { present } from '../../../src/lib/assert.ts'
-import { compressBody, compressionSysFlag, type CompressionType } from '../../../src/message/compression.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
-import { Client } from '../../gateway/amqp/harness.ts'
-import { type GrpcCluster, grpcCluster, receiveAll, uniqueName } from '../../gateway/grpc/harness.ts'
+import { type GrpcCluster, grpcCluster } from '../../gateway/grpc/harness.ts'
 import { sendHeader } from '../../gateway/remoting/bindings/request-headers.ts'
 import { until } from '../../support/until.ts'
 import { UsageReport } from '../../../src/remoting/bodies/usage.ts'
@@ -16,7 +12,7 @@ const MiB = 2 ** 20
 let servers: GrpcCluster
 
 beforeEach(async () => {
-  servers = await grpcCluster({ nodes: 1, amqp: true, properties: { maxPendingMessageBytes: `${16 * MiB}` } })
+  servers = await grpcCluster({ nodes: 1, properties: { maxPendingMessageBytes: `${16 * MiB}` } })
 })
 
 afterEach(() => servers.close())
@@ -24,59 +20,6 @@ afterEach(() => servers.close())
 const node = () => present(servers.cluster.nodes[0], 'the cluster has a node')
 const send = (topic: string, body: Buffer, fields: Parameters<typeof sendHeader>[1] = {}) =>
   sendRaw(node().address, RequestCode.SEND_MESSAGE, sendHeader(topic, { properties: '', ...fields }), body)
-
-async function store(topic: string, count: number, body: Buffer, type: CompressionType): Promise<void> {
-  for (let n = 0; n < count; n++) {
-    const { code, remark } = await send(topic, body, { sysFlag: compressionSysFlag(type) })
-    expect([code, remark ?? '']).toEqual([ResponseCode.SUCCESS, ''])
-  }
-}
-
-/** Compresses well with zstd, but not with gzip, whose window is smaller than the period. */
-const repeated = (bytes: number): Buffer => Buffer.alloc(bytes, randomBytes(80_000))
-const EXPANDING = compressBody(repeated(32 * MiB), 'zstd')
-
-test('gRPC and AMQP consumers get past bodies that expand to 32 MiB, and can decompress them', async () => {
-  const topic = await servers.topic()
-  await store(topic, 6, EXPANDING, 'zstd')
-  await send(topic, Buffer.from('last'))
-  const messages = await receiveAll(servers.connect(), [topic, uniqueName('group')], 7)
-  const marked = messages.filter((message) => message.body.equals(EXPANDING))
-  expect(marked).toMatchObject(Array.from({ length: 6 }, () => ({ userProperties: { RAFTMQ_COMPRESSION: 'zstd' } })))
-  const received = await (await new Client(servers.cluster).receiver(topic)).take(7)
-  const algorithms = received.map(({ message }): unknown => message.application_properties?.['RAFTMQ_COMPRESSION'])
-  expect(algorithms).toEqual([...Array.from({ length: 6 }, () => 'zstd'), undefined])
-})
-
-test('a gRPC response holds only as many bodies as fit when they are decompressed, and the rest is not counted as a retry', async () => {
-  const topic = await servers.topic()
-  const group = uniqueName('group')
-  const plain = repeated(3 * MiB)
-  await store(topic, 3, compressBody(plain, 'zstd'), 'zstd')
-  const client = servers.connect()
-  const { messages: first } = await client.receive(topic, group)
-  expect(first).toHaveLength(1)
-  for (const { body, systemProperties } of [...first, ...(await receiveAll(client, [topic, group], 2))]) {
-    expect(gunzipSync(body).equals(plain)).toBe(true)
-    expect(systemProperties.deliveryAttempt).toBe(1)
-  }
-})
-
-test('the gzip bodies of a gRPC response expand to at most 32 MiB', async () => {
-  const topic = await servers.topic()
-  await store(topic, 3, compressBody(Buffer.alloc(12 * MiB), 'zstd'), 'zstd')
-  const { messages } = await servers.connect().receive(topic, uniqueName('group'))
-  expect([1, 2]).toContain(messages.length)
-})
-
-test('large zlib bodies reach a gRPC consumer intact', async () => {
-  const topic = await servers.topic()
-  const plain = Buffer.alloc(800_000, 'text')
-  await store(topic, 6, compressBody(plain, 'zlib'), 'zlib')
-  for (const { body, systemProperties } of await receiveAll(servers.connect(), [topic, uniqueName('group')], 6)) {
-    expect((systemProperties.bodyEncoding === 2 ? gunzipSync(body) : body).equals(plain)).toBe(true)
-  }
-})
 
 async function fill(topic: string, properties: string, bytes: number): Promise<{ stored: number; remark: string }> {
   for (let stored = 0; stored < 40; stored++) {

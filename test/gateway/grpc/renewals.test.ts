@@ -82,7 +82,7 @@ async function received({
     checkBroker: () => {},
   }
   const recipients = opened(new Recipients(fake(deps)))
-  const client = { closed: false, responseMessagesMax: 256 }
+  const client = { closed: false }
   const arrival = deferred<boolean>()
   const clients = { touch: () => client, find: () => ({ registration }), learnConsumer: () => {} }
   const shared = { ...deps, renewals, recipients, metadata, clients }

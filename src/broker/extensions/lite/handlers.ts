@@ -234,6 +234,7 @@ export function liteHandlers(deps: LiteHandlersDeps) {
       maxPerKey: request.maxPerKey ?? (config.consumeMessageOrderly ? PER_KEY_MAX : 1),
       maxBytes: grant?.bytes ?? Infinity,
       roomBytes: request.roomBytes,
+      decompresses: request.decompresses,
       invisibleMs,
       attemptId,
       holder,

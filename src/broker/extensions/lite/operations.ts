@@ -113,6 +113,8 @@ export const liteOperations = defineOperations({
       holder: maybe(PopRecipient),
       /** As in `PopRequest`. */
       roomBytes: maybe(isInteger),
+      /** As in `PopRequest`. */
+      decompresses: maybe(isBoolean),
       /** Only waits until a pop would return something. The next pop reports `unsubscribed` again. */
       onlyWaits: maybe(isBoolean),
     }),

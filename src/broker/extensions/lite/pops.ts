@@ -16,6 +16,7 @@ import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import type { SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
 import type { MessageHomes } from '../../messaging/outbox/homes.ts'
 import { listOf, numbersOf } from '../../messaging/pop/lists.ts'
+import { hasCompressedRecord, plainResponse } from '../../messaging/pop/plain-response.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { GroupReader } from '../../messaging/script-filters/group-reader.ts'
@@ -65,6 +66,8 @@ export interface Selection {
   readonly maxBytes: number
   /** If the response would be larger than this, nothing is taken, and the result has `neededBytes`. */
   readonly roomBytes: number | undefined
+  /** See `plainResponse`. */
+  readonly decompresses?: boolean | undefined
   readonly invisibleMs: number
   /** Empty if there is none. */
   readonly attemptId: string
@@ -221,13 +224,14 @@ export class LitePops implements Lifecycle {
       }
       if (reading.length > 0) await Promise.all(reading)
       for (const error of failed.values()) if (errorCode(error) === 'RMQ_ASSERTION' || reads.length === 0) throw error
+      const fitting = this.#fit(reads, selection)
+      const taken = fitting instanceof Promise ? await fitting : fitting
       const popTimeMs = clock.nowMs()
       if (reads.length === 0 || dispatcher.isClosed) return poppedOf(popTimeMs, [])
-      const neededBytes = sumOf(reads, ({ messages }) => sumOf(messages, ({ record }) => record.length))
-      if (neededBytes > (selection.roomBytes ?? Infinity)) return { neededBytes, ...poppedOf(popTimeMs, []) }
+      if (typeof taken === 'number') return { neededBytes: taken, ...poppedOf(popTimeMs, []) }
       const pop = { popTimeMs, invisibleMs, attemptId, holder, isWildcard: dispatcher.isWildcard }
-      const failures = numbersOf(await liteProposer.propose(liteChanges.pop(dispatcher, pop, reads), owner))
-      const delivered = reads.flatMap(({ id, key, messages }, at) => {
+      const failures = numbersOf(await liteProposer.propose(liteChanges.pop(dispatcher, pop, taken), owner))
+      const delivered = taken.flatMap(({ id, key, messages }, at) => {
         if (failures[at] === REJECTED || messages.length === 0) return []
         this.#served(dispatcher.group, attemptId, id, owner)
         return { key, messages, failures: failures[at] ?? 0 }
@@ -276,6 +280,19 @@ export class LitePops implements Lifecycle {
     await whileClaimed(this.#burials, [claim], () => proposals.commandWithRecords(command, drafts))
     stats.delivered(drafts)
     this.deadLetters += drafts.length
+  }
+
+  /** What fits into the room of the pop, or else the room that it needs. */
+  #fit(reads: Read[], selection: Selection): Read[] | number | Promise<Read[] | number> {
+    const stored = reads.flatMap(({ messages }) => messages.map(({ record }) => record))
+    const storedBytes = sumOf(stored, ({ length }) => length)
+    if (storedBytes > (selection.roomBytes ?? Infinity)) return storedBytes
+    if (selection.decompresses !== true || !hasCompressedRecord(stored)) return reads
+    return plainResponse(stored, selection, this.#deps.clock).then((plain) =>
+      typeof plain === 'number'
+        ? plain
+        : reads.flatMap((read) => withRecords(read, plain.splice(0, read.messages.length))),
+    )
   }
 
   /**
@@ -388,6 +405,17 @@ export class LitePops implements Lifecycle {
     const listeners = this.#listeners.get(dispatcher.topic)
     if (listeners?.delete(dispatcher) === true && listeners.size === 0) this.#listeners.delete(dispatcher.topic)
   }
+}
+
+/** Cuts a read to the first messages, which `records` replace. Nothing remains of it if all are cut. */
+function withRecords(read: Read, records: readonly Buffer[]): Read | [] {
+  if (records.length === 0) return read.messages.length === 0 ? read : []
+  const messages = read.messages.flatMap((message, at) => {
+    const record = records[at]
+    return record === undefined ? [] : { ...message, record }
+  })
+  const end = read.messages[records.length]?.queueOffset ?? read.end
+  return { ...read, end, offsets: read.offsets.slice(0, records.length), messages }
 }
 
 function poppedOf(

@@ -200,6 +200,8 @@ export const PopRequest = shape({
   filter: maybe(MessageFilter),
   /** If the messages of the pop are larger than this, it takes none and reports their size in `neededBytes`. */
   roomBytes: maybe(isInteger),
+  /** Returns records with decompressed bodies, and takes only as many as fit then (`pop/plain-response.ts`). */
+  decompresses: maybe(isBoolean),
 })
 export type PopRequest = Guarded<typeof PopRequest>
 

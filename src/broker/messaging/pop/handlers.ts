@@ -113,6 +113,7 @@ export function popHandlers(deps: PopHandlersDeps) {
         invisibleMs,
         initMode,
         roomBytes: request.roomBytes,
+        decompresses: request.decompresses,
         reader: { address: context.session.remoteAddress, subscription },
         tagsCodes,
         accept: filter?.accepts,

@@ -28,6 +28,7 @@ import type { Claims } from '../../foundation/replication/claims.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
 import { checkpointKey, type PopCheckpoints, popChanges } from './checkpoints.ts'
 import { orderChanges } from './ordered-pops.ts'
+import { hasCompressedRecord, plainResponse } from './plain-response.ts'
 import { type IsPopClosed, type PopQueue, queueKey } from './pop-queue.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import type { ResponseBacklog } from '../../foundation/common/ports.ts'
@@ -71,6 +72,8 @@ export interface PopRequest {
   readonly maxBytes?: number
   /** If the response would be larger than this, nothing is taken, and the result has `neededBytes`. */
   readonly roomBytes?: number | undefined
+  /** See `plainResponse`. */
+  readonly decompresses?: boolean | undefined
   readonly invisibleMs: number
   /** Where a group without an offset starts (RocketMQ ConsumeInitMode). */
   readonly initMode: 'min' | 'max'
@@ -100,6 +103,7 @@ export interface PopResult {
   /** Keeps `slices` valid. */
   readonly lease: Lease
   readonly count: number
+  /** As stored. */
   readonly bytes: number
   /** Number of messages remaining in the queues. */
   readonly rest: number
@@ -189,15 +193,17 @@ export class Pops {
           rest += this.#remaining(queue)
         }
       }
+      const fitting = this.#fit(taken, request)
+      const batches = fitting instanceof Promise ? await fitting : fitting
       const popTimeMs = clock.nowMs()
-      const neededBytes = sumOf(taken, ({ bytes }) => bytes)
-      if (neededBytes > (request.roomBytes ?? Infinity)) {
-        return { popTimeMs, queues: [], slices: [], lease, count: 0, bytes: 0, rest, neededBytes }
+      if (typeof batches === 'number') {
+        return { popTimeMs, queues: [], slices: [], lease, count: 0, bytes: 0, rest, neededBytes: batches }
       }
-      const recorded = await Promise.all(taken.map((batch) => this.#record(batch, popTimeMs, request)))
+      const changed = batches.filter(({ from, next, offsets }) => offsets.length > 0 || next !== from)
+      const recorded = await Promise.all(changed.map((batch) => this.#record(batch, popTimeMs, request)))
       // Messages that arrived during replication found their queue claimed. Counting them makes this pop wake the next
       // one.
-      for (const batch of taken) rest += this.#remainingAfter(batch)
+      for (const batch of batches) rest += this.#remainingAfter(batch)
       const delivered = recorded.flatMap((batch) =>
         batch === undefined || batch instanceof Error || batch.popped.offsets.length === 0 ? [] : [batch],
       )
@@ -290,6 +296,17 @@ export class Pops {
       if (inMs > 0 && inMs < (first ?? Infinity)) first = inMs
     }
     return first
+  }
+
+  /** What fits into the room of the pop, or else the room that it needs. */
+  #fit(taken: ClaimedBatch[], request: PopRequest): ClaimedBatch[] | number | Promise<ClaimedBatch[] | number> {
+    const storedBytes = sumOf(taken, ({ bytes }) => bytes)
+    if (storedBytes > (request.roomBytes ?? Infinity)) return storedBytes
+    if (request.decompresses !== true || !taken.some(({ slices }) => hasCompressedRecord(slices))) return taken
+    const stored = taken.flatMap(({ slices }) => slices)
+    return plainResponse(stored, request, this.#deps.clock).then((plain) =>
+      typeof plain === 'number' ? plain : withRecords(taken, plain, request.ordered),
+    )
   }
 
   #allQueues(request: PopRequest): PopQueue[] {
@@ -533,6 +550,25 @@ type Read = Pick<ClaimedBatch, 'next' | 'offsets' | 'slices' | 'bytes'>
 function withinCheckpoint(read: Read): Read {
   const [first = 0] = read.offsets
   const count = read.offsets.findIndex((offset) => offset - first >= CHECKPOINT_MESSAGES_MAX)
+  return count < 0 ? read : firstOf(read, count)
+}
+
+/**
+ * Cuts the batches to their first messages, which `records` replace. An ordered pop takes no part of a further queue,
+ * because its retry may begin with that queue, and would then have no room for the messages of the others.
+ */
+function withRecords(batches: readonly ClaimedBatch[], records: readonly Buffer[], ordered: boolean): ClaimedBatch[] {
+  let start = 0
+  return batches.map((batch) => {
+    const end = start + batch.offsets.length
+    const slices = ordered && start > 0 && end > records.length ? [] : records.slice(start, end)
+    start = end
+    return { ...batch, ...firstOf(batch, slices.length), slices }
+  })
+}
+
+/** Cuts a read to its first `count` messages. */
+function firstOf(read: Read, count: number): Read {
   const next = read.offsets[count]
   if (next === undefined) return read
   const slices = read.slices.flatMap(splitRecords).slice(0, count)

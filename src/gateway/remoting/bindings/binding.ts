@@ -45,6 +45,7 @@ export interface BindingSpec<Request, Result, Header> {
     header: Header,
     identity: RouteDeps['identity'],
     clock: RouteDeps['clock'],
+    call: Call,
   ) => Reply | Promise<Reply>
   /** Overrides the response of `response-codes.ts` unless it returns undefined. */
   readonly encodeError?: (error: Error) => Reply | undefined
@@ -63,7 +64,7 @@ export interface RouteDeps {
   readonly identity: Pick<BrokerIdentity, 'address' | 'regionId' | 'traceOn'>
   /** Takes over a call that failed, and returns true, if it can be forwarded to a new leader. */
   readonly recover: (error: unknown, call: Call) => boolean
-  readonly clock: Pick<Clock, 'endOfTurn'>
+  readonly clock: Pick<Clock, 'endOfTurn' | 'monotonicMs'>
   readonly log: Log
   readonly options: { readonly authorizationWhitelist: readonly string[] }
 }
@@ -130,7 +131,7 @@ export function bind<Request, Result, Header>(
             if (outcome[0] !== undefined) return respondWithError(call, outcome[0])
             let reply: Reply | Promise<Reply>
             try {
-              reply = encode?.(outcome[1], header, identity, clock) ?? SUCCESS
+              reply = encode?.(outcome[1], header, identity, clock, call) ?? SUCCESS
             } catch (error) {
               return respondWithError(call, error)
             }

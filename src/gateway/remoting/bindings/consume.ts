@@ -35,6 +35,7 @@ import { PullMessageRequestHeader } from '../../../remoting/headers/pull.ts'
 import { ConsumerSendMsgBackRequestHeader } from '../../../remoting/headers/send.ts'
 import type { Reply } from '../../../remoting/route.ts'
 import { type Binding, bind, type RequestFrame, withBody, withHeader, SUCCESS } from './binding.ts'
+import { decompressedPull } from './zlib-clients.ts'
 
 const PULL_CODES: Readonly<Record<PullResult['outcome'], number>> = {
   found: ResponseCode.SUCCESS,
@@ -73,21 +74,24 @@ const pull = (code: number): Binding =>
       // heartbeat 30 s later.
       clientFiltersTags: language === LanguageCode.JAVA && isTagExpression(header.expressionType),
     }),
-    encode: (result) => ({
-      code: PULL_CODES[result.outcome],
-      remark: result.reason,
-      header: {
-        suggestWhichBrokerId: result.suggestedBrokerId,
-        nextBeginOffset: result.nextQueueOffset,
-        minOffset: result.minQueueOffset,
-        maxOffset: result.maxQueueOffset,
-        topicSysFlag: result.topicSysFlag,
-        groupSysFlag: result.groupSysFlag,
-      },
-      body: result.outcome === 'found' ? result.slices : undefined,
-      lease: result.lease,
-    }),
+    encode: (result, _header, _identity, clock, call) =>
+      decompressedPull(result, call, clock)?.then(encodePull) ?? encodePull(result),
   })
+
+const encodePull = (result: PullResult): Reply => ({
+  code: PULL_CODES[result.outcome],
+  remark: result.reason,
+  header: {
+    suggestWhichBrokerId: result.suggestedBrokerId,
+    nextBeginOffset: result.nextQueueOffset,
+    minOffset: result.minQueueOffset,
+    maxOffset: result.maxQueueOffset,
+    topicSysFlag: result.topicSysFlag,
+    groupSysFlag: result.groupSysFlag,
+  },
+  body: result.outcome === 'found' ? result.slices : undefined,
+  lease: result.lease,
+})
 
 function decodeLocks(_header: unknown, { body }: RequestFrame): RequestOf<typeof consumeOperations.lockQueues> {
   const { consumerGroup, clientId, mqSet } = LockBatchRequestBody.decode(body)
