@@ -1,14 +1,16 @@
 /** Runs a scenario's feature workloads together and checks them once all their messages are finished. */
 import { sleep, systemClock } from '../src/lib/clock.ts'
+import { errorMessage } from '../src/lib/errors.ts'
 import { seededRandom } from '../src/lib/prng.ts'
+import type { AllowedLoss } from '../src/tools/history/allowed-losses.ts'
 import { type HistoryWriter, historyWriter } from '../src/tools/load/history.ts'
 import { waitForCount } from '../src/tools/load/load-record.ts'
 import { readTopic } from '../src/tools/load/read-topic.ts'
 import { Violation } from '../testkit/checkers/violation.ts'
 import { type Workload, WorkloadRun } from '../testkit/workloads/workload.ts'
-import { type RealDriver, type RealDriverDeps, realDriver } from './features/driver.ts'
+import { type Exposure, LOSSLESS, type RealDriver, type RealDriverDeps, realDriver } from './features/driver.ts'
 
-export interface FeatureLoadRequest extends Pick<RealDriverDeps, 'namesrv' | 'access' | 'brokerName'> {
+export interface FeatureLoadRequest extends Pick<RealDriverDeps, 'namesrv' | 'access' | 'brokerName' | 'exposure'> {
   /** By name. */
   readonly workloads: ReadonlyMap<string, Workload>
   readonly seed: number
@@ -32,6 +34,7 @@ export class FeatureLoad {
   readonly #request: FeatureLoadRequest
   readonly #history: HistoryWriter
   readonly #running: readonly Running[]
+  readonly #exposure: Exposure & { losses: readonly AllowedLoss[] | undefined }
   #closed: Promise<void> | undefined
   /** A request that was in flight can still complete after the clients are closed. */
   #isHistoryOpen = true
@@ -39,6 +42,8 @@ export class FeatureLoad {
   constructor(request: FeatureLoadRequest) {
     const { workloads, namesrv, access, brokerName, seed, historyPath } = request
     this.#request = request
+    const exposure = { ...(request.exposure ?? LOSSLESS), losses: undefined }
+    this.#exposure = exposure
     this.#history = historyWriter(historyPath)
     const note = (text: string): void => {
       if (this.#isHistoryOpen) this.#history.append({ type: 'note', atMs: systemClock.monotonicMs(), text })
@@ -54,7 +59,7 @@ export class FeatureLoad {
           if (violations.length < MAX_VIOLATIONS) violations.push(`${name}: ${error.message}`)
         }
       }
-      const driver = realDriver({ namesrv, access, brokerName, random: seededRandom(seed + at), note, guard })
+      const driver = realDriver({ namesrv, access, brokerName, exposure, random: seededRandom(seed + at), note, guard })
       return { name, driver, violations, run: new WorkloadRun(workload, driver) }
     })
   }
@@ -89,9 +94,25 @@ export class FeatureLoad {
     await Promise.all(enough)
   }
 
-  /** Stops sending, waits for all messages to finish, runs the final checks and closes. */
-  async stop(withinMs: number): Promise<void> {
+  /** Runs the load during `work`, and then the final checks, even if `work` has failed. Rejects with all problems. */
+  async during(work: () => Promise<void>, withinMs: number): Promise<void> {
+    const failures: string[] = []
+    const fail = (error: unknown): void => void failures.push(errorMessage(error))
+    await this.start().then(work).catch(fail)
+    await this.stop(withinMs).catch(fail)
+    await this.close()
+    // A violation often explains the timeout that follows it.
+    const problems = [...this.violations, ...failures]
+    if (problems.length > 0) throw new Error(problems.join('; '))
+  }
+
+  /**
+   * Stops sending, waits for all messages to finish, runs the final checks and closes. `readLosses` returns what the
+   * `exposure` has lost, on the wall clock.
+   */
+  async stop(withinMs: number, readLosses?: () => Promise<readonly AllowedLoss[]>): Promise<void> {
     await Promise.all(this.#running.map(({ run }) => run.stop()))
+    this.#exposure.losses = await readLosses?.()
     const endMs = systemClock.monotonicMs() + withinMs
     // Asking a workload can start its periodic work, so the verdict uses the answers that ended the wait.
     const ask = () => this.#running.map((one) => ({ one, unfinished: one.run.unfinished }))
@@ -100,6 +121,8 @@ export class FeatureLoad {
       await sleep(systemClock, POLL_INTERVAL_MS)
       answers = ask()
     }
+    // An election may also happen while the workloads finish.
+    this.#exposure.losses = await readLosses?.()
     await Promise.all(answers.map(({ one, unfinished }) => this.#verify(one, unfinished)))
     await this.close()
   }

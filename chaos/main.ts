@@ -53,7 +53,7 @@ async function run(options: Options): Promise<readonly Result[]> {
   const results: Result[] = []
   for (const one of chosen(options)) {
     const mode = one.mode ?? options.mode
-    const timed = options.features ? withFeatures(one, mode) : one
+    const timed = options.features ? withFeatures(one) : one
     const scenario = options.untimed ? untimed(timed) : timed
     const request: RunRequest = {
       scenario,

@@ -1,5 +1,5 @@
 /** Reads the CommitLogs of stopped nodes directly from disk. */
-import { readdirSync, readFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { queueKey } from '../src/client/core/message-queue.ts'
 import type { HistoryEvent } from '../src/tools/history/events.ts'
@@ -11,6 +11,7 @@ import {
   frameIndex,
   frameLength,
   frameRecordsStart,
+  frameTerm,
 } from '../src/message/entry-frame.ts'
 import { unpackedRecords } from '../src/message/batch-record.ts'
 import { decodeRecord } from '../src/message/record.ts'
@@ -23,9 +24,11 @@ export interface ReplicaLog {
   readonly dir: string
 }
 
+const directoryOf = ({ dir }: ReplicaLog): string => join(dir, 'store', 'commitlog')
+
 /** Calls `onFrame` for each frame in order, up to the first invalid one. */
 function readFrames(log: ReplicaLog, onFrame: (buffer: Buffer, at: number) => void): void {
-  const directory = join(log.dir, 'store', 'commitlog')
+  const directory = directoryOf(log)
   const segments = readdirSync(directory)
     .filter((name) => /^\d+$/.test(name))
     .sort()
@@ -40,6 +43,24 @@ function readFrames(log: ReplicaLog, onFrame: (buffer: Buffer, at: number) => vo
     }
     if (!isAtEnd) return
   }
+}
+
+/** The log whose readable part ends with the highest term and index. Empty if no node has a log. */
+export function mostUpToDate(logs: readonly ReplicaLog[]): readonly ReplicaLog[] {
+  const ends = logs
+    .filter((log) => existsSync(directoryOf(log)))
+    .map((log) => {
+      const end = { log, term: 0, index: 0 }
+      readFrames(log, (buffer, at) => {
+        end.term = frameTerm(buffer, at)
+        end.index = frameIndex(buffer, at)
+      })
+      return end
+    })
+  return ends
+    .sort((a, b) => b.term - a.term || b.index - a.index)
+    .slice(0, 1)
+    .map(({ log }) => log)
 }
 
 /** The workload's messages in a log, as `received` events of a reader named after the node. */

@@ -43,7 +43,6 @@ export class RunLoad {
   readonly #topics: string[] = []
   /** Keyed by election term. */
   readonly #losses = new Map<number, LossStatus>()
-  #isStopped = false
 
   constructor(request: RunLoadRequest) {
     const { namesrv, historyPath, run, ratePerSecond, workload } = request
@@ -209,21 +208,23 @@ export class RunLoad {
     }
   }
 
-  /** The losses that the group has declared. It keeps only the newest, so call this after every round. */
-  async losses(): Promise<readonly LossStatus[]> {
+  /** The losses that the group has declared, as far as they were read. */
+  get losses(): readonly LossStatus[] {
+    return [...this.#losses.values()]
+  }
+
+  /** The group keeps only its newest losses, so call this after every round. */
+  async readLosses(): Promise<void> {
     const nodes = await this.#callAdmin((admin) => admin.nodes())
     for (const loss of nodes.flatMap(({ runtime }) => parseLosses(runtime?.get('raftmq.losses') ?? null))) {
       this.#losses.set(loss.term, loss)
     }
-    return [...this.#losses.values()]
   }
 
   /**
    * Stops sending and waits for in-flight sends and then for the consumer. Reports a consumer that does not catch up.
    */
   async stop(deliveredWithinMs: number): Promise<readonly string[]> {
-    if (this.#isStopped) return []
-    this.#isStopped = true
     try {
       await this.#traffic.stopSends()
       return await this.#drained(deliveredWithinMs)

@@ -3,13 +3,14 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { durability } from '../src/broker/foundation/config/options-durability.ts'
-import type { LossStatus } from '../src/client/admin/brokers/loss-status.ts'
 import { sleep, systemClock } from '../src/lib/clock.ts'
 import { errorMessage } from '../src/lib/errors.ts'
 import { unusedPorts } from '../src/local-cluster/free-ports.ts'
 import { seededRandom, systemRandom } from '../src/lib/prng.ts'
 import { ProcessCluster } from '../src/local-cluster/process-cluster.ts'
+import type { AllowedLoss } from '../src/tools/history/allowed-losses.ts'
 import { distDir } from '../testkit/paths.ts'
+import { BODY_BYTES } from '../testkit/workloads/workload.ts'
 import { Clients } from './consumers/clients.ts'
 import { cpuUtilization } from './cpu-load.ts'
 import { termOf } from './elections.ts'
@@ -17,11 +18,20 @@ import { FeatureLoad } from './feature-load.ts'
 import { type FeatureRequirements, featureRequirements, workloadOf } from './features/index.ts'
 import { Proxies } from './proxies.ts'
 import { toxiproxySkipReason } from './toxiproxy-server.ts'
-import { lossBound, type RoundBoundary } from '../src/tools/verify/round-losses.ts'
+import { lossBound } from '../src/tools/verify/round-losses.ts'
 import { BROKER, RunLoad } from './run-load.ts'
 import type { Mode, Scenario, FaultContext } from './scenario.ts'
 import type { WorkloadName } from './traffic.ts'
-import { isPowerLoss, verify } from './verdict.ts'
+import {
+  allowedLosses,
+  isPowerLoss,
+  longGaps,
+  type LossEvidence,
+  mayLoseCommitted,
+  monotonicOriginMs,
+  STOCK_PULL_TIMEOUT_MS,
+  verify,
+} from './verdict.ts'
 import { workloads } from './workloads.ts'
 import { startTierStore, tierStoreSkipReason } from './tier-store.ts'
 
@@ -91,9 +101,6 @@ const POLL_INTERVAL_MS = 250
 const FIRST_ACKS = 100
 /** Messages that each feature must finish before and after each fault. */
 const FEATURE_MESSAGES = 20
-
-/** A stock consumer waits this long for a pull on an unresponsive broker, and pulls each queue separately. */
-const RESUME_MARGIN_MS = 30_000
 
 type RoundTiming = Omit<Round, 'lost' | 'lostMs'>
 
@@ -200,6 +207,7 @@ async function runIn(
     brokerName: BROKER,
     seed,
     historyPath: `${historyPath}.features`,
+    exposure: { isReplicationAsync: mode.replication === 'async', mayHaveLostCommitted: mayLoseCommitted(request) },
   })
   const context: FaultContext = {
     cluster,
@@ -217,10 +225,14 @@ async function runIn(
   }
   const untilMs = beganMs + request.ms
   const outcome = await runRounds(request, context, { load, featureLoad, historyPath, untilMs })
-  await cluster.stop()
-  const { rounds, seen, isRead, declared } = outcome
-  const judged = await verify({ scenario, workload, mode, historyPath, run, cluster, isRead, rounds: seen, declared })
-  const reasons = [...outcome.reasons, ...tooLong(request, rounds), ...judged.reasons]
+  const { rounds, seen, isRead } = outcome
+  await cluster.stop().catch((error: unknown) => outcome.reasons.push(errorMessage(error)))
+  const logs = cluster.nodes
+    .filter(({ isRemoved }) => !isRemoved)
+    .map(({ id, plan }) => ({ id, broker: plan.broker, dir: plan.dir }))
+  const evidence = { scenario, mode, rounds: seen, declared: load.losses }
+  const judged = await verify({ workload, historyPath, run, logs, isRead, ...evidence })
+  const reasons = [...outcome.reasons, ...longGaps(scenario, workload, rounds), ...judged.reasons]
   return {
     ...emptyResult(request, reasons.length === 0 ? 'passed' : 'failed', reasons),
     rounds: rounds.map((round, at) => {
@@ -228,10 +240,10 @@ async function runIn(
       return { ...round, lost, lostMs }
     }),
     mayLoseMs: lossBound(mode, isPowerLoss(scenario)).ms,
-    acknowledged: judged.report?.acknowledged ?? load.acknowledged,
-    failed: judged.report?.failed ?? 0,
-    indeterminate: judged.report?.indeterminate ?? 0,
-    lost: judged.report?.lost.length ?? 0,
+    acknowledged: judged.report.acknowledged,
+    failed: judged.report.failed,
+    indeterminate: judged.report.indeterminate,
+    lost: judged.report.lost.length,
     seconds: Math.round((systemClock.monotonicMs() - beganMs) / 1000),
     busyBefore,
     timeline: load.timeline,
@@ -287,13 +299,11 @@ interface Loads {
 
 interface RunOutcome {
   readonly rounds: RoundTiming[]
-  readonly seen: RoundBoundary[]
+  readonly seen: LossEvidence['rounds'][number][]
   /** Violations found during the rounds. */
   readonly reasons: string[]
   /** Whether the final read of the topic completed. */
   isRead: boolean
-  /** The losses that the group declared. */
-  declared: readonly LossStatus[]
 }
 
 /** Runs rounds until one fails or the time is up, then stops the load and reads the whole topic. */
@@ -302,9 +312,9 @@ async function runRounds(
   context: FaultContext,
   { load, featureLoad, historyPath, untilMs }: Loads & { readonly historyPath: string; readonly untilMs: number },
 ): Promise<RunOutcome> {
-  const { scenario, maxRounds, onProgress } = request
+  const { scenario, mode, maxRounds, onProgress } = request
   const { cluster } = context
-  const outcome: RunOutcome = { rounds: [], seen: [], reasons: [], isRead: false, declared: [] }
+  const outcome: RunOutcome = { rounds: [], seen: [], reasons: [], isRead: false }
   const { rounds, seen, reasons } = outcome
   const live = systemClock.every(POLL_INTERVAL_MS, () =>
     onProgress(
@@ -312,32 +322,44 @@ async function runRounds(
         `gap ${load.gaps.sendsMs} ms`,
     ),
   )
-  try {
+  /** Each part of the run is tried even if an earlier one has failed, because a timeout may hide a loss. */
+  const attempt = (work: () => Promise<void>): Promise<void> =>
+    work().catch((error: unknown) => void reasons.push(errorMessage(error)))
+  async function featureLosses(): Promise<AllowedLoss[]> {
+    await load.readLosses()
+    const originMs = monotonicOriginMs()
+    const losses = allowedLosses({ scenario, mode, rounds: seen, declared: load.losses }, BODY_BYTES)
+    return losses.map((loss) => ({ ...loss, fromMs: originMs + loss.fromMs, untilMs: originMs + loss.untilMs }))
+  }
+  await attempt(async () => {
     await load.start()
     await featureLoad.start()
     do {
-      const startMs = systemClock.monotonicMs()
-      rounds.push(await round(request, { ...context, round: rounds.length }, { load, featureLoad }))
-      reasons.push(...(await load.rolledBack()))
-      await load.losses()
-      seen.push({ startMs, lastTerm: await termOf(cluster) })
+      const boundary = { startMs: systemClock.monotonicMs(), endMs: 0, lastTerm: Infinity }
+      seen.push(boundary)
+      try {
+        rounds.push(await round(request, { ...context, round: rounds.length }, { load, featureLoad }))
+        reasons.push(...(await load.rolledBack()))
+        await load.readLosses()
+        boundary.lastTerm = await termOf(cluster)
+      } finally {
+        boundary.endMs = systemClock.monotonicMs()
+      }
     } while (reasons.length === 0 && rounds.length < maxRounds && systemClock.monotonicMs() < untilMs)
-    await featureLoad.stop(scenario.recoverWithinMs)
+  })
+  await attempt(() => featureLoad.stop(scenario.recoverWithinMs, featureLosses))
+  await attempt(async () => {
     reasons.push(...(await load.stop(scenario.recoverWithinMs)))
     reasons.push(...(await load.rolledBack()))
     await load.readAll(`${historyPath}.consumer`)
     await load.converged(cluster.nodes.filter(({ isRemoved }) => !isRemoved).length, scenario.recoverWithinMs)
-    outcome.declared = await load.losses()
+    await load.readLosses()
     outcome.isRead = true
-  } catch (error) {
-    reasons.push(errorMessage(error))
-    await load.stop(0).catch(() => undefined)
-  } finally {
-    live.cancel()
-    await featureLoad.close()
-    reasons.push(...featureLoad.violations)
-    load.close()
-  }
+  })
+  live.cancel()
+  await attempt(() => featureLoad.close())
+  reasons.push(...featureLoad.violations)
+  load.close()
   return outcome
 }
 
@@ -358,7 +380,7 @@ async function round(
   load.resetGaps()
   load.faultBegins()
   // It may also lose topics created within the flush window, so create none.
-  let isExpired = isPowerLoss(scenario) && context.mode.flush === 'async'
+  let isExpired = mayLoseCommitted({ scenario, mode: context.mode })
   const topicsMade = load.createTopics(() => isExpired)
   try {
     const heal = await scenario.fault(context)
@@ -367,7 +389,7 @@ async function round(
   } finally {
     isExpired = true
   }
-  load.healed(scenario.recoverWithinMs + RESUME_MARGIN_MS)
+  load.healed(scenario.recoverWithinMs + STOCK_PULL_TIMEOUT_MS)
   const healedMs = systemClock.monotonicMs()
   await load.waitForAcknowledged(Math.min(acks, FIRST_ACKS), scenario.recoverWithinMs)
   const recoveryMs = Math.round(systemClock.monotonicMs() - healedMs)
@@ -378,20 +400,6 @@ async function round(
   await topicsMade
   const { sendsMs, deliveriesMs } = load.gaps
   return { gapMs: sendsMs, deliveryGapMs: deliveriesMs, recoveryMs }
-}
-
-/** Reports rounds in which clients stalled for longer than the scenario allows. */
-function tooLong(
-  { scenario: { maxGapMs = Infinity }, workload }: RunRequest,
-  rounds: readonly RoundTiming[],
-): readonly string[] {
-  return rounds.flatMap(({ gapMs, deliveryGapMs }, at) => [
-    ...(gapMs > maxGapMs ? [`no acknowledgement for ${gapMs} ms in round ${at + 1}, more than ${maxGapMs}`] : []),
-    // A stock consumer waits 30 s for a pull on an unresponsive broker, so its gaps are not checked.
-    ...(deliveryGapMs > maxGapMs && workload === 'own'
-      ? [`no delivery for ${deliveryGapMs} ms in round ${at + 1}, more than ${maxGapMs}`]
-      : []),
-  ])
 }
 
 function emptyResult(

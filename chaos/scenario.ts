@@ -85,10 +85,12 @@ export interface Scenario {
   /** Time allowed from the end of healing until sends are acknowledged and every node is ready. */
   readonly recoverWithinMs: number
   /**
-   * The longest allowed time without an acknowledgement, or without a delivery to our client. Undefined if the fault
-   * itself causes an outage.
+   * The longest allowed time without an acknowledgement, or without a delivery. A stock consumer also gets the time
+   * that its own pauses and timeouts take. Undefined if the fault itself causes an outage.
    */
   readonly maxGapMs?: number
+  /** For how long a node keeps its clients' connections open without responding. Default: 0. */
+  readonly silentMs?: number
   /** Every send of our client must be acknowledged. */
   readonly acknowledgesAll?: boolean
   /** Default: 3. */

@@ -112,9 +112,7 @@ export class EnduranceRound {
       seed: random.integer(0, 2 ** 30),
       historyPath: join(this.#dir, 'history.ndjson'),
     })
-    try {
-      await stockClients?.start(round, pick(random, [FIRST, SECOND]), this.#dir)
-      await load.start()
+    const disturb = async (): Promise<void> => {
       await this.#createMirror()
       await progress(this.workloads, MESSAGES, recoverWithinMs)
       this.gaps.start(this.#watched, clock.monotonicMs())
@@ -124,18 +122,15 @@ export class EnduranceRound {
       this.recoveryMs = Math.round(clock.monotonicMs() - healedMs)
       await this.#settled()
       await this.#deps.onLoaded()
-      this.gaps.stop(clock.monotonicMs())
-      await load.stop(recoverWithinMs)
+    }
+    try {
+      await stockClients?.start(round, pick(random, [FIRST, SECOND]), this.#dir)
+      await load.during(() => disturb().finally(() => this.gaps.stop(clock.monotonicMs())), recoverWithinMs)
       this.stockResults = (await stockClients?.finish()) ?? []
-    } catch (error) {
-      // A violation often explains the timeout that follows it.
-      if (load.violations.length === 0) throw error
     } finally {
-      this.gaps.stop(clock.monotonicMs())
       stockClients?.close()
       await load.close()
     }
-    if (load.violations.length > 0) throw new Error(load.violations.join('; '))
     await this.#auditMirror()
     for (const step of steps) await step()
     await this.#clear()

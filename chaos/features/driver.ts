@@ -4,7 +4,7 @@ import { present } from '../../src/lib/assert.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { retryUntilSuccess } from '../../src/tools/load/retry-until.ts'
-import type { Driver } from '../../testkit/workloads/driver.ts'
+import type { Driver, Exemptions } from '../../testkit/workloads/driver.ts'
 
 export interface RealDriver extends Driver {
   /** Resolves when the nodes' addresses are known. */
@@ -16,7 +16,16 @@ export interface RealDriverDeps extends Pick<Driver, 'brokerName' | 'random' | '
   readonly namesrv: string
   /** Further options of every client, such as credentials. */
   readonly access?: Omit<ClientOptions, 'namesrv'> | undefined
+  /** Default: the mode and the faults allow no loss. */
+  readonly exposure?: Exposure | undefined
 }
+
+/** What the mode and the faults of a run may lose. */
+export interface Exposure extends Pick<Exemptions, 'mayHaveLostCommitted' | 'losses'> {
+  readonly isReplicationAsync: boolean
+}
+
+export const LOSSLESS: Exposure = { isReplicationAsync: false, mayHaveLostCommitted: false }
 
 /** Each lasts ten seconds. */
 const RETRY_SERIES = 9
@@ -26,7 +35,7 @@ function retryInSeries<T>(work: () => Promise<T>, series: number): Promise<T> {
   return series === 1 ? result : result.catch(() => retryInSeries(work, series - 1))
 }
 
-export function realDriver({ namesrv, access, ...deps }: RealDriverDeps): RealDriver {
+export function realDriver({ namesrv, access, exposure = LOSSLESS, ...deps }: RealDriverDeps): RealDriver {
   const options = { namesrv, log: silentLog, ...access }
   const connection = new AdminConnection(options)
   let addresses: readonly string[] = []
@@ -37,11 +46,13 @@ export function realDriver({ namesrv, access, ...deps }: RealDriverDeps): RealDr
   return {
     ...deps,
     pauseMs: 100,
-    // Features run only in scenarios and modes that keep every guarantee.
     exemptions: {
-      isTimeShifted: false,
-      wasReplicationAsync: false,
-      mayHaveLostCommitted: false,
+      isTimeShifted: () => false,
+      wasReplicationAsync: () => exposure.isReplicationAsync,
+      mayHaveLostCommitted: exposure.mayHaveLostCommitted,
+      get losses() {
+        return exposure.losses
+      },
       isExpired: () => false,
     },
     admin: new Admin(connection),
@@ -62,7 +73,7 @@ export function realDriver({ namesrv, access, ...deps }: RealDriverDeps): RealDr
       const send = {
         isDurable: false,
         acknowledged: (): void => {
-          send.isDurable = true
+          send.isDurable = !exposure.isReplicationAsync && !exposure.mayHaveLostCommitted
         },
       }
       return send

@@ -7,7 +7,7 @@ import { lite } from '../../testkit/workloads/lite.ts'
 import { messageStatuses } from '../../testkit/workloads/message-status.ts'
 import { priorities } from '../../testkit/workloads/priorities.ts'
 import type { Workload } from '../../testkit/workloads/workload.ts'
-import type { Mode, Scenario } from '../scenario.ts'
+import type { Scenario } from '../scenario.ts'
 import { amqpClients } from './amqp.ts'
 import { batches } from './batches.ts'
 import { httpApi } from './http-api.ts'
@@ -75,10 +75,7 @@ export function workloadOf(name: FeatureName, gatewayPorts: readonly number[]): 
 
 export const everyFeature: readonly FeatureName[] = workloadNames
 
-/**
- * Enables all features if the scenario and mode allow it. Their invariants do not hold in modes that may lose messages.
- */
-export function withFeatures(scenario: Scenario, { flush, replication }: Mode): Scenario {
-  const isLossless = scenario.skipsFeatures !== true && flush === 'sync' && replication === 'sync'
-  return isLossless ? { ...scenario, features: everyFeature } : scenario
+/** Enables all features if the scenario allows it. */
+export function withFeatures(scenario: Scenario): Scenario {
+  return scenario.skipsFeatures === true ? scenario : { ...scenario, features: everyFeature }
 }

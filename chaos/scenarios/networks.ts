@@ -204,6 +204,7 @@ export const networkScenarios: readonly Scenario[] = [
     },
     holdMs: 500,
     maxGapMs: 6_000,
+    silentMs: 6_000,
   },
   {
     ...base,

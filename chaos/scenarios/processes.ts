@@ -26,6 +26,24 @@ export const killLeader = async (context: FaultContext): Promise<Heal> =>
 export const killMajority = async (context: FaultContext): Promise<Heal> =>
   kill(context, [await context.cluster.waitForLeader(), pick(context.random, context.cluster.followers)])
 
+/** Kills the leader while 200 ms of its entries are on their way to the followers. Needs proxies. */
+export async function killLaggingLeader(context: FaultContext): Promise<Heal> {
+  const leader = await context.cluster.waitForLeader()
+  const proxies = present(context.proxies, 'proxies')
+  context.note(`200 ms between ${leader.id} and the others`)
+  for (const { id } of context.cluster.followers) {
+    await proxies.addToxic(leader.id, id, { type: 'latency', attributes: { latency: 200, jitter: 20 } })
+  }
+  await context.acknowledged(300)
+  // Drop the data in transit, which would otherwise arrive after the kill.
+  for (const { id } of context.cluster.followers) await proxies.disconnect(leader.id, id)
+  const heal = await kill(context, [leader])
+  return async () => {
+    await proxies.heal()
+    await heal()
+  }
+}
+
 /** Kills the leader, then its successor within 300 ms of the election, while the first is restarting. */
 export async function killTwoLeaders(context: FaultContext): Promise<Heal> {
   const first = await context.cluster.waitForLeader()
@@ -86,6 +104,7 @@ const paused = (ms: number): Scenario => ({
   holdMs: 0,
   recoverWithinMs: 20_000,
   maxGapMs: 3_000,
+  silentMs: ms,
 })
 
 export const processScenarios: readonly Scenario[] = [
@@ -147,6 +166,7 @@ export const processScenarios: readonly Scenario[] = [
     number: '21',
     hypothesis: 'A follower paused for 5 s does not affect clients, and catches up.',
     fault: (context) => pause(context, pick(context.random, context.cluster.followers), 5_000),
+    silentMs: 5_000,
     holdMs: 0,
     recoverWithinMs: 20_000,
     maxGapMs: 1_000,
@@ -263,22 +283,7 @@ export const processScenarios: readonly Scenario[] = [
       'With async replication and 200 ms of follower lag, a leader kill stays within the loss bound, and the loss is reported.',
     mode: { flush: 'sync', replication: 'async' },
     usesProxies: true,
-    fault: async (context) => {
-      const leader = await context.cluster.waitForLeader()
-      const proxies = present(context.proxies, 'proxies')
-      context.note(`200 ms between ${leader.id} and the others`)
-      for (const { id } of context.cluster.followers) {
-        await proxies.addToxic(leader.id, id, { type: 'latency', attributes: { latency: 200, jitter: 20 } })
-      }
-      await context.acknowledged(300)
-      // Drop the data in transit, which would otherwise arrive after the kill.
-      for (const { id } of context.cluster.followers) await proxies.disconnect(leader.id, id)
-      const heal = await kill(context, [leader])
-      return async () => {
-        await proxies.heal()
-        await heal()
-      }
-    },
+    fault: killLaggingLeader,
     holdMs: 1_500,
     recoverWithinMs: 30_000,
     maxGapMs: 3_000,

@@ -162,7 +162,7 @@ export class Operator {
     const hadBlackout = cluster.counts.of(BLACKOUT) > 0
     for (const group of cluster.modes.wasAsync.replication || hadBlackout ? this.#groups : []) {
       const read = () => host.admin.runtimeInfo(addressOf(present(cluster.leaderOf(group), 'a leader')))
-      this.#losses.set(group, declaredLossOf(await host.retryForever(async () => read()), cluster.wallClocks))
+      this.#losses.set(group, declaredLossOf(await host.retryForever(async () => read()), cluster, group))
     }
     const losses = [...this.#losses.values()]
     return {

@@ -1,6 +1,5 @@
 /** The two clusters of a mirror-scope run, and the operator who moves the applications between them. */
 import { call } from '../cluster/row-kinds.ts'
-import { WALL_START_MS } from '../runtime/process-clock.ts'
 import { checkedResult } from '../../src/client/admin/base/cluster.ts'
 import type { ClientOptions } from '../../src/client/core/options.ts'
 import { present } from '../../src/lib/assert.ts'
@@ -69,7 +68,7 @@ export class Sites {
   /** Makes the passive site a mirror of the active one. */
   async createMirror(name: string, topics: readonly string[] = ['*']): Promise<void> {
     const source = { namesrvs: namesrvsOf(this.active) }
-    if (this.active === STANDBY) this.#failingBackSinceMs = WALL_START_MS + this.#cluster.scheduler.nowMs
+    if (this.active === STANDBY) this.#failingBackSinceMs = this.#cluster.wallClocks.nowMs
     await this.#call('setMirror', {
       name,
       source,
@@ -114,7 +113,7 @@ export class Sites {
     }
     this.#cluster.counts.add('promotion')
     this.active = this.passive
-    this.promotedMs = WALL_START_MS + this.#cluster.scheduler.nowMs
+    this.promotedMs = this.#cluster.wallClocks.nowMs
     for (const host of [...NAMESRV_HOSTS, STANDBY_NAMESRV]) this.#cluster.network.reset(CLIENT_HOST, host)
   }
 

@@ -70,7 +70,15 @@ export interface Tool {
 interface GroupCheckers {
   readonly elections: ElectionChecker
   readonly matching: LogMatchingChecker
+  /** When its leaders became ready. */
+  readonly ready: { readonly term: number; readonly atMs: number }[]
 }
+
+const newCheckers = (): GroupCheckers => ({
+  elections: new ElectionChecker(),
+  matching: new LogMatchingChecker(),
+  ready: [],
+})
 
 /** Disk errors that justify a node exiting. */
 const DISK_ERRORS = /EIO|ENOSPC|EROFS/
@@ -120,7 +128,7 @@ export class Cluster {
       tierPackBytes: deps.tierPackBytes,
     }
     this.expired = new ExpiredMessages(this.counts, this.scheduler, this.#settings.reservedHours * 3_600_000)
-    this.modes = new ModeTracker(deps.modes)
+    this.modes = new ModeTracker(deps.modes, this.scheduler)
     this.random = seededRandom(deps.seed)
     this.trace = new Trace(deps.trace)
     const { scheduler, random, counts, trace } = this
@@ -155,7 +163,7 @@ export class Cluster {
   /** Creates the machines of a broker group, without starting them. */
   addGroup(brokerName: string, nodes: number): readonly Machine[] {
     const group = Array.from({ length: nodes }, (_, index) => nodeAddressOf(index, this.#groups.size))
-    this.#groups.set(brokerName, { elections: new ElectionChecker(), matching: new LogMatchingChecker() })
+    this.#groups.set(brokerName, newCheckers())
     const machines = group.map((node) => this.#createMachine(brokerName, node, group))
     this.#machines = [...this.#machines, ...machines]
     return machines
@@ -211,9 +219,9 @@ export class Cluster {
     return new Disk(this.random, this.counts)
   }
 
-  /** True if a clock jump was injected, which shifts the due times of timer messages. */
-  get isTimeShifted(): boolean {
-    return this.counts.of('jumpClock') > 0
+  /** When the group first had a ready leader in `term` or a later one, by `wallClocks`. By default, the present. */
+  electedMs(brokerName: string, term: number): number {
+    return this.#checkersOf(brokerName).ready.find((leader) => leader.term >= term)?.atMs ?? this.wallClocks.nowMs
   }
 
   get hosts(): readonly string[] {
@@ -277,7 +285,10 @@ export class Cluster {
         },
         onStatus: ({ role, term, leader, isReady }) => {
           this.log(`${name} is ${role}${isReady ? ' (ready)' : ''} in term ${term}, leader ${leader ?? 'unknown'}`)
-          if (role === 'leader') this.guard(() => this.#checkersOf(brokerName).elections.recordLeader(id, term))
+          if (role !== 'leader') return
+          const { elections, ready } = this.#checkersOf(brokerName)
+          this.guard(() => elections.recordLeader(id, term))
+          if (isReady) ready.push({ term, atMs: this.wallClocks.nowMs })
         },
       }).then(
         (broker) => {
@@ -312,7 +323,7 @@ export class Cluster {
   /** Call when a group is destroyed, because its successor uses the same terms and indexes. */
   forgetHistory(brokerName: string): void {
     this.#formerTerms += this.#checkersOf(brokerName).elections.terms
-    this.#groups.set(brokerName, { elections: new ElectionChecker(), matching: new LogMatchingChecker() })
+    this.#groups.set(brokerName, newCheckers())
   }
 
   /** Kills the process. Its unsynced writes survive in the page cache. */
@@ -411,6 +422,7 @@ export class Cluster {
 
   #terminate(machine: Machine, running: NodeProcess): void {
     running.clock.die()
+    this.wallClocks.endShift(running.clock)
     machine.process = undefined
     machine.crashAfterOps = undefined
   }

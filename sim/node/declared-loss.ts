@@ -1,9 +1,12 @@
 /** Data loss that the group reports for its elections (`raftmq.losses` in GET_BROKER_RUNTIME_INFO). */
 import { LOSS_ROWS_MAX } from '../../src/broker/foundation/metadata/losses.ts'
+import { CLOCK_TOLERANCE_MS } from '../../src/broker/foundation/peers/group-clock.ts'
 import { type LossStatus, parseLosses } from '../../src/client/admin/brokers/loss-status.ts'
 import { type AllowedLoss, allowedLossOf } from '../../src/tools/history/allowed-losses.ts'
 import { WALL_START_MS } from '../runtime/process-clock.ts'
-import type { WallClocks } from './wall-clocks.ts'
+import type { Cluster } from './cluster.ts'
+import { BROKER } from './machine.ts'
+import { ELECTION_TIMEOUT_MAX_MS } from './node-options.ts'
 
 export interface DeclaredLoss {
   /** An election relied on untrusted logs, so committed entries may be lost too. */
@@ -18,13 +21,30 @@ export const noLoss: DeclaredLoss = { isUntrusted: false, losses: [], reportedBy
 
 /** Brokers report whole milliseconds. */
 const ROUNDING_MS = 1
+/** A former leader may acknowledge for `raftElectionTimeoutMaxMs` after the election of its successor. */
+const AFTER_ELECTION_MS = ELECTION_TIMEOUT_MAX_MS + CLOCK_TOLERANCE_MS
 
-export function declaredLossOf(runtime: ReadonlyMap<string, string>, clocks: WallClocks): DeclaredLoss {
+type Observer = Pick<Cluster, 'electedMs' | 'machinesOf' | 'wallClocks'>
+
+/** Confines each declared interval to what the simulator has observed. */
+export function declaredLossOf(runtime: ReadonlyMap<string, string>, cluster: Observer, group = BROKER): DeclaredLoss {
   const rows = parseLosses(runtime.get('raftmq.losses') ?? '')
   const losses = rows.map((row, at) => {
+    const endMs = cluster.electedMs(group, row.term) + AFTER_ELECTION_MS
+    const { firstShiftMs } = cluster.wallClocks
+    const isShifted = firstShiftMs <= endMs
+    // Only these faults keep a leader from knowing the time of the last entry that survived.
+    const mayBeUnknown = isShifted || cluster.machinesOf(group).some(({ disk }) => disk.isCorrupted)
     // The group forgets its oldest rows, so the first one of a full table stands for them too.
-    const acknowledgedFromMs = at === 0 && rows.length === LOSS_ROWS_MAX ? null : row.acknowledgedFromMs
-    return { ...row, ...clocks.trueInterval({ ...row, acknowledgedFromMs }) }
+    const isOpen = (at === 0 && rows.length === LOSS_ROWS_MAX) || (row.acknowledgedFromMs === null && mayBeUnknown)
+    const fromMs = isOpen ? WALL_START_MS : row.acknowledgedFromMs
+    if (fromMs === null) return row
+    return {
+      ...row,
+      // An entry with a wrong time was written after the first jump.
+      acknowledgedFromMs: Math.min(fromMs, firstShiftMs - CLOCK_TOLERANCE_MS),
+      acknowledgedUntilMs: isShifted ? endMs : Math.min(endMs, row.acknowledgedUntilMs ?? endMs),
+    }
   })
   return {
     isUntrusted: rows.some(({ isUnclean }) => isUnclean),
@@ -33,6 +53,9 @@ export function declaredLossOf(runtime: ReadonlyMap<string, string>, clocks: Wal
   }
 }
 
+/** `declaredLossOf` has confined the intervals already. */
+const within = { fromMs: -Infinity, untilMs: Infinity }
+
 /** @param originMs the true wall-clock time at which the caller's clock read 0. The default is the scheduler's. */
 export const allowedLossesOf = ({ losses }: DeclaredLoss, bodyBytes: number, originMs = WALL_START_MS): AllowedLoss[] =>
-  losses.map((loss) => allowedLossOf(loss, { bodyBytes, originMs, skewMs: ROUNDING_MS }))
+  losses.flatMap((loss) => allowedLossOf(loss, { bodyBytes, originMs, within, skewMs: ROUNDING_MS }))

@@ -1,6 +1,6 @@
 /** The simulator's side of the workloads in `testkit/workloads`. */
 import { present } from '../../src/lib/assert.ts'
-import type { AllowedLoss } from '../../src/tools/history/allowed-losses.ts'
+import type { AllowedLoss, Period } from '../../src/tools/history/allowed-losses.ts'
 import type { Driver, PendingSend } from '../../testkit/workloads/driver.ts'
 import { BODY_BYTES } from '../../testkit/workloads/workload.ts'
 import { WALL_START_MS } from '../runtime/process-clock.ts'
@@ -19,25 +19,21 @@ export function simulatedDriver(cluster: Cluster, host: ClientHost): Driver {
     random,
     pauseMs: 400,
     exemptions: {
-      get isTimeShifted() {
-        return cluster.isTimeShifted
-      },
-      get wasReplicationAsync() {
-        return cluster.modes.wasAsync.replication
-      },
+      isTimeShifted: (period) => cluster.wallClocks.isShifted(period),
+      wasReplicationAsync: (period) => wasReplicationAsync(cluster, period),
       get mayHaveLostCommitted() {
         return mayHaveLostCommitted(cluster)
       },
       get losses() {
-        const { declared, modes } = cluster
-        const isAllowed = ({ includesCommitted }: AllowedLoss) => includesCommitted || modes.wasAsync.replication
+        const { declared } = cluster
+        const isAllowed = (loss: AllowedLoss) => loss.includesCommitted || wasReplicationAsync(cluster, loss)
         return declared && allowedLossesOf(declared, BODY_BYTES, 0).filter(isAllowed)
       },
       isExpired: (id) => cluster.expired.has(id),
     },
     admin: host.admin,
     invoke: host.invoke,
-    nowMs: () => WALL_START_MS + cluster.scheduler.nowMs,
+    nowMs: () => cluster.wallClocks.nowMs,
     sleep: (delayMs) => host.sleep(delayMs),
     retry: (work) => host.retryForever(work),
     // Nodes are often down, so most requests go to the leader.
@@ -56,6 +52,14 @@ export function simulatedDriver(cluster: Cluster, host: ClientHost): Driver {
   }
 }
 
+function wasReplicationAsync(cluster: Cluster, { fromMs, untilMs }: Period): boolean {
+  const { modes, scheduler } = cluster
+  // An election with untrusted logs may undo the change to sync replication.
+  if (modes.wasAsync.replication && mayHaveLostCommitted(cluster)) return true
+  const schedulerFromMs = Math.min(fromMs - WALL_START_MS, scheduler.nowMs)
+  return modes.wasReplicationAsync({ fromMs: schedulerFromMs, untilMs: untilMs - WALL_START_MS })
+}
+
 /**
  * A message must survive if it was acknowledged under sync flush and sync replication, or under async flush while too
  * few logs were untrusted to lose it.
@@ -65,15 +69,16 @@ function beginSend(cluster: Cluster, id: string): PendingSend {
   const pending = copies.begin(id)
   const epoch = modes.strictEpoch
   let isStrict = false
-  let isAcknowledged = false
+  let isReplicated = false
+  const fromMs = cluster.scheduler.nowMs
   return {
     acknowledged(stored) {
-      isAcknowledged = true
+      isReplicated = !modes.wasReplicationAsync({ fromMs, untilMs: cluster.scheduler.nowMs })
       isStrict = epoch !== undefined && epoch === modes.strictEpoch
       if (stored !== undefined) copies.acknowledged(pending, stored)
     },
     get isDurable() {
-      return isStrict || (isAcknowledged && !modes.wasAsync.replication && !mayHaveLostCommitted(cluster))
+      return isStrict || (isReplicated && !mayHaveLostCommitted(cluster))
     },
   }
 }

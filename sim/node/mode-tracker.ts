@@ -2,6 +2,7 @@
  * Tracks the group's flush and replication modes as far as clients can determine them. A change whose response was lost
  * may apply at any time or never, so the modes are unknown from then on.
  */
+import { overlap, type Period } from '../../src/tools/history/allowed-losses.ts'
 import type { Modes } from './node-options.ts'
 
 export interface KnownModes extends Modes {
@@ -14,8 +15,12 @@ export class ModeTracker {
   #isIndeterminate = false
   #epoch = 0
   #wasAsync = { flush: false, replication: false }
+  /** When replication may have been async. Only the last period can be open. */
+  readonly #asyncReplication: { readonly fromMs: number; untilMs: number }[] = []
+  readonly #clock: { readonly nowMs: number }
 
-  constructor(initial: Modes) {
+  constructor(initial: Modes, clock = { nowMs: 0 }) {
+    this.#clock = clock
     this.#current = initial
     this.#recordPossible(initial)
   }
@@ -36,6 +41,11 @@ export class ModeTracker {
     return this.#wasAsync
   }
 
+  /** Whether replication may have been async during `period`, on the scheduler's clock. */
+  wasReplicationAsync(period: Period): boolean {
+    return this.#asyncReplication.some((asynchronous) => overlap(asynchronous, period))
+  }
+
   /** Records the start of a mode change. Call the result with whether the change was acknowledged. */
   beginChange(to: Modes): (isAcknowledged: boolean) => void {
     const epoch = ++this.#epoch
@@ -46,6 +56,8 @@ export class ModeTracker {
       // Concurrent changes may apply in either order.
       if (epoch !== this.#epoch) this.#isIndeterminate = true
       this.#current = this.#isIndeterminate ? undefined : to
+      const last = this.#asyncReplication.at(-1)
+      if (this.#current?.replication === 'sync' && last?.untilMs === Infinity) last.untilMs = this.#clock.nowMs
     }
   }
 
@@ -60,6 +72,9 @@ export class ModeTracker {
   }
 
   #recordPossible({ flush, replication }: Modes): void {
+    if (replication === 'async' && this.#asyncReplication.at(-1)?.untilMs !== Infinity) {
+      this.#asyncReplication.push({ fromMs: this.#clock.nowMs, untilMs: Infinity })
+    }
     this.#wasAsync = {
       flush: this.#wasAsync.flush || flush === 'async',
       replication: this.#wasAsync.replication || replication === 'async',

@@ -46,6 +46,7 @@ export interface NodeSettings extends Modes {
 }
 
 export const RESERVED_HOURS = 72
+export const ELECTION_TIMEOUT_MAX_MS = 500
 
 export function nodeConfiguration(
   {
@@ -77,7 +78,7 @@ export function nodeConfiguration(
     dLegerSelfId: self.id,
     raftHeartbeatMs: 50,
     raftElectionTimeoutMinMs: 300,
-    raftElectionTimeoutMaxMs: 500,
+    raftElectionTimeoutMaxMs: ELECTION_TIMEOUT_MAX_MS,
     mappedFileSizeCommitLog: 65_536,
     fileReservedTime: reservedHours,
     maxMessageSize: Math.min(4_194_304, memory.maxInFlightBytes / 4),

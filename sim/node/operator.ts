@@ -98,7 +98,7 @@ export class Operator {
       const flush = runtime.get('raftmq.mode.flush')
       const replication = runtime.get('raftmq.mode.replication')
       // An election with untrusted logs may undo a change of the operator.
-      const own = declaredLossOf(runtime, this.#cluster.wallClocks).isUntrusted ? undefined : modes.known
+      const own = declaredLossOf(runtime, this.#cluster).isUntrusted ? undefined : modes.known
       const isOwn = own === undefined || (own.flush === flush && own.replication === replication)
       if (isOwn && !runtime.has('raftmq.mode.returnsTo')) return
       if (scheduler.nowMs > endMs) {
@@ -184,6 +184,6 @@ export class Operator {
     const read = async () =>
       this.#host.admin.runtimeInfo(addressOf(machine ?? present(this.#cluster.leader, 'a leader')))
     const runtime = await this.#host.retryForever(read)
-    return declaredLossOf(runtime, this.#cluster.wallClocks)
+    return declaredLossOf(runtime, this.#cluster)
   }
 }

@@ -127,7 +127,7 @@ export class TierWorkload {
         throw new Violation('tier', `${key} is not found by its key and id`)
       }
       // The store times of a leader whose clock has jumped are interpreted, which has tests of its own.
-      if (this.#cluster.isTimeShifted) continue
+      if (this.#cluster.wallClocks.firstShiftMs < Infinity) continue
       const found = await host.retryForever(() => searchOffset(host.invoke, addressOf(machine), { queue, timestampMs }))
       const first = all.find(
         (other) => other.topic === topic && other.queueId === queueId && other.storeTimestampMs >= timestampMs,

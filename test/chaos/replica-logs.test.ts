@@ -2,8 +2,10 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, expect, test } from 'vitest'
 import { differences, receivedBy, type ReplicaLog } from '../../chaos/replica-logs.ts'
+import { verify } from '../../chaos/verdict.ts'
 import { checkHistory } from '../../src/tools/history/checker.ts'
 import type { HistoryEvent } from '../../src/tools/history/events.ts'
+import { historyWriter } from '../../src/tools/load/history.ts'
 import { workloadBody } from '../../src/tools/load/workload.ts'
 import { draft } from '../message/drafts.ts'
 import { entryLength, frameCrc, writeEntry, type EntryDraft } from '../../src/message/entry-frame.ts'
@@ -17,7 +19,7 @@ beforeEach(() => {
 })
 
 /** Writes a two-segment log with one entry per sequence number, all in queue 0. */
-function writeLog(id: string, sequences: readonly number[]): ReplicaLog {
+function writeLog(id: string, sequences: readonly number[], term = 1): ReplicaLog {
   const directory = join(dir, id, 'store', 'commitlog')
   mkdirSync(directory, { recursive: true })
   let offset = 0
@@ -29,7 +31,7 @@ function writeLog(id: string, sequences: readonly number[]): ReplicaLog {
     const length = entryLength(entry)
     const frame = Buffer.alloc(length)
     const endsSegment = at === 1
-    const position = { index: at + 1, term: 1, offset, timestampMs: 1, previousCrc, endsSegment }
+    const position = { index: at + 1, term, offset, timestampMs: 1, previousCrc, endsSegment }
     writeEntry(entry, frame, 0, length, position)
     previousCrc = frameCrc(frame, 0)
     frames.push(frame)
@@ -87,4 +89,18 @@ test('reports logs with different contents at the same index', () => {
   const logs = [writeLog('n0', [7, 8, 9]), writeLog('n1', [7, 8, 9]), writeLog('n2', [7, 5, 9])]
   expect(differences(logs.slice(0, 2))).toEqual([])
   expect(differences(logs)).toEqual(['n0 and n2 differ in 2 entries, first 2'])
+})
+
+test('an aborted run is checked for loss against its most up-to-date log', async () => {
+  const historyPath = join(dir, 'history')
+  const writer = historyWriter(historyPath)
+  for (const event of history) writer.append(event)
+  writer.close()
+  const mode = { flush: 'sync', replication: 'sync' } as const
+  const run = { scenario: {}, workload: 'own', mode, historyPath, run: RUN, rounds: [], declared: [] } as const
+  const reasonsOf = async (...logs: ReplicaLog[]) => (await verify({ ...run, logs, isRead: false })).reasons
+  const whole = writeLog('n0', [7, 8, 9])
+  const wiped = { id: 'n3', broker: 'broker-a', dir: join(dir, 'n3') }
+  expect(await reasonsOf(writeLog('n1', [7]), whole, wiped)).toEqual([])
+  expect(await reasonsOf(whole, writeLog('n2', [7, 8], 2))).toEqual(['1 lost', expect.stringContaining('log of n2')])
 })

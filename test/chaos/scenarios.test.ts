@@ -42,10 +42,7 @@ test('the smoke run covers every family', () => {
 })
 
 test('all features run in every scenario that can satisfy their invariants', () => {
-  const sync = { flush: 'sync', replication: 'sync' } as const
-  const without = scenarios.filter(
-    (scenario) => withFeatures(scenario, scenario.mode ?? sync).features !== everyFeature,
-  )
+  const without = scenarios.filter((scenario) => withFeatures(scenario).features !== everyFeature)
   expect(without.map(({ name }) => name).sort()).toEqual([
     'behind-retention',
     'clock-jumps',
@@ -57,11 +54,9 @@ test('all features run in every scenario that can satisfy their invariants', () 
     'kill-leader-of-lite-topics',
     'kill-leader-of-mqtt',
     'kill-leader-of-priorities',
-    'kill-with-lag',
     'leftovers-while-leaders-die',
     'mirror-promoted-while-leaders-die',
     'mqtt-drained-while-leaders-die',
-    'power-in-flush-window',
     'power-master-and-slave',
     'power-of-audit-log',
     'power-of-batch-queues',

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { verify } from '../../chaos/verdict.ts'
+import { longGaps, verify } from '../../chaos/verdict.ts'
 import type { HistoryEvent } from '../../src/tools/history/events.ts'
 import { historyWriter } from '../../src/tools/load/history.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -27,25 +27,23 @@ const indeterminate: HistoryEvent = { type: 'indeterminate', atMs: 9, producer: 
 const withLoss = [acknowledged(1, 0), acknowledged(2, 1), acknowledged(3, 2), acknowledged(4, 1), acknowledged(5, 2)]
 const kept = [received(1, 0), received(4, 1), received(5, 2)]
 
-const declared = [
-  {
-    term: 2,
-    maxBytes: 999,
-    isUnclean: false,
-    acknowledgedFromMs: null,
-    acknowledgedUntilMs: null,
-    found: { messages: 2, bytes: 256, unrecoverableBytes: 0, reports: [] },
-  },
-]
+const loss = {
+  term: 2,
+  maxBytes: 999,
+  isUnclean: false,
+  acknowledgedFromMs: 0,
+  acknowledgedUntilMs: Number.MAX_SAFE_INTEGER,
+  found: { messages: 2, bytes: 256, unrecoverableBytes: 0, reports: [] },
+}
 const usual = {
   scenario: {},
   workload: 'own',
   mode: { flush: 'sync', replication: 'async' },
   run: 'run',
-  cluster: { nodes: [] },
+  logs: [],
   isRead: true,
-  rounds: [{ startMs: 0, lastTerm: 2 }],
-  declared,
+  rounds: [{ startMs: 0, endMs: 100, lastTerm: 2 }],
+  declared: [loss],
 } as const
 
 async function reasons(
@@ -73,6 +71,19 @@ describe('with async replication', () => {
     expect(found.slice(0, 2)).toEqual(['round 1 lost 2, and the group declared 0', '2 lost'])
   })
 
+  test('a declaration without an interval excuses nothing', async () => {
+    const declared = [{ ...loss, acknowledgedFromMs: null, acknowledgedUntilMs: null }]
+    expect(await reasons(withLoss, kept, { declared })).toContain('2 lost')
+  })
+
+  test('a declaration excuses nothing outside the round of its election', async () => {
+    const rounds = [
+      { startMs: 0, endMs: 100, lastTerm: 1 },
+      { startMs: 5_000, endMs: 6_000, lastTerm: 2 },
+    ]
+    expect(await reasons(withLoss, kept, { rounds })).toContain('2 lost')
+  })
+
   test('reordering is reported alongside an allowed loss', async () => {
     const swapped = [acknowledged(6, 4), acknowledged(7, 3)]
     const found = await reasons([...withLoss, ...swapped], [...kept, received(7, 3), received(6, 4)])
@@ -95,3 +106,18 @@ test('an unknown outcome fails a scenario that requires every send to be acknowl
     '1 sends failed or had an unknown outcome',
   ])
 })
+
+test.each([
+  ['own', 0, 3_000],
+  ['java', 0, 5_000],
+  ['java', 5_000, 10_000],
+  ['java', 60_000, 35_000],
+] as const)(
+  'with the workload %s and a node that is silent for %i ms, deliveries may pause for %i ms',
+  (workload, silentMs, limitMs) => {
+    const rounds = [limitMs, limitMs + 1].map((deliveryGapMs) => ({ gapMs: 0, deliveryGapMs }))
+    expect(longGaps({ maxGapMs: 3_000, silentMs }, workload, rounds)).toEqual([
+      `no delivery for ${limitMs + 1} ms in round 2, more than ${limitMs}`,
+    ])
+  },
+)

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { AllowedLoss } from '../../src/tools/history/allowed-losses.ts'
+import type { AllowedLoss, Period } from '../../src/tools/history/allowed-losses.ts'
 import { KeyOrderChecker } from '../../testkit/checkers/key-order.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import { shaped } from '../../testkit/json.ts'
@@ -13,8 +13,8 @@ const ids = ['a1x100', 'a2x100', 'a3x100', 'a4x100'] as const
 async function asyncRun() {
   const clock = { nowMs: 0 }
   const exemptions = {
-    isTimeShifted: false,
-    wasReplicationAsync: true,
+    isTimeShifted: ({ fromMs, untilMs }: Period) => fromMs <= 250 && untilMs >= 150,
+    wasReplicationAsync: () => true,
     mayHaveLostCommitted: true,
     losses: undefined as AllowedLoss[] | undefined,
     isExpired: () => false,
@@ -73,4 +73,9 @@ test.each([
   run.checkOrder(order, ids[1])
   declare(fromMs, 150)
   expect(await run.check().then(() => 'excused', String)).toMatch(outcome)
+})
+
+test('a clock jump exempts the due times of only those messages that were pending during it', async () => {
+  const { run } = await asyncRun()
+  expect(ids.map((id) => run.judgedNowMs(id))).toEqual([undefined, undefined, 400, 400])
 })

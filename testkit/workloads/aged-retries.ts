@@ -93,11 +93,11 @@ export class AgedRetries {
     }
   }
 
-  async #return({ offset, messageId }: ReceivedMessage): Promise<void> {
+  async #return({ offset, messageId, body }: ReceivedMessage): Promise<void> {
     const { driver } = this.#run
     const origin = { offset, originMessageId: messageId, originTopic: AGED, brokerName: driver.brokerName }
     const request = { group: RETURNERS, delayLevel: FIRST_LEVEL.delayLevel, maxReconsumeTimes: 16, ...origin }
-    if (!driver.exemptions.isTimeShifted) {
+    if (this.#run.judgedNowMs(this.#run.idOf(body) ?? '') !== undefined) {
       await sendBack(driver.invoke, driver.nodeAddress(), request).catch(() => undefined)
     }
   }
@@ -108,7 +108,7 @@ export class AgedRetries {
     this.#run.driver.note(`retry ${reconsumeTimes} of ${id} is delivered at an age of ${ageMs} ms`)
     // If the acknowledged copy was lost, a delayed attempt may have stored a younger one.
     this.#run.guardUnlessLost(this.#run.sinceSend(id), () => {
-      if (ageMs > MAX_AGE_MS + TOLERANCE_MS && !this.#run.driver.exemptions.isTimeShifted) {
+      if (ageMs > MAX_AGE_MS + TOLERANCE_MS && this.#run.judgedNowMs(id) !== undefined) {
         throw new Violation('retry', `retry ${reconsumeTimes} of ${id} was delivered at an age of ${ageMs} ms`)
       }
     })
@@ -118,7 +118,7 @@ export class AgedRetries {
     const { driver, sends } = this.#run
     const ageMs = Math.round(driver.nowMs() - (sends.all.get(id ?? '')?.startedMs ?? -Infinity))
     this.#run.guardUnlessUndone(this.#run.sinceSend(id ?? ''), () => {
-      if (ageMs < MAX_AGE_MS - TOLERANCE_MS && !driver.exemptions.isTimeShifted) {
+      if (ageMs < MAX_AGE_MS - TOLERANCE_MS && this.#run.judgedNowMs(id ?? '') !== undefined) {
         throw new Violation('removal', `a retry of ${id} was skipped at an age of ${ageMs} ms`)
       }
     })

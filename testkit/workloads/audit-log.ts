@@ -138,9 +138,10 @@ async function sequencesOf(run: WorkloadContext, connection: AdminConnection): P
     return {
       summary: 'topic purged',
       async request() {
+        const fromMs = run.driver.nowMs()
         await producer.send({ topic, body: bodyOf(id) })
         // With async replication, the message may be lost, or not be committed before the purge.
-        isSent = !run.driver.exemptions.wasReplicationAsync
+        isSent = !run.driver.exemptions.wasReplicationAsync({ fromMs, untilMs: run.driver.nowMs() })
         await admin.purgeTopic(topic, { broker })
       },
       async isApplied() {

@@ -346,7 +346,7 @@ export class CombinedWorkload implements Workload {
     if (result === undefined || delay || transaction) return
     const position = this.#positionOf(result.queue, result.queueOffset)
     // With async replication, a failover can lose the first copy, and the repetition then stores the message elsewhere.
-    const mayBeDuplicate = isRepeated && driver.exemptions.wasReplicationAsync
+    const mayBeDuplicate = isRepeated && driver.exemptions.wasReplicationAsync(this.#run.sinceSend(id))
     this.#history.append({ type: 'acknowledged', mayBeDuplicate, ...position, ...event() })
   }
 
@@ -368,7 +368,7 @@ export class CombinedWorkload implements Workload {
     driver.guard(() => {
       if (this.#filtered.has(id)) throw new Violation('phantom', `${id} was delivered although the filter rejects it`)
       if (transaction) this.#transactions.checkDelivery(id)
-      this.#dueTimes.checkDelivery(id, driver.exemptions.isTimeShifted ? undefined : driver.nowMs())
+      this.#dueTimes.checkDelivery(id, run.judgedNowMs(id))
       if ((consumer === 'ordered' || consumer === 'lite') && this.#hasKeys && !delay && !transaction) {
         run.checkOrder(this.#order, id)
       }

@@ -1,5 +1,5 @@
 /**
- * Sends messages with a delay level, a delay or a delivery time. Checks that none is delivered early. After a clock
+ * Sends messages with a delay level, a delay or a delivery time. Checks that none is delivered early. Across a clock
  * jump, that is judged only by the clock of the leader that delivered the message.
  */
 import { PropertyName } from '../../src/message/properties.ts'
@@ -29,7 +29,7 @@ export const delayed: Workload = {
         if (earlyMs > 0) {
           throw new Violation('early', `${id} was delivered ${earlyMs} ms early according to the leader's clock`)
         }
-        dueTimes.checkDelivery(id, driver.exemptions.isTimeShifted ? undefined : driver.nowMs())
+        dueTimes.checkDelivery(id, run.judgedNowMs(id))
       })
     })
     return {

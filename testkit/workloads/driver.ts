@@ -8,20 +8,17 @@ import type { ClientOptions } from '../../src/client/core/options.ts'
 import type { PushConsumerOptions } from '../../src/client/consumer/consumer-options.ts'
 import type { ProducerOptions } from '../../src/client/producer/producer-options.ts'
 import type { Random } from '../../src/lib/prng.ts'
-import type { AllowedLoss } from '../../src/tools/history/allowed-losses.ts'
+import type { AllowedLoss, Period } from '../../src/tools/history/allowed-losses.ts'
 
-/** The faults so far that suspend a guarantee. A flag never becomes false again. */
+/** When the injected faults suspend a guarantee, as the harness has observed them. All times are by `Driver.nowMs`. */
 export interface Exemptions {
-  /** The wall clock of a node has jumped, so due times cannot be judged by `Driver.nowMs`. */
-  readonly isTimeShifted: boolean
-  /** The group may have used async replication, in which a failover can lose an acknowledged write. */
-  readonly wasReplicationAsync: boolean
-  /** An election may have relied on untrusted logs. */
+  /** Whether the group's time may have differed from `Driver.nowMs` during `period`. */
+  readonly isTimeShifted: (period: Period) => boolean
+  /** Whether a send may have been acknowledged before its commit during `period`, so that a failover can lose it. */
+  readonly wasReplicationAsync: (period: Period) => boolean
+  /** An election may have relied on untrusted logs. This only postpones a check until `losses` decides it. */
   readonly mayHaveLostCommitted: boolean
-  /**
-   * The losses that the group has declared, by `Driver.nowMs`. They are known once the faults have ended. The two
-   * flags above only postpone a check until then, and these decide it.
-   */
+  /** The losses that the group has declared and the faults justify. They are known once the faults have ended. */
   readonly losses?: readonly AllowedLoss[] | undefined
   /**
    * When the clients last moved to a promoted mirror. Queue locks, and the receipts of POP retries, do not come along.

@@ -57,8 +57,7 @@ export const lite: Workload = {
         return producer.send({ topic, liteTopic, body: bodyOf(id) })
       },
       check() {
-        const { isTimeShifted, losses } = driver.exemptions
-        if (!isTimeShifted) for (const { pops } of groups) pops.check((id) => run.sends.all.has(id), losses)
+        for (const { pops } of groups) pops.check((id) => run.sends.all.has(id), driver.exemptions.losses)
       },
     }
   },
@@ -113,6 +112,7 @@ class Group {
    */
   async #checkOrder(id: string): Promise<void> {
     const { driver, sends } = this.#run
+    this.#run.checkOrderUnlessLost(this.order, id)
     const skipped = this.order.unconsumedBefore(id).filter((earlier) => sends.isDeliverable(earlier))
     if (skipped.length === 0) return
     await driver.sleep(DELETION_MS)
@@ -131,7 +131,7 @@ class Group {
     if (id === undefined) return
     const hold = { fromMs: popped.popTimeMs, untilMs: popped.popTimeMs + INVISIBLE_MS }
     driver.note(`${id} of ${popped.message.liteTopic} is popped by ${this.#name}, invisible until ${hold.untilMs}`)
-    this.pops.popped(id, requestedMs, hold)
+    if (run.judgedNowMs(id) !== undefined) this.pops.popped(id, requestedMs, hold)
     void this.#checkOrder(id)
     if (!run.isStopped && random.next() < 0.03) return
     await driver.sleep(random.next() * (!run.isStopped && random.next() < 0.03 ? 2 * INVISIBLE_MS : 30))

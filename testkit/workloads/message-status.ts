@@ -212,15 +212,14 @@ class Tracker {
     if (!run.isStopped && driver.random.next() < 0.2) return
     await driver.sleep((driver.random.next() * HOLD_MS) / 4)
     truth.isAckRequested = true
-    if (!(await this.#pops.acknowledge(popped)) || !this.#isBefore(untilMs)) return
+    if (!(await this.#pops.acknowledge(popped)) || !this.#isBefore(id, untilMs)) return
     truth.isAckConfirmed = true
     driver.note(`the pop of ${id} is acknowledged`)
   }
 
-  #isBefore(timeMs = -Infinity): boolean {
-    const { driver } = this.#run
+  #isBefore(id: string, timeMs = -Infinity): boolean {
     // Brokers round times down to whole milliseconds.
-    return !driver.exemptions.isTimeShifted && driver.nowMs() + 1 < timeMs
+    return (this.#run.judgedNowMs(id) ?? Infinity) + 1 < timeMs
   }
 
   /** A loss may take a retry or a dead letter of the message, and then it has no final state. */
@@ -286,12 +285,12 @@ class Tracker {
     const final = finalStates(truth, group)
     if (isStopped && state !== undefined && final.includes(state)) truth.settled.add(group)
     else truth.lastAnswer = answer
-    // With async replication, a confirmed change may not be committed yet.
-    if (driver.exemptions.wasReplicationAsync) return state
-    if (wasSent) expect(message?.stage === 'stored', 'its send was acknowledged')
+    // With async replication, an acknowledged message may not be committed yet.
+    const isSendCommitted = wasSent && !driver.exemptions.wasReplicationAsync(period)
+    if (isSendCommitted) expect(message?.stage === 'stored', 'its send was acknowledged')
     if (group === POPPING && before.isAckConfirmed) expect(isAmong(final), 'its acknowledgement was confirmed')
     if (group === POPPING && truth.invisibleUntilMs === before.invisibleUntilMs && !truth.isAckRequested) {
-      expect(state === 'inFlight' || !this.#isBefore(truth.invisibleUntilMs), 'a consumer holds it')
+      expect(state === 'inFlight' || !this.#isBefore(id, truth.invisibleUntilMs), 'a consumer holds it')
     }
     // A delayed commit can move the offset back, so it must be past the message both before and after the request.
     if (wasCommitted && !truth.hasFailed && !isAmong(final)) {

@@ -29,8 +29,9 @@ export const ordered: Workload = {
       const nowMs = driver.nowMs()
       const isMoving = nowMs - (exemptions.promotedMs ?? -Infinity) < LOCK_RENEWAL_MS
       // A queue lock can expire early after a clock jump. A consumer relies on a lost one until its next renewal.
-      if (!exemptions.isTimeShifted && !isMoving) {
-        run.guardUnlessUndone({ fromMs: nowMs - LOCK_RENEWAL_MS, untilMs: nowMs }, () => order.handlerStarted(id))
+      const sinceRenewal = { fromMs: nowMs - LOCK_RENEWAL_MS, untilMs: nowMs }
+      if (!exemptions.isTimeShifted(sinceRenewal) && !isMoving) {
+        run.guardUnlessUndone(sinceRenewal, () => order.handlerStarted(id))
       }
       await driver.sleep(random.next() * LONGEST_HANDLER_MS)
       order.handlerEnded(id)

@@ -3,8 +3,8 @@
  * that a popped message stays invisible, that a timely acknowledgement is final, and that all other messages are
  * redelivered.
  *
- * Clock jumps shift invisible times. After one, the checks are only that every message is eventually popped and that no
- * redelivery is early by both the true time and the leader's clock.
+ * Clock jumps shift invisible times. For a message that is pending during one, the checks are only that it is
+ * eventually popped and that no redelivery is early by both the true time and the leader's clock.
  */
 import type { Popped } from '../../src/client/pop/pop-requests.ts'
 import { PropertyName } from '../../src/message/properties.ts'
@@ -31,10 +31,7 @@ export const pops: Workload = {
     const { checker } = run.own(new Workers(run))
     return {
       send: (id) => producer.send({ topic, body: bodyOf(id) }),
-      check() {
-        const { isTimeShifted, losses } = driver.exemptions
-        if (!isTimeShifted) checker.check((id) => run.sends.all.has(id), losses)
-      },
+      check: () => checker.check((id) => run.sends.all.has(id), driver.exemptions.losses),
     }
   },
 }
@@ -91,7 +88,7 @@ class Workers {
       popped.message.storedTopic !== topic && (driver.exemptions.promotedMs ?? -Infinity) >= requestedMs
     let hold = { fromMs: popped.popTimeMs, untilMs: popped.popTimeMs + INVISIBLE_MS }
     driver.note(`${id} is popped from ${popped.message.storedTopic}, invisible until ${hold.untilMs}`)
-    checker.popped(id, requestedMs, hold)
+    if (run.judgedNowMs(id) !== undefined) checker.popped(id, requestedMs, hold)
     this.#requestedMs.set(`${id} ${popped.popTimeMs}`, requestedMs)
     driver.guard(() => this.#expectDue(id, popped))
     if (!run.isStopped && random.next() < 0.2) return
@@ -136,7 +133,7 @@ class Workers {
     const { driver, sends } = this.#run
     // If the response to the first pop was lost, the send time is a lower bound for that pop.
     const poppedMs = this.#requestedMs.get(`${id} ${firstMs}`) ?? sends.all.get(id)?.startedMs ?? 0
-    if (driver.exemptions.isTimeShifted && driver.nowMs() + 1 >= poppedMs + INVISIBLE_MS) return
+    if (this.#run.judgedNowMs(id) === undefined && driver.nowMs() + 1 >= poppedMs + INVISIBLE_MS) return
     throw new Violation('early', `${id} was redelivered ${earlyMs} ms early according to the leader's clock`)
   }
 }

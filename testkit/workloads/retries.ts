@@ -26,7 +26,6 @@ export const retries: Workload = {
   senders: 3,
   async start(run) {
     const { driver, sends } = run
-    const { exemptions } = driver
     const failures = new Map<string, number>()
     /** Keyed by message id and retry number. */
     const dueTimes = new DueTimeChecker()
@@ -35,7 +34,7 @@ export const retries: Workload = {
     function checkDelivery(id: string, reconsumeTimes: number): void {
       const retry = `${id} retry ${reconsumeTimes}`
       if (reconsumeTimes > maxReconsumeTimes) throw new Violation('retry', `${id} was retried ${reconsumeTimes} times`)
-      if (reconsumeTimes > 0) dueTimes.checkDelivery(retry, exemptions.isTimeShifted ? undefined : driver.nowMs())
+      if (reconsumeTimes > 0) dueTimes.checkDelivery(retry, run.judgedNowMs(id))
       run.checkOrder(order, id)
     }
 
@@ -46,7 +45,7 @@ export const retries: Workload = {
       // The broker cannot take back a message that retention has deleted.
       if (reconsumeTimes >= (failures.get(id) ?? 0) || sends.isExpired(id)) return run.finish(id)
       // The copy for the retry is acknowledged like a send, so a failover may lose it.
-      if (exemptions.wasReplicationAsync) run.finishIfLost(id)
+      run.finishIfLost(id)
       dueTimes.schedule(`${id} retry ${reconsumeTimes + 1}`, driver.nowMs() + FIRST_LEVEL.delayMs)
       context.delayLevel = FIRST_LEVEL.delayLevel
       throw new Error('injected handler failure')

@@ -56,6 +56,8 @@ export type WorkloadContext = Pick<
   | 'guardUnlessLost'
   | 'checkOrder'
   | 'sinceSend'
+  | 'judgedNowMs'
+  | 'checkOrderUnlessLost'
   | 'setUp'
   | 'idOf'
   | 'own'
@@ -179,6 +181,12 @@ export class WorkloadRun {
     return { fromMs: this.sends.all.get(id)?.startedMs ?? -Infinity, untilMs: this.driver.nowMs() }
   }
 
+  /** The time by which to judge a delivery. Undefined if the group's time was shifted since the message was sent. */
+  judgedNowMs(id: string): number | undefined {
+    const period = this.sinceSend(id)
+    return this.driver.exemptions.isTimeShifted(period) ? undefined : period.untilMs
+  }
+
   /** Like `Driver.guard`, for a check that relies on entries which were committed during `period`. */
   guardUnlessUndone(period: Period, check: () => void): void {
     const { exemptions } = this.driver
@@ -188,7 +196,7 @@ export class WorkloadRun {
   /** Like `Driver.guard`, for a check that relies on a send which was acknowledged during `period`. */
   guardUnlessLost(period: Period, check: () => void): void {
     const { exemptions } = this.driver
-    const isInDoubt = exemptions.mayHaveLostCommitted || exemptions.wasReplicationAsync
+    const isInDoubt = exemptions.mayHaveLostCommitted || exemptions.wasReplicationAsync(period)
     this.#guard(check, isInDoubt, () => mayBeLost(exemptions.losses ?? [], period))
   }
 
@@ -196,6 +204,12 @@ export class WorkloadRun {
   checkOrder(order: KeyOrderChecker, id: string): void {
     const { sends } = this
     this.driver.guard(() => order.checkDelivery(id, (earlier) => sends.isDeliverable(earlier)))
+    this.checkOrderUnlessLost(order, id)
+  }
+
+  /** The part of `checkOrder` for earlier messages that are not durable, which the declared losses decide. */
+  checkOrderUnlessLost(order: KeyOrderChecker, id: string): void {
+    const { sends } = this
     const doubtful = order.unconsumedBefore(id).filter((earlier) => sends.all.get(earlier)?.isDurable === false)
     if (doubtful.length === 0) return
     this.#postponed.push(() => {

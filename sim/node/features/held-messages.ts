@@ -9,7 +9,6 @@ import { JmsProperty } from '../../../src/message/jms-properties.ts'
 import { findProperty } from '../../../src/message/properties.ts'
 import { decodeRecord, decodeRecords } from '../../../src/message/record.ts'
 import type { OperationName, RequestOf, ResultOf } from '../../../testkit/operations.ts'
-import { WALL_START_MS } from '../../runtime/process-clock.ts'
 import { Violation } from '../../../testkit/checkers/violation.ts'
 import { bodyOf, idFor, idOf } from '../../../testkit/workloads/bodies.ts'
 import { allowedLossesOf } from '../declared-loss.ts'
@@ -70,12 +69,11 @@ export class HeldMessagesWorkload implements Feature {
   }
 
   check(_machine: Machine, { declared }: AuditContext): Promise<void> {
-    const isTimed = !this.#deps.cluster.isTimeShifted
+    const { exemptions } = this.#deps.driver
+    const losses = allowedLossesOf(declared, BODY_BYTES, 0)
     const violation =
       this.#violation ??
-      (isTimed
-        ? this.#checker.findViolation((id) => this.#sends.isExpired(id), allowedLossesOf(declared, BODY_BYTES))
-        : undefined)
+      this.#checker.findViolation((id) => this.#sends.isExpired(id), losses, exemptions.isTimeShifted)
     return violation === undefined ? Promise.resolve() : Promise.reject(new Violation('pop', violation))
   }
 
@@ -90,7 +88,7 @@ export class HeldMessagesWorkload implements Feature {
         queueOffset = stored.queueOffset
         return stored
       })
-      if (isDurable && queueOffset >= 0) this.#checker.stored({ id, queueOffset, ackedMs: cluster.scheduler.nowMs })
+      if (isDurable && queueOffset >= 0) this.#checker.stored({ id, queueOffset, ackedMs: cluster.wallClocks.nowMs })
       await host.sleep(host.random.next() * 300)
     }
   }
@@ -145,8 +143,8 @@ export class HeldMessagesWorkload implements Feature {
 
   async #pop(): Promise<void> {
     const { cluster, host } = this.#deps
-    const { scheduler } = cluster
-    const requestedMs = scheduler.nowMs
+    const { wallClocks } = cluster
+    const requestedMs = wallClocks.nowMs
     const response = `response-${++this.#count}`
     const holder = { response, consumer: 'consumer' }
     const { popTimeMs, slices } = await this.#call('pop', {
@@ -156,7 +154,7 @@ export class HeldMessagesWorkload implements Feature {
       ordered: true,
       holder,
     })
-    const fromMs = popTimeMs - WALL_START_MS
+    const fromMs = popTimeMs
     const held = slices.flatMap(decodeRecords).map(({ body, queueOffset }) => ({
       id: idOf(body),
       queueOffset,
@@ -165,18 +163,18 @@ export class HeldMessagesWorkload implements Feature {
       ackConfirmedMs: Infinity,
     }))
     if (held.length === 0) return
-    this.#checker.popped({ fromMs, requestedMs, respondedMs: scheduler.nowMs, deliveries: held })
+    this.#checker.popped({ fromMs, requestedMs, respondedMs: wallClocks.nowMs, deliveries: held })
     if (host.random.next() < 0.3) await this.#call('keepOrderedPops', { alive: [], received: [response] })
     for (const delivery of held) {
       if (!this.#isStopped && host.random.next() < 0.25) return
       this.#received.pop.add(delivery.id)
-      this.#checker.acknowledging(delivery, scheduler.nowMs)
+      this.#checker.acknowledging(delivery, wallClocks.nowMs)
       await this.#call('ack', {
         ...QUEUE,
         queueOffset: delivery.queueOffset,
         receipt: { start: 0, popTimeMs, ordered: true },
       })
-      this.#checker.acknowledged(delivery, scheduler.nowMs)
+      this.#checker.acknowledged(delivery, wallClocks.nowMs)
     }
   }
 

@@ -1,5 +1,5 @@
-/** Checks the history of one queue consumed with ordered POP. All times are simulation times. */
-import { type AllowedLoss, mayBeUndone } from '../../../src/tools/history/allowed-losses.ts'
+/** Checks the history of one queue consumed with ordered POP. All times are wall-clock times. */
+import { type AllowedLoss, mayBeUndone, type Period } from '../../../src/tools/history/allowed-losses.ts'
 
 export interface Delivery {
   readonly queueOffset: number
@@ -59,17 +59,24 @@ export class OrderedPopChecker {
 
   /**
    * Describes the first violation, if any. Messages deleted by retention (`isExpired`) may be skipped. A pop binds no
-   * later one if a loss may have undone it, its extension or its acknowledgement.
+   * later one if a loss may have undone it, its extension or its acknowledgement. The invisible time of a pop is not
+   * judged while the group's time is shifted.
    */
-  findViolation(isExpired: (id: string) => boolean, losses: readonly AllowedLoss[] = []): string | undefined {
+  findViolation(
+    isExpired: (id: string) => boolean,
+    losses: readonly AllowedLoss[] = [],
+    isTimeShifted: (period: Period) => boolean = () => false,
+  ): string | undefined {
     const binding = this.#batches.filter(({ requestedMs, respondedMs, deliveries }) => {
       const endsMs = deliveries.map(({ untilMs, ackConfirmedMs }) => Math.min(untilMs, ackConfirmedMs))
-      return !mayBeUndone(losses, { fromMs: requestedMs, untilMs: Math.max(respondedMs, ...endsMs) })
+      const period = { fromMs: requestedMs, untilMs: Math.max(respondedMs, ...endsMs) }
+      return !mayBeUndone(losses, period) && !isTimeShifted(period)
     })
     const positions = this.#positions.filter(({ id }) => !isExpired(id))
     for (const batch of this.#batches) {
+      const isTimed = !isTimeShifted({ fromMs: batch.requestedMs, untilMs: batch.respondedMs })
       const offending =
-        this.#findEarlyPop(batch, binding) ??
+        (isTimed ? this.#findEarlyPop(batch, binding) : undefined) ??
         this.#findSkipped(batch, positions) ??
         this.#findRedelivery(batch, binding)
       if (offending !== undefined) return offending

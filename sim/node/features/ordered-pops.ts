@@ -11,7 +11,6 @@
 import type { Popped } from '../../../src/client/pop/pop-requests.ts'
 import { Producer } from '../../../src/client/producer/producer.ts'
 import { PopClient } from '../../../testkit/workloads/pop-client.ts'
-import { WALL_START_MS } from '../../runtime/process-clock.ts'
 import { Violation } from '../../../testkit/checkers/violation.ts'
 import { bodyOf, idFor, idOf } from '../../../testkit/workloads/bodies.ts'
 import { allowedLossesOf } from '../declared-loss.ts'
@@ -87,9 +86,10 @@ export class OrderedPopWorkload implements Feature {
   }
 
   check(_machine: Machine, { declared }: AuditContext): Promise<void> {
-    if (this.#deps.cluster.isTimeShifted) return Promise.resolve()
+    const { exemptions } = this.#deps.driver
+    const losses = allowedLossesOf(declared, BODY_BYTES, 0)
     for (const [queueId, checker] of this.#checkers.entries()) {
-      const violation = checker.findViolation((id) => this.#sends.isExpired(id), allowedLossesOf(declared, BODY_BYTES))
+      const violation = checker.findViolation((id) => this.#sends.isExpired(id), losses, exemptions.isTimeShifted)
       if (violation !== undefined) return Promise.reject(new Violation('pop', `queue ${queueId}: ${violation}`))
     }
     return Promise.resolve()
@@ -107,7 +107,7 @@ export class OrderedPopWorkload implements Feature {
       const position = this.#positions.get(id)
       if (position !== undefined && sent.isDurable) {
         const { queueOffset } = position
-        this.#checkers[position.queueId]?.stored({ id, queueOffset, ackedMs: cluster.scheduler.nowMs })
+        this.#checkers[position.queueId]?.stored({ id, queueOffset, ackedMs: cluster.wallClocks.nowMs })
       }
       await host.sleep(host.random.next() * 200)
     }
@@ -116,7 +116,7 @@ export class OrderedPopWorkload implements Feature {
   async #work(): Promise<void> {
     const { cluster, host } = this.#deps
     for (;;) {
-      const requestedMs = cluster.scheduler.nowMs
+      const requestedMs = cluster.wallClocks.nowMs
       const popped = await this.#client.pop()
       for (let queueId = 0; queueId < QUEUES; queueId++) {
         const batch = (popped ?? []).filter(({ message }) => message.queueId === queueId)
@@ -128,7 +128,7 @@ export class OrderedPopWorkload implements Feature {
 
   #recordBatch(queueId: number, batch: readonly Popped[], requestedMs: number): readonly TrackedPop[] {
     const { cluster } = this.#deps
-    const fromMs = (batch[0]?.popTimeMs ?? 0) - WALL_START_MS
+    const fromMs = batch[0]?.popTimeMs ?? 0
     const pops = batch.map((popped) => {
       const { queueOffset, body } = popped.message
       cluster.guard(() => void idOf(body))
@@ -145,7 +145,7 @@ export class OrderedPopWorkload implements Feature {
         )
       }
     })
-    const respondedMs = cluster.scheduler.nowMs
+    const respondedMs = cluster.wallClocks.nowMs
     this.#checkers[queueId]?.popped({
       fromMs,
       requestedMs,
@@ -162,7 +162,7 @@ export class OrderedPopWorkload implements Feature {
   async #handle(queueId: number, pops: readonly TrackedPop[]): Promise<void> {
     const { cluster, host } = this.#deps
     const { random } = host
-    const { scheduler } = cluster
+    const { wallClocks } = cluster
     for (const { popped, delivery } of pops) {
       if (!this.#isStopped && random.next() < 0.1) return
       const current = random.next() < 0.1 ? await this.#extend(popped, delivery) : popped
@@ -170,19 +170,19 @@ export class OrderedPopWorkload implements Feature {
       const isLate = !this.#isStopped && random.next() < 0.05
       await host.sleep(random.next() * (isLate ? 3000 : 60))
       const checker = this.#checkers[queueId]
-      checker?.acknowledging(delivery, scheduler.nowMs)
+      checker?.acknowledging(delivery, wallClocks.nowMs)
       if (!(await this.#client.acknowledge(current))) return
       cluster.log(`queueOffset ${delivery.queueOffset} of queue ${queueId} is acknowledged`)
-      checker?.acknowledged(delivery, scheduler.nowMs)
+      checker?.acknowledged(delivery, wallClocks.nowMs)
     }
   }
 
   async #extend(popped: Popped, delivery: Delivery): Promise<Popped | undefined> {
-    const { scheduler } = this.#deps.cluster
-    const untilMs = scheduler.nowMs + INVISIBLE_MS
+    const { wallClocks } = this.#deps.cluster
+    const untilMs = wallClocks.nowMs + INVISIBLE_MS
     const extended = await this.#client.extend(popped)
     // If the extension came too late, another consumer may already have the message.
-    if (extended !== undefined && scheduler.nowMs < delivery.untilMs) delivery.untilMs = untilMs
+    if (extended !== undefined && wallClocks.nowMs < delivery.untilMs) delivery.untilMs = untilMs
     return extended
   }
 }

@@ -4,8 +4,8 @@
  *
  * With `resends`, the topic has a deduplication window and each recalled message is sent again, so it must arrive once.
  *
- * A recall is not checked if its response was lost, the send may be duplicated or a clock jumped, because the order of
- * recall and delivery is then unknown.
+ * A recall is not checked if its response was lost, the send may be duplicated or a clock was wrong, because the order
+ * of recall and delivery is then unknown.
  */
 import { Producer } from '../../../src/client/producer/producer.ts'
 import { DEDUPLICATION_WINDOW_MAX_MS } from '../../../src/domain/topic-flags.ts'
@@ -73,12 +73,11 @@ export class RecallWorkload implements Feature {
   }
 
   async check(machine: Machine): Promise<void> {
-    const { isTimeShifted } = this.#deps.cluster
     await expectStoredOnce(this.#deps.host, machine, {
       topic: this.#topic,
       queues: QUEUES,
       sends: this.#sends,
-      isExpected: (id) => isTimeShifted || this.#recalls.get(id) !== 'confirmed' || this.#sends.mayBeUndone(id),
+      isExpected: (id) => this.#recalls.get(id) !== 'confirmed' || this.#sends.mayBeUndone(id),
       isOptional: (id) => this.#recalls.has(id),
     })
   }
@@ -105,14 +104,7 @@ export class RecallWorkload implements Feature {
     if (recallHandle === undefined || host.random.next() < 0.4) return
     await host.sleep(host.random.next() * delayMs)
     await this.#recall({ id, recallHandle, isKnown: sent.isDurable, epoch })
-    if (
-      !this.#resends ||
-      this.#isStopped ||
-      this.#recalls.get(id) !== 'confirmed' ||
-      this.#deps.cluster.isTimeShifted
-    ) {
-      return
-    }
+    if (!this.#resends || this.#isStopped || this.#recalls.get(id) !== 'confirmed') return
     this.#recalls.delete(id)
     await this.#sends.send(id, () => this.#producer.send(message))
   }
@@ -132,6 +124,8 @@ export class RecallWorkload implements Feature {
       return
     }
     cluster.log(`${id} is recalled`)
+    const fromMs = this.#sends.all.get(id)?.startedMs ?? -Infinity
+    if (cluster.wallClocks.isShifted({ fromMs, untilMs: cluster.wallClocks.nowMs })) return
     if (isKnown && epoch !== undefined && epoch === cluster.modes.strictEpoch) this.#recalls.set(id, 'confirmed')
   }
 }

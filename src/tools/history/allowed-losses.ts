@@ -31,19 +31,20 @@ export interface LossTranslation {
   readonly originMs: number
   /** How far the wall clock of a broker may differ from that of the history. */
   readonly skewMs: number
+  /** When the faults before this election can have lost messages, as the caller has observed them. */
+  readonly within: Period
 }
 
-/** Translates a declaration to the history's clock. An end that the group does not know stays open. */
-export function allowedLossOf(loss: DeclaredLoss, { bodyBytes, originMs, skewMs }: LossTranslation): AllowedLoss {
-  return {
-    fromMs: (loss.acknowledgedFromMs ?? -Infinity) - originMs - skewMs,
-    untilMs: (loss.acknowledgedUntilMs ?? Infinity) - originMs + skewMs,
-    maxMessages: Math.floor(loss.maxBytes / bodyBytes),
-    includesCommitted: loss.isUnclean,
-  }
+/** The part of a declaration that lies `within` the faults. One without an interval excuses nothing. */
+export function allowedLossOf(loss: DeclaredLoss, translation: LossTranslation): AllowedLoss[] {
+  const { bodyBytes, originMs, skewMs, within } = translation
+  const fromMs = Math.max(within.fromMs, (loss.acknowledgedFromMs ?? Infinity) - originMs - skewMs)
+  const untilMs = Math.min(within.untilMs, (loss.acknowledgedUntilMs ?? -Infinity) - originMs + skewMs)
+  const maxMessages = Math.floor(loss.maxBytes / bodyBytes)
+  return fromMs > untilMs ? [] : [{ fromMs, untilMs, maxMessages, includesCommitted: loss.isUnclean }]
 }
 
-const overlap = (a: Period, b: Period): boolean => a.fromMs <= b.untilMs && b.fromMs <= a.untilMs
+export const overlap = (a: Period, b: Period): boolean => a.fromMs <= b.untilMs && b.fromMs <= a.untilMs
 
 /**
  * Whether a request that was in progress during `period` may have been acknowledged and then lost. A client knows only
@@ -78,5 +79,4 @@ export function exceededBounds(losses: readonly AllowedLoss[], sends: readonly P
 export const periodText = ({ fromMs, untilMs }: Period): string =>
   `between ${Math.floor(fromMs)} and ${Math.ceil(untilMs)} ms`
 
-/** Subtraction would not order two open ends. */
-const compareEnds = (a: Period, b: Period): number => Number(a.untilMs > b.untilMs) - Number(a.untilMs < b.untilMs)
+const compareEnds = (a: Period, b: Period): number => a.untilMs - b.untilMs

@@ -108,12 +108,15 @@ function episodesOf({ plan, observed }: GroupFaults): readonly Episode[] {
  * its end has no round, and so excuses nothing.
  */
 export function allowedLosses(faults: readonly GroupFaults[], bodyBytes: number): readonly AllowedLoss[] {
-  return faults.flatMap(episodesOf).flatMap(({ rounds, declared, bound, losesCommitted }) => {
+  return faults.flatMap(episodesOf).flatMap(({ rounds, startMs, endMs, declared, bound, losesCommitted }) => {
     const offset = rounds.at(-1)?.clockOffset
     if (bound.ms === 0 || offset === undefined) return []
     const originMs = (offset.minMs + offset.maxMs) / 2
-    const translation = { bodyBytes, originMs, skewMs: offset.maxMs - originMs + CLOCK_DRIFT_MS }
-    return declared.map((loss) => allowedLossOf({ ...loss, isUnclean: loss.isUnclean && losesCommitted }, translation))
+    const within = { fromMs: startMs - bound.ms, untilMs: endMs }
+    const translation = { bodyBytes, originMs, within, skewMs: offset.maxMs - originMs + CLOCK_DRIFT_MS }
+    return declared.flatMap((loss) =>
+      allowedLossOf({ ...loss, isUnclean: loss.isUnclean && losesCommitted }, translation),
+    )
   })
 }
 

@@ -30,6 +30,8 @@ export const observedRound = (
   problem: null,
 })
 
-/** A loss of at most a megabyte. */
-export const declaredLoss = (term: number, isUnclean: boolean): LossStatus =>
-  present(parseLosses(JSON.stringify([{ term, maxBytes: 1e6, isUnclean }]))[0], 'a loss')
+/** A loss of at most a megabyte, at any time of the first minute. */
+export function declaredLoss(term: number, isUnclean: boolean): LossStatus {
+  const interval = { acknowledgedFromMs: GROUP_AHEAD_MS, acknowledgedUntilMs: GROUP_AHEAD_MS + 60_000 }
+  return present(parseLosses(JSON.stringify([{ term, maxBytes: 1e6, isUnclean, ...interval }]))[0], 'a loss')
+}

@@ -98,3 +98,13 @@ test('a fault that should have lost messages in its mode, and lost none, is not 
   const { rounds } = await resultsOf([2_100], 'a', run)
   expect(rounds.map(({ isTested }) => isTested)).toEqual([true, false, true, false])
 })
+
+test('a declared loss ends with its round, and one without an interval excuses nothing', () => {
+  const run = runOf(
+    [round('kill-leader', 2_000, 2, ASYNC_REPLICATION), round('kill-leader', 5_000, 3, ASYNC_REPLICATION)],
+    [2, 3],
+  )
+  expect(allowedLosses([run], 128)).toMatchObject([{ untilMs: 3_000 }, { fromMs: 2_800, untilMs: 6_000 }])
+  const declared = [{ ...declaredLoss(2, false), acknowledgedFromMs: null, acknowledgedUntilMs: null }]
+  expect(allowedLosses([{ plan, observed: { ...run.observed, declared } }], 128)).toEqual([])
+})
