@@ -5,8 +5,8 @@ import { fileURLToPath } from 'node:url'
 import { cached } from './deploy-downloads.mjs'
 import { main, root } from './steps.mjs'
 
-/** The commit of 0.3.0. */
-const RELEASE = '1d5838c645049ba014d1e5796845cebc28fd2d9b'
+/** The commit of 0.4.0. */
+const RELEASE = 'e92ca3e8ed7ae1d03253319a5139cb7ba4316ba4'
 
 /** Returns the directory of a built checkout of `revision`. */
 export function buildRevision(revision) {

@@ -25,7 +25,7 @@ const layers: Readonly<Record<string, readonly string[]>> = {
   message: ['lib'],
   raft: ['lib'],
   filter: ['lib', 'message'],
-  store: ['lib', 'message'],
+  store: ['lib', 'domain', 'message'],
   'object-store': ['lib'],
   remoting: base,
   broker: engine,

@@ -1,8 +1,8 @@
 /** Hostile peer traffic: a handshake in a member's name, then Raft messages and forwarded requests. */
+import { LATEST_LEVEL } from '../../src/domain/feature-levels.ts'
 import { ForwardedSession } from '../../src/broker/foundation/api/context.ts'
 import { encodeCall } from '../../src/broker/foundation/forwarding/call-codec.ts'
 import { FORWARD_METHOD } from '../../src/broker/foundation/forwarding/forwarder.ts'
-import { FEATURE_LEVEL } from '../../src/broker/foundation/metadata/feature-level.ts'
 import { encodePeerFrame, PEER_FORMAT_VERSION, PeerFrameKind } from '../../src/broker/foundation/peers/peer-wire.ts'
 import { remotingRequest } from '../../src/gateway/remoting/forwarding.ts'
 import type { Random } from '../../src/lib/prng.ts'
@@ -17,7 +17,7 @@ export function peerConversation(random: Random, to: string, members: readonly s
   const hello = {
     formatVersion: PEER_FORMAT_VERSION,
     featureLevel: pick(random, [1, 1, 1, 2 ** 53 - 1]),
-    supportedLevel: FEATURE_LEVEL,
+    supportedLevel: LATEST_LEVEL,
     nowMs: 0,
     brokerName: 'broker-a',
     brokerClusterName: 'DefaultCluster',

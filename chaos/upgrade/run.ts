@@ -4,7 +4,7 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { FEATURE_LEVEL } from '../../src/broker/foundation/metadata/feature-level.ts'
+import { LATEST_LEVEL, MINIMUM_LEVEL } from '../../src/domain/feature-levels.ts'
 import { succeeded } from '../../src/client/core/broker-client.ts'
 import { present } from '../../src/lib/assert.ts'
 import { systemClock as clock, sleep } from '../../src/lib/clock.ts'
@@ -244,7 +244,7 @@ class UpgradeRun {
       await Promise.all([...groups, standby.groups[1]].map((group) => restart(group, 0)))
       await Promise.all([this.#lead(first, 0), this.#lead(second, 2)])
     })
-    await expectRefusal(/supports only level/, () => admin.call(FIRST, 'finalizeUpgrade', { level: FEATURE_LEVEL }))
+    await expectRefusal(/supports only level/, () => admin.call(FIRST, 'finalizeUpgrade', { level: LATEST_LEVEL }))
     await this.#step(`the leader of ${FIRST} is killed, and ${to.name} leads ${SECOND}`, async () => {
       await this.#lead(first, 0)
       await Promise.all([restart(first, 0, (node) => node.kill()), this.#lead(second, 0)])
@@ -268,8 +268,8 @@ class UpgradeRun {
         await restart(group, 2, (node) => node.kill())
       }),
     )
-    await this.#expectRuntime(this.#primary.nodes, 'featureLevel', FEATURE_LEVEL - 1)
-    await this.#expectRuntime(this.#primary.nodes, 'supportedFeatureLevel', FEATURE_LEVEL - (to === thisBuild ? 0 : 1))
+    await this.#expectRuntime(this.#primary.nodes, 'featureLevel', MINIMUM_LEVEL)
+    await this.#expectRuntime(this.#primary.nodes, 'supportedFeatureLevel', LATEST_LEVEL - (to === thisBuild ? 0 : 1))
   }
 
   async #restart({ distDir }: Release, group: ProcessCluster, at: number, end = (node: NodeProcess) => node.stop()) {
@@ -298,7 +298,7 @@ class UpgradeRun {
         await leader.kill()
         leader.start({ distDir: thisBuild.distDir })
       })
-      await this.#expectRuntime(group.nodes, 'featureLevel', FEATURE_LEVEL)
+      await this.#expectRuntime(group.nodes, 'featureLevel', LATEST_LEVEL)
     }
     const { standby } = this.#deps.sites
     for (const group of standby.groups) {

@@ -5,6 +5,7 @@
  *   Raft, register with name servers.
  * - Stop: transfer leadership, unregister, complete in-flight requests, flush, unlock the data directory.
  */
+import { LATEST_LEVEL, MINIMUM_LEVEL } from '../domain/feature-levels.ts'
 import type { Operation } from '../broker/foundation/api/operation.ts'
 import { createTables, type Tables } from '../broker/features.ts'
 import type { ReplicatedState } from '../broker/foundation/node/replicated-state.ts'
@@ -29,7 +30,6 @@ import { NamesrvRegistration } from './namesrv-registration.ts'
 import { NodeCore } from './node-core.ts'
 import { NodeNetwork } from './node-network.ts'
 import { type NodeServices, startServices } from './node-services.ts'
-import { FEATURE_LEVEL } from '../broker/foundation/metadata/feature-level.ts'
 import { archiveDamaged, openDataDirectory, openNodeState, type NodeState } from './node-state.ts'
 import { selfOf } from './register-request.ts'
 import type { LiveConfiguration } from '../broker/foundation/config/live-configuration.ts'
@@ -131,7 +131,7 @@ export class BrokerNode implements RunningBroker {
         id: options.nodeId,
         clusterId: this.#directory?.clusterId ?? undefined,
         incarnation,
-        featureLevel: Math.max(featureLevel.current, this.#directory?.featureLevel ?? 1),
+        featureLevel: Math.max(featureLevel.current, this.#directory?.featureLevel ?? 0, MINIMUM_LEVEL),
         supportedLevel: featureLevel.supported,
       }),
       operations,
@@ -342,7 +342,7 @@ export class BrokerNode implements RunningBroker {
     // Assume that a member which has not connected yet has this release. Otherwise the feature level of a new group
     // would depend on the order in which its members start.
     const levelOf = (id: string): number =>
-      id === options.nodeId ? tables.featureLevel.supported : (network.peers.supportedLevelOf(id) ?? FEATURE_LEVEL)
+      id === options.nodeId ? tables.featureLevel.supported : (network.peers.supportedLevelOf(id) ?? LATEST_LEVEL)
     const { cluster } = services.provided
     const advertise = (): void => {
       this.#registration?.roleChanged()
@@ -351,6 +351,7 @@ export class BrokerNode implements RunningBroker {
     const metadataInit = new MetadataInit({
       tables,
       definesUsers: () => cluster.isMetadataGroup || cluster.metadataGroup === undefined,
+      isSupported: () => [...replicated.byName.values()].every((table) => table.unsupported?.() === undefined),
       commonLevel: () => Math.min(...membersOf(core.replica.status().members).map(levelOf)),
       proposals: core.proposals,
       leadership,

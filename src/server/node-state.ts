@@ -2,6 +2,7 @@
  * A node's persistent state: the data directory, log, hard state, derived indexes and replicated tables. They are
  * opened in this order and closed in reverse.
  */
+import { allows } from '../domain/feature-levels.ts'
 import { supportedLevelOf } from '../broker/foundation/node/replicated-state.ts'
 import { type HardState, emptyHardState, type SnapshotMeta } from '../raft/protocol/types.ts'
 import type { SnapshotSource, StableStore } from '../raft/protocol/ports.ts'
@@ -199,8 +200,6 @@ async function checkSupported(tableStore: TableStore, { byName }: NodeStateDeps[
 /** Whether the stored tables end before the log starts, so that replaying the log cannot bring them up to date. */
 export const areTablesLost = ({ tableStore, log }: StoredState): boolean => tableStore.appliedIndex < log.start.index
 
-const PACKED_TIMERS_LEVEL = 4
-
 /** Opens the consume queues and indexes. Rejects with `STORE_FILE_MISSING` if the log cannot rebuild them. */
 export function openMessageStore(
   directory: DataDirectory,
@@ -214,7 +213,8 @@ export function openMessageStore(
     clock: parts.clock,
     logger: parts.log,
     timers,
-    mayPackTimers: () => directory.featureLevel >= PACKED_TIMERS_LEVEL,
+    // A node that its group has refused, or that has unsupported data, must still open with the release that wrote it.
+    mayPackTimers: () => allows(directory.featureLevel, 'packedTimers'),
     reserve,
     unrecoverable: unrecoverable.ranges,
     companionRows: () => tables.changedRows,

@@ -4,12 +4,12 @@
  */
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
+import { LATEST_LEVEL, MINIMUM_LEVEL } from '../../src/domain/feature-levels.ts'
 import { commandsOf } from '../docs/pages.ts'
 import { connect, describeRelease, DOMAIN, podOf, pods, WAIT, waitUntilReady } from './kubernetes.ts'
 import type { Load } from './load.ts'
 import { stopAtFirstFailure } from './steps.ts'
 import { doctorFindings, eventually, raftmq, run, sandbox, shell } from './tools.ts'
-import { FEATURE_LEVEL } from '../../src/broker/foundation/metadata/feature-level.ts'
 
 const PREVIOUS = sandbox('PREVIOUS')
 const RETENTION = 'fileReservedTime=500'
@@ -60,7 +60,7 @@ async function killLeaderOfMixedGroup(): Promise<void> {
 const expectSetting = (setting: string): Promise<void> =>
   eventually(async () => expect(await oldRaftmq(['config', 'show', '--broker=broker-a'])).toContain(setting))
 
-const PREVIOUS_LEVEL = FEATURE_LEVEL - 1
+const PREVIOUS_LEVEL = MINIMUM_LEVEL
 
 /** `level` is the groups' feature level, and `supported` that of the image which every pod must run. */
 async function check(title: string, level: number, supported: number): Promise<void> {
@@ -104,7 +104,7 @@ test('the chart of the previous release installs its image', async () => {
 
 test('an upgrade replaces the proxies last, and keeps the secrets, the values and the feature level', async () => {
   await upgrade(killLeaderOfMixedGroup)
-  await check('upgrade', PREVIOUS_LEVEL, FEATURE_LEVEL)
+  await check('upgrade', PREVIOUS_LEVEL, LATEST_LEVEL)
 })
 
 test('helm rollback returns to the previous release', async () => {
@@ -114,11 +114,11 @@ test('helm rollback returns to the previous release', async () => {
 
 test('the second upgrade is finalized', async () => {
   await upgrade()
-  await check('second upgrade', PREVIOUS_LEVEL, FEATURE_LEVEL)
+  await check('second upgrade', PREVIOUS_LEVEL, LATEST_LEVEL)
   for (const group of GROUPS) {
     await eventually(() => raftmq(['upgrade', 'finalize', '--broker', group, '--yes'], environment))
   }
-  await check('finalization', FEATURE_LEVEL, FEATURE_LEVEL)
+  await check('finalization', LATEST_LEVEL, LATEST_LEVEL)
   await eventually(async () => expect(await doctorFindings(environment)).toEqual([]))
 })
 
@@ -127,7 +127,7 @@ test('a setting that is changed at run time now survives the pod of the leader',
   await eventually(() => raftmq(['config', 'set', '--broker=broker-a', setting], environment))
   await deleteLeader()
   await expectSetting(setting)
-  await check('deleted leader after the finalization', FEATURE_LEVEL, FEATURE_LEVEL)
+  await check('deleted leader after the finalization', LATEST_LEVEL, LATEST_LEVEL)
 })
 
 test('a rollback after the finalization stops at one broker of each group, and another upgrade repairs it', async () => {
@@ -140,5 +140,5 @@ test('a rollback after the finalization stops at one broker of each group, and a
   const oldBrokers = (await pods('{.spec.containers[0].image}')).filter((line) => /broker.*previous/.test(line))
   expect(oldBrokers).toHaveLength(GROUPS.length)
   await upgrade()
-  await check('upgrade after a refused rollback', FEATURE_LEVEL, FEATURE_LEVEL)
+  await check('upgrade after a refused rollback', LATEST_LEVEL, LATEST_LEVEL)
 })

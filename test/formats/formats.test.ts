@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { MINIMUM_LEVEL } from '../../src/domain/feature-levels.ts'
 import { Peers } from '../../src/broker/foundation/peers/peers.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { type ReadBackup, readBackupFile } from '../../src/tools/backup/backup-file.ts'
@@ -39,7 +40,8 @@ describe.each(frozenLevels())('the fixtures of feature level %i', (level) => {
     const { directory, receipts, peers } = open(level)
     const node = await startNode(await planNode(directory))
     await verify(node, receipts)
-    await verifyPeerServices(node, peers)
+    if (level >= MINIMUM_LEVEL) await verifyPeerServices(node, peers)
+    else await expect(verifyPeerServices(node, peers)).rejects.toThrow(`supports only level ${level}`)
     expect(node.warnings.filter((text) => /corrupt|damaged|rebuil|discard/i.test(text))).toEqual([])
   })
 
@@ -92,9 +94,12 @@ describe.each(frozenLevels())('the fixtures of feature level %i', (level) => {
       }
     }
   })
-
-  test('peer frames and forwarded calls have the same meaning', () => verifyPeerFrames(open(level).peers))
 })
+
+test.each(frozenLevels().filter((level) => level >= MINIMUM_LEVEL))(
+  'the peer frames and forwarded calls of feature level %i have the same meaning',
+  (level) => verifyPeerFrames(open(level).peers),
+)
 
 test('a fixture has every record type, table, command, peer message and operation of this build', async () => {
   const handle = vi.spyOn(Peers.prototype, 'handle')

@@ -33,7 +33,7 @@ const START_MS = Date.UTC(2020, 0, 1)
 const level = supportedLevelOf(features)
 
 test(`writes ${archivePath(level)}`, async () => {
-  expect(level, `level ${level} is released and frozen; raise FEATURE_LEVEL to change a format`).toBeGreaterThan(
+  expect(level, `level ${level} is released and frozen; raise LATEST_LEVEL to change a format`).toBeGreaterThan(
     RELEASED_ARCHIVES.length,
   )
   const scripted = await replay(scriptedLog())

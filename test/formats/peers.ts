@@ -261,7 +261,8 @@ async function exchange({ peerPort }: Node, hello: Buffer, requests: readonly Bu
   const challenge = await ask(hello)
   const proof = encode(PeerFrameKind.proof, null, proofsOf(hello, challenge).ofDialler())
   const welcome = await ask(proof)
-  expect(decode(welcome)).toMatchObject({ kind: PeerFrameKind.welcome })
+  const { kind, meta } = decode(welcome)
+  expect(kind, JSON.stringify(meta)).toBe(PeerFrameKind.welcome)
   const responses: Buffer[] = []
   for (const request of requests) {
     if (decode(request).kind === PeerFrameKind.oneway) socket.write(request)

@@ -2,6 +2,7 @@
  * A log with every kind of frame, record and command. Add a line here when `formats.test.ts` names one that no fixture
  * has.
  */
+import { LATEST_LEVEL } from '../../src/domain/feature-levels.ts'
 import { aclCommands } from '../../src/broker/foundation/auth/acls.ts'
 import { userCommands } from '../../src/broker/foundation/auth/users.ts'
 import { brokerGroupCommands } from '../../src/broker/foundation/cluster/broker-groups.ts'
@@ -23,7 +24,7 @@ import { subscriberId, subscriptionCommands } from '../../src/broker/extensions/
 import { encodeCommand } from '../../src/broker/foundation/metadata/command-codec.ts'
 import { offsetCommands } from '../../src/broker/foundation/metadata/consumer-offsets.ts'
 import { settingCommands } from '../../src/broker/foundation/metadata/settings-table.ts'
-import { FEATURE_LEVEL, featureLevelCommands } from '../../src/broker/foundation/metadata/feature-level.ts'
+import { featureLevelCommands } from '../../src/broker/foundation/metadata/feature-level.ts'
 import { forbiddenCommands } from '../../src/broker/foundation/metadata/group-forbidden.ts'
 import { modeCommands } from '../../src/broker/foundation/metadata/group-mode.ts'
 import { logStartCommands } from '../../src/broker/foundation/metadata/log-start-table.ts'
@@ -187,7 +188,7 @@ const oneQueue = (name: string) => topicConfig(name, { readQueueNums: 1, writeQu
 const offsets = (queueOffset: number) => [{ topic: 'Gone', group: 'g', offsets: new Map([[0, queueOffset]]) }]
 
 function metadata(log: Log): void {
-  log.add(featureLevelCommands.initialize(1), featureLevelCommands.finalize(FEATURE_LEVEL))
+  log.add(featureLevelCommands.initialize(1), featureLevelCommands.finalize(LATEST_LEVEL))
   log.add(
     settingCommands.survey({ key: 'fileReservedTime', value: '72', files: ['', '72'], isUnanimous: true }),
     settingCommands.set({ key: 'fileReservedTime', value: '720', files: ['48'] }),

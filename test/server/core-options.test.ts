@@ -24,10 +24,9 @@ test('the send queue and the wait for slaves follow a change at run time', () =>
   const slaveAcks = slaveAckOptionsOf(configuration.options)
   configuration.update(
     'waitTimeMillsInSendQueue=2200\nslaveTimeout=700\nhaMaxGapNotInSync=5\nhaHousekeepingInterval=4000',
-    false,
   )
   expect(backlog.queueTimeoutMs).toBe(2_200)
   expect({ ...slaveAcks }).toMatchObject({ timeoutMs: 700, maxGapBytes: 5, contactTimeoutMs: 4_000 })
-  configuration.update('brokerFastFailureEnable=false', false)
+  configuration.update('brokerFastFailureEnable=false')
   expect(backlog.queueTimeoutMs).toBe(Infinity)
 })

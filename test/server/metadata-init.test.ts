@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { LATEST_LEVEL } from '../../src/domain/feature-levels.ts'
 import { MetadataInit } from '../../src/server/metadata-init.ts'
 import { readBrokerOptions } from '../../src/broker/foundation/config/options.ts'
 import { silentLog } from '../../src/lib/log.ts'
@@ -13,8 +14,13 @@ test('a new leader updates the system topics to match a changed configuration', 
   const { options } = readBrokerOptions(parseProperties(properties, 'broker.conf'), machine)
   const lead = async (): Promise<boolean> => {
     const tables = { topics, users, featureLevel }
-    const deps = { tables, proposals: log, leadership, clock, log: silentLog, options, commonLevel: () => 1, done() {} }
-    const init = new MetadataInit({ definesUsers: () => true, ...deps })
+    const deps = { tables, proposals: log, leadership, clock, log: silentLog, options, done() {} }
+    const init = new MetadataInit({
+      definesUsers: () => true,
+      isSupported: () => true,
+      commonLevel: () => LATEST_LEVEL,
+      ...deps,
+    })
     init.roleChanged()
     await turn()
     return init.isDone

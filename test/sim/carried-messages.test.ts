@@ -7,16 +7,15 @@ import { RetentionReport } from '../../src/broker/extensions/topic-limits/operat
 import { BENCH_TOPIC } from '../../src/message/topic-name.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { retention } from '../../src/tools/doctor/retention.ts'
-import { bodiesOf, idleGroup, sendHeader, atLevel1 } from './scripted-requests.ts'
+import { bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
 import { present } from '../../src/lib/assert.ts'
 
 const BODY = 'x'.repeat(20_000)
 const MINUTE_MS = 60_000
 
-async function groupWith(properties: Record<string, string | number> = {}, nodes = 1, level = 3) {
+async function groupWith(properties: Record<string, string | number> = {}, nodes = 1) {
   const group = await idleGroup({ nodes }, (cluster) => {
     cluster.propertiesOf = () => properties
-    if (level === 1) cluster.moreFeaturesOf = () => [atLevel1]
   })
   const { cluster, host, send, sendRequest, wait } = group
   const complete = <T>(work: Promise<T>): Promise<T> => runWithTimeout(cluster, 10_000, 'a response', work)
@@ -180,14 +179,4 @@ test('a follower that deletes segments before it has their pages sends no consum
     if (response.code !== ResponseCode.SYSTEM_BUSY) expect(bodiesOf(response)).toEqual(['kept'])
     await wait(20)
   }
-})
-
-test('below its feature level, a held message keeps its segment', async () => {
-  const { send, fill, turnOver, min, report } = await groupWith({}, 3, 1)
-  await send('Unread', 'kept')
-  fill(0.92)
-  expect([await turnOver(), await min('Unread')]).toEqual([false, 0])
-  fill(0.999)
-  await turnOver(2_000)
-  expect((await report()).disk).toMatchObject({ fullInMs: 0, holders: [{ topic: 'Unread' }] })
 })

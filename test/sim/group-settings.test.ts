@@ -1,21 +1,20 @@
 /** The replicated options of whole groups, in simulated time. */
-import { describe, expect, test } from 'vitest'
+import { expect, test } from 'vitest'
 import { addressOf, BROKER, type Machine } from '../../sim/node/machine.ts'
 import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
 import { present } from '../../src/lib/assert.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
-import { atLevel1, idleGroup, sendHeader } from './scripted-requests.ts'
+import { idleGroup, sendHeader } from './scripted-requests.ts'
 
 type File = Readonly<Record<string, string | number>>
 
-async function groupWith(level: number, files: readonly File[] = [{}, {}, {}]) {
+async function groupWith(files: readonly File[] = [{}, {}, {}]) {
   const written = new Map(files.map((file, at) => [`n${at}`, file]))
   const trace: string[] = []
   const deps = { nodes: files.length, tracesLogs: true, trace: (line: string) => void trace.push(line) }
   const group = await idleGroup(deps, (cluster) => {
     cluster.propertiesOf = ({ id }) => written.get(id) ?? {}
-    if (level === 1) cluster.moreFeaturesOf = () => [atLevel1]
   })
   const { cluster, host, operator, sendRequest, wait } = group
   const run = <T>(work: Promise<T>): Promise<T> => runWithTimeout(cluster, 60_000, 'a request completes', work)
@@ -63,63 +62,52 @@ async function groupWith(level: number, files: readonly File[] = [{}, {}, {}]) {
 
 const SHORT = { fileReservedTime: 0 }
 
-describe.each([1, 2])('at feature level %i', (level) => {
-  test('a change at run time survives the replacement of a node, which becomes the leader', async () => {
-    const { set, operator, run, node, written, elect, deletes, valuesOf } = await groupWith(level, [
-      SHORT,
-      SHORT,
-      SHORT,
-    ])
-    await set({ fileReservedTime: '720', transactionCheckMax: '30' })
-    written.set('n3', SHORT)
-    await run(operator.replace(node(0)))
-    await elect(node(3))
-    expect(await deletes()).toBe(false)
-    expect([await valuesOf('fileReservedTime'), await valuesOf('transactionCheckMax')]).toEqual([['720'], ['30']])
-  })
+test('a change at run time survives the replacement of a node, which becomes the leader', async () => {
+  const { set, operator, run, node, written, elect, deletes, valuesOf } = await groupWith([SHORT, SHORT, SHORT])
+  await set({ fileReservedTime: '720', transactionCheckMax: '30' })
+  written.set('n3', SHORT)
+  await run(operator.replace(node(0)))
+  await elect(node(3))
+  expect(await deletes()).toBe(false)
+  expect([await valuesOf('fileReservedTime'), await valuesOf('transactionCheckMax')]).toEqual([['720'], ['30']])
+})
 
-  test('one differing file has no effect and is reported, and an edit of every file takes effect', async () => {
-    const { node, restart, elect, deletes, valuesOf, trace, run, host, sendRequest, wait } = await groupWith(level)
-    const edit = { ...SHORT, messageDelayLevel: '1s', defaultMessageRequestMode: 'POP' }
-    const delivered = async (topic: string): Promise<boolean> => {
-      await sendRequest(
-        RequestCode.SEND_MESSAGE,
-        { ...sendHeader(topic), properties: 'DELAY\u00015' },
-        Buffer.from('x'),
-      )
-      await wait(2_000)
-      return (await sendRequest(RequestCode.GET_MAX_OFFSET, { topic, queueId: 0 })).fields.get('offset') === '1'
-    }
-    await restart([node(0)], edit)
-    await elect(node(0))
-    expect([await deletes(), await delivered('Early')]).toEqual([false, false])
-    expect(await valuesOf('defaultMessageRequestMode')).toEqual(['PULL'])
-    expect(trace.join('\n')).toMatch(
-      /n0 logs: using the group's settings: fileReservedTime is 72, but 0 in this node's file.* run: raftmq config set fileReservedTime=0 defaultMessageRequestMode=POP --broker broker-a/,
-    )
-    const rows = await run(host.admin.runtimeInfo(addressOf(node(0))))
-    expect(JSON.parse(rows.get('raftmq.overriddenSettings') ?? '')).toMatchObject({ fileReservedTime: '0' })
+test('one differing file has no effect and is reported, and an edit of every file takes effect', async () => {
+  const { node, restart, elect, deletes, valuesOf, trace, run, host, sendRequest, wait } = await groupWith()
+  const edit = { ...SHORT, messageDelayLevel: '1s', defaultMessageRequestMode: 'POP' }
+  const delivered = async (topic: string): Promise<boolean> => {
+    await sendRequest(RequestCode.SEND_MESSAGE, { ...sendHeader(topic), properties: 'DELAY\u00015' }, Buffer.from('x'))
+    await wait(2_000)
+    return (await sendRequest(RequestCode.GET_MAX_OFFSET, { topic, queueId: 0 })).fields.get('offset') === '1'
+  }
+  await restart([node(0)], edit)
+  await elect(node(0))
+  expect([await deletes(), await delivered('Early')]).toEqual([false, false])
+  expect(await valuesOf('defaultMessageRequestMode')).toEqual(['PULL'])
+  expect(trace.join('\n')).toMatch(
+    /n0 logs: using the group's settings: fileReservedTime is 72, but 0 in this node's file.* run: raftmq config set fileReservedTime=0 defaultMessageRequestMode=POP --broker broker-a/,
+  )
+  const rows = await run(host.admin.runtimeInfo(addressOf(node(0))))
+  expect(JSON.parse(rows.get('raftmq.overriddenSettings') ?? '')).toMatchObject({ fileReservedTime: '0' })
 
-    await restart([node(1)], edit)
-    expect(await valuesOf('fileReservedTime')).toEqual(['72'])
-    await restart([node(2)], edit)
-    // At level 1, the files are the only record of the retention.
-    expect([await deletes(), await delivered('Late')]).toEqual([level === 1, true])
-    expect(await valuesOf('defaultMessageRequestMode')).toEqual(['POP'])
-  })
+  await restart([node(1)], edit)
+  expect(await valuesOf('fileReservedTime')).toEqual(['72'])
+  await restart([node(2)], edit)
+  expect([await deletes(), await delivered('Late')]).toEqual([false, true])
+  expect(await valuesOf('defaultMessageRequestMode')).toEqual(['POP'])
+})
 
-  test('a differing file of a new group deletes nothing, also while a node is down', async () => {
-    const { cluster, node, elect, deletes, wait } = await groupWith(level, [SHORT, {}, {}])
-    await elect(node(0))
-    cluster.kill(node(1))
-    await wait(1_000)
-    expect(await deletes()).toBe(false)
-  })
+test('a differing file of a new group deletes nothing, also while a node is down', async () => {
+  const { cluster, node, elect, deletes, wait } = await groupWith([SHORT, {}, {}])
+  await elect(node(0))
+  cluster.kill(node(1))
+  await wait(1_000)
+  expect(await deletes()).toBe(false)
 })
 
 test('new files can lengthen the retention, and only a change at run time shortens it', async () => {
   const file = { fileReservedTime: 48, cleanFileForciblyEnable: 'false' }
-  const { set, operator, run, node, running, restart, valuesOf, wait, deletes } = await groupWith(2, [file, file, file])
+  const { set, operator, run, node, running, restart, valuesOf, wait, deletes } = await groupWith([file, file, file])
   await set({ fileReservedTime: '720' })
   await restart(running())
   for (const at of [0, 1, 2]) await run(operator.replace(node(at)))
@@ -133,7 +121,7 @@ test('new files can lengthen the retention, and only a change at run time shorte
 })
 
 test('a change on a follower applies to the group, and to a node that was down', async () => {
-  const { cluster, sendRequest, set, running, restart, valuesOf } = await groupWith(2)
+  const { cluster, sendRequest, set, running, restart, valuesOf } = await groupWith()
   const [follower, down] = running().filter((machine) => machine !== cluster.leader)
   cluster.kill(present(down, 'a follower'))
   await sendRequest(RequestCode.UPDATE_BROKER_CONFIG, {}, Buffer.from('fileReservedTime=5'), follower)
@@ -143,29 +131,21 @@ test('a change on a follower applies to the group, and to a node that was down',
 })
 
 test('repairing a differing file does not undo a change at run time', async () => {
-  const { set, node, restart, valuesOf } = await groupWith(2, [{}, {}, { fileReservedTime: 500 }])
+  const { set, node, restart, valuesOf } = await groupWith([{}, {}, { fileReservedTime: 500 }])
   await set({ fileReservedTime: '24' })
   await restart([node(2)], {})
   expect(await valuesOf('fileReservedTime')).toEqual(['24'])
 })
 
 test('a longer retention in the files of the running majority holds while the last node is down', async () => {
-  const { cluster, node, restart, deletes } = await groupWith(2, [SHORT, SHORT, SHORT])
+  const { cluster, node, restart, deletes } = await groupWith([SHORT, SHORT, SHORT])
   cluster.kill(node(2))
   await restart([node(0), node(1)], { fileReservedTime: 720 })
   expect(await deletes()).toBe(false)
 })
 
-test('finalizing an upgrade keeps a retention that only one file has', async () => {
-  const { run, host, node, restart, valuesOf } = await groupWith(1, [{}, {}, { fileReservedTime: 720 }])
-  await run(host.admin.call(BROKER, 'finalizeUpgrade', { level: 2 }))
-  expect(await valuesOf('fileReservedTime')).toEqual(['720'])
-  await restart([node(0)])
-  expect(await valuesOf('fileReservedTime')).toEqual(['720'])
-})
-
 test('the leader warns once about a member whose settings of the scope "group" differ', async () => {
-  const { node, elect, wait, trace } = await groupWith(2, [{}, {}, { maxUnreplicatedMs: 400 }])
+  const { node, elect, wait, trace } = await groupWith([{}, {}, { maxUnreplicatedMs: 400 }])
   const warnings = (): string[] => trace.filter((line) => line.includes('group-wide settings differ'))
   await elect(node(0))
   await wait(60_000)

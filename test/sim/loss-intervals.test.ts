@@ -6,7 +6,7 @@ import type { Mode } from '../../src/broker/foundation/config/mode.ts'
 import { parseLosses } from '../../src/client/admin/brokers/loss-status.ts'
 import { present } from '../../src/lib/assert.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
-import { atLevel1, bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
+import { bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
 
 const TOPIC = 'Orders'
 const FAST: Mode = { flush: 'async', replication: 'async' }
@@ -14,10 +14,8 @@ const ASYNC_FLUSH: Mode = { flush: 'async', replication: 'sync' }
 const ASYNC_REPLICATION: Mode = { flush: 'sync', replication: 'async' }
 
 /** A group that has acknowledged a message some seconds ago, and one just now. */
-async function groupIn(modes: Mode, { nodes = 3, isAtLevel1 = false } = {}) {
-  const group = await idleGroup({ nodes, modes }, (cluster) => {
-    if (isAtLevel1) cluster.moreFeaturesOf = () => [atLevel1]
-  })
+async function groupIn(modes: Mode, { nodes = 3 } = {}) {
+  const group = await idleGroup({ nodes, modes })
   const { cluster, host, run, wait, sendRequest } = group
   const leader = (): Machine => present(cluster.leader, 'a leader')
   const acknowledged = new Map<string, number>()
@@ -149,16 +147,4 @@ test('the interval is unknown if the clock was set back', async () => {
   await wait(3_000)
   await blackOut('lost')
   expect(await losses()).toMatchObject([{ isUnclean: true, acknowledgedFromMs: null, acknowledgedUntilMs: null }])
-})
-
-test('a group below level 4 declares a loss without an interval, and has intervals once it is finalized', async () => {
-  const { host, blackOut, send, run, wait, losses, outcome } = await groupIn(ASYNC_FLUSH, { isAtLevel1: true })
-  await blackOut('lost at level 1')
-  await run(host.admin.call('broker-a', 'finalizeUpgrade', { level: 4 }))
-  await wait(3_000)
-  await run(send('kept at level 4'))
-  await wait(3_000)
-  await blackOut('lost')
-  expect(await losses()).toMatchObject([{ acknowledgedFromMs: null, acknowledgedUntilMs: null }, {}])
-  expect(await outcome()).toEqual({ lost: ['lost at level 1', 'lost'], reported: ['kept at level 4', 'lost'] })
 })

@@ -13,7 +13,7 @@ import { busy } from '../../src/broker/foundation/replication/proposal-outcomes.
 import type { Deliveries } from '../../src/broker/messaging/consume/deliveries.ts'
 import { present } from '../../src/lib/assert.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
-import { atLevel1, bodiesOf, idleGroup } from './scripted-requests.ts'
+import { bodiesOf, idleGroup } from './scripted-requests.ts'
 
 const topic = 'tasks'
 const name = 'out'
@@ -28,16 +28,15 @@ interface Parts {
 }
 
 /** The queue has the messages "0" to "9", and the standby has copied the offset 4 of each group. */
-async function twoSites(level: number, groups: readonly string[]) {
+async function twoSites(groups: readonly string[]) {
   const nodes: Parts[] = []
   const probe = defineFeature({
     directory: 'extensions/probe',
     requires: ['extensions/mirror'],
-    featureLevel: 1,
     services: ({ copiedOffsets, deliveries }: Parts) => (nodes.push({ copiedOffsets, deliveries }), {}),
   })
   const { cluster, host, send, sendRequest, wait } = await idleGroup({ nodes: 1 }, (one) => {
-    one.moreFeaturesOf = () => (level === 1 ? [atLevel1, probe] : [probe])
+    one.moreFeaturesOf = () => [probe]
   })
   onTestFinished(() => void vi.restoreAllMocks())
   const run = <T>(work: Promise<T>): Promise<T> => runWithTimeout(cluster, 60_000, 'a request completes', work)
@@ -99,7 +98,7 @@ const suspendCopying = () => vi.spyOn(OffsetSync.prototype, 'apply').mockResolve
 describe.each(['an election', 'a restart of every node', 'a change of the mirror'] as const)('after %s', (kind) => {
   test('a promotion neither repeats nor skips messages, whichever side a group has used', async () => {
     const groups = ['overtaken', 'rewound', 'moved', 'moved_not']
-    const { commit, wait, interruptions, promote, firstMessages } = await twoSites(2, groups)
+    const { commit, wait, interruptions, promote, firstMessages } = await twoSites(groups)
     await commit(STANDBY, { overtaken: 5, rewound: 1 })
     await wait(PASS_MS)
     const suspension = suspendCopying()
@@ -112,8 +111,8 @@ describe.each(['an election', 'a restart of every node', 'a change of the mirror
   })
 })
 
-test.each([1, 2])('at level %i, an advance of the source is copied although its first command fails', async (level) => {
-  const { commit, wait, firstMessages } = await twoSites(level, ['overtaken'])
+test('an advance of the source is copied although its first command fails', async () => {
+  const { commit, wait, firstMessages } = await twoSites(['overtaken'])
   await commit(STANDBY, { overtaken: 5 })
   await wait(PASS_MS)
   const propose = vi.spyOn(MirrorSession.prototype, 'propose').mockRejectedValue(busy('the disk is slow'))
@@ -127,23 +126,8 @@ test.each([1, 2])('at level %i, an advance of the source is copied although its 
   expect(await firstMessages()).toEqual({ overtaken: 8 })
 })
 
-test('an election at level 1 keeps a rewind, and the upgrade to level 2 forgets nothing', async () => {
-  const { commit, wait, ask, interruptions, firstMessages } = await twoSites(1, ['overtaken', 'rewound', 'moved'])
-  await commit(STANDBY, { overtaken: 5, rewound: 1 })
-  await wait(PASS_MS)
-  interruptions['a restart of every node']()
-  await wait(2 * PASS_MS)
-  const suspension = suspendCopying()
-  await commit(BROKER, { overtaken: 8 })
-  await commit(STANDBY, { moved: 7 })
-  await ask('finalizeUpgrade', { level: 2 })
-  suspension.mockRestore()
-  await wait(PASS_MS)
-  expect(await firstMessages()).toEqual({ overtaken: 8, rewound: 1, moved: 7 })
-})
-
 test('a message that a copied offset has passed is not reported as delivered here', async () => {
-  const { nodes, commit, wait, firstMessages } = await twoSites(2, ['workers'])
+  const { nodes, commit, wait, firstMessages } = await twoSites(['workers'])
   const isDelivered = () =>
     nodes.some(({ deliveries }) => deliveries.witness({ topic, group: 'workers', queueId: 0 }, 4)?.read !== undefined)
   await firstMessages()
@@ -154,7 +138,7 @@ test('a message that a copied offset has passed is not reported as delivered her
 })
 
 test('the next leader prunes the copied offsets of a promoted mirror', async () => {
-  const { nodes, wait, promote, interruptions } = await twoSites(2, ['workers'])
+  const { nodes, wait, promote, interruptions } = await twoSites(['workers'])
   const sizes = () => nodes.slice(-3).map(({ copiedOffsets }) => copiedOffsets.size)
   expect(sizes()).toEqual([1, 1, 1])
   await promote()

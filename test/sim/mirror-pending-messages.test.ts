@@ -16,7 +16,7 @@ import { arrayOf, shape } from '../../src/lib/guards.ts'
 import { MirrorState } from '../../src/domain/mirrors.ts'
 import type { RecordDraft } from '../../src/message/record.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
-import { atLevel1, bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
+import { bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
 
 const topic = 'tasks'
 const bystander = 'eu_tasks'
@@ -24,10 +24,8 @@ const name = 'out'
 const inSeconds = (seconds: number): string => `TIMER_DELAY_SEC\x01${seconds}`
 const LEVELS = { '5 s': 'DELAY\x012', '1 min': 'DELAY\x015' }
 
-async function twoSites(level = 2, standbyProperties = {}) {
-  const group = await idleGroup({ nodes: 3 }, (cluster) => {
-    if (level === 1) cluster.moreFeaturesOf = () => [atLevel1]
-  })
+async function twoSites(standbyProperties = {}) {
+  const group = await idleGroup({ nodes: 3 })
   const { cluster, host, sendRequest, wait } = group
   const run = <T>(work: Promise<T>): Promise<T> => runWithTimeout(cluster, 60_000, 'a request completes', work)
   const sites = new Sites(cluster, host, 3)
@@ -112,8 +110,8 @@ const FIRED = ['fired timer', 'fired delay']
 const WAITING = ['delay', 'late delay', 'late timer', 'timer']
 
 /** Leaves a promotion before its fence. Since its rehearsal, the source has delivered `FIRED`, and recalled a timer. */
-async function changedSource(level = 2) {
-  const all = await twoSites(level)
+async function changedSource() {
+  const all = await twoSites()
   const { schedule, sendRequest, wait } = all
   await schedule(['fired timer'], inSeconds(3))
   await schedule(['fired delay'], LEVELS['5 s'])
@@ -133,14 +131,13 @@ async function changedSource(level = 2) {
 const killLeaderOf = (site: string) => (all: TwoSites) => Promise.resolve(all.cluster.kill(all.leaderOf(site)))
 
 test.each([
-  ['undisturbed', 2, () => Promise.resolve()],
-  ['at feature level 1', 1, () => Promise.resolve()],
-  ['forced', 2, ({ ask }: TwoSites) => ask('promoteMirror', { name, force: true })],
-  ['cancelled and repeated', 2, ({ ask }: TwoSites) => ask('cancelMirrorPromotion')],
-  ['after an election in the source', 2, killLeaderOf(BROKER)],
-  ['after an election in the standby', 2, killLeaderOf(STANDBY)],
-])('a promotion transfers exactly what is pending at its fence: %s', async (_name, level, disturb) => {
-  const all = await changedSource(level)
+  ['undisturbed', () => Promise.resolve()],
+  ['forced', ({ ask }: TwoSites) => ask('promoteMirror', { name, force: true })],
+  ['cancelled and repeated', ({ ask }: TwoSites) => ask('cancelMirrorPromotion')],
+  ['after an election in the source', killLeaderOf(BROKER)],
+  ['after an election in the standby', killLeaderOf(STANDBY)],
+])('a promotion transfers exactly what is pending at its fence: %s', async (_name, disturb) => {
+  const all = await changedSource()
   const { run, sites, wait, delivered } = all
   await disturb(all)
   all.release()
@@ -246,7 +243,7 @@ test.each(['messages', 'references, as 0.2.0 did'])(
 )
 
 test('a promotion keeps what it has staged if the entry that opens the mirror commits after its timeout', async () => {
-  const all = await twoSites(1)
+  const all = await twoSites()
   const bodies = await manyTimers(all)
   let late: Command | undefined
   onProposal(async (command, propose) => {
@@ -285,7 +282,7 @@ test('a mirror does not inherit the staged messages of a deleted one, and leaves
 test.each([STANDBY, BROKER])(
   'with async flush, a power loss in %s does not undo its part of a promotion',
   async (site) => {
-    const { cluster, sites, run, sendRequest, send, leaderOf, schedule, ask, wait, delivered } = await twoSites(2, {
+    const { cluster, sites, run, sendRequest, send, leaderOf, schedule, ask, wait, delivered } = await twoSites({
       maxUnflushedMs: '1900',
     })
     const config = Buffer.from('flushDiskType=ASYNC_FLUSH')

@@ -10,7 +10,7 @@ import { addressOf, BROKER, type Machine } from '../../sim/node/machine.ts'
 import { PushConsumer } from '../../src/client/consumer/push-consumer.ts'
 import { present } from '../../src/lib/assert.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
-import { atLevel1, bodiesOf, idleGroup } from './scripted-requests.ts'
+import { bodiesOf, idleGroup } from './scripted-requests.ts'
 
 const topic = 'tasks'
 const ELECTION_MS = 5_000
@@ -18,10 +18,9 @@ const numbered = (prefix: string, count: number): string[] => Array.from({ lengt
 const NEW = numbered('new', 6)
 
 /** The queue has two messages that are flushed. */
-async function asyncGroup({ nodes = 3, isLevel1 = false } = {}) {
+async function asyncGroup({ nodes = 3 } = {}) {
   const group = await idleGroup({ nodes, modes: { flush: 'async', replication: 'sync' } }, (cluster) => {
     cluster.hasBattery = () => false
-    if (isLevel1) cluster.moreFeaturesOf = () => [atLevel1]
   })
   const { cluster, host, run, wait } = group
   const machines = cluster.machinesOf(BROKER)
@@ -99,21 +98,20 @@ test.each([
   expect([...received].filter((body) => body.startsWith('new'))).toEqual(NEW)
 })
 
-test.each([
-  { nodes: 1, isLevel1: false },
-  { nodes: 3, isLevel1: false },
-  { nodes: 3, isLevel1: true },
-])('a group that was lost too continues at the first new message: %o', async (options) => {
-  const { loseMessages, pull, request } = await asyncGroup(options)
-  await loseMessages(async () => expect(await pull(2)).toEqual(numbered('lost', 4)))
-  expect(await pull(6)).toBe(2)
-  expect(await pull(2)).toEqual(NEW)
-  expect(await pull(6)).toEqual(NEW.slice(4))
-  expect((await request(RequestCode.UPDATE_CONSUMER_OFFSET, { commitOffset: 8 })).remark).toBeFalsy()
-})
+test.each([{ nodes: 1 }, { nodes: 3 }])(
+  'a group that was lost too continues at the first new message: %o',
+  async (options) => {
+    const { loseMessages, pull, request } = await asyncGroup(options)
+    await loseMessages(async () => expect(await pull(2)).toEqual(numbered('lost', 4)))
+    expect(await pull(6)).toBe(2)
+    expect(await pull(2)).toEqual(NEW)
+    expect(await pull(6)).toEqual(NEW.slice(4))
+    expect((await request(RequestCode.UPDATE_CONSUMER_OFFSET, { commitOffset: 8 })).remark).toBeFalsy()
+  },
+)
 
-test.each([false, true])('a follower redirects too, and so does the next leader (level 1: %s)', async (isLevel1) => {
-  const { cluster, loseMessages, pull, leader, follower, wait } = await asyncGroup({ isLevel1 })
+test('a follower redirects too, and so does the next leader', async () => {
+  const { cluster, loseMessages, pull, leader, follower, wait } = await asyncGroup()
   await loseMessages(() => pull(2))
   await wait(1_000)
   expect(await pull(6, follower())).toBe(2)

@@ -18,15 +18,12 @@ export type Header = Readonly<Record<string, string | number | boolean>>
 export const atLevel = (level: number) =>
   defineFeature({
     directory: 'extensions/earlier-level',
-    featureLevel: 1,
     services({ peers, featureLevel }: { readonly peers: Peers; readonly featureLevel: FeatureLevel }) {
       const levelOf = peers.supportedLevelOf.bind(peers)
       peers.supportedLevelOf = (peer) => (featureLevel.isInitialized ? levelOf(peer) : level)
       return {}
     },
   })
-
-export const atLevel1 = atLevel(1)
 
 export async function idleGroup(
   deps: Pick<ClusterDeps, 'nodes'> & Partial<ClusterDeps>,

@@ -21,7 +21,6 @@ async function twoGroups() {
     defineFeature({
       directory: 'extensions/probe',
       requires: ['extensions/static-topics'],
-      featureLevel: 1,
       services({ staticTopics, queueHomes }: { readonly staticTopics: StaticTopics; readonly queueHomes: QueueHomes }) {
         tables.set(brokerName, [staticTopics, queueHomes])
         return {}

@@ -2,11 +2,10 @@
 import { expect, test } from 'vitest'
 import { FAILED_WRITE } from '../../sim/node/disk-view.ts'
 import { BROKER } from '../../sim/node/machine.ts'
-import { compressedBacklog } from '../../sim/space/backlogs.ts'
 import { subscriptionGroup } from '../../src/broker/foundation/metadata/subscription-groups.ts'
 import { BENCH_TOPIC } from '../../src/message/topic-name.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
-import { atLevel, bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
+import { bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
 
 const BODY = 'x'.repeat(10_000)
 const DISK_BYTES = 2_000_000
@@ -44,18 +43,6 @@ async function smallDisks(nodes: number, configure?: Parameters<typeof idleGroup
     },
   }
 }
-
-test('below level 4, batches that would not fit unpacked stay in place until they are released', async () => {
-  const { cluster, host, run, accepts, failedWrites } = await smallDisks(3, (created) => {
-    created.moreFeaturesOf = () => [atLevel(3)]
-  })
-  const backlog = compressedBacklog(cluster, host)
-  await run(backlog.store())
-  expect([await accepts(250), failedWrites()]).toEqual([false, 0])
-  await run(backlog.check())
-  await run(host.admin.deleteTopic('compressed'))
-  expect([await accepts(50), failedWrites()]).toEqual([true, 0])
-})
 
 test('timers that fill the disk and become due together are delivered only as far as they fit', async () => {
   const { host, run, sendRequest, wait, accepts, failedWrites, first } = await smallDisks(1, (cluster) => {

@@ -37,7 +37,6 @@ export class UpgradeWorkload implements Feature {
     }
     const observer = defineFeature({
       directory: 'management/observer',
-      featureLevel: 1,
       services: ({ listen }) => ({ observer: listen({ applied }) }),
     })
     deps.cluster.moreFeaturesOf = ({ id }) => (this.#old.has(id) ? [] : [nextLevelFeature, observer])

@@ -9,6 +9,7 @@
  *     archive-pending  archive the data at the next start (`archived-data.ts`)
  */
 import { crc32 } from 'node:zlib'
+import { MINIMUM_LEVEL } from '../../domain/feature-levels.ts'
 import { assert } from '../../lib/assert.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { storeErrors, withRemedy } from '../common/errors.ts'
@@ -38,7 +39,7 @@ export interface DataDirectoryDeps {
   /** The segment directory, if it is not `commitlog` in the data directory (RocketMQ storePathCommitLog). */
   readonly segmentDirectory?: string | undefined
   readonly owner: DirectoryOwner
-  /** The highest feature level that this build supports. Default 1. */
+  /** The highest feature level that this build supports. Default `MINIMUM_LEVEL`. */
   readonly supportedLevel?: number | undefined
   /** Set by the migration that is filling the directory. */
   readonly isMigrating?: boolean | undefined
@@ -132,7 +133,7 @@ export class DataDirectory {
   async markInitialized(): Promise<void> {
     assert(this.isNew, 'the directory is already initialized')
     await this.fileSystem.fsyncDirectory(this.path)
-    await this.#save({ format: DIRECTORY_FORMAT, ...this.#deps.owner, clusterId: null, featureLevel: 1 })
+    await this.#save({ format: DIRECTORY_FORMAT, ...this.#deps.owner, clusterId: null, featureLevel: MINIMUM_LEVEL })
   }
 
   /** Records the cluster id permanently. Throws `STORE_WRONG_OWNER` if the directory belongs to another cluster. */
@@ -149,7 +150,7 @@ export class DataDirectory {
    * is raised, because an earlier build would still open the directory.
    */
   get featureLevel(): number {
-    return this.#identity?.featureLevel ?? 1
+    return this.#identity?.featureLevel ?? MINIMUM_LEVEL
   }
 
   /** Permanently makes builds that do not support `featureLevel` refuse the directory. */
@@ -255,7 +256,7 @@ function directoriesOf({ path, segmentDirectory }: DataDirectoryDeps): readonly 
   return segmentDirectory === undefined ? [path] : [path, segmentDirectory]
 }
 
-function decodeIdentity(value: Buffer, { path, owner, supportedLevel = 1 }: DataDirectoryDeps): Identity {
+function decodeIdentity(value: Buffer, { path, owner, supportedLevel = MINIMUM_LEVEL }: DataDirectoryDeps): Identity {
   const fields: unknown = JSON.parse(value.toString())
   const format = field(fields, 'format')
   const featureLevel = field(fields, 'featureLevel')

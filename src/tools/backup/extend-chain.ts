@@ -77,9 +77,9 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
   let hasSnapshot = false
   let bytes = 0
   /** The moments of this run that the log has not reached yet. */
-  let moments: (BackupHeader & Pick<Download, 'external'>)[] = []
+  let moments: BackupHeader[] = []
 
-  const store = async ({ header, external, logStartOffset, encode }: Download): Promise<ChainObject> => {
+  const store = async ({ header, logStartOffset, encode }: Download): Promise<ChainObject> => {
     const isSnapshotNow = header.snapshotBytes > 0
     const reason = cursor && isSnapshotNow ? breakOf(cursor, header, needsSnapshot) : undefined
     if (reason !== undefined && isNewChain) {
@@ -96,7 +96,7 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
     // is transferred.
     hasSnapshot ||= isSnapshotNow
     needsSnapshot = !hasSnapshot && logStartOffset - cursor.snapshot.startOffset > cursor.snapshot.snapshotBytes
-    moments.push({ ...header, external })
+    moments.push(header)
     return put(deps, newObject(header, cursor.chain), encode({ ...header, chain: cursor.chain }))
   }
 
@@ -120,7 +120,8 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
       createdMs: reached.createdMs,
       index: reached.commitIndex,
       bytes,
-      ...reached.external,
+      externalMessages: reached.externalMessages,
+      externalStore: reached.externalStore,
     }
     await checkStored(deps, backup, written, chains)
     return backup

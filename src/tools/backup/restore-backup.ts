@@ -194,7 +194,7 @@ async function fill(
       },
     })
     if (checksum !== backup.checksum) throw refused(`${path} changed during the restore`)
-    if (backup.featureLevel >= 2) await markRestored(log)
+    await markRestored(log)
     await stableStore.save({ ...hardState, term: log.end.term, isSynced: true })
   } catch (error) {
     await state.abandon()

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { open, rm, writeFile } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
-import type { BackupRequest, ExternalMessages } from '../../broker/foundation/maintenance/backups.ts'
+import type { BackupRequest } from '../../broker/foundation/maintenance/backups.ts'
 import { type AdminConnection, leaderAddress } from '../../client/admin/base/connection.ts'
 import { succeeded } from '../../client/core/broker-client.ts'
 import { clientErrors } from '../../client/core/errors.ts'
@@ -44,12 +44,8 @@ export async function takeBackup(deps: DownloadDeps & BackupFile): Promise<Verif
   for (const name of [path, partial]) checkAbsent(name)
   const file = await open(partial, 'wx', PRIVATE_FILE)
   try {
-    let external: ExternalMessages
     try {
-      external = await download(deps, {}, passphraseFrom(passphrase), async (received) => {
-        await writeFile(file, received.encode(received.header))
-        return received.external
-      })
+      await download(deps, {}, passphraseFrom(passphrase), ({ header, encode }) => writeFile(file, encode(header)))
       await file.sync()
     } finally {
       await file.close()
@@ -58,7 +54,7 @@ export async function takeBackup(deps: DownloadDeps & BackupFile): Promise<Verif
     checkAbsent(path)
     await rename(partial, path)
     await nodeFileSystem.fsyncDirectory(dirname(resolve(path)))
-    return { ...backup, ...external }
+    return backup
   } finally {
     await rm(partial, { force: true })
   }
@@ -72,8 +68,6 @@ function checkAbsent(path: string): void {
 
 export interface Download {
   readonly header: BackupHeader
-  /** The messages that are only in tiered storage. Set also at feature level 1, whose header has no place for them. */
-  readonly external: ExternalMessages
   /** Where the node's log starts. */
   readonly logStartOffset: number
   /** The bytes to store, which begin with `header`. They can be read once. */
@@ -90,10 +84,9 @@ export async function download<T>(
   const address = leaderAddress(group)
   const request = async (code: number, header: HeaderRecord) =>
     succeeded(await connection.invoke(address, { code, header }, { timeoutMs: REQUEST_TIMEOUT_MS, signal }))
-  const { id, hasPasswords, logStartOffset, externalMessages, externalStore, ...fields } =
-    OpenBackupResponseHeader.decode((await request(RaftmqCode.OPEN_BACKUP, { ...selection })).fields)
-  const external = { externalMessages, externalStore }
-  const header = fields.featureLevel >= 2 ? { ...fields, ...external } : fields
+  const { id, hasPasswords, logStartOffset, ...header } = OpenBackupResponseHeader.decode(
+    (await request(RaftmqCode.OPEN_BACKUP, { ...selection })).fields,
+  )
   if (hasPasswords && passphrase === undefined) onPlainPasswords?.()
   const total = header.snapshotBytes + header.logBytes
   const onProgress = progress?.('copying')
@@ -111,7 +104,7 @@ export async function download<T>(
     return passphrase === undefined ? chunks : encrypted(chunks, passphrase)
   }
   try {
-    return await write({ header, external, logStartOffset, encode })
+    return await write({ header, logStartOffset, encode })
   } finally {
     // A failure to close is harmless, because the node releases the backup when it expires.
     await connection

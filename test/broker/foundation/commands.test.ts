@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, expectTypeOf, test } from 'vitest'
+import { LATEST_LEVEL, MINIMUM_LEVEL } from '../../../src/domain/feature-levels.ts'
 import {
   command,
   commandHandlers,
@@ -18,7 +19,7 @@ const commands = defineCommands('notes', {
   remove: command<[name: string]>(isString)
     .from((id: number) => [`note-${id}`])
     .storedAs('delete')
-    .since(2),
+    .since(LATEST_LEVEL),
 })
 const apply = commandHandlers(commands, { set: ([name, count = 1]) => name.repeat(count), remove() {} })
 
@@ -48,7 +49,7 @@ describe('a declared command', () => {
   })
 
   test('tells its table the feature level that it needs', () => {
-    expect(['set', 'delete'].map((op) => apply.commands.get(op)?.featureLevel)).toEqual([1, 2])
+    expect(['set', 'delete'].map((op) => apply.commands.get(op)?.featureLevel)).toEqual([MINIMUM_LEVEL, LATEST_LEVEL])
   })
 })
 

@@ -22,7 +22,6 @@ async function start() {
   let proposals: Proposals | undefined
   const proposer = defineFeature({
     directory: 'extensions/proposer',
-    featureLevel: 1,
     services(deps: Pick<BasicDeps, 'proposals'>) {
       proposals = deps.proposals
       return {}

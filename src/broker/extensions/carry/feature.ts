@@ -11,7 +11,7 @@ import { logStartCommands, type LogStartTable } from '../../foundation/metadata/
 import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import { CarriedReader, type CarriedReaderDeps } from './reader.ts'
 import { CarriedTable } from './table.ts'
-import { CARRY_LEVEL, CarryWriter, type CarryWriterDeps } from './writer.ts'
+import { CarryWriter, type CarryWriterDeps } from './writer.ts'
 
 export type CarryDeps = Pick<BasicDeps, 'listen'> &
   CarriedReaderDeps &
@@ -25,7 +25,6 @@ export type CarryDeps = Pick<BasicDeps, 'listen'> &
 export const carryFeature = defineFeature({
   directory: 'extensions/carry',
   requires: ['extensions/compaction'],
-  featureLevel: CARRY_LEVEL,
   tables: ({ logStart }: { readonly logStart: LogStartTable }) => ({ carriedTable: new CarriedTable(logStart) }),
   services(deps: CarryDeps) {
     const { store, retention, leadership } = deps

@@ -33,7 +33,7 @@ const CarriedPage = shape({
   originFrom: isCount,
   originEnd: isCount,
   listings: Listings,
-  /** Only if it has batch records (feature level 4): the size of its messages as ordinary records. */
+  /** Only if it has batch records: the size of its messages as ordinary records. */
   plainBytes: maybe(isCount),
 })
 export type CarriedPage = Guarded<typeof CarriedPage>

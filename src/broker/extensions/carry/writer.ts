@@ -20,7 +20,6 @@ import { busy } from '../../foundation/common/errors.ts'
 import { type Command, type Proposals, RETENTION_OWNER } from '../../foundation/common/ports.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { Carrier, CarryPlan } from '../../foundation/maintenance/log-holds.ts'
-import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
 import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { HeldQueue } from '../../foundation/progress/queue-holds.ts'
@@ -43,7 +42,6 @@ export interface CarryWriterDeps {
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly counters: Pick<QueueCounters, 'peek'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
   readonly retentionPolicy: Pick<RetentionPolicy, 'keeperOf' | 'logAgeMs'>
   readonly topics: Pick<Topics, 'get'>
   readonly options: { readonly maxStateBytes: number; readonly mappedFileSizeCommitLog: number }
@@ -77,9 +75,6 @@ interface Job {
   readonly owner: string
 }
 
-export const CARRY_LEVEL = 3
-/** From this level on, a page may contain batch records. */
-const BATCH_LEVEL = 4
 /**
  * What an entry is charged besides its records: for the command, and in it for each record and each listing. The
  * encoded command is smaller.
@@ -112,8 +107,8 @@ export class CarryWriter implements Carrier {
   }
 
   get takesMessages(): boolean {
-    const { featureLevel, carriedTable, options } = this.#deps
-    return featureLevel.current >= CARRY_LEVEL && carriedTable.bytes < options.maxStateBytes * STATE_FRACTION
+    const { carriedTable, options } = this.#deps
+    return carriedTable.bytes < options.maxStateBytes * STATE_FRACTION
   }
 
   queues(): Iterable<Queue> {
@@ -136,8 +131,7 @@ export class CarryWriter implements Carrier {
   }
 
   async carry(plan: CarryPlan): Promise<void> {
-    const { leadership, featureLevel, clock } = this.#deps
-    if (featureLevel.current < CARRY_LEVEL) return
+    const { leadership, clock } = this.#deps
     const { term } = leadership
     const queues = [...plan.queues]
     const spend = workMeter(clock)
@@ -253,7 +247,7 @@ export class CarryWriter implements Carrier {
   }
 
   async *#chunks(job: Job): AsyncGenerator<Chunk> {
-    const { corruptMessages, featureLevel, clock } = this.#deps
+    const { corruptMessages, clock } = this.#deps
     const { held, plan, logFrom, logTo } = job
     const { topic, queueId } = held
     const spend = workMeter(clock)
@@ -293,7 +287,6 @@ export class CarryWriter implements Carrier {
       yield { ...chunkOf(page, kept), dropped }
     }
 
-    const neverUnpacks = featureLevel.current >= BATCH_LEVEL
     for (let from = held.nextCandidate(logFrom); from < logTo; ) {
       const maxCount = from < held.candidatesFrom ? 1 : Math.min(logTo - from, 1_024)
       const pull = {
@@ -303,7 +296,7 @@ export class CarryWriter implements Carrier {
         maxCount,
         maxBytes: PAGE_BYTES / 4,
         isLocal: true,
-        neverUnpacks,
+        neverUnpacks: true,
       }
       const { slices, nextQueueOffset } = await corruptMessages.pull(pull)
       if (nextQueueOffset <= from) throw busy(`message ${from} of queue ${queueId} of ${topic} cannot be read`)

@@ -48,7 +48,6 @@ const PERIOD_MS = 1_000
 
 export const compactionFeature = defineFeature({
   directory: 'extensions/compaction',
-  featureLevel: 1,
   operations: compactionOperations,
   tables: (deps: CompactionTableDeps) => ({ compactionTable: new CompactionTable(deps) }),
   services(deps: CompactionDeps) {

@@ -22,7 +22,6 @@ export type DrainDeps = Pick<BasicDeps, 'listen'> &
 
 export const drainFeature = defineFeature({
   directory: 'extensions/drain',
-  featureLevel: 1,
   operations: drainOperations,
   tables: () => ({ drainTable: new DrainTable() }),
   services(deps: DrainDeps) {

@@ -60,7 +60,6 @@ function jmsInterceptors({ queueLocations, writeGuards }: JmsDeps): Interceptor[
 export const jmsFeature = defineFeature({
   directory: 'extensions/jms',
   requires: ['extensions/protocol-state'],
-  featureLevel: 1,
   operations: jmsOperations,
   tables(deps: JmsTableDeps) {
     const jmsTable = new DestinationsTable(deps)

@@ -42,7 +42,6 @@ const CHANGES_PER_ENTRY = 32
 
 export const liteFeature = defineFeature({
   directory: 'extensions/lite',
-  featureLevel: 1,
   operations: liteOperations,
   tables({ topics, groups, offsets, isFenced, applying }: LiteTableDeps) {
     const isKnown = ({ topic, group }: Binding): boolean => topics.has(topic) && groups.has(group)

@@ -16,7 +16,6 @@ import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import type { FlushBarrier } from '../../foundation/cluster/flush-barrier.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { type Scope, whileSeveral, within } from '../../foundation/common/scopes.ts'
-import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
 import { isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
@@ -36,7 +35,6 @@ export interface KeyHomesDeps {
   readonly cluster: Pick<Cluster, 'isLeaving'>
   readonly otherGroups: Pick<OtherGroups, 'call'>
   readonly flushBarrier: Pick<FlushBarrier, 'before'>
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
   readonly leadership: Pick<Leadership, 'term' | 'readBarrier'>
   readonly identity: Pick<BrokerIdentity, 'brokerName' | 'clusterName'>
   readonly clock: Clock
@@ -73,15 +71,10 @@ export class KeyHomes implements Lifecycle, WriteGuard {
   constructor(deps: KeyHomesDeps, expiration: Pick<Expiration, 'release'>) {
     this.#deps = deps
     this.#expiration = expiration
-    const { brokerGroups, topics, featureLevel, identity } = deps
+    const { brokerGroups, topics, identity } = deps
     this.scope = within(whileSeveral(brokerGroups), (topic) => {
       const config = topics.get(topic)
-      return (
-        config !== undefined &&
-        isLiteTopic(config) &&
-        featureLevel.current >= 2 &&
-        topicKind(topic, [identity]) === 'user'
-      )
+      return config !== undefined && isLiteTopic(config) && topicKind(topic, [identity]) === 'user'
     })
   }
 

@@ -257,7 +257,6 @@ export const liteOperations = defineOperations({
     result: shape({ state: literal('held', 'free', 'unknown'), queues: isInteger }),
     runsOn: 'leader',
     isInternal: true,
-    featureLevel: 2,
     permissions: noPermissions,
   }),
 })

@@ -37,7 +37,6 @@ const QUEUES_PER_PAGE = 1_000
 
 export const logicalQueueFeature = defineFeature({
   directory: 'extensions/logical-queues',
-  featureLevel: 1,
   services(deps: LogicalQueueDeps) {
     const nameBudget = new NameBudget(deps)
     deps.retentionPolicy.addRule((topic, previous) => attributesProblem(deps, topic, previous))

@@ -84,7 +84,7 @@ export function planCopy(
 }
 
 /** The commands that set the offsets. A lite group follows only a reset, because its scan has a position of its own. */
-export function offsetChanges({ topics }: CopiedOffsetsDeps, changes: readonly OffsetCommit[]): Command[] {
+function offsetChanges({ topics }: CopiedOffsetsDeps, changes: readonly OffsetCommit[]): Command[] {
   const commits: OffsetCommit[] = []
   const resets: OffsetCommit[] = []
   for (const change of changes) {
@@ -98,7 +98,6 @@ export function offsetChanges({ topics }: CopiedOffsetsDeps, changes: readonly O
 }
 
 const TABLE = 'copiedOffsets'
-const LEVEL = 2
 
 const SourceRow = tupleOf(isString, isString, arrayOf(tupleOf(isCount, isCount)))
 type SourceRow = Guarded<typeof SourceRow>
@@ -110,14 +109,14 @@ export const copiedOffsetCommands = defineCommands(TABLE, {
    * Copies offsets of the source, if the mirror `id` still copies their topic. One entry compares, sets and records
    * them, so neither a consumer's commit nor an election can come between those steps.
    */
-  copy: command<[id: string, rows: readonly SourceRow[]]>(isString, arrayOf(SourceRow))
-    .from((id: string, commits: readonly OffsetCommit[]) => [
+  copy: command<[id: string, rows: readonly SourceRow[]]>(isString, arrayOf(SourceRow)).from(
+    (id: string, commits: readonly OffsetCommit[]) => [
       id,
       commits.map(({ topic, group, offsets }): SourceRow => [topic, group, [...offsets]]),
-    ])
-    .since(LEVEL),
+    ],
+  ),
   /** Deletes those of the rows that are obsolete. */
-  prune: command<[keys: readonly string[]]>(arrayOf(isString)).since(LEVEL),
+  prune: command<[keys: readonly string[]]>(arrayOf(isString)),
 })
 
 /** `queueIds` is sorted, and `queueOffsets` has the same order. */
@@ -205,7 +204,7 @@ export class CopiedOffsets extends RowTable<Row> implements ReplicatedTable {
 }
 
 /** Records that the groups of the rows `topic@group` consume the copy. */
-export const markReaders = ({ id, name }: Mirror, keys: readonly string[]): Command =>
+const markReaders = ({ id, name }: Mirror, keys: readonly string[]): Command =>
   mirrorCommands.close({ kind: 'mirror', id, name }, keys)
 
 export interface CopiedOffsetsServiceDeps {

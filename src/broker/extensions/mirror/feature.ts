@@ -34,7 +34,6 @@ const gauge = (name: string, help: string, valueOf: (progress: MirrorProgress) =
 export const mirrorFeature = defineFeature({
   directory: 'extensions/mirror',
   requires: ['extensions/static-topics'],
-  featureLevel: 1,
   operations: mirrorOperations,
   tables(given: Omit<ClosedTopicsDeps, 'queueState'> & Pick<CopiedOffsetsDeps, 'offsets'> & QueueStateDeps) {
     const deps = { ...given, queueState: new QueueState(given) }

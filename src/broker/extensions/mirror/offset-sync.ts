@@ -6,26 +6,16 @@
 import type { Clock } from '../../../lib/clock.ts'
 import { isCount } from '../../../lib/guards.ts'
 import type { MirrorProblem } from '../../../domain/mirrors.ts'
-import { collectPaced, forEachPaced, workMeter } from '../../../lib/pacing.ts'
+import { collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { isLmq } from '../../../message/logical-queues.ts'
 import { isSystemGroup } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { isTransientFailure, localChanges, type LocalChangesDeps } from '../../management/definitions/local-changes.ts'
-import type { Command } from '../../foundation/common/ports.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type ConsumerOffsets, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
 import { subscriptionGroup, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
-import {
-  copiedOffsetCommands,
-  type CopiedOffsets,
-  type CopyPlan,
-  markReaders,
-  offsetChanges,
-  planCopy,
-  type QueueOffsets,
-} from './copied-offsets.ts'
-import type { QueueHistory } from './queue-history.ts'
+import { copiedOffsetCommands, type CopiedOffsets, planCopy } from './copied-offsets.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import type { SourceOffsets } from './source.ts'
 import { chunksOf, type ClosedTopics } from './tables.ts'
@@ -45,11 +35,6 @@ interface Row extends OffsetCommit {
   readonly key: string
 }
 
-/** A row with only the offsets that must be set or recorded. */
-interface Change extends Row {
-  readonly plan: CopyPlan
-}
-
 const OFFSETS_PER_COMMAND = 5_000
 /** A row takes about as much work as this many offsets. */
 const ROW_WEIGHT = 4
@@ -61,17 +46,11 @@ export class OffsetSync {
   readonly #session: MirrorSession
   readonly #topics: TopicSync
   readonly #local: ReturnType<typeof localChanges>
-  readonly #history: Pick<QueueHistory, 'isReplicated'>
-  /**
-   * At feature level 1, which has no `CopiedOffsets`: the offsets that this leader has last copied, by `topic@group`.
-   */
-  readonly #copied = new Map<string, QueueOffsets>()
 
-  constructor(deps: OffsetSyncDeps, session: MirrorSession, topics: TopicSync, history: QueueHistory) {
+  constructor(deps: OffsetSyncDeps, session: MirrorSession, topics: TopicSync) {
     this.#deps = deps
     this.#session = session
     this.#topics = topics
-    this.#history = history
     this.#local = localChanges(deps)
   }
 
@@ -82,51 +61,21 @@ export class OffsetSync {
       return this.#isCopied(topic) && !isSystemGroup(group) ? { key, topic, group, offsets } : undefined
     })
     await this.#defineGroups(new Set(rows.map(({ group }) => group)))
-    await forEachPaced(clock, this.#copied.keys(), (key) => source.has(key) || this.#copied.delete(key))
-    const { isReplicated } = this.#history
-    // The first pass after an upgrade to level 2 copies in both ways. The offsets of the previous pass are only in
-    // `#copied`, not yet in the table.
-    if (!isReplicated || this.#copied.size > 0) await this.#copyAtLevel1(rows)
-    if (!isReplicated) return
-    this.#copied.clear()
     const { id } = this.#session.mirror
-    for await (const changes of this.#changesOf(rows, (key) => this.#deps.copiedOffsets.get(id, key))) {
-      await this.#propose([copiedOffsetCommands.copy(id, changes)])
+    for await (const changes of this.#changesOf(id, rows)) {
+      this.#session.checkOpen()
+      await this.#session.propose(copiedOffsetCommands.copy(id, changes))
     }
   }
 
-  async #copyAtLevel1(rows: readonly Row[]): Promise<void> {
-    const session = this.#session
-    for await (const changes of this.#changesOf(rows, (key) => this.#copied.get(key))) {
-      const readers = changes.flatMap(({ key, plan }) => (plan.isNewReader ? key : []))
-      if (readers.length > 0) await session.propose(markReaders(session.mirror, readers))
-      // The command may be applied although it fails. The remembered offsets are dropped first, or the next pass would
-      // take the difference for a commit of a local consumer.
-      for (const { key, topic, group } of changes) {
-        if (!this.#deps.closedTopics.isReadHere(topic, group)) this.#copied.delete(key)
-      }
-      const commits = changes.map(({ topic, group, plan }) => ({ topic, group, offsets: plan.changed }))
-      await this.#propose(offsetChanges(this.#deps, commits))
-      for (const { key, plan } of changes) this.#copied.set(key, plan.copied)
-    }
-  }
-
-  async #propose(commands: readonly Command[]): Promise<void> {
-    this.#session.checkOpen()
-    await Promise.all(commands.map((command) => this.#session.propose(command)))
-  }
-
-  /** Yields as many changes at a time as fit in a command. */
-  async *#changesOf(
-    rows: readonly Row[],
-    previousOf: (key: string) => QueueOffsets | undefined,
-  ): AsyncGenerator<Change[]> {
+  /** Yields the rows with only the offsets that must be set or recorded, as many at a time as fit in a command. */
+  async *#changesOf(id: string, rows: readonly Row[]): AsyncGenerator<OffsetCommit[]> {
     const spend = workMeter(this.#deps.clock)
-    let changes: Change[] = []
+    let changes: OffsetCommit[] = []
     let size = 0
     for (const { key, topic, group, offsets: theirs } of rows) {
       const offsets = new Map<number, number>()
-      const previous = previousOf(key)
+      const previous = this.#deps.copiedOffsets.get(id, key)
       for (const [queueId, theirOffset] of theirs) {
         const end = this.#verifiedEnd(topic, queueId)
         if (end !== undefined && isCount(theirOffset)) offsets.set(queueId, Math.min(theirOffset, end))
@@ -136,7 +85,7 @@ export class OffsetSync {
         if (queueOffset === previous?.get(queueId) && !plan.changed.has(queueId)) offsets.delete(queueId)
       }
       if (offsets.size > 0 || plan.isNewReader) {
-        changes.push({ key, topic, group, offsets, plan })
+        changes.push({ topic, group, offsets })
         size += ROW_WEIGHT + plan.copied.size
       }
       if (size >= OFFSETS_PER_COMMAND) {

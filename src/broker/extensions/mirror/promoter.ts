@@ -19,7 +19,6 @@ import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { OffsetSync } from './offset-sync.ts'
 import { mirrorOperations } from './operations.ts'
 import { type Handover, isDestinedFor, type Pending, raftmqHandover, retriedTopicOf } from './pending.ts'
-import type { QueueHistory } from './queue-history.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import { describeSource, scan, type SourceOffsets } from './source.ts'
 import { Stager, type StagingDeps, stagingQueue, unstage } from './staging.ts'
@@ -43,7 +42,6 @@ export interface PromoterDeps extends StagingDeps {
 export interface Copy {
   readonly topics: TopicSync
   readonly offsets: OffsetSync
-  readonly history: Pick<QueueHistory, 'isReplicated'>
   /** Compares the definitions, and looks for brokers that no group copies. */
   survey(): Promise<void>
   problems(): MirrorProblem[]
@@ -53,8 +51,8 @@ export interface Copy {
 /** A forced promotion considers the source lost once it has been silent for this long. */
 const LOST_MS = 5_000
 /**
- * After failing for this long, a forced promotion continues without the source, and an ordinary one is cancelled. From
- * feature level 2, the time keeps counting across elections.
+ * After failing for this long, a forced promotion continues without the source, and an ordinary one is cancelled. The
+ * time keeps counting across elections.
  */
 const FORCED_PATIENCE_MS = 10_000
 const PATIENCE_MS = 30_000
@@ -151,7 +149,7 @@ export class Promoter {
       const stager = new Stager(this.#deps, session, true)
       await this.#stage(items, offsets, stager)
       this.#counted = { ...stager.carried, atMs }
-      if (this.#copy.history.isReplicated) await session.change(['copying'], { pending: this.#counted })
+      await session.change(['copying'], { pending: this.#counted })
       return stager.obstacles
     })
   }
@@ -188,7 +186,7 @@ export class Promoter {
       this.#failingSinceMs ??= Math.max(startMs, nowMs - session.silentMs) - (session.mirror.failedMs ?? 0)
       const failedMs = Math.floor(nowMs - this.#failingSinceMs)
       if (!refusedCodes.has(errorCode(error)) && failedMs < (isForced ? FORCED_PATIENCE_MS : PATIENCE_MS)) {
-        if (this.#copy.history.isReplicated) await session.change([phase], { failedMs })
+        await session.change([phase], { failedMs })
         throw error
       }
       this.#failingSinceMs = undefined

@@ -1,9 +1,6 @@
 /**
  * What a mirror must remember about a queue even after its messages have expired: the last message, with which the
  * source is compared, and whether the queue has stopped because it differs, which holds until a resync.
- *
- * At feature level 1 there is no table for either. Stops are then kept among the problems in the mirror's saved
- * progress, and only the leader that has seen a last message knows it.
  */
 import { commandWord } from '../../../lib/command-word.ts'
 import { assert } from '../../../lib/assert.ts'
@@ -14,7 +11,6 @@ import { command, commandHandlers, defineCommands } from '../../foundation/commo
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
-import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
 import type { MirrorSession } from './session.ts'
 import { chunksOf, type ClosedTopics } from './tables.ts'
 
@@ -40,7 +36,7 @@ const MirroredQueue = shape({
   queueId: isCount,
   last: maybe(shape({ queueOffset: isCount, fingerprint: isString })),
   stop: maybe(Stop),
-  /** The end of the source's queue when the copy began. Stored from feature level 4. */
+  /** The end of the source's queue when the copy began. */
   gapsBefore: maybe(isCount),
   /**
    * Only in queue 0: the attributes of the topic that came from the source, which must go when the source drops them.
@@ -50,15 +46,13 @@ const MirroredQueue = shape({
 export type MirroredQueue = Guarded<typeof MirroredQueue>
 
 const TABLE = 'mirroredQueues'
-const HISTORY_LEVEL = 2
-const GAPS_LEVEL = 4
 const ROWS_PER_COMMAND = 1_000
 
 const keyOf = ({ topic, queueId }: Queue): string => `${topic}@${queueId}`
 
 export const mirroredQueueCommands = defineCommands(TABLE, {
   /** Replaces the rows of those queues that the mirror `id` still copies. */
-  set: command<[id: string, rows: readonly MirroredQueue[]]>(isString, arrayOf(MirroredQueue)).since(HISTORY_LEVEL),
+  set: command<[id: string, rows: readonly MirroredQueue[]]>(isString, arrayOf(MirroredQueue)),
 })
 
 export class MirroredQueues extends RowTable<MirroredQueue> implements ReplicatedTable {
@@ -96,14 +90,12 @@ function decode(value: unknown): MirroredQueue {
 export interface QueueHistoryDeps {
   readonly mirroredQueues: Pick<MirroredQueues, 'ofTopic'>
   readonly closedTopics: Pick<ClosedTopics, 'get' | 'topicsOf'>
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
 }
 
 /** The rows of one mirror on its leader. A change applies here at once, and is replicated by `save`. */
 export class QueueHistory {
   /** When an earlier leader was last in contact with the source. */
   readonly inheritedAtMs: number | undefined
-  readonly #deps: QueueHistoryDeps
   readonly #session: MirrorSession
   readonly #saveProgress: () => Promise<void>
   /** By topic, then by queue id. */
@@ -114,7 +106,6 @@ export class QueueHistory {
   readonly #saves = new Semaphore(1)
 
   constructor(deps: QueueHistoryDeps, session: MirrorSession, saveProgress: () => Promise<void>) {
-    this.#deps = deps
     this.#session = session
     this.#saveProgress = saveProgress
     const { id, progress } = session.mirror
@@ -126,10 +117,6 @@ export class QueueHistory {
       if (!isStopKind(kind) || queueId === undefined || !this.#rows.has(topic)) continue
       if (this.get({ topic, queueId })?.stop === undefined) this.update({ topic, queueId }, { stop: { kind, message } })
     }
-  }
-
-  get isReplicated(): boolean {
-    return this.#deps.featureLevel.current >= HISTORY_LEVEL
   }
 
   get(queue: Queue): MirroredQueue | undefined {
@@ -170,14 +157,12 @@ export class QueueHistory {
   save(): Promise<void> {
     return this.#saves.run(async () => {
       const { id } = this.#session.mirror
-      for (const rows of chunksOf(this.isReplicated ? [...this.#unsaved.values()] : [], ROWS_PER_COMMAND)) {
-        const hasGaps = this.#deps.featureLevel.current >= GAPS_LEVEL
-        const stored = hasGaps ? rows : rows.map(({ gapsBefore: _gapsBefore, ...row }) => row)
-        await this.#session.propose(mirroredQueueCommands.set(id, stored))
+      for (const rows of chunksOf([...this.#unsaved.values()], ROWS_PER_COMMAND)) {
+        await this.#session.propose(mirroredQueueCommands.set(id, rows))
         for (const row of rows) if (this.#unsaved.get(keyOf(row)) === row) this.#unsaved.delete(keyOf(row))
       }
       if (!this.#hasUnsavedStops) return
-      // Stops are also saved in the mirror's progress, from which the next leader restores them at every feature level.
+      // Stops are also saved in the mirror's progress, from which the next leader restores them.
       // A resync must therefore update the progress too.
       this.#hasUnsavedStops = false
       await this.#saveProgress().catch((error: unknown) => {

@@ -21,8 +21,6 @@ const SAVE_MS = 5_000
 /** Until the source has been silent for this long, a queue that waits for messages counts as complete. */
 const SILENCE_MS = 3_000
 const LISTED_MAX = 20
-/** At feature level 1, the stops that the saved progress keeps. */
-const SAVED_STOPS_MAX = 1_000
 
 export class RunningMirror implements Copy {
   readonly session: MirrorSession
@@ -44,7 +42,7 @@ export class RunningMirror implements Copy {
     this.session = new MirrorSession(deps, mirror)
     this.history = new QueueHistory(deps, this.session, () => this.#save(this.progress()))
     this.topics = new TopicSync(deps, this.session, this.history)
-    this.offsets = new OffsetSync(deps, this.session, this.topics, this.history)
+    this.offsets = new OffsetSync(deps, this.session, this.topics)
     this.promoter = new Promoter(deps, this.session, this)
   }
 
@@ -190,14 +188,11 @@ export class RunningMirror implements Copy {
   }
 
   #save(progress: MirrorProgress): Promise<void> {
-    const { session, history } = this
+    const { session } = this
     // `lagMs` is saved as of the last contact, and grows from there.
     const lagMs = Math.max(0, progress.lagMs - (this.#deps.clock.nowMs() - (progress.contactAtMs ?? 0)))
-    const problems = history.isReplicated
-      ? progress.problems
-      : [...history.problems().slice(0, SAVED_STOPS_MAX), ...progress.problems.filter((one) => !isStop(one))]
     return session.change(['copying', 'preparing', 'fencing', 'cancelling'], {
-      progress: { ...progress, problems, lagMs: Math.min(progress.lagMs, Math.round(lagMs)) },
+      progress: { ...progress, lagMs: Math.min(progress.lagMs, Math.round(lagMs)) },
     })
   }
 

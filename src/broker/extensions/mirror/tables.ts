@@ -1,4 +1,5 @@
 /** The replicated tables of mirrors. The progress of a copy needs no row: it is the end of each queue. */
+import { allows } from '../../../domain/feature-levels.ts'
 import * as field from '../../foundation/api/fields.ts'
 import { assert } from '../../../lib/assert.ts'
 import { withoutStack } from '../../../lib/errors.ts'
@@ -30,7 +31,7 @@ import {
   isTemporaryTopic,
 } from '../../../message/topic-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { command, commandHandlers, commandReader, defineCommands, trusted } from '../../foundation/common/commands.ts'
+import { command, commandHandlers, defineCommands, trusted } from '../../foundation/common/commands.ts'
 import { restartQueue, sealQueue, startOf } from '../../foundation/common/queue-commands.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { keyPart, keyParts, RowTable } from '../../foundation/metadata/table-rows.ts'
@@ -79,9 +80,9 @@ const Mirror = shape({
   /** Saved every few seconds, so that a new leader knows the last position of a source that is lost. */
   progress: MirrorProgress,
   promotion: maybe(Promotion),
-  /** The last count of what a promotion would transfer, for one that finds the source lost. From feature level 2. */
+  /** The last count of what a promotion would transfer, for one that finds the source lost. */
   pending: maybe(PendingCount),
-  /** For how long leaders have failed to complete the present phase of a promotion. From feature level 2. */
+  /** For how long leaders have failed to complete the present phase of a promotion. */
   failedMs: maybe(isCount),
 })
 export type Mirror = Guarded<typeof Mirror>
@@ -215,7 +216,8 @@ export class ClosedTopics extends RowTable<Closure> implements ReplicatedTable {
 
   isFenced(topic: string, group: string): boolean {
     if (this.fencedOrigin(topic, group) !== undefined) return true
-    if (this.stored.size === 0 || !isRetryTopic(topic) || this.#deps.featureLevel.current >= 2) return false
+    if (this.stored.size === 0 || !isRetryTopic(topic)) return false
+    if (allows(this.#deps.featureLevel.current, 'exactFences')) return false
     // At feature level 1, applying a pop fails if any suffix of the retry topic's name is a fenced topic. For example,
     // a fence on `c` also closes `%RETRY%a_b_c` for the retries of topic `b_c`. Those retries wait, and are not lost.
     return [...topic.matchAll(/[_+]/g)].some(({ index }) => this.get(topic.slice(index + 1))?.kind === 'fence')
@@ -319,12 +321,6 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
   all(): Mirror[] {
     return [...this.stored.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
   }
-
-  readonly featureLevelOf = commandReader(
-    ofMirrors,
-    { change: ([, , change]) => ('pending' in change || 'failedMs' in change ? 2 : 1) },
-    1,
-  )
 
   /** The error for a message that would create a topic which the source may create too. */
   creationRefusal(topic: string): Error | undefined {

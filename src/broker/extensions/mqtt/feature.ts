@@ -29,7 +29,6 @@ function whyTopicIsNeeded({ placements, mqttTable }: MqttDeps): string | undefin
 export const mqttFeature = defineFeature({
   directory: 'extensions/mqtt',
   requires: ['extensions/protocol-state'],
-  featureLevel: 1,
   operations: mqttOperations,
   tables: ({ owners, holdings }: TableDeps & { readonly holdings: Holdings }) => ({
     mqttTable: holdings.register('mqtt', new MqttTable((owner) => owners.chargeTo(owner))),

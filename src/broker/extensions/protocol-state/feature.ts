@@ -42,7 +42,6 @@ function refuseToLeadWithShards({
 
 export const protocolStateFeature = defineFeature({
   directory: 'extensions/protocol-state',
-  featureLevel: 1,
   tables: (deps: HoldingsDeps) => ({ placementTable: new PlacementTable(), holdings: new Holdings(deps) }),
   services(deps: ProtocolStateDeps) {
     const placements = new Placements(deps)

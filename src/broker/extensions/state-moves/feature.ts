@@ -30,7 +30,6 @@ function requireActive(brokerGroups: Pick<BrokerGroups, 'get'>, brokerName: stri
 export const stateMoveFeature = defineFeature({
   directory: 'extensions/state-moves',
   requires: ['extensions/protocol-state'],
-  featureLevel: 1,
   operations: stateMoveOperations,
   tables(deps: QueueStateDeps & { readonly holdings: Holdings }) {
     const queueState = new QueueState(deps)

@@ -42,7 +42,6 @@ const MOVES_LISTED_MAX = 1_000
 export const staticTopicFeature = defineFeature({
   directory: 'extensions/static-topics',
   requires: ['extensions/drain'],
-  featureLevel: 1,
   operations: staticTopicOperations,
   tables(
     deps: Omit<QueueHomesDeps, 'staticTopics'> & { readonly queueLocations: Pick<QueueLocations, 'staticQueues'> },

@@ -112,7 +112,6 @@ function createTier(deps: TierDeps) {
 
 export const tierFeature = defineFeature({
   directory: 'extensions/tier',
-  featureLevel: 1,
   operations: tierOperations,
 
   tables() {

@@ -13,7 +13,6 @@ import { ForwardedSession } from '../../foundation/api/context.ts'
 import type { Condition } from '../../foundation/common/scopes.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
@@ -32,7 +31,6 @@ export interface ExpiredRetriesDeps {
   readonly retention: Pick<RetentionService, 'nowMs'>
   readonly store: Pick<MessageStore, 'clockSteps'>
   readonly leadership: Pick<Leadership, 'isReady' | 'view'>
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
   readonly forwarder: BrokerApi
   readonly clock: Clock
   readonly tasks: Pick<Tasks, 'every'>
@@ -105,16 +103,14 @@ export class ExpiredRetries implements RetryFilter {
 
   /** A report that fails is not repeated, because it may have been counted. */
   async #report(): Promise<void> {
-    const { leadership, remover, featureLevel, forwarder } = this.#deps
+    const { leadership, remover, forwarder } = this.#deps
     const all = [...this.#unreported.values()]
     this.#unreported.clear()
     if (all.length === 0) this.#task.stop()
     while (all.length > 0) {
       const counts = all.splice(0, COUNTED_RETRIES_MAX)
       if (leadership.isReady) await remover.count('age', counts)
-      else if (featureLevel.current >= 2) {
-        await callAsync(forwarder, topicLimitOperations.countExpiredRetries, this.#own, { counts })
-      }
+      else await callAsync(forwarder, topicLimitOperations.countExpiredRetries, this.#own, { counts })
     }
   }
 }

@@ -45,7 +45,6 @@ const isLogDeletion = tupleOf<[Cause, Unconsumed]>(Cause, Unconsumed)
 export const topicLimitFeature = defineFeature({
   directory: 'extensions/topic-limits',
   requires: ['extensions/compaction', 'extensions/static-topics'],
-  featureLevel: 1,
   operations: topicLimitOperations,
   tables(
     deps: TableDeps & { readonly topics: Topics; readonly logStart: LogStartTable; readonly queueFloors: QueueFloors },

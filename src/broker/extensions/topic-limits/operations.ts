@@ -116,7 +116,6 @@ export const topicLimitOperations = defineOperations({
     runsOn: 'leader',
     isUnsafeToRetry: true,
     isInternal: true,
-    featureLevel: 2,
     permissions: noPermissions,
   }),
   getRetentionReport: operation({

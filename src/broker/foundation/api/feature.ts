@@ -157,10 +157,10 @@ export interface Feature<
   /** For an extension: the other extensions that it imports, or whose tables and services it takes. */
   readonly requires?: Requires
   /**
-   * The feature's tables accept no commands, and its operations are refused, until the group has reached this level. A
-   * new feature declares the level after that of the last release.
+   * For a feature that the previous release lacks, from `LEVEL_OF`: its tables accept no commands, and its operations
+   * are refused, until the group has reached this level.
    */
-  readonly featureLevel: number
+  readonly featureLevel?: number
   readonly operations?: Operations
   /**
    * Interfaces of the core that higher layers implement. They work while nothing is registered, and every later pass
@@ -208,7 +208,7 @@ export function defineFeature<
 
 /** Any feature, as the code that builds it sees it. `Wired` checks the arguments. */
 export interface AnyFeature extends Located {
-  readonly featureLevel: number
+  readonly featureLevel?: number
   readonly operations?: OperationTable
   readonly extensionPoints?: () => object
   readonly routineTables?: readonly string[]

@@ -52,7 +52,7 @@ export interface OperationPolicy {
    * hold the caller's turn: the operations that it calls would wait for that turn forever.
    */
   readonly callsAuditedOperations?: true | undefined
-  /** It is refused until the group has reached this feature level. Default 1. */
+  /** For an operation that the previous release lacks, from `LEVEL_OF`: it is refused below that level. */
   readonly featureLevel?: number
   /**
    * The optional request fields that an earlier release does not know and must not ignore, such as a condition. A node

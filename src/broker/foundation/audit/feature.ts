@@ -16,7 +16,6 @@ export interface AuditHandlerDeps {
 
 export const auditFeature = defineFeature({
   directory: 'foundation/audit',
-  featureLevel: 1,
   operations: auditOperations,
   tables: () => ({ auditEntries: new AuditTable() }),
   services: (deps: BasicDeps & AuditorDeps) => ({ auditor: deps.listen(new Auditor(deps)) }),

@@ -9,7 +9,6 @@ import { Users } from './users.ts'
 
 export const authFeature = defineFeature({
   directory: 'foundation/auth',
-  featureLevel: 1,
   operations: authOperations,
   tables() {
     const users: Users = new Users((username) => acls.forget(username))

@@ -5,6 +5,7 @@
  * A command that takes a `stamp` is conditional: it has no effect, and returns false, unless the group's position still
  * has that stamp.
  */
+import { MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import { assert } from '../../../lib/assert.ts'
 import {
   arrayOf,
@@ -100,7 +101,7 @@ export class ClusterState extends RowTable<State> implements ReplicatedTable {
   #step: { readonly index: number; readonly ids: Set<string> } | undefined
   /** By table, for `takeChangedKeys`. */
   #changedKeys: Map<string, string[]> | undefined = new Map()
-  #levelOf: (table: string) => number = () => 1
+  #levelOf: (table: string) => number = () => MINIMUM_LEVEL
 
   constructor({ owners, applying }: Pick<TableDeps, 'owners' | 'applying'>, groups: BrokerGroups) {
     super(exemption, { decode })
@@ -156,7 +157,7 @@ export class ClusterState extends RowTable<State> implements ReplicatedTable {
   readonly featureLevelOf = commandReader(
     commands,
     { cache: ([, rows]) => this.#levelOfRows(rows), import: ([rows]) => this.#levelOfRows(rows) },
-    1,
+    MINIMUM_LEVEL,
   )
 
   /** See `ChangeJournal.pageSince`. */
@@ -207,7 +208,7 @@ export class ClusterState extends RowTable<State> implements ReplicatedTable {
   }
 
   #levelOfRows(rows: readonly SharedRow[]): number {
-    return Math.max(1, ...rows.map(({ id }) => this.#levelOf(splitId(id)[0])))
+    return Math.max(MINIMUM_LEVEL, ...rows.map(({ id }) => this.#levelOf(splitId(id)[0])))
   }
 
   #found(ownName: string, clusterId: string, logId: string): true {

@@ -24,7 +24,6 @@ const DIGEST_ROW_UNITS = 10
 
 export const clusterFeature = defineFeature({
   directory: 'foundation/cluster',
-  featureLevel: 1,
   operations: clusterOperations,
   tables(deps: TableDeps) {
     const brokerGroups = new BrokerGroups()

@@ -6,6 +6,7 @@
  * that any released build can have written, and requests are validated before their command is built. If one slips
  * through, the leader refuses the command instead of appending it (`ReplicatedState.formatError`).
  */
+import { MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import { assert, AssertionError } from '../../../lib/assert.ts'
 import type { Guard } from '../../../lib/guards.ts'
 import { type Growth, NO_GROWTH, type TableBudget } from './budgets.ts'
@@ -28,7 +29,7 @@ export interface CommandSpec<Params extends List, Args extends List, Result> {
   from<Other extends List>(encode: (...params: Other) => Args): CommandSpec<Other, Args, Result>
   /** Sets the name in the log, which by default is the key in `defineCommands`. */
   storedAs(op: string): CommandSpec<Params, Args, Result>
-  /** For a command that is newer than its table: it is refused until the group has reached this feature level. */
+  /** For a command that the previous release lacks, from `LEVEL_OF`: it is refused until the group has reached it. */
   since(featureLevel: number): CommandSpec<Params, Args, Result>
 }
 
@@ -51,7 +52,7 @@ export function command<Args extends List = [], Result = void>(
 ): CommandSpec<Args, Args, Result> {
   const checks: readonly Guard<unknown>[] = guards
   return specOf({
-    featureLevel: 1,
+    featureLevel: MINIMUM_LEVEL,
     accepts(args): args is Args {
       for (let at = 0; at < checks.length; at++) if (checks[at]?.(args[at]) === false) return false
       return true
@@ -66,7 +67,7 @@ export function listCommand<Item, Result = void>(
   isItem: Guard<Item>,
 ): CommandSpec<readonly Item[], readonly Item[], Result> {
   return specOf({
-    featureLevel: 1,
+    featureLevel: MINIMUM_LEVEL,
     accepts: (args): args is readonly Item[] => args.every(isItem),
     encode: (...items) => items,
   })

@@ -50,8 +50,6 @@ export interface FileSetting {
   readonly value: string
   /** The file omits the key. */
   readonly isDefault: boolean
-  /** It was set at run time, in a group that cannot replicate it yet. */
-  readonly isChanged?: boolean
 }
 
 export interface LiveConfigurationDeps {
@@ -128,10 +126,10 @@ export class LiveConfiguration {
   }
 
   /**
-   * Applies all entries of a `.properties` text, or none. Throws `BROKER_INVALID_PARAMETER`. The durability mode and,
-   * if the group `canReplicate` them, the replicated options are not applied but returned, for the caller to commit.
+   * Applies all entries of a `.properties` text, or none. Throws `BROKER_INVALID_PARAMETER`. The durability mode and
+   * the replicated options are not applied but returned, for the caller to commit.
    */
-  update(text: string, canReplicate: boolean): Update {
+  update(text: string): Update {
     const mode: Record<string, unknown> = {}
     const settings: Record<string, string> = {}
     const local = new Map<string, string>()
@@ -150,12 +148,11 @@ export class LiveConfiguration {
       if (key === 'maxMessageSize') this.#checkSize(parsed)
       if (modeKeys.some((name) => name === key)) mode[key] = parsed
       else if (ADDRESS_KEYS.has(key)) address.set(key, option.toText(parsed))
-      else if (!replicatedKeys.has(key)) local.set(key, value)
-      else if (canReplicate) settings[key] = option.toText(parsed)
-      else local.set(key, option.toText(parsed))
+      else if (replicatedKeys.has(key)) settings[key] = option.toText(parsed)
+      else local.set(key, value)
     }
     for (const [key, value] of local) {
-      if (this.#file.has(key)) this.#file.set(key, { value, isDefault: false, isChanged: true })
+      if (this.#file.has(key)) this.#file.set(key, { value, isDefault: false })
     }
     const isLocal = local.size > 0
     const unsaved = isLocal ? this.#save(local) : undefined

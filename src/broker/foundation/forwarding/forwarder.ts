@@ -4,6 +4,7 @@
  * leader. The leader authorizes and executes it, and never forwards it again. Each call is attempted once: `Retrier`
  * repeats it.
  */
+import { MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { type WorkLimits, WorkShares } from '../../../lib/fair-shares.ts'
@@ -141,7 +142,7 @@ export class Forwarder implements BrokerApi {
     const { name } = operation
     // The leader could not decode an oversized request, and may run a build that lacks the operation.
     const refusal =
-      operation.boundsError(request) ?? featureLevel.refusal(operations.get(name)?.featureLevel ?? 1, name)
+      operation.boundsError(request) ?? featureLevel.refusal(operations.get(name)?.featureLevel ?? MINIMUM_LEVEL, name)
     if (refusal !== undefined) return done(refusal)
     this.forward(operation, context, request, done)
   }

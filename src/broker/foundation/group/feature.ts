@@ -8,7 +8,6 @@ import { groupOperations } from './operations.ts'
 
 export const groupFeature = defineFeature({
   directory: 'foundation/group',
-  featureLevel: 1,
   operations: groupOperations,
   tables({ applying }: TableDeps) {
     const losses = new Losses()

@@ -96,7 +96,7 @@ function followerCutOffFault({ isShedding: wasShedding }: Decision, now: Observa
   const { limitMs, quorum } = now
   const voters = now.members.filter(({ isVoter }) => isVoter)
   // A silent voter may be serving.
-  const serving = voters.filter((voter) => !hasStopped(voter) && (voter.report?.hasLeader ?? !voter.isOutdated))
+  const serving = voters.filter((voter) => !hasStopped(voter) && voter.report?.hasLeader !== false)
   // Over a lossy or narrow link, this node keeps losing and finding the leader, so `leader` is no reliable sign. If a
   // majority of the voters answers slowly, the fault is taken to be this node's in either case.
   const slow = serving.filter(({ delayMs }) => delayMs >= limitMs / (wasShedding ? 2 : 1))

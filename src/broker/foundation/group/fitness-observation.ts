@@ -57,7 +57,6 @@ export interface ObservedMember {
   readonly report: Report | undefined
   /** According to its last report, however old that is. */
   readonly isStarved: boolean
-  readonly isOutdated: boolean
   readonly delayMs: number
   readonly unansweredMs: number
   readonly dialFailure: DialFailure | undefined

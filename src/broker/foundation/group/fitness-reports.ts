@@ -32,7 +32,7 @@ const Report = shape({
 export type Report = Guarded<typeof Report>
 
 export interface FitnessReportsDeps {
-  readonly peers: Pick<Peers, 'ids' | 'handle' | 'request' | 'supportedLevelOf'>
+  readonly peers: Pick<Peers, 'ids' | 'handle' | 'request' | 'isConnected' | 'isReachable'>
   readonly own: () => Report
   /** A clock that stands still while this process is paused. */
   readonly nowMs: () => number
@@ -53,7 +53,6 @@ interface Member {
 }
 
 const METHOD = 'fitness'
-const METHOD_LEVEL = 3
 
 export class FitnessReports {
   readonly #deps: FitnessReportsDeps
@@ -82,11 +81,6 @@ export class FitnessReports {
     return member !== undefined && this.#deps.nowMs() - member.reportedAtMs < ageMs ? member.report : undefined
   }
 
-  /** Whether the member is connected, but runs a release that sends no reports. */
-  isOutdated(id: string): boolean {
-    return (this.#deps.peers.supportedLevelOf(id) ?? METHOD_LEVEL) < METHOD_LEVEL
-  }
-
   /** For how long the member has answered no request. */
   unansweredMs(id: string): number {
     const nowMs = this.#deps.nowMs()
@@ -98,7 +92,7 @@ export class FitnessReports {
    * it has answered, until it answers promptly.
    */
   delayMs(id: string): number {
-    return this.isOutdated(id) ? 0 : Math.max(this.unansweredMs(id), this.#members.get(id)?.roundTripMs ?? 0)
+    return Math.max(this.unansweredMs(id), this.#members.get(id)?.roundTripMs ?? 0)
   }
 
   /** For how long the member has made no request. Its requests use a connection that forwarded work does not fill. */
@@ -117,9 +111,9 @@ export class FitnessReports {
   exchange(id: string): void {
     const { peers, own, nowMs, lifetimeMs } = this.#deps
     const member = this.#memberOf(id)
-    member.askedAtMs = this.isOutdated(id) ? undefined : (member.askedAtMs ?? nowMs())
+    member.askedAtMs ??= nowMs()
     // A member that cannot connect to this one can still answer, and say why.
-    if ((peers.supportedLevelOf(id, true) ?? 1) < METHOD_LEVEL) return
+    if (!peers.isConnected(id) && !peers.isReachable(id)) return
     const sentAtMs = nowMs()
     member.isAsking = true
     peers.request(id, { method: METHOD, meta: own(), timeoutMs: lifetimeMs }, (_error, response) => {

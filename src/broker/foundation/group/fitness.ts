@@ -261,7 +261,7 @@ export class Fitness {
       .within(Infinity)
       .filter((report) => report.term >= term)
       .map(({ appliedIndex }) => appliedIndex)
-    if (leadership.isReady || (leader !== null && this.#reports.isOutdated(leader))) applied.push(commitIndex)
+    if (leadership.isReady) applied.push(commitIndex)
     if (applied.length > 0) this.#groupLag.update(Math.max(...applied), machine.appliedIndex, nowMs)
     this.#recentCommits = leadership.isReady
       ? [...this.#recentCommits, commitIndex].slice(-CAUGHT_UP_MS / CHECK_PERIOD_MS)
@@ -308,7 +308,6 @@ export class Fitness {
         isVoter: voters.includes(member),
         report: reports.freshOf(member),
         isStarved: reports.freshOf(member, Infinity)?.isStarved === true,
-        isOutdated: reports.isOutdated(member),
         delayMs: reports.delayMs(member),
         unansweredMs: reports.unansweredMs(member),
         dialFailure: peers.dialFailureOf(member),

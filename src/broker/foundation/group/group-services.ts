@@ -10,7 +10,6 @@ import type { Command, Proposals } from '../common/ports.ts'
 import type { LiveConfiguration } from '../config/live-configuration.ts'
 import type { BrokerOptions } from '../config/options.ts'
 import type { GroupMode } from '../metadata/group-mode.ts'
-import type { FeatureLevel } from '../metadata/feature-level.ts'
 import type { Losses, LossInterval } from '../metadata/losses.ts'
 import type { Peers } from '../peers/peers.ts'
 import { earlyLeaseMsOf } from '../replication/early-lease.ts'
@@ -51,7 +50,6 @@ export interface GroupServicesDeps
     }
   readonly mode: GroupMode
   readonly losses: Losses
-  readonly featureLevel: Pick<FeatureLevel, 'name' | 'current'>
   readonly replica: Replica<Draft>
   readonly machine: StateMachine
   readonly members: Members
@@ -143,10 +141,8 @@ export class GroupServices implements Lifecycle {
   }
 
   applied(command: Command): void {
-    const { featureLevel, losses } = this.#deps
     if (changesFlush(command)) this.applyMode()
-    if (command.table === featureLevel.name) this.#losses.levelChanged()
-    if (command.table === losses.name) this.#losses.lossesChanged()
+    if (command.table === this.#deps.losses.name) this.#losses.lossesChanged()
   }
 
   roleChanged(): void {

@@ -9,11 +9,9 @@ import type { Clock } from '../../../lib/clock.ts'
 import { errorMessage, toError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { EarlyAckState as EarlyTerm, LostMessages } from '../../../store/index.ts'
-import type { FeatureLevel } from '../metadata/feature-level.ts'
 import {
   type Declaration,
   type EarlyAckBound,
-  INTERVAL_LEVEL,
   type Loss,
   lossCommands,
   type Losses,
@@ -39,7 +37,6 @@ export interface LossReportDeps {
   /** The duration of this node's `EarlyLease`. */
   readonly leaseMs: number
   readonly losses: Pick<Losses, 'all' | 'declared'>
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
   /** Called once the declaration is committed or found unnecessary (`Replica.lossReported`). */
   readonly onDeclared: () => void
   readonly clock: Pick<Clock, 'after'>
@@ -81,7 +78,7 @@ export class LossReport {
 
   /** Called on every leadership change. A ready leader declares, once per term, what its election may have lost. */
   settle(): void {
-    const { leadership, featureLevel, onDeclared, proposals, clock } = this.#deps
+    const { leadership, onDeclared, proposals, clock } = this.#deps
     const { term } = leadership
     if (this.#isClosed || !leadership.isReady || this.#declaredTerm === term) return
     this.#declaredTerm = term
@@ -89,10 +86,7 @@ export class LossReport {
       this.#declaration = this.#declarationOf(term)
       this.#logged = this.#deps.losses.all
     }
-    const declaration = this.#declaration
-    const hasIntervals = featureLevel.current >= INTERVAL_LEVEL
-    if (!hasIntervals && declaration.maxBytes === 0) return onDeclared()
-    proposals.command(hasIntervals ? lossCommands.declare(declaration) : lossCommands.open(declaration)).then(
+    proposals.command(lossCommands.declare(this.#declaration)).then(
       () => {
         // If it was committed in a later term, that term's leader must make its own declaration.
         if (leadership.term === term) onDeclared()
@@ -104,12 +98,6 @@ export class LossReport {
         })
       },
     )
-  }
-
-  /** Called when the feature level changes. A term that began below `INTERVAL_LEVEL` still needs its declaration. */
-  levelChanged(): void {
-    this.#declaredTerm = 0
-    this.settle()
   }
 
   /** Called after a declaration or a report is applied. The leader logs the losses that are new or have changed. */

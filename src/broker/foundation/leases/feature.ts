@@ -4,6 +4,5 @@ import { LeaseSilences } from './silences.ts'
 
 export const leaseFeature = defineFeature({
   directory: 'foundation/leases',
-  featureLevel: 2,
   tables: () => ({ leaseSilences: new LeaseSilences() }),
 })

@@ -3,7 +3,7 @@
  * (docs/reference/failover.md#leases-and-timeouts).
  *
  * Renewals are not replicated, so a new leader must assume that each lease has just been renewed, and repeated
- * elections would keep the lease of a dead holder forever. From feature level 2, a leader therefore records in the log
+ * elections would keep the lease of a dead holder forever. A leader therefore records in the log
  * for how long a holder has been silent, and the next leader continues from that time. A recorded time never exceeds
  * the true silence, and a renewal is confirmed only once the record has been removed from the table.
  */
@@ -13,12 +13,10 @@ import { Liveness, type LivenessDeps } from '../../../lib/liveness.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
-import type { FeatureLevel } from '../metadata/feature-level.ts'
 import { type LeaseSilences, type Silence, silenceCommands } from './silences.ts'
 
 export interface LeaseWatcherDeps {
   readonly leaseSilences: LeaseSilences
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
   /** Never forwards to another node, because a record states what this leader has observed. */
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly clock: Clock
@@ -134,10 +132,9 @@ export class LeaseWatcher<Lease extends object> {
   }
 
   #record(): void {
-    const { featureLevel } = this.#deps
     const watch = this.#watch
     const elapsedMs = Math.floor(this.#liveness.runningMs - this.#recordedMs)
-    if (watch === undefined || watch.isRecording || elapsedMs < RECORD_PERIOD_MS || featureLevel.current < 2) return
+    if (watch === undefined || watch.isRecording || elapsedMs < RECORD_PERIOD_MS) return
     this.#recordedMs += elapsedMs
     watch.isRecording = true
     // If this fails, the records stay shorter than the silences, which is safe.

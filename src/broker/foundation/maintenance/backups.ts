@@ -3,6 +3,7 @@
  * to one index, and is read as one stream of bytes. An incremental backup has only the log after an earlier one. It
  * contains passwords, so only a super user may read it.
  */
+import { MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import type { Clock, Timer } from '../../../lib/clock.ts'
 import type { LogPosition } from '../../../store/index.ts'
 import type { Principal } from '../api/context.ts'
@@ -118,7 +119,7 @@ export class Backups {
       this.#restartExpiry(id, backup)
       const { start, end, membership, commitIndex, createdMs, logStartOffset, snapshotBytes, logBytes } = backup.source
       const { brokerName: broker } = identity
-      const featureLevel = this.#deps.featureLevel.current
+      const featureLevel = Math.max(this.#deps.featureLevel.current, MINIMUM_LEVEL)
       const hasPasswords = this.#deps.users.size > 0
       return {
         id,
@@ -129,8 +130,7 @@ export class Backups {
         startTerm: start.term,
         startOffset: start.offset,
         startCrc: start.crc,
-        membership:
-          featureLevel >= 2 && membership !== undefined ? Buffer.from(membership).toString('base64') : undefined,
+        membership: membership && Buffer.from(membership).toString('base64'),
         index: end.index,
         crc: end.crc,
         commitIndex,

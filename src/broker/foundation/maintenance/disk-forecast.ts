@@ -65,8 +65,7 @@ const MEASURED_FRACTION = 1 / 10
 /** A smaller backlog comes and goes on an ordinary day, and says little about the next hours. */
 const FORECAST_FRACTION = 1 / 4
 const HOLDERS_MAX = 10
-const NOT_CARRYING =
-  'held messages are not carried below feature level 3 (raftmq upgrade status), or once their index takes half of maxStateBytes'
+const NOT_CARRYING = 'held messages are not carried once their index takes half of maxStateBytes'
 
 export class DiskForecast {
   /** The result of the last measurement. */

@@ -17,7 +17,7 @@ export type MaintenanceDeps = BasicDeps &
   HeldMessagesDeps &
   Omit<DiskForecastDeps, 'retention' | 'heldMessages'> &
   Pick<RetentionServiceDeps, 'state' | 'isInstallingSnapshot' | 'leadership' | 'peers' | 'fatal' | 'tasks'> &
-  Pick<RetentionServiceDeps, 'leaseSilences' | 'featureLevel' | 'auditor'> &
+  Pick<RetentionServiceDeps, 'leaseSilences' | 'auditor'> &
   Pick<CorruptionRepairDeps & LostEntriesDeps, 'peers' | 'store'> &
   Omit<BackupDeps, 'openBackup'> & {
     readonly state: { readonly log: CommitLog } & Pick<BackupDeps, 'openBackup'>
@@ -33,7 +33,6 @@ export type MaintenanceDeps = BasicDeps &
 
 export const maintenanceFeature = defineFeature({
   directory: 'foundation/maintenance',
-  featureLevel: 1,
   operations: maintenanceOperations,
   extensionPoints: () => ({ logHolds: new LogHolds() }),
   tables: () => ({ logStart: new LogStartTable() }),

@@ -4,7 +4,7 @@
  * no longer waited for and will need a snapshot. Otherwise one such member would fill the other disks until not even
  * the entry that deletes segments could be written.
  *
- * From feature level 2, a leader that needs the space records in the log how long the member has been stalled. The next
+ * A leader that needs the space records in the log how long the member has been stalled. The next
  * leader then continues the grace period instead of starting it again.
  */
 import { isVoter } from '../../../raft/membership/memberships.ts'
@@ -85,8 +85,8 @@ export class ReplicaProgress {
    * only if `needsSpace`, that is, while the group is waiting for disk space.
    */
   record(needsSpace: boolean): void {
-    const { leaseSilences, featureLevel, proposals } = this.#deps
-    if (this.#isRecording || featureLevel.current < 2) return
+    const { leaseSilences, proposals } = this.#deps
+    if (this.#isRecording) return
     const recordedMs = (id: string): number => leaseSilences.silentMs(KIND, id) ?? 0
     const ended = leaseSilences.ids(KIND).filter((id) => (this.#positions.get(id)?.totalMs ?? 0) < recordedMs(id))
     const longer = Array.from(

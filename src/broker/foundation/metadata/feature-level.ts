@@ -1,8 +1,9 @@
 /**
  * The group's feature level, as a replicated table of one row (like Kafka's `metadata.version`). A build writes nothing
- * that belongs to a higher level, on disk or to its peers, so every node can return to an earlier build until the level
- * is raised.
+ * that the previous release cannot read, on disk or to its peers, so every node can return to it until the level is
+ * raised. `domain/feature-levels.ts` says what each level allows.
  */
+import { MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import { assert } from '../../../lib/assert.ts'
 import { isCount } from '../../../lib/guards.ts'
 import type { LevelGate } from '../api/operation.ts'
@@ -10,12 +11,6 @@ import { brokerError } from '../common/errors.ts'
 import { command, commandHandlers, defineCommands } from '../common/commands.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { RowTable } from './table-rows.ts'
-
-/**
- * The highest level that this build supports, unless a feature declares a higher one. Raise it with the first change of
- * a format after a release.
- */
-export const FEATURE_LEVEL = 4
 
 const TABLE = 'featureLevel'
 const KEY = 'level'
@@ -40,6 +35,7 @@ export class FeatureLevel extends RowTable<number> implements ReplicatedTable, L
     this.supported = supported
   }
 
+  /** Below `MINIMUM_LEVEL` only while old entries are replayed, or until this release has first led the group. */
   get current(): number {
     return this.stored.get(KEY) ?? 1
   }
@@ -50,7 +46,7 @@ export class FeatureLevel extends RowTable<number> implements ReplicatedTable, L
   }
 
   refusal(level: number, what: string): Error | undefined {
-    return level === 1 ? undefined : levelRefusal(this.current, level, what)
+    return levelRefusal(this.current, level, what)
   }
 
   /** Throws `BROKER_UPGRADE_REQUIRED`, which stops the node, if this build could not apply the entries that follow. */
@@ -73,7 +69,7 @@ function checked(level: unknown, supported: number): number {
 
 /** See `LevelGate`. */
 export function levelRefusal(current: number, level: number, what: string): Error | undefined {
-  if (level <= current) return undefined
+  if (level <= Math.max(current, MINIMUM_LEVEL)) return undefined
   const remedy = 'upgrade every node, then run raftmq upgrade finalize --broker GROUP'
   return brokerError(
     'BROKER_UNSUPPORTED',

@@ -18,7 +18,6 @@ import { TopicDependents } from './topic-dependents.ts'
 
 export const metadataFeature = defineFeature({
   directory: 'foundation/metadata',
-  featureLevel: 1,
   extensionPoints: () => ({
     queueLocations: new QueueLocations(),
     queueFloors: new QueueFloors(),

@@ -49,12 +49,12 @@ export const modeCommands = defineCommands(TABLE, {
     isSyncMode,
     isString,
     isTopicOrNull,
-  ).since(2),
+  ),
   /**
    * Ends the temporary mode. The arguments repeat its `returnsTo`, because a change to a sync mode must take effect as
    * soon as it is proposed (`ModeSwitch`), and the proposer reads the new mode from the command.
    */
-  endTemporary: command<[flush: SyncMode, replication: SyncMode]>(isSyncMode, isSyncMode).since(2),
+  endTemporary: command<[flush: SyncMode, replication: SyncMode]>(isSyncMode, isSyncMode),
 })
 
 type ModeChange = ArgsOf<typeof modeCommands.set>

@@ -23,9 +23,6 @@ const NO_EARLY: EarlyAckBound = { term: 0, maxBytes: 0 }
 const NO_DECLARATION: LastDeclaration = { term: 0, leaseMs: 0 }
 const NOTHING_REPORTED = { messages: 0, bytes: 0, reports: [] }
 
-/** The feature level from which every leader declares, and declarations have an interval. */
-export const INTERVAL_LEVEL = 4
-
 /** When the lost messages were acknowledged, on the group's clock. Both ends are undefined if that is unknown. */
 export interface LossInterval {
   readonly acknowledgedFromMs?: number | undefined
@@ -41,7 +38,7 @@ export interface Loss extends LossInterval {
   readonly isUnclean: boolean
   /** Undefined until the former leader has reported. */
   readonly found: ReportedLoss | undefined
-  /** The former leader's term, or 0 if no leader had acknowledged early. Undefined below `INTERVAL_LEVEL`. */
+  /** The former leader's term, or 0 if no leader had acknowledged early. Undefined in a row of `open`. */
   readonly earlyTerm?: number | undefined
 }
 
@@ -83,28 +80,19 @@ export const lossCommands = defineCommands(TABLE, {
   early: command<[term: number, maxBytes: number]>(isAnyNumber, isAnyNumber).from(
     ({ term, maxBytes }: EarlyAckBound) => [term, maxBytes],
   ),
-  /** The term's election may have lost up to `maxBytes`. */
+  /** Only in logs from before level 4: the term's election may have lost up to `maxBytes`. */
   open: command<[term: number, maxBytes: number, isUnclean: boolean]>(isAnyNumber, isAnyNumber, isBoolean).from(
     ({ term, maxBytes, isUnclean }: Omit<Loss, 'found'>) => [term, maxBytes, isUnclean],
   ),
-  /** Replaces `open`. It is also written if nothing was lost, so that the next leader knows how far to look back. */
+  /** What an election may have lost. Also written if nothing, so the next leader knows how far to look back. */
   declare: command<
     [term: number, maxBytes: number, isUnclean: boolean, leaseMs: number, fromMs?: number, untilMs?: number]
-  >(isCount, isAnyNumber, isBoolean, isCount, maybe(isAnyNumber), maybe(isAnyNumber))
-    .from(
-      ({
-        term,
-        maxBytes,
-        isUnclean,
-        leaseMs,
-        acknowledgedFromMs: fromMs,
-        acknowledgedUntilMs: untilMs,
-      }: Declaration) =>
-        fromMs === undefined || untilMs === undefined
-          ? [term, maxBytes, isUnclean, leaseMs]
-          : [term, maxBytes, isUnclean, leaseMs, fromMs, untilMs],
-    )
-    .since(INTERVAL_LEVEL),
+  >(isCount, isAnyNumber, isBoolean, isCount, maybe(isAnyNumber), maybe(isAnyNumber)).from(
+    ({ term, maxBytes, isUnclean, leaseMs, acknowledgedFromMs: fromMs, acknowledgedUntilMs: untilMs }: Declaration) =>
+      fromMs === undefined || untilMs === undefined
+        ? [term, maxBytes, isUnclean, leaseMs]
+        : [term, maxBytes, isUnclean, leaseMs, fromMs, untilMs],
+  ),
   /** A former leader reports its actual loss. */
   seen: command<[term: number, node: string, messages: number, bytes: number, corruptBytes?: number]>(
     isAnyNumber,
@@ -296,7 +284,7 @@ function decodePair(value: unknown = [0, 0]): readonly [term: number, amount: nu
 
 function encode({ term, maxBytes, isUnclean, found, ...rest }: Loss): unknown {
   const fields = [term, maxBytes, isUnclean, found === undefined ? null : encodeFound(found)]
-  // Only `declare` sets these fields, so a group below its level keeps writing the rows of earlier releases.
+  // Only `declare` sets these fields, so that replaying `open` gives the same rows in every release.
   const added = [rest.acknowledgedFromMs, rest.acknowledgedUntilMs, rest.earlyTerm].map((field) => field ?? null)
   return added.every((field) => field === null) ? fields : [...fields, ...added]
 }

@@ -34,9 +34,9 @@ export const isSetting = struct<Setting>({ key: isString, ...rowFields })
 
 export const settingCommands = defineCommands(TABLE, {
   /** An administrator's change. */
-  set: listCommand(isSetting).since(2),
+  set: listCommand(isSetting),
   /** See `afterSurvey`. */
-  survey: listCommand(struct<FileSurvey>({ key: isString, ...rowFields, isUnanimous: isBoolean })).since(2),
+  survey: listCommand(struct<FileSurvey>({ key: isString, ...rowFields, isUnanimous: isBoolean })),
 })
 
 /**

@@ -1,4 +1,5 @@
 /** The `BrokerApi` that checks bounds, authorizes, executes and audits an operation on this node. */
+import { MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import { assert, present } from '../../../lib/assert.ts'
 import { type BrokerApi, fail, promised } from '../api/broker-api.ts'
 import type { RequestContext } from '../api/context.ts'
@@ -38,7 +39,7 @@ export class LocalBroker implements BrokerApi {
     this.#adminTurns = new AdminTurns(deps.clock)
     for (const [name, operation] of deps.operations) {
       const handler = deps.flushBarrier.guardHandler(operation, present(deps.handlers[name], `the handler of ${name}`))
-      this.#implementations.set(name, { handler, level: operation.featureLevel ?? 1 })
+      this.#implementations.set(name, { handler, level: operation.featureLevel ?? MINIMUM_LEVEL })
     }
   }
 

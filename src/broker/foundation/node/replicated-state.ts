@@ -1,5 +1,6 @@
 /** The replicated tables of all features, and the cascades between them. */
 import { createHash } from 'node:crypto'
+import { LATEST_LEVEL, MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import { assert, present } from '../../../lib/assert.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
@@ -10,7 +11,6 @@ import { brokerError } from '../common/errors.ts'
 import type { Command, IsQueueClosed, ReplicatedTable, TopicQueueCount } from '../common/ports.ts'
 import { Ledger, type LedgerDeps } from '../limits/ledger.ts'
 import { RowOwners } from '../limits/row-owners.ts'
-import { FEATURE_LEVEL } from '../metadata/feature-level.ts'
 import { canonicalRow } from '../metadata/table-rows.ts'
 import { FeatureContext, type Provisions } from './feature-context.ts'
 
@@ -38,7 +38,7 @@ const TYPICAL_ROW_BYTES = 1_024
 
 /** The highest feature level that a build with these features supports. */
 export const supportedLevelOf = (features: readonly AnyFeature[]): number =>
-  Math.max(FEATURE_LEVEL, ...features.map(({ featureLevel }) => featureLevel))
+  Math.max(LATEST_LEVEL, ...features.flatMap(({ featureLevel }) => featureLevel ?? []))
 
 export class ReplicatedState<Tables = unknown> {
   /** The tables and the extension points, by the names that their features gave them. */
@@ -80,13 +80,13 @@ export class ReplicatedState<Tables = unknown> {
     for (const feature of features) {
       const created = feature.tables?.(context.of(feature)) ?? {}
       context.add(feature, created)
-      for (const table of Object.values(created)) this.#levels.set(table, feature.featureLevel)
+      for (const table of Object.values(created)) this.#levels.set(table, feature.featureLevel ?? MINIMUM_LEVEL)
     }
     this.provisions = context.provisions
     this.tables = wired(Object.fromEntries(context.provisions.flatMap(([, parts]) => Object.entries(parts))))
     const tables = [...this.#levels.keys()]
     const levels = new Map([...this.#levels].map(([{ name }, level]) => [name, level]))
-    for (const table of tables) table.tablesCreated?.(tables, (name) => levels.get(name) ?? 1)
+    for (const table of tables) table.tablesCreated?.(tables, (name) => levels.get(name) ?? MINIMUM_LEVEL)
     const budgets = new Map(features.flatMap((feature) => Object.entries(feature.budgets ?? {})))
     owners.track({ ledger, tables, budgets, options: deps.options })
     this.#changes = tables
@@ -134,8 +134,12 @@ export class ReplicatedState<Tables = unknown> {
   /** The feature level that a group must have reached before `command` enters its log. */
   featureLevelOf({ table: name, op, args }: Command): number {
     const table = present(this.byName.get(name), 'the table of a command')
-    const declared = table.apply.commands.get(op)?.featureLevel ?? 1
-    return Math.max(this.#levels.get(table) ?? 1, declared, table.featureLevelOf?.(op, args) ?? 1)
+    const levels = [
+      this.#levels.get(table),
+      table.apply.commands.get(op)?.featureLevel,
+      table.featureLevelOf?.(op, args),
+    ]
+    return Math.max(...levels.map((level) => level ?? MINIMUM_LEVEL))
   }
 
   /** The index of the last entry reflected in the tables. */

@@ -1,4 +1,5 @@
 /** Builds the services and handlers of a list of features, and passes the events of the node on to them. */
+import { MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import { assert } from '../../../lib/assert.ts'
 import type { BrokerApi } from '../api/broker-api.ts'
 import { type AnyFeature, type BasicDeps, type Declared, type Lifecycle, provide, wired } from '../api/feature.ts'
@@ -14,10 +15,10 @@ export type RunningFeaturesDeps = Pick<BasicDeps, 'log'>
 /** Every operation of `features` by name, with the feature level that it needs. */
 export function operationsOf(features: readonly AnyFeature[]): ReadonlyMap<string, Operation> {
   const all = new Map<string, Operation>()
-  for (const { operations = {}, featureLevel } of features) {
+  for (const { operations = {}, featureLevel = MINIMUM_LEVEL } of features) {
     for (const [name, one] of Object.entries(operations)) {
       assert(!all.has(name), 'two features have the operation %', name)
-      all.set(name, { ...one, featureLevel: Math.max(featureLevel, one.featureLevel ?? 1) })
+      all.set(name, { ...one, featureLevel: Math.max(featureLevel, one.featureLevel ?? MINIMUM_LEVEL) })
     }
   }
   return all

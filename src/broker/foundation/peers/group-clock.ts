@@ -18,10 +18,7 @@ export interface GroupClockDeps {
   readonly log: Log
 }
 
-type ClockPeers = Pick<
-  Peers,
-  'handle' | 'request' | 'onHello' | 'onOpened' | 'isConnected' | 'isReachable' | 'supportedLevelOf'
->
+type ClockPeers = Pick<Peers, 'handle' | 'request' | 'onHello' | 'onOpened' | 'isConnected' | 'isReachable'>
 
 /** The range in which the offset of a peer's clock lies, given the delay of the network. */
 interface Reading {
@@ -34,8 +31,6 @@ interface Reading {
  * receiver reads the sender's clock again.
  */
 const METHOD = 'clock'
-/** Earlier builds tell their time only in the handshake. */
-const METHOD_LEVEL = 2
 const isAnswer = struct({ localMs: isNumber, confirmedMs: either(isNumber, literal(null)) })
 
 const PERIOD_MS = 5_000
@@ -107,11 +102,11 @@ export class GroupClock {
       const confirmedMs = this.#confirmedOffsetMs === undefined ? null : local.monotonicMs() + this.#confirmedOffsetMs
       return Promise.resolve({ meta: { localMs: local.nowMs(), confirmedMs } })
     })
-    peers.onHello(({ from, nowMs, supportedLevel }) => {
+    peers.onHello(({ from, nowMs }) => {
       const minMs = nowMs - local.monotonicMs()
       // A handshake may have waited in a socket for as long as this process was paused. It therefore cannot show that
       // a clock which has been read before has since gone back. Only a request, whose delay is known, can.
-      const isKnown = this.#readings.has(from) && supportedLevel >= METHOD_LEVEL
+      const isKnown = this.#readings.has(from)
       this.#record(from, { minMs, maxMs: isKnown ? Infinity : minMs + HELLO_DELAY_MS })
       this.#read(from)
     })
@@ -157,9 +152,9 @@ export class GroupClock {
 
   #read(peer: string, hasJumped = false): void {
     const { local } = this.#deps
-    if ((this.#peers?.supportedLevelOf(peer) ?? 1) < METHOD_LEVEL) return
+    if (this.#peers?.isConnected(peer) !== true) return
     const sentMs = local.monotonicMs()
-    this.#peers?.request(peer, { method: METHOD, meta: hasJumped, timeoutMs: TIMEOUT_MS }, (_error, response) => {
+    this.#peers.request(peer, { method: METHOD, meta: hasJumped, timeoutMs: TIMEOUT_MS }, (_error, response) => {
       const answer = response?.meta
       const receivedMs = local.monotonicMs()
       // After a pause of this process, a response is read before its timeout fires, but says little about the present.

@@ -256,14 +256,9 @@ export class Peers {
     this.#links.service(peer)?.send(PeerFrameKind.oneway, { method, meta }, payload)
   }
 
-  /**
-   * The highest feature level that `peer` supports. Undefined unless the peer is connected to this node or, with
-   * `orReachable`, this node is connected to the peer.
-   */
-  supportedLevelOf(peer: string, orReachable = false): number | undefined {
-    return this.isConnected(peer) || (orReachable && this.isReachable(peer))
-      ? this.#hellos.get(peer)?.supportedLevel
-      : undefined
+  /** The highest feature level that `peer` supports. Undefined unless the peer is connected to this node. */
+  supportedLevelOf(peer: string): number | undefined {
+    return this.isConnected(peer) ? this.#hellos.get(peer)?.supportedLevel : undefined
   }
 
   /** The largest maxUnflushedBytes among `members`. Peers that never connected count as `own`. */

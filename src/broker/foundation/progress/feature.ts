@@ -13,7 +13,6 @@ type ProgressDeps = Pick<BasicDeps, 'listen'> &
 
 export const progressFeature = defineFeature({
   directory: 'foundation/progress',
-  featureLevel: 1,
   services: (deps: ProgressDeps) => ({
     progress: new ConsumerProgress({
       ...deps,

@@ -18,7 +18,6 @@ export interface QuotaDeps extends Pick<BasicDeps, 'listen'>, Omit<DeliveryThrot
 
 export const quotaFeature = defineFeature({
   directory: 'foundation/quotas',
-  featureLevel: 1,
   operations: quotaOperations,
   tables: () => ({ quotas: new QuotaTable() }),
   services({ quotas, cluster, peers, leadership, clock, listen }: QuotaDeps) {

@@ -6,7 +6,6 @@ import { sessionOperations } from './operations.ts'
 
 export const sessionFeature = defineFeature({
   directory: 'foundation/sessions',
-  featureLevel: 1,
   operations: sessionOperations,
   services: (deps: BasicDeps & ClientSessionsDeps) => ({ sessions: deps.listen(new ClientSessions(deps)) }),
   handlers: sessionHandlers,

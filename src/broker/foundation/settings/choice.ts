@@ -58,7 +58,7 @@ export function choose({ key, row, own, files, voters }: Evidence): Choice {
   const isUnanimous = isComplete && values.every((value) => value === common)
   const seen = { key, files: isComplete ? textsOf(files) : [], isUnanimous }
   if (row === undefined) {
-    const value = own.isChanged === true ? own.value : (safest(key, values) ?? common ?? own.value)
+    const value = safest(key, values) ?? common ?? own.value
     return { value, survey: isComplete || common !== undefined ? { value, ...seen } : undefined }
   }
   const safer = safest(key, [row.value, common ?? row.value])

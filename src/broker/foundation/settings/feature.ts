@@ -5,7 +5,6 @@ import { SettingsTable } from '../metadata/settings-table.ts'
 
 export const settingsFeature = defineFeature({
   directory: 'foundation/settings',
-  featureLevel: 1,
   tables: () => ({ settingsTable: new SettingsTable() }),
   services: (deps: BasicDeps & GroupSettingsDeps) => ({ groupSettings: deps.listen(new GroupSettings(deps)) }),
 })

@@ -1,6 +1,6 @@
 /**
- * Keeps the replicated options of this node at the group's values. From feature level 2 on they are in the log. Before
- * that, every node derives them from the files of the voters. See `choice.ts`.
+ * Keeps the replicated options of this node at the group's values. Those are in the log, and until a leader has
+ * recorded them, every node derives them from the files of the voters. See `choice.ts`.
  */
 import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
@@ -13,7 +13,6 @@ import {
   type LiveConfiguration,
   replicatedKeys,
 } from '../config/live-configuration.ts'
-import type { FeatureLevel } from '../metadata/feature-level.ts'
 import type { Draft } from '../replication/proposal-flight.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
@@ -25,7 +24,6 @@ import { commandText } from '../../../lib/platform.ts'
 export interface GroupSettingsDeps extends Pick<MemberFilesDeps, 'peers'> {
   readonly clock: Clock
   readonly settingsTable: SettingsTable
-  readonly featureLevel: Pick<FeatureLevel, 'current' | 'isInitialized'>
   readonly configuration: Pick<LiveConfiguration, 'file' | 'options' | 'adopt'>
   readonly replica: Pick<Replica<Draft>, 'status'>
   readonly leadership: Pick<Leadership, 'isReady'>
@@ -43,7 +41,7 @@ export class GroupSettings implements Lifecycle {
   readonly #members: MemberFiles
   readonly #recorder: PeriodicTask
   /** What the current values were chosen from. */
-  #seen = { version: -1, level: 0, voters: '' }
+  #seen = { version: -1, voters: '' }
   #surveys: readonly FileSurvey[] = []
   #isKnown = false
   #overridden: Readonly<Record<string, string>> = {}
@@ -68,11 +66,6 @@ export class GroupSettings implements Lifecycle {
     this.#choose()
   }
 
-  /** Whether `change` is available. Otherwise a change at run time applies to one node, and is saved to its file. */
-  get isReplicated(): boolean {
-    return this.#deps.featureLevel.current >= settingCommands.set.featureLevel
-  }
-
   /**
    * False while the values are based only on the files of a minority of the voters. Nothing may be deleted on the basis
    * of such values.
@@ -92,7 +85,7 @@ export class GroupSettings implements Lifecycle {
 
   /** Installing a snapshot reports no command, so this is checked after every entry. */
   entryApplied(): void {
-    if (this.#deps.settingsTable.version !== this.#seen.version || this.#level !== this.#seen.level) this.#choose()
+    if (this.#deps.settingsTable.version !== this.#seen.version) this.#choose()
   }
 
   roleChanged(): void {
@@ -116,12 +109,6 @@ export class GroupSettings implements Lifecycle {
     this.#members.refresh(true)
   }
 
-  /** 0 until the group's first leader has set it. */
-  get #level(): number {
-    const { featureLevel } = this.#deps
-    return featureLevel.isInitialized ? featureLevel.current : 0
-  }
-
   #voters(): readonly string[] {
     return this.#deps.replica.status().members.voters
   }
@@ -135,7 +122,7 @@ export class GroupSettings implements Lifecycle {
     const { settingsTable: table, configuration, leadership, clock } = this.#deps
     const voters = this.#voters()
     const answers = this.#filesOf(voters)
-    this.#seen = { version: table.version, level: this.#level, voters: voters.join() }
+    this.#seen = { version: table.version, voters: voters.join() }
     const choices = [...configuration.file].flatMap(([key, own]) => {
       if (!replicatedKeys.has(key)) return []
       const files = answers.flatMap((file) => file.get(key) ?? [])
@@ -147,7 +134,7 @@ export class GroupSettings implements Lifecycle {
     const overridden = choices.filter(({ own, value }) => own.value !== value)
     this.#overridden = Object.fromEntries(overridden.map(({ key, own }) => [key, own.value]))
     this.#warn(overridden)
-    this.#surveys = this.isReplicated ? choices.flatMap(({ survey }) => survey ?? []) : []
+    this.#surveys = choices.flatMap(({ survey }) => survey ?? [])
     if (this.#surveys.length > 0 && leadership.isReady) clock.endOfTurn(() => void this.#recorder.run())
   }
 

@@ -6,21 +6,14 @@ import type { Peers } from '../peers/peers.ts'
 
 export interface MemberFilesDeps {
   readonly configuration: Pick<LiveConfiguration, 'file'>
-  readonly peers: Pick<Peers, 'ids' | 'handle' | 'request' | 'onOpened' | 'supportedLevelOf'>
+  readonly peers: Pick<Peers, 'ids' | 'handle' | 'request' | 'onOpened'>
   readonly clock: Pick<Clock, 'monotonicMs'>
   readonly changed: () => void
 }
 
-/**
- * The peer RPC that exchanges settings. The response has the responder's value of each key. From `TWO_WAY_LEVEL` on,
- * the request also has the sender's values.
- */
+/** The peer RPC that exchanges settings. The request and the response each have their sender's value of each key. */
 const METHOD = 'settings'
-const TWO_WAY_LEVEL = 2
-/**
- * An extra entry of a report, which lists the keys that the file omits. Earlier builds ignore it, like every key that
- * they do not know.
- */
+/** An extra entry of a report, which lists the keys that the file omits. */
 const DEFAULTS = 'defaults'
 const isReport = recordOf(isString)
 
@@ -60,9 +53,8 @@ export class MemberFiles {
 
   #ask(peer: string): void {
     const { peers, clock } = this.#deps
-    const meta = (peers.supportedLevelOf(peer) ?? 1) < TWO_WAY_LEVEL ? null : this.#report()
     this.#dueMs.set(peer, Infinity)
-    peers.request(peer, { method: METHOD, meta, timeoutMs: TIMEOUT_MS }, (_error, response) => {
+    peers.request(peer, { method: METHOD, meta: this.#report(), timeoutMs: TIMEOUT_MS }, (_error, response) => {
       this.#dueMs.set(peer, response === undefined ? 0 : clock.monotonicMs() + REFRESH_MS)
       this.#record(peer, response?.meta)
     })

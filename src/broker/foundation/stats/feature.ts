@@ -12,7 +12,6 @@ export interface StatsDeps extends Pick<BasicDeps, 'listen' | 'clock'>, Pick<Bro
 
 export const statsFeature = defineFeature({
   directory: 'foundation/stats',
-  featureLevel: 1,
   services(deps: StatsDeps) {
     const { options, budgets, leadership, listen } = deps
     const stats = new BrokerStats({ ...deps, clusterName: options.brokerClusterName, budget: budgets.statistics })

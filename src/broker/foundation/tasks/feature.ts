@@ -5,7 +5,6 @@ import { Tasks } from './tasks.ts'
 
 export const taskFeature = defineFeature({
   directory: 'foundation/tasks',
-  featureLevel: 1,
   services: (deps: BasicDeps & TaskDeps) => ({ tasks: deps.listen(new Tasks(deps)) }),
   metrics: [
     {

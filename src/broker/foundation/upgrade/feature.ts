@@ -1,4 +1,5 @@
 /** The feature level: what members support, its finalization, and its copy in the data directory. */
+import { MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import { toError } from '../../../lib/errors.ts'
 import { isCount } from '../../../lib/guards.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
@@ -26,12 +27,11 @@ const TIMEOUT_MS = 1_000
 
 export const upgradeFeature = defineFeature({
   directory: 'foundation/upgrade',
-  featureLevel: 1,
   operations: upgradeOperations,
   tables: ({ supportedLevel }: TableDeps) => ({ featureLevel: new FeatureLevel(supportedLevel) }),
   services({ featureLevel, peers, state, listen, fatal }: UpgradeDeps) {
     peers.handle(METHOD, () => Promise.resolve({ meta: featureLevel.supported }))
-    let recorded = 1
+    let recorded = 0
     // Checked after every entry, because installing a snapshot also changes the level, and reports no command.
     listen({
       entryApplied() {
@@ -84,7 +84,7 @@ async function finalize(deps: UpgradeDeps, requested: number | undefined) {
   const { featureLevel, replica, proposals } = deps
   const members = await survey(deps)
   const previousLevel = featureLevel.current
-  const level = requested ?? Math.max(...members.map(({ supportedLevel }) => supportedLevel ?? 1))
+  const level = requested ?? Math.max(...members.map(({ supportedLevel }) => supportedLevel ?? MINIMUM_LEVEL))
   if (level < previousLevel) {
     throw brokerError(
       'BROKER_ILLEGAL_OPERATION',

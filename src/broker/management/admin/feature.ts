@@ -25,7 +25,6 @@ type AdminDeps = ClientAdminDeps &
 
 export const adminFeature = defineFeature({
   directory: 'management/admin',
-  featureLevel: 1,
   operations: adminOperations,
   handlers: (deps: AdminDeps) => ({
     ...clientAdminHandlers(deps),

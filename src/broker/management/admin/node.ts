@@ -13,7 +13,7 @@ import type { AdminHandlers, adminOperations } from './operations.ts'
 export interface NodeAdminDeps extends RuntimeTableDeps {
   readonly configuration: Pick<LiveConfiguration, 'text' | 'version' | 'update'>
   readonly authorizer: Pick<Authorizer, 'isUnrestricted'>
-  readonly groupSettings: Pick<GroupSettings, 'isReplicated' | 'change' | 'fileChanged'>
+  readonly groupSettings: Pick<GroupSettings, 'change' | 'fileChanged'>
   readonly nodeRuntime: () => Promise<NodeRuntime>
   readonly group: Pick<GroupServices, 'changeMode'>
   readonly metadataDigest: () => Promise<ResultOf<typeof adminOperations.getMetadataDigest>>
@@ -34,13 +34,7 @@ export function nodeAdminHandlers(deps: NodeAdminDeps) {
       if (guarded !== undefined && !deps.authorizer.isUnrestricted(principal)) {
         throw brokerError('BROKER_NO_PERMISSION', `${guarded} can be changed only by a super user`)
       }
-      const {
-        flushDiskType,
-        raftReplication: replication,
-        settings,
-        isLocal,
-        unsaved,
-      } = configuration.update(text, groupSettings.isReplicated)
+      const { flushDiskType, raftReplication: replication, settings, isLocal, unsaved } = configuration.update(text)
       if (isLocal) groupSettings.fileChanged()
       if (Object.keys(settings).length > 0) await groupSettings.change(settings)
       const flush = flushDiskType === undefined ? undefined : flushOf(flushDiskType)

@@ -30,7 +30,6 @@ export interface DefinitionDeps extends DefinerDeps, Pick<BasicDeps, 'listen'> {
 
 export const definitionFeature = defineFeature({
   directory: 'management/definitions',
-  featureLevel: 1,
   operations: definitionOperations,
   tables: () => ({ definitions: new Definitions(), appliedDefinitions: new AppliedDefinitions() }),
   services(deps: DefinitionDeps) {

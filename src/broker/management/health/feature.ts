@@ -30,7 +30,6 @@ const KEYS_PER_PAGE = 5_000
 
 export const healthFeature = defineFeature({
   directory: 'management/health',
-  featureLevel: 1,
   operations: healthOperations,
   tables: () => ({ groupTopics: new GroupTopics() }),
   services(deps: HealthDeps) {

@@ -123,7 +123,6 @@ function statusHandlers(deps: StatusDeps): Handlers<typeof statusOperations> {
 
 export const messageStatusFeature = defineFeature({
   directory: 'management/message-status',
-  featureLevel: 2,
   operations: statusOperations,
   services: (deps: WitnessesDeps) => ({ witnesses: new Witnesses(deps) }),
   handlers: statusHandlers,

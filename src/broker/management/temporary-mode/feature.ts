@@ -5,7 +5,6 @@ import { temporaryModeOperations } from './operations.ts'
 
 export const temporaryModeFeature = defineFeature({
   directory: 'management/temporary-mode',
-  featureLevel: 2,
   operations: temporaryModeOperations,
   services: (deps: ModeKeeperDeps & Pick<BasicDeps, 'listen'>) => ({ modeKeeper: deps.listen(new ModeKeeper(deps)) }),
   handlers: ({ modeKeeper }) => ({

@@ -30,7 +30,6 @@ const toView = (group: string, names: readonly string[]) =>
 
 export const trafficFeature = defineFeature({
   directory: 'management/traffic',
-  featureLevel: 2,
   operations: trafficOperations,
   services: (deps: TrafficHistoryDeps & Pick<BasicDeps, 'listen'>) => ({
     trafficHistory: deps.listen(new TrafficHistory(deps)),

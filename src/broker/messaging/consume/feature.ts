@@ -81,7 +81,6 @@ function consumeServices(deps: ConsumeDeps) {
 
 export const consumeFeature = defineFeature({
   directory: 'messaging/consume',
-  featureLevel: 1,
   operations: consumeOperations,
   extensionPoints: () => ({ groupSubscriptions: new GroupSubscriptions() }),
   tables: (deps: AddedQueuesDeps & Pick<TableDeps, 'applying'>) => ({

@@ -4,8 +4,9 @@
  * another message (docs/concepts/positions.md).
  *
  * A recovery is one row of `DeletedQueues`, however many queues there are. The new leader proposes it before anything
- * else, so every node applies it before the first new message. At feature level 1, it is kept in memory.
+ * else, so every node applies it before the first new message.
  */
+import { allows } from '../../../domain/feature-levels.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { isLmq } from '../../../message/logical-queues.ts'
 import type { MessageStore } from '../../../store/index.ts'
@@ -159,8 +160,9 @@ export class Recoveries implements Lifecycle {
     this.#task.start()
   }
 
+  /** In an old log, only the declaration of the loss shows a recovery. The next leader gives it a row. */
   applied(command: Command): void {
-    if (this.#deps.featureLevel.current >= 2) return
+    if (allows(this.#deps.featureLevel.current, 'recordedRecoveries')) return
     const [term, , isUnclean] = lossCommands.open.argsOf(command) ?? []
     if (term !== undefined && isUnclean === true) this.#add(term)
   }
@@ -194,7 +196,7 @@ export class Recoveries implements Lifecycle {
   }
 
   get #isDue(): boolean {
-    return this.#unrecorded.size > 0 && this.#deps.featureLevel.current >= 2
+    return this.#unrecorded.size > 0
   }
 
   async #record(): Promise<void> {

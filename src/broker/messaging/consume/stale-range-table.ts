@@ -49,7 +49,7 @@ export const deletedQueueCommands = defineCommands(TABLE, {
   record: command<[passed: readonly string[], ranges: readonly KeyedRange[]]>(
     arrayOf(isString),
     arrayOf(tupleOf<[string, number, number, number]>(isString, isCount, isCount, isCount)),
-  ).since(2),
+  ),
 })
 
 export const widened = (range: PositionRange, other: PositionRange = range): PositionRange => ({

@@ -1,7 +1,7 @@
 /**
  * The positions that consumers may still hold from before a reset, a deletion or a resync. Private to
  * `ConsumerPositions`. Every node derives the ranges from the entries that it applies, and keeps them in memory until
- * a leader has recorded them in `DeletedQueues`, which needs feature level 2.
+ * a leader has recorded them in `DeletedQueues`.
  *
  * No range is dropped for lack of room. The range of a group's queue (`topic@group@queueId`) is merged into that of
  * its topic (`topic@@`), and that into the range of all topics whose names share a hash (`@@hash`).
@@ -10,7 +10,6 @@ import { type Clock, nextTurn } from '../../../lib/clock.ts'
 import { javaHashCode } from '../../../message/tags-code.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
 import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
 import {
@@ -25,7 +24,6 @@ import {
 export interface StaleRangesDeps {
   readonly deletedQueues: DeletedQueues
   readonly offsets: Pick<ConsumerOffsets, 'get'>
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly tasks: Pick<Tasks, 'every'>
   readonly clock: Clock
@@ -118,7 +116,7 @@ export class StaleRanges {
   }
 
   get #isDue(): boolean {
-    return this.#unrecorded.size + this.#passed.size > 0 && this.#deps.featureLevel.current >= 2
+    return this.#unrecorded.size + this.#passed.size > 0
   }
 
   #endOf({ last, openUntilMs }: PositionRange): number {

@@ -7,7 +7,6 @@ import { sendsCommands, SendsTable } from './sends-table.ts'
 
 export const deduplicationFeature = defineFeature({
   directory: 'messaging/deduplication',
-  featureLevel: 1,
   routineTables: [SENDS_TABLE],
   tables: ({ topics, owners }: TableDeps & { readonly topics: Topics }) => ({
     sends: new SendsTable((topic) => topics.has(topic), undefined, {

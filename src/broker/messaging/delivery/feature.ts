@@ -7,7 +7,6 @@ import { RetryExpiry } from './retry-ages.ts'
 
 export const deliveryFeature = defineFeature({
   directory: 'messaging/delivery',
-  featureLevel: 1,
   extensionPoints: () => ({ retryExpiry: new RetryExpiry() }),
   services(
     deps: BasicDeps &

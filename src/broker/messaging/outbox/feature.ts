@@ -12,7 +12,6 @@ export type OutboxFeatureDeps = Pick<BasicDeps, 'listen'> &
 
 export const outboxFeature = defineFeature({
   directory: 'messaging/outbox',
-  featureLevel: 1,
   operations: outboxOperations,
   tables: () => ({ outboxTable: new OutboxTable() }),
   services(deps: OutboxFeatureDeps) {

@@ -47,7 +47,6 @@ const closedPops =
 
 export const popFeature = defineFeature({
   directory: 'messaging/pop',
-  featureLevel: 1,
   operations: popOperations,
   tables: ({ offsets, isQueueClosed, isFenced }: TableDeps & { readonly offsets: ConsumerOffsets }) => ({
     checkpoints: new PopCheckpoints({

@@ -20,7 +20,6 @@ type ProduceDeps = Omit<WritePathDeps, 'admission' | 'appliedIndex'> & {
 
 export const produceFeature = defineFeature({
   directory: 'messaging/produce',
-  featureLevel: 1,
   operations: produceOperations,
   extensionPoints: () => ({ writeGuards: new WriteGuards() }),
   services(deps: ProduceDeps) {

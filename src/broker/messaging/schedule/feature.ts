@@ -18,7 +18,6 @@ type ScheduleDeps = BasicDeps &
 
 export const scheduleFeature = defineFeature({
   directory: 'messaging/schedule',
-  featureLevel: 1,
   tables: ({ timerIndex }: { readonly timerIndex: ConstructorParameters<typeof TimerRemovals>[0] }) => ({
     delayOffsets: new DelayOffsets(),
     timerRemovals: new TimerRemovals(timerIndex),

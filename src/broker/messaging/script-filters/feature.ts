@@ -13,7 +13,6 @@ function byLabel(group: string, label: string, counts: Readonly<Record<string, n
 
 export const scriptFilterFeature = defineFeature({
   directory: 'messaging/script-filters',
-  featureLevel: 1,
   operations: scriptFilterOperations,
   tables: ({ groups }: { readonly groups: SubscriptionGroups }) => ({
     scriptFilters: new ScriptFilters((group) => groups.has(group)),

@@ -6,7 +6,6 @@ import { PendingHalfMessages } from './pending-half-messages.ts'
 
 export const transactionFeature = defineFeature({
   directory: 'messaging/transaction',
-  featureLevel: 1,
   operations: transactionOperations,
   tables: () => ({ halfMessages: new PendingHalfMessages() }),
   handlers: transactionHandlers,

@@ -4,7 +4,6 @@ import { exposureOf, LossReport } from '../../../../src/broker/foundation/group/
 import { EarlyGate } from '../../../../src/broker/foundation/replication/early-gate.ts'
 import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
-import { FEATURE_LEVEL } from '../../../../src/broker/foundation/metadata/feature-level.ts'
 import { lossCommands, Losses } from '../../../../src/broker/foundation/metadata/losses.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import type { EarlyAckState } from '../../../../src/store/directory/early-ack-file.ts'
@@ -52,7 +51,6 @@ async function lead(term: number, committed: Command[], commits: number): Promis
     interval: () => ({}),
     leaseMs: 1_000,
     losses,
-    featureLevel: { current: FEATURE_LEVEL },
     onDeclared: () => undefined,
     clock: new ManualClock(),
     log: silentLog,

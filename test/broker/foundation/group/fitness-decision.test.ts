@@ -24,7 +24,6 @@ function member(
     isVoter: true,
     report: { term: 1, hasLeader: true, appliedIndex: 9, nameServers: [], flushMs: 2, ...report },
     isStarved: false,
-    isOutdated: false,
     delayMs: 0,
     unansweredMs: 0,
     dialFailure: undefined,

@@ -41,7 +41,6 @@ class Node {
   readonly ignored: (string | undefined)[] = []
   isSuspect = false
   isSynced = true
-  level = 3
   /** The error of every connection from or to this node. */
   linkError: string | undefined
 
@@ -58,7 +57,8 @@ class Node {
     const peers: FitnessDeps['peers'] = {
       ids: IDS.filter((peer) => peer !== id),
       handle: (method, handler) => void this.handlers.set(method, handler),
-      supportedLevelOf: (peer) => (peers.dialFailureOf(peer) ? undefined : Math.min(this.level, nodeOf(peer).level)),
+      isConnected: (peer) => peers.dialFailureOf(peer) === undefined,
+      isReachable: () => false,
       ignoreRaftOf: (peer) => void this.ignored.push(peer),
       dialFailureOf: (peer) => {
         const code = this.linkError ?? nodeOf(peer).linkError
@@ -437,18 +437,6 @@ describe('a follower', () => {
     for (const node of all) node.follow(null)
     await wait(10_000)
     expect(all.map(({ fitness }) => fitness.isInService)).toEqual([true, true, true])
-  })
-
-  test('is fit beside members of an earlier release, which send no reports', async () => {
-    const { follower, wait } = await group((node) => {
-      node.level = node.id === 'n1' ? 3 : 2
-    })
-    await wait(20_000)
-    expect([follower.isSuspect, follower.fitness.isInService, await follower.fitness.notReadyReason()]).toEqual([
-      false,
-      true,
-      undefined,
-    ])
   })
 })
 

@@ -15,7 +15,6 @@ interface Fixture {
   readonly clock: ManualClock
   readonly leadership: { isReady: boolean; term: number }
   readonly early: { value: EarlyAckState }
-  readonly featureLevel: { current: number }
   failures: number
   /** How many times the quarantined messages were counted. */
   reads: number
@@ -42,7 +41,6 @@ function setup(earlyTerm: number, exposure: { maxBytes: number; isUnclean: boole
     clock,
     leadership,
     early,
-    featureLevel: { current: 3 },
     failures: 0,
     reads: 0,
     logSettled: () => Promise.resolve(),
@@ -67,7 +65,6 @@ function setup(earlyTerm: number, exposure: { maxBytes: number; isUnclean: boole
     interval: () => ({ acknowledgedFromMs: 10, acknowledgedUntilMs: 20 + clock.monotonicMs() - startMs }),
     leaseMs: 1_000,
     losses: new Losses(),
-    featureLevel: fixture.featureLevel,
     onDeclared: () => declared.push(leadership.term),
     clock,
     log: silentLog,
@@ -99,7 +96,7 @@ test('a new leader declares its election’s possible loss once', async () => {
   report.settle()
   report.settle()
   await flushPromises()
-  expect(proposed).toEqual([{ table: 'losses', op: 'open', args: [5, 64, false] }])
+  expect(proposed).toEqual([{ table: 'losses', op: 'declare', args: [5, 64, false, 1_000, 10, 20] }])
   expect(declared).toEqual([5])
 })
 
@@ -119,7 +116,6 @@ test('retries the declaration for an election with possibly incomplete logs unti
 
 test('a retried declaration keeps the interval of the election', async () => {
   const fixture = setup(0, { maxBytes: 64, isUnclean: true })
-  fixture.featureLevel.current = 4
   fixture.failures = 1
   Object.assign(fixture.leadership, { isReady: true, term: 5 })
   fixture.report.settle()
@@ -128,12 +124,10 @@ test('a retried declaration keeps the interval of the election', async () => {
   expect(fixture.proposed).toEqual([{ table: 'losses', op: 'declare', args: [5, 64, true, 1_000, 10, 20] }])
 })
 
-test('a leader declares that nothing was lost once its group reaches level 4', () => {
-  const { report, proposed, leadership, featureLevel } = setup(0, undefined)
+test('a leader also declares that nothing was lost', () => {
+  const { report, proposed, leadership } = setup(0, undefined)
   Object.assign(leadership, { isReady: true, term: 5 })
   report.settle()
-  featureLevel.current = 4
-  report.levelChanged()
   expect(proposed).toEqual([{ table: 'losses', op: 'declare', args: [5, 0, false, 1_000] }])
 })
 
@@ -142,7 +136,7 @@ test('a leader re-elected in the next term declares no loss', async () => {
   Object.assign(leadership, { isReady: true, term: 5 })
   report.settle()
   await flushPromises()
-  expect(proposed).toEqual([])
+  expect(proposed).toEqual([{ table: 'losses', op: 'declare', args: [5, 0, false, 1_000] }])
 })
 
 test('a former leader reports its loss after applying an entry of a later term, and retries until it is committed', async () => {

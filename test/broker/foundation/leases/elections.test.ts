@@ -9,7 +9,7 @@ import { createHarness } from '../../../gateway/remoting/bindings/harness.ts'
 const context = { principal: { username: '' }, session: new ForwardedSession('127.0.0.1', 1) }
 const queues = [{ topic: 'T', brokerName: 'broker-a', queueId: 0 }]
 
-function setUp(level = 2) {
+function setUp() {
   const harness = createHarness({
     options: {
       liteSubscriptionCheckTimeoutMills: 30_000,
@@ -19,7 +19,6 @@ function setUp(level = 2) {
     },
   })
   const { leadership, clock, log } = harness
-  harness.featureLevel.apply('finalize', [level])
   harness.topics.apply('create', [topicConfig('T', { readQueueNums: 1, writeQueueNums: 1 })], { timestampMs: 1 })
   const call = async <Name extends OperationName>(name: Name, request: RequestOf<Name>) => {
     const result = callAsync(harness.broker, name, context, request)
@@ -127,20 +126,12 @@ describe.each(Object.entries(kinds))('the lease of %s', (_name, kind) => {
   })
 })
 
-test.each([1, 2])('at feature level %i, an election does not revive an expired lock', async (level) => {
-  const { lock, wait, elect } = setUp(level)
+test('an election does not revive an expired lock', async () => {
+  const { lock, wait, elect } = setUp()
   await lock('dead')
   await wait(62_000)
   await elect()
   expect(await lock('next')).toBe(true)
-})
-
-test('at feature level 1, no silence is recorded', async () => {
-  const { harness, lock, wait, elect } = setUp(1)
-  await lock('holder')
-  await elect()
-  await wait(50_000)
-  expect([...(harness.log.tables.get('leaseSilences')?.rows() ?? [])]).toEqual([])
 })
 
 test('the renewal of a lock is not confirmed while the log still says that its holder is silent', async () => {

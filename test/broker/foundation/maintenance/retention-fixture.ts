@@ -177,7 +177,6 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
     isInstallingSnapshot: () => state.isInstallingSnapshot,
     table,
     leaseSilences,
-    featureLevel: { current: 2 },
     proposals: {
       commandWithRecords({ op, args }) {
         leaseSilences.apply(op, args)

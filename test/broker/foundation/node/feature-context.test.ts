@@ -4,24 +4,20 @@ import { FeatureContext } from '../../../../src/broker/foundation/node/feature-c
 
 const low = defineFeature({
   directory: 'foundation/low',
-  featureLevel: 1,
   services: (deps: { readonly middle?: string }) => ({ low: deps.middle }),
 })
 const middle = defineFeature({
   directory: 'messaging/middle',
-  featureLevel: 1,
   services: (deps: { readonly low: unknown }) => ({ middle: deps.low }),
   handlers: (_deps: { readonly first: unknown }) => ({}),
 })
 const first = defineFeature({
   directory: 'extensions/first',
-  featureLevel: 1,
   services: (deps: { readonly middle: unknown; readonly second: unknown }) => ({ first: deps.second }),
 })
 const second = defineFeature({
   directory: 'extensions/second',
   requires: ['extensions/first'],
-  featureLevel: 1,
   services: (deps: { readonly first: unknown }) => ({ second: deps.first }),
 })
 const features = [low, middle, first, second] as const

@@ -33,7 +33,6 @@ function node() {
     },
     isConnected: () => true,
     isReachable: () => true,
-    supportedLevelOf: () => 3,
   })
   const hello = (behindMs: number): void => {
     const nowMs = local.nowMs() - behindMs

@@ -6,9 +6,9 @@ import { setup } from './proposals-fixture.ts'
 test('a command that needs a higher feature level does not enter the log', async () => {
   const fixture = setup()
   const command = logStartCommands.move(1)
-  fixture.formatError = levelRefusal(1, 2, command.table)
+  fixture.formatError = levelRefusal(7, 8, command.table)
   await expect(fixture.proposals.command(command)).rejects.toThrow(
-    'logStart needs feature level 2, but the group is at level 1; upgrade every node, then run raftmq upgrade finalize --broker GROUP',
+    'logStart needs feature level 8, but the group is at level 7; upgrade every node, then run raftmq upgrade finalize --broker GROUP',
   )
   fixture.formatError = undefined
   const admitted = fixture.proposals.command(command)

@@ -3,8 +3,7 @@
  * queue or the offsets.
  */
 import { join } from 'node:path'
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { FeatureLevel } from '../../../../src/broker/foundation/metadata/feature-level.ts'
+import { expect, test } from 'vitest'
 import { AdminConnection, GroupOffsets, LiteConsumer, PushConsumer } from '../../../../src/client/index.ts'
 import { opened } from '../../../support/open.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
@@ -19,9 +18,7 @@ const OLD = numbered('old', 5)
 const NEW = numbered('new', 8)
 
 /** The standby has copied `OLD`, and the offset 0 of the group. */
-async function mirrored(level: number, isLite = false) {
-  const spy = vi.spyOn(FeatureLevel.prototype, 'current', 'get').mockReturnValue(level)
-  onTestFinished(() => spy.mockRestore())
+async function mirrored(isLite = false) {
   const options = { nodes: 1, properties: TOLERATE_STALLS } as const
   const source = await site(options)
   const standby = await site(options)
@@ -76,44 +73,42 @@ async function mirrored(level: number, isLite = false) {
   }
 }
 
-describe.each([1, 2])('at feature level %i', (level) => {
-  test.each([
-    ['push', false, 'cluster'],
-    ['broadcasting', false, 'broadcast'],
-    ['lite', true, 'cluster'],
-  ] as const)('a running %s consumer skips nothing of a queue that a resync replaces', async (_kind, isLite, model) => {
-    const { standby, consumeCopy, recreateAndResync } = await mirrored(level, isLite)
-    const { received, expectReceived } = await consumeCopy(topic, model)
-    const other = isLite ? undefined : await consumeCopy(bystander, model)
-    await expectReceived(OLD)
-    if (model === 'cluster') await poll(() => standby.offsetOf(topic, group)).toBe(OLD.length)
-    await recreateAndResync()
-    await poll(() => Promise.resolve(received)).toEqual(expect.arrayContaining(NEW))
-    await other?.expectReceived(OLD)
-  })
+test.each([
+  ['push', false, 'cluster'],
+  ['broadcasting', false, 'broadcast'],
+  ['lite', true, 'cluster'],
+] as const)('a running %s consumer skips nothing of a queue that a resync replaces', async (_kind, isLite, model) => {
+  const { standby, consumeCopy, recreateAndResync } = await mirrored(isLite)
+  const { received, expectReceived } = await consumeCopy(topic, model)
+  const other = isLite ? undefined : await consumeCopy(bystander, model)
+  await expectReceived(OLD)
+  if (model === 'cluster') await poll(() => standby.offsetOf(topic, group)).toBe(OLD.length)
+  await recreateAndResync()
+  await poll(() => Promise.resolve(received)).toEqual(expect.arrayContaining(NEW))
+  await other?.expectReceived(OLD)
+})
 
-  test('a reset that no consumer has seen does not apply to the queue that a resync brings', async () => {
-    const { standby, resetCopy, consumeCopy, recreateAndResync } = await mirrored(level)
-    await resetCopy(OLD.length)
-    await recreateAndResync()
-    await poll(() => bodiesOf(standby, topic)).toEqual(NEW)
-    await (await consumeCopy()).expectReceived(NEW)
-  })
+test('a reset that no consumer has seen does not apply to the queue that a resync brings', async () => {
+  const { standby, resetCopy, consumeCopy, recreateAndResync } = await mirrored()
+  await resetCopy(OLD.length)
+  await recreateAndResync()
+  await poll(() => bodiesOf(standby, topic)).toEqual(NEW)
+  await (await consumeCopy()).expectReceived(NEW)
+})
 
-  test('a reset that no consumer has seen gives way to a later offset of the source', async () => {
-    const { resetCopy, commitInSource, consumeCopy } = await mirrored(level)
-    await resetCopy(1)
-    await commitInSource(4)
-    await (await consumeCopy()).expectReceived(OLD.slice(4))
-  })
+test('a reset that no consumer has seen gives way to a later offset of the source', async () => {
+  const { resetCopy, commitInSource, consumeCopy } = await mirrored()
+  await resetCopy(1)
+  await commitInSource(4)
+  await (await consumeCopy()).expectReceived(OLD.slice(4))
+})
 
-  test('a lite group that has consumed the copy continues at a later offset of the source', async () => {
-    const { standby, send, commitInSource, consumeCopy } = await mirrored(level, true)
-    const { consumer } = await consumeCopy()
-    await poll(() => standby.offsetOf(topic, group)).toBe(OLD.length)
-    await consumer.close()
-    await send(NEW)
-    await commitInSource(OLD.length + 6)
-    await (await consumeCopy()).expectReceived(NEW.slice(6))
-  })
+test('a lite group that has consumed the copy continues at a later offset of the source', async () => {
+  const { standby, send, commitInSource, consumeCopy } = await mirrored(true)
+  const { consumer } = await consumeCopy()
+  await poll(() => standby.offsetOf(topic, group)).toBe(OLD.length)
+  await consumer.close()
+  await send(NEW)
+  await commitInSource(OLD.length + 6)
+  await (await consumeCopy()).expectReceived(NEW.slice(6))
 })

@@ -1,8 +1,7 @@
 /** A copy whose messages have expired can no longer show that its source has changed. */
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { QueueHistory } from '../../../../src/broker/extensions/mirror/queue-history.ts'
 import { mirrorCommands } from '../../../../src/broker/extensions/mirror/tables.ts'
-import { FeatureLevel } from '../../../../src/broker/foundation/metadata/feature-level.ts'
 import { RemotingSource } from '../../../../src/gateway/mirror/remoting-source.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { until } from '../../../support/until.ts'
@@ -22,9 +21,7 @@ async function recreate(source: Site, bodies: readonly string[]): Promise<void> 
 }
 
 /** Five messages of `orders` have been copied, and have expired in the copy. */
-async function expiredCopy(level: number) {
-  const spy = vi.spyOn(FeatureLevel.prototype, 'current', 'get').mockReturnValue(level)
-  onTestFinished(() => spy.mockRestore())
+async function expiredCopy() {
   const source = await site()
   const standby = await site()
   const link = await linkTo(source)
@@ -41,16 +38,6 @@ async function expiredCopy(level: number) {
   return { source, standby, link }
 }
 
-/**
- * Without the table of level 2, the evidence is the time of the last contact, which a leader saves every few seconds.
- */
-async function contactIsSaved(level: number): Promise<void> {
-  if (level > 1) return
-  const saves = vi.spyOn(mirrorCommands, 'change')
-  onTestFinished(() => saves.mockRestore())
-  await until('two saves', () => saves.mock.calls.filter(([, , { progress }]) => progress).length > 1)
-}
-
 async function expectResyncNeeded(standby: Site): Promise<void> {
   await poll(async () => (await standby.run('mirror promote dr --dry-run')).error).toContain('a different queue')
   await standby.mirrors.promote('dr', false)
@@ -65,61 +52,57 @@ async function expectResyncNeeded(standby: Site): Promise<void> {
   await standby.succeed('mirror promote dr --yes')
 }
 
-describe.each([1, 2])('at feature level %i', (level) => {
-  test('a stop outlasts the growth of the source, and a restart of each side', async () => {
-    const { source, standby, link } = await expiredCopy(level)
-    await recreate(source, [])
-    await poll(async () => (await standby.run('mirror promote dr --dry-run')).error).toContain('a different queue')
-    link.cut()
-    await source.send('orders', numbered('new', 8))
-    await restart(source)
-    await restart(standby)
-    expect(await kindsOf(standby)).toContain('recreated')
-    link.heal()
-    await expectResyncNeeded(standby)
-  })
+test('a stop outlasts the growth of the source, and a restart of each side', async () => {
+  const { source, standby, link } = await expiredCopy()
+  await recreate(source, [])
+  await poll(async () => (await standby.run('mirror promote dr --dry-run')).error).toContain('a different queue')
+  link.cut()
+  await source.send('orders', numbered('new', 8))
+  await restart(source)
+  await restart(standby)
+  expect(await kindsOf(standby)).toContain('recreated')
+  link.heal()
+  await expectResyncNeeded(standby)
+})
 
-  test('a new leader notices a topic that was recreated while the link was down', async () => {
-    const { source, standby, link } = await expiredCopy(level)
-    await contactIsSaved(level)
-    link.cut()
-    await recreate(source, numbered('new', 8))
-    await restart(standby)
-    link.heal()
-    await expectResyncNeeded(standby)
-  })
+test('a new leader notices a topic that was recreated while the link was down', async () => {
+  const { source, standby, link } = await expiredCopy()
+  link.cut()
+  await recreate(source, numbered('new', 8))
+  await restart(standby)
+  link.heal()
+  await expectResyncNeeded(standby)
+})
 
-  test('a new leader does not trust an empty copy about which its predecessor has saved nothing', async () => {
-    const { change } = mirrorCommands
-    const spies = [
-      vi.spyOn(QueueHistory.prototype, 'save').mockResolvedValue(),
-      vi
-        .spyOn(mirrorCommands, 'change')
-        .mockImplementation((id, from, { progress: _progress, ...rest }) => change(id, from, rest)),
-    ]
-    const restore = (): void => spies.forEach((spy) => spy.mockRestore())
-    onTestFinished(restore)
-    const { source, standby, link } = await expiredCopy(level)
-    link.cut()
-    await recreate(source, numbered('new', 8))
-    await restart(standby)
-    restore()
-    link.heal()
-    await expectResyncNeeded(standby)
-  })
+test('a new leader does not trust an empty copy about which its predecessor has saved nothing', async () => {
+  const { change } = mirrorCommands
+  const spies = [
+    vi.spyOn(QueueHistory.prototype, 'save').mockResolvedValue(),
+    vi
+      .spyOn(mirrorCommands, 'change')
+      .mockImplementation((id, from, { progress: _progress, ...rest }) => change(id, from, rest)),
+  ]
+  const restore = (): void => spies.forEach((spy) => spy.mockRestore())
+  onTestFinished(restore)
+  const { source, standby, link } = await expiredCopy()
+  link.cut()
+  await recreate(source, numbered('new', 8))
+  await restart(standby)
+  restore()
+  link.heal()
+  await expectResyncNeeded(standby)
+})
 
-  test('a new leader continues an expired copy of the same queue', async () => {
-    const { source, standby } = await expiredCopy(level)
-    await contactIsSaved(level)
-    await restart(standby)
-    await source.send('orders', ['later'])
-    await poll(() => bodiesOf(standby, 'orders', 5)).toEqual(['later'])
-    await standby.succeed('mirror promote dr --accept retention --yes')
-  })
+test('a new leader continues an expired copy of the same queue', async () => {
+  const { source, standby } = await expiredCopy()
+  await restart(standby)
+  await source.send('orders', ['later'])
+  await poll(() => bodiesOf(standby, 'orders', 5)).toEqual(['later'])
+  await standby.succeed('mirror promote dr --accept retention --yes')
 })
 
 test('a gap stays reported when the source has been recreated since', async () => {
-  const { source, standby, link } = await expiredCopy(2)
+  const { source, standby, link } = await expiredCopy()
   link.cut()
   await source.send('orders', numbered('unread', 3))
   await source.succeed('topic purge orders --queue 0 --to-offset 7 --yes')
@@ -130,7 +113,7 @@ test('a gap stays reported when the source has been recreated since', async () =
 })
 
 test('a deleted topic stays stopped when it returns with messages that cannot be compared', async () => {
-  const { source, standby, link } = await expiredCopy(2)
+  const { source, standby, link } = await expiredCopy()
   await source.admin.deleteTopic('orders')
   await poll(() => kindsOf(standby)).toEqual(['deleted'])
   link.cut()
@@ -196,14 +179,14 @@ test('an adopted queue whose messages have expired is copied from the start', as
 })
 
 test('a forced promotion counts every message of the recreated queue as left behind', async () => {
-  const { source, standby } = await expiredCopy(2)
+  const { source, standby } = await expiredCopy()
   await recreate(source, numbered('new', 8))
   await poll(async () => (await standby.run('mirror promote dr --dry-run')).error).toContain('a different queue')
   expect((await standby.succeed('mirror promote dr --force --yes')).out).toContain('queues of the source: 8 messages')
 })
 
 test('a new leader continues the wait of a promotion for its source', async () => {
-  const { standby, link } = await expiredCopy(2)
+  const { standby, link } = await expiredCopy()
   const { change } = mirrorCommands
   // Each failure is recorded as if it had lasted for the whole wait.
   const changes = vi

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { pack } from 'msgpackr'
 import { expect, onTestFinished, test } from 'vitest'
+import { LATEST_LEVEL } from '../../../../src/domain/feature-levels.ts'
 import { ForwardedSession } from '../../../../src/broker/foundation/api/context.ts'
 import { decodeOutcome, encodeCall } from '../../../../src/broker/foundation/forwarding/call-codec.ts'
 import { proposeCommand } from '../../../../src/broker/foundation/forwarding/forwarded-commands.ts'
@@ -17,7 +18,6 @@ import {
   PeerFrameKind,
   PeerFrameSplitter,
 } from '../../../../src/broker/foundation/peers/peer-wire.ts'
-import { FEATURE_LEVEL } from '../../../../src/broker/foundation/metadata/feature-level.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import type { Cluster } from '../../../../src/local-cluster/in-process-cluster.ts'
 import { thisMachine } from '../../../../src/process/machine.ts'
@@ -63,7 +63,7 @@ class Intruder {
       brokerName: 'broker-a',
       brokerClusterName: 'DefaultCluster',
       featureLevel: 1,
-      supportedLevel: FEATURE_LEVEL,
+      supportedLevel: LATEST_LEVEL,
       maxUnflushedBytes: 1,
       nowMs: 0,
     }

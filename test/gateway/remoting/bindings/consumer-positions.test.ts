@@ -19,9 +19,8 @@ const IGNORED = 'Offset has been previously reset'
 const times = <Item>(length: number, item: (at: number) => Item): Item[] => Array.from({ length }, (_, at) => item(at))
 
 /** Queue 0 of `T` has five messages, which `CG` and the other groups have consumed. */
-async function consumed({ groups = 1, queues = 1, level = 2 } = {}) {
+async function consumed({ groups = 1, queues = 1 } = {}) {
   const harness = createHarness()
-  harness.featureLevel.apply('finalize', [level])
   async function send(count: number): Promise<void> {
     harness.topics.apply('create', [topicConfig('T', { readQueueNums: queues, writeQueueNums: queues })], AT)
     for (let at = 0; at < count; at++) await harness.sendRequest(10, sendHeader('T'), 'body')
@@ -142,13 +141,12 @@ test.each([
 })
 
 test.each([
-  [2, ROWS_KEPT - 1, 1],
-  [2, 21_000, 1],
-  [2, 21_000, 21_000],
-  [1, RANGES_MAX, 1],
-  [1, 21_000, 21_000],
-])('at level %i, no guard is lost to %i others in %i topics', async (level, count, topics) => {
-  const { harness, recreate, takeOver, pull } = await consumed({ level })
+  [ROWS_KEPT - 1, 1],
+  [21_000, 1],
+  [21_000, 21_000],
+  [RANGES_MAX, 1],
+])('no guard is lost to %i others in %i topics', async (count, topics) => {
+  const { harness, recreate, takeOver, pull } = await consumed()
   await recreate()
   await takeOver()
   const others = times(count, (at) => ({ topic: `other${at % topics}`, group: `G${at}`, queueId: 0 }))

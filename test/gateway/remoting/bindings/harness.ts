@@ -236,7 +236,6 @@ export function createHarness(
   /** Stand-ins for the features that need Raft or log files. */
   const standIns = defineFeature({
     directory: 'foundation/maintenance',
-    featureLevel: 1,
     operations: { ...groupOperations, ...maintenanceOperations },
     services: () => ({
       retention: { rejectsSends: false },

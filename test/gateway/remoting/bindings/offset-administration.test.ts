@@ -429,9 +429,8 @@ describe('a consumer that is paused while another member starts on the re-create
   const position = { consumerGroup: 'CG', topic: 'T', queueId: 0 }
 
   /** The paused member is at 3. The other one has pulled all five new messages, and committed one. */
-  async function takenOver(level = 1) {
+  async function takenOver() {
     const harness = await withMessages(3)
-    harness.featureLevel.apply('finalize', [level])
     const paused = await consumer(harness, 'CONSUME_PASSIVELY')
     const other = new FakeOrigin('10.0.0.8')
     await commitAs(harness, paused, 3)
@@ -455,7 +454,7 @@ describe('a consumer that is paused while another member starts on the re-create
   })
 
   test("continues at the group's offset on a node that has only a snapshot, until the group has passed it", async () => {
-    const { harness: before, paused } = await takenOver(2)
+    const { harness: before, paused } = await takenOver()
     await before.turn(5)
     const harness = await withMessages(5)
     for (const [name, table] of before.log.tables) {
@@ -471,15 +470,6 @@ describe('a consumer that is paused while another member starts on the re-create
     harness.clock.advance(1_000)
     await harness.turn(5)
     expect([harness.offsets.get('T', 'CG', 0), harness.deletedQueues.size]).toEqual([3, 0])
-  })
-
-  test('is recorded when the upgrade is finalized', async () => {
-    const { harness } = await takenOver()
-    expect(harness.deletedQueues.size).toBe(0)
-    harness.featureLevel.apply('finalize', [2])
-    harness.clock.advance(1_000)
-    await harness.turn(5)
-    expect(harness.deletedQueues.get('T@CG@0')).toMatchObject({ first: 0, last: 3 })
   })
 
   test('does not disturb the other member at the same offset', async () => {

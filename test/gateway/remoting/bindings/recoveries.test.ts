@@ -16,7 +16,6 @@ const FIELDS = { topic: 'T', consumerGroup: 'CG', queueId: 0 }
 /** The queue had three messages at the recovery, and has eight now. Consumers may have read up to 6 before it. */
 async function recovered(committed?: number) {
   const harness = withTopic(1)
-  harness.featureLevel.apply('finalize', [2])
   harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
   let connections = 0
   const connect = () => new FakeOrigin(`10.0.1.${++connections}`)

@@ -1,0 +1,24 @@
+/**
+ * What each feature level allows (like Kafka's `MetadataVersion`). A release writes its own level and the previous one,
+ * speaks to the previous release, and reads the data of every level. No other file has the number of a level.
+ */
+
+/** The level of the previous release. Every leader raises its group to it, and older peers are refused. */
+export const MINIMUM_LEVEL = 4
+/** The level of this release. A group reaches it when it is created, or when its upgrade is finalized. */
+export const LATEST_LEVEL = 5
+
+/**
+ * The first level that has each format. A format of `LATEST_LEVEL` is not written until the group has reached it. One
+ * of a lower level is listed only while some code must still tell it from what came before.
+ */
+export const LEVEL_OF = {
+  /** A mirror's fence closes the POP retries of its own topics only. */
+  exactFences: 2,
+  /** A recovery has a row in the log. */
+  recordedRecoveries: 2,
+  /** A checkpoint saves the timers that are due soon in one row. */
+  packedTimers: 4,
+} as const
+
+export const allows = (level: number, format: keyof typeof LEVEL_OF): boolean => level >= LEVEL_OF[format]

@@ -1,0 +1,32 @@
+/** A group that an earlier release created, and whose upgrades were never finalized. */
+import { expect, test } from 'vitest'
+import { BROKER } from '../../sim/node/machine.ts'
+import { LATEST_LEVEL, MINIMUM_LEVEL } from '../../src/domain/feature-levels.ts'
+import { present } from '../../src/lib/assert.ts'
+import { RequestCode } from '../../src/remoting/codes.ts'
+import { atLevel, idleGroup } from './scripted-requests.ts'
+
+test.each([1, 2, 3, 4])('a new leader raises a group at level %i to the minimum, and no further', async (level) => {
+  const { cluster, host, run, send, sendRequest, wait } = await idleGroup({ nodes: 3 }, (created) => {
+    created.moreFeaturesOf = () => [atLevel(level)]
+  })
+  const describeUpgrade = () => run(host.admin.call(BROKER, 'describeUpgrade'))
+  await send('Orders', 'before')
+  expect(await describeUpgrade()).toMatchObject({ level })
+
+  // The third member is down, so the level cannot depend on asking it.
+  const former = present(cluster.leader, 'a leader')
+  cluster.kill(former)
+  await wait(5_000)
+  expect(await describeUpgrade()).toMatchObject({ level: MINIMUM_LEVEL })
+  await send('Orders', 'after')
+  const { fields } = await sendRequest(RequestCode.GET_MAX_OFFSET, { topic: 'Orders', queueId: 0 })
+  expect(fields.get('offset')).toBe('2')
+
+  cluster.boot(former)
+  await wait(5_000)
+  expect(await run(host.admin.call(BROKER, 'finalizeUpgrade'))).toEqual({
+    previousLevel: MINIMUM_LEVEL,
+    level: LATEST_LEVEL,
+  })
+})
