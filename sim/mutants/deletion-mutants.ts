@@ -26,7 +26,7 @@ export const deletionMutants: readonly Mutant[] = [
   {
     name: 'a full disk deletes unconsumed messages by default',
     seed: 3,
-    file: 'broker/foundation/maintenance/retention-service',
+    file: 'broker/foundation/maintenance/retention-plan',
     find: 'keepsUnconsumed: !options.deletesUnconsumed',
     replace: 'keepsUnconsumed: false',
     scope: 'deletion',

@@ -169,7 +169,7 @@ export const nodeMutants: readonly Mutant[] = [
     name: 'retention deletes pending delayed and half messages',
     seed: 16,
     file: 'broker/foundation/maintenance/retention-service',
-    find: 'await this.#rewriteBefore(offset, freeBytes)',
+    find: 'await this.#clearer.rewrite(cleared, freeBytes)',
     replace: 'Infinity',
     scope: 'node',
     reference: 'RocketMQ: timer and half messages older than fileReservedTime are lost',

@@ -132,7 +132,7 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
   }
   const services: NodeServices = new RunningFeatures(featuresOf(parts), context, replicated.provisions)
   const { provided } = services
-  core.spaceRefusal = provided.retention.spaceRefusal.bind(provided.retention)
+  core.spaceRefusal = provided.retention.admission.spaceRefusal.bind(provided.retention.admission)
   const { unknownOutcomes } = provided.writePath
   network.dispatcher.unknownOutcomes = unknownOutcomes
   network.forwarder.refusalOf = (topic, properties, error) => {

@@ -171,7 +171,7 @@ describe('retention', () => {
     const refusals = []
     for (let check = 0; check < 3; check++) {
       await advance()
-      refusals.push(service.spaceRefusal(undefined, 1, 0, 'a client'))
+      refusals.push(service.admission.spaceRefusal(undefined, 1, 0, 'a client'))
     }
     expect(refusals).not.toContain(undefined)
   })
