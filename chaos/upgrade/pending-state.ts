@@ -248,7 +248,7 @@ const pops: Kind = async (clients) => {
   }
 }
 
-/** Release 0.2.0 stores a large batch as one record. */
+/** A large batch is stored as one record. */
 const batches: Kind = async (clients) => {
   const { name: topic, library, options } = clients
   const bodies = Array.from({ length: 40 }, (_, at) => `member ${at}`)

@@ -25,10 +25,6 @@ const PLAIN: Combination = {
   retries: false,
 }
 
-/**
- * These avoid two defects of 0.1.0: its client cannot commit through a proxy to a topic of several groups, and its
- * backlog limit counts filtered messages.
- */
 const COMBINATIONS: readonly (Partial<Combination> & { readonly usesProxy?: true })[] = [
   { placement: 'static', consumer: 'ordered', deduplication: true, retries: true },
   { placement: 'one', transaction: true, filter: 'sql', retries: true, usesProxy: true },

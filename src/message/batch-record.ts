@@ -17,7 +17,7 @@
  * an offset are arbitrary, and may be a record that a producer has forged, so a reader must know that it is looking for
  * a message of a batch.
  *
- * Batch records exist only in the log (from feature level 4 also as survivors), in tiered storage and in pull responses
+ * Batch records exist only in the log (also as survivors), in tiered storage and in pull responses
  * to our own client. For every other reader, the store unpacks their messages into ordinary records.
  */
 import { Buffer } from 'node:buffer'

@@ -57,8 +57,8 @@ export interface RejectedPart {
   readonly remark: string
 }
 
-/** A broker executes this many parts of a request, and answers the others with "busy". */
-export const EXECUTED_PARTS_MAX = 4_096
+/** A request with more parts is refused. */
+export const SEND_PARTS_MAX = 4_096
 
 const PART_FIXED_BYTES = 18
 const RESULT_FIXED_BYTES = 8
@@ -101,7 +101,7 @@ export function sendPartsBornMs(bytes: Buffer): number {
 }
 
 /** Decodes up to `maxParts` parts; an empty body has none. Throws `MESSAGE_BAD_BATCH`. */
-export function decodeSendParts(bytes: Buffer, maxParts = 65_536): SendPart[] {
+export function decodeSendParts(bytes: Buffer, maxParts = SEND_PARTS_MAX): SendPart[] {
   const parts: SendPart[] = []
   for (let at = 0; at < bytes.length; ) {
     if (parts.length === maxParts) throw malformed(`more than ${maxParts} parts`)

@@ -345,10 +345,6 @@ export async function writePeerFixtures(
   }
 }
 
-/** Only a cluster with MQTT shards calls these, and this build refuses such a cluster (docs/operations/support.md). */
-const SHARD_OPERATIONS = new Set(['spreadMqtt', 'checkShardGroup', 'reportShard', 'mqttPublish', 'mqttPollShard'])
-const isKept = ({ name }: { readonly name: string }): boolean => !SHARD_OPERATIONS.has(name)
-
 export function verifyPeerFrames({ handshake, raft, calls, outcomes }: PeerFixtures): void {
   const proofs = proofsOf(handshake[0], handshake[1])
   const proof = decode(handshake[2])
@@ -363,13 +359,13 @@ export function verifyPeerFrames({ handshake, raft, calls, outcomes }: PeerFixtu
     expect([isMessage(decoded), decoded]).toEqual([true, message])
     expect(encodeRaft(message), message.type).toEqual(frame)
   }
-  for (const { name, bytes, request } of calls.filter(isKept)) {
+  for (const { name, bytes, request } of calls) {
     expect(
       decodeCall(bytes, (one) => allOperations.get(one)),
       name,
     ).toMatchObject({ operation: { name }, request, principal: context.principal })
   }
-  for (const { name, bytes, result } of outcomes.filter(isKept)) {
+  for (const { name, bytes, result } of outcomes) {
     // A body of several buffers arrives as one.
     const body: unknown = isObject(result) ? result['body'] : undefined
     const isSplit = Array.isArray(body) && body.every((part) => Buffer.isBuffer(part))

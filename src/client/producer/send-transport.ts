@@ -15,7 +15,7 @@ import { decodeOffsetMessageId, offsetMessageIds } from '../../message/message-i
 import {
   decodePartResults,
   encodeSendParts,
-  EXECUTED_PARTS_MAX,
+  SEND_PARTS_MAX,
   sendPartLength,
   type PartResponse,
 } from '../../message/send-parts.ts'
@@ -153,7 +153,7 @@ export class SendTransport {
     const bytes = sendPartLength(send)
     let parts = this.#pending.get(address)
     const last = parts?.sends[parts.sends.length - 1]
-    const isFull = parts !== undefined && (parts.bytes + bytes > maxBytes || parts.sends.length >= EXECUTED_PARTS_MAX)
+    const isFull = parts !== undefined && (parts.bytes + bytes > maxBytes || parts.sends.length >= SEND_PARTS_MAX)
     if (parts !== undefined && (isFull || (last !== undefined && !canFollow(last, send)))) {
       this.#flushAddress(address)
       parts = undefined

@@ -9,7 +9,6 @@ import type { MqttAction, MqttAssignment, MqttMessage, MqttSessionState } from '
 import type { GatewayConnection } from '../../broker/foundation/api/shapes.ts'
 import { NEVER } from '../../broker/extensions/mqtt/table.ts'
 import { isShared, isTopicFilter, isTopicName } from '../../broker/extensions/mqtt/topics.ts'
-import { refusalOfShards } from '../../broker/extensions/protocol-state/placement-table.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage, formatErrorForLog, isOperationalError } from '../../lib/errors.ts'
 import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
@@ -486,8 +485,6 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       this.recoveryTerm = state.recoveryTerm
       this.#replaces?.replaced()
       this.#replaces = undefined
-      const unsupported = refusalOfShards(state.shards?.list)
-      if (unsupported !== undefined) throw new ProtocolError('serverUnavailable', unsupported.message)
       if (this.#state === 'connecting') {
         const connack = this.#connack(state, packet.clientId === '', requestedSeconds)
         const refusal = connack && this.#socket.inbound.authenticated(this.#context.principal.username)

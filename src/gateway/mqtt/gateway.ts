@@ -6,7 +6,6 @@ import { randomBytes } from 'node:crypto'
 import type { RequestOf } from '../../broker/foundation/api/operation.ts'
 import { mqttOperations } from '../../broker/extensions/mqtt/operations.ts'
 import { hasRecovered, type MqttEvents } from '../../broker/extensions/mqtt/shapes.ts'
-import { refusalOfShards } from '../../broker/extensions/protocol-state/placement-table.ts'
 import type { GatewayConnection } from '../../broker/foundation/api/shapes.ts'
 import { oncePerTurn, sleep, type Timer, withKeepAlive } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
@@ -195,9 +194,7 @@ export class MqttGateway implements ProtocolGateway {
           idle: this.#idleSessions(),
         })
         receipt = events.receipt
-        if (events.nowMs !== undefined) this.#groupOffsetMs = events.nowMs - clock.monotonicMs()
-        const unsupported = refusalOfShards(events.shards?.list)
-        if (unsupported !== undefined) throw unsupported
+        this.#groupOffsetMs = events.nowMs - clock.monotonicMs()
         this.#closeStale(events)
         this.#dispatch(events)
         if (events.owned === undefined) continue

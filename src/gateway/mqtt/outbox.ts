@@ -10,7 +10,7 @@ import type {
   MqttSubscription,
   Qos,
 } from '../../broker/extensions/mqtt/shapes.ts'
-import { shardOf } from '../../broker/extensions/mqtt/positions.ts'
+import { shardOf } from '../../old-formats/mqtt-positions.ts'
 import { MqttRecord } from '../../broker/extensions/mqtt/records.ts'
 import { deliveryBytes } from '../../broker/extensions/mqtt/table.ts'
 import { isShared } from '../../broker/extensions/mqtt/topics.ts'

@@ -90,11 +90,4 @@ export function statusOf(error: unknown): Status {
   return ofResponse ?? statuses.get(code) ?? (code.startsWith('RAFT_') ? 409 : 500)
 }
 
-/**
- * RocketMQ does not know the request. A RaftMQ group of an earlier release or feature level refuses the operation with
- * a general error.
- */
-export const lacksOperation = (error: unknown): boolean =>
-  [ResponseCode.REQUEST_CODE_NOT_SUPPORTED, ResponseCode.SYSTEM_ERROR].some((code) => code === responseCodeOf(error))
-
 export const isDenied = (error: unknown): boolean => responseCodeOf(error) === ResponseCode.NO_PERMISSION

@@ -127,7 +127,7 @@ export class GroupTimeline {
       this.#leader = leader
       changes.push({ type: 'leaderElected', node: leader, term, ageMs })
     }
-    // Stock brokers and earlier releases keep no such list, and the former have no terms.
+    // Stock brokers keep no such list, and have no terms.
     const { leader, term } = view
     if (leader !== null && (term === null ? leader !== this.#leader : term > this.#term)) {
       this.#term = term ?? 0

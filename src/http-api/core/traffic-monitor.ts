@@ -3,11 +3,12 @@
  * one viewer, and is read with that viewer's credentials, so it never holds what the brokers would deny. It starts with
  * what the brokers have recorded.
  */
+import { isUnsupported } from '../../client/admin/base/change-clusters.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Traffic, TrafficPoint } from '../api/schemas.ts'
 import type { ConsoleClient } from './cluster-client.ts'
-import { lacksOperation, statusOf } from './errors.ts'
+import { statusOf } from './errors.ts'
 import type { Reading } from './traffic.ts'
 
 const PERIOD_MS = 5_000
@@ -142,7 +143,7 @@ export class TrafficMonitor {
       watch.points.unshift(...earlier)
       watch.hasRecorded = true
     } catch (error) {
-      watch.hasRecorded = isFinal(error) || lacksOperation(error)
+      watch.hasRecorded = isFinal(error) || isUnsupported(error)
     }
   }
 }

@@ -1,8 +1,9 @@
+import { isUnsupported } from '../../client/admin/base/change-clusters.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Output, ParsedInput, RouteName } from '../api/routes.ts'
 import { type ConsoleClient, within } from '../core/cluster-client.ts'
 import type { ClusterMonitor } from '../core/cluster-monitor.ts'
-import { consoleError, isDenied, lacksOperation } from '../core/errors.ts'
+import { consoleError, isDenied } from '../core/errors.ts'
 import type { TrafficMonitor } from '../core/traffic-monitor.ts'
 
 export interface Context {
@@ -30,8 +31,8 @@ export function detail<T>({ clock }: Context, work: Promise<T>): Promise<T | und
 const SUMMARY_TIMEOUT_MS = 2_000
 
 /**
- * The numbers of a page of a list, by name; none if a broker group does not respond. Brokers that cannot summarize a
- * page, which are RocketMQ's and those below feature level 2, are asked about each name.
+ * The numbers of a page of a list, by name; none if a broker group does not respond. RocketMQ's brokers cannot
+ * summarize a page, and are asked about each name.
  */
 export async function numbersOf<Numbers>(
   context: Context,
@@ -41,7 +42,7 @@ export async function numbersOf<Numbers>(
 ): Promise<ReadonlyMap<string, Numbers | undefined>> {
   const ofEach = async () =>
     new Map(await Promise.all(names.map(async (name) => [name, await detail(context, ofOne(name))] as const)))
-  const numbers = summary.catch((error: unknown) => (lacksOperation(error) ? ofEach() : Promise.reject(error)))
+  const numbers = summary.catch((error: unknown) => (isUnsupported(error) ? ofEach() : Promise.reject(error)))
   return (await within(context.clock, SUMMARY_TIMEOUT_MS, numbers)) ?? new Map()
 }
 

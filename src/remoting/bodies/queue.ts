@@ -42,7 +42,7 @@ export type TopicStatsTable = Of<typeof TopicStatsTable>
 export const OffsetWrapper = objectOf({
   brokerOffset: withDefault(integer, 0),
   consumerOffset: withDefault(integer, 0),
-  /** Only from RaftMQ after 0.1.0: the messages that the group can still receive. Stock clients ignore it. */
+  /** Only from RaftMQ: the messages that the group can still receive. Stock clients ignore it. */
   lag: optional(integer),
   lastTimestamp: withDefault(integer, 0),
   pullOffset: withDefault(integer, 0),

@@ -26,10 +26,6 @@ export const storeErrors = defineErrors({
     doc: 'The directory contains data but no `identity` file, so its owner is unknown. Nothing was modified. If the node has peers, move the directory away and it will resync from them. On a single broker, keep it: there is no other copy.',
     retriable: false,
   },
-  STORE_OLDER_FORMAT: {
-    doc: 'The data directory was written by a development build before 0.1.0. It is left unchanged. Use an empty directory.',
-    retriable: false,
-  },
   STORE_NEWER_FORMAT: {
     doc: 'The data directory was written by a newer version whose upgrade was finalized. It is left unchanged. Run that version.',
     retriable: false,

@@ -23,7 +23,7 @@ import { segmentOffset } from '../segment/segment.ts'
 import { SlotFile } from '../fs/slot-file.ts'
 import { withSlashes } from '../../lib/platform.ts'
 
-/** Format 1 was that of development builds. Later changes belong to a feature level, which the identity records. */
+/** Changes belong to a feature level, which the identity records. */
 const DIRECTORY_FORMAT = 2
 
 export const MIGRATION_MARKER = 'migration-incomplete'
@@ -75,7 +75,7 @@ export class DataDirectory {
 
   /**
    * Locks and opens the directory, creating it if necessary. Throws `STORE_ROCKETMQ`, `STORE_LOCKED`,
-   * `STORE_WRONG_OWNER`, `STORE_IDENTITY_MISSING`, `STORE_OLDER_FORMAT`, `STORE_NEWER_FORMAT`, `STORE_SLOTS_CORRUPT` or
+   * `STORE_WRONG_OWNER`, `STORE_IDENTITY_MISSING`, `STORE_NEWER_FORMAT`, `STORE_SLOTS_CORRUPT` or
    * a file system error.
    */
   static async open(deps: DataDirectoryDeps): Promise<DataDirectory> {
@@ -260,17 +260,11 @@ function decodeIdentity(value: Buffer, { path, owner, supportedLevel = MINIMUM_L
   const fields: unknown = JSON.parse(value.toString())
   const format = field(fields, 'format')
   const featureLevel = field(fields, 'featureLevel')
-  if (typeof format === 'number' && format < DIRECTORY_FORMAT) {
-    throw storeErrors.create(
-      'STORE_OLDER_FORMAT',
-      `${path} was written by a development build (format ${format}), which this version cannot read, and was left unchanged. ` +
-        'Use an empty directory, or run that build until its messages are consumed',
-    )
-  }
-  if (format !== DIRECTORY_FORMAT || typeof featureLevel !== 'number' || featureLevel > supportedLevel) {
+  if (format !== DIRECTORY_FORMAT) throw storeErrors.create('STORE_NEWER_FORMAT', `${path} has an unsupported format`)
+  if (typeof featureLevel !== 'number' || featureLevel > supportedLevel) {
     throw storeErrors.create(
       'STORE_NEWER_FORMAT',
-      `${path} is at feature level ${String(featureLevel)} (format ${String(format)}), but this build supports only level ` +
+      `${path} is at feature level ${String(featureLevel)}, but this build supports only level ` +
         `${supportedLevel}, and left it unchanged. A finalized upgrade cannot be rolled back: run the newer build`,
     )
   }

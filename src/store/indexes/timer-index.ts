@@ -4,8 +4,8 @@
  * is idempotent, so the index may be ahead of the checkpoint but never behind it (`checkpoint-writer.ts`). A timer that
  * is added and removed between two checkpoints is never written.
  *
- * Writing and deleting the rows of a timer costs more than storing and delivering its message. So from feature level 4,
- * timers that are due soon stay in memory, and each checkpoint saves them together in one row.
+ * Writing and deleting the rows of a timer costs more than storing and delivering its message. So timers that are due
+ * soon stay in memory, and each checkpoint saves them together in one row.
  *
  *     t…, o…, k…    each timer in three orders (`timer-rows.ts`)
  *     soon          the timers that have no such rows, because they are due soon

@@ -173,9 +173,6 @@ export class BackupReader {
   async #header(): Promise<BackupHeader> {
     const prefix = await this.#take(PREFIX_BYTES)
     const length = prefix.readUInt32BE(MAGIC.length)
-    if (prefix.toString('latin1', 0, MAGIC.length) === 'RMQBACK1') {
-      throw this.#damaged('a development build wrote it; restore it with that build, and consume its messages there')
-    }
     if (!prefix.subarray(0, MAGIC.length).equals(MAGIC) || length > HEADER_BYTES_MAX) {
       throw this.#damaged('it does not begin like a backup of this version')
     }

@@ -2,7 +2,7 @@ import { defineErrors } from '../../lib/errors.ts'
 
 export const backupErrors = defineErrors({
   BACKUP_DAMAGED: {
-    doc: 'The file or chain is not a complete, unmodified backup, or a development build wrote it. Nothing was restored.',
+    doc: 'The file or chain is not a complete, unmodified backup. Nothing was restored.',
     retriable: false,
   },
   BACKUP_PASSPHRASE: {

@@ -84,13 +84,6 @@ export async function inspectGroup(
     })
     const { signal } = new AbortController()
     const [leader, all] = await pollNodes({ admin, clock, signal, broker }, (...found) => found)
-    const level = Number(leader.get('raftmq.featureLevel') ?? 1)
-    if (level < 2) {
-      throw refused(
-        `${broker} is at feature level ${level}, and could not return to its mode by itself if this command died; ` +
-          `upgrade every node, then run raftmq upgrade finalize --broker ${broker}`,
-      )
-    }
     const nodes = votersOf(leader).length
     if (kills > 0 && nodes < 3) throw refused(`${broker} has too few voters (${nodes}) for a failover; pass --kills 0`)
     const config = await new BrokerStats(connection).config(broker)

@@ -392,7 +392,7 @@ function* clockSkew(observation: Observation): Iterable<Finding> {
 const isUnresponsive = ({ errorCode, responseCode }: ObservedNode): boolean =>
   errorCode === 'CLIENT_TIMEOUT' || responseCode === ResponseCode.SYSTEM_BUSY
 
-/** Stock brokers, RaftMQ 0.1.0 and nodes that have just started report nothing. */
+/** Stock brokers and nodes that have just started report nothing. */
 function* cpu({ nodes }: Observation): Iterable<Finding> {
   for (const node of nodes) {
     if (isUnresponsive(node) && !hasLeft(nodes, node)) {
@@ -478,7 +478,7 @@ function* memoryBudgets(observation: Observation): Iterable<Finding> {
   }
 }
 
-/** Stock brokers and RaftMQ 0.1.0 do not report their tasks. */
+/** Stock brokers do not report their tasks. */
 function* backgroundTasks(observation: Observation): Iterable<Finding> {
   for (const node of responding(observation)) {
     for (const failure of FailingTasks.decode(Buffer.from(row(node, 'failingTasks') || '[]'))) {

@@ -18,7 +18,7 @@ import type { NamesrvReport } from '../../remoting/bodies/namesrv.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { RetentionReport } from '../../broker/extensions/topic-limits/operations.ts'
 import { callOperation, checkedResult } from '../../client/admin/base/cluster.ts'
-import { isUnsupported, STUCK_AFTER_MS, stuckQueues } from '../../client/admin/messages/message-status.ts'
+import { STUCK_AFTER_MS, stuckQueues } from '../../client/admin/messages/message-status.ts'
 import { type ClockOffset, clockOffsetOf } from '../faults/clock-offset.ts'
 import type { ObservedRetention } from './retention.ts'
 import type { ObservedStuckQueues } from './stuck-groups.ts'
@@ -126,15 +126,13 @@ export async function observe(given: Options): Promise<Observation> {
 const leadersOf = (nodes: readonly BrokerNode[]): BrokerNode[] =>
   nodes.filter(({ brokerId, runtime }) => brokerId === 0 && runtime?.has('raftmq.nodeId') === true)
 
-const reasonOf = (error: unknown): string => (isUnsupported(error) ? 'that needs feature level 2' : errorMessage(error))
-
 function observeStuck(connection: AdminConnection, nodes: readonly BrokerNode[]): Promise<ObservedStuckQueues[]> {
   const reportOf = async (broker: string): Promise<ObservedStuckQueues['report']> =>
     stuckQueues(connection, await connection.brokerOf(broker), { minMs: STUCK_AFTER_MS })
   return Promise.all(
     leadersOf(nodes).map(async ({ brokerName: broker }) => ({
       broker,
-      report: await reportOf(broker).catch(reasonOf),
+      report: await reportOf(broker).catch(errorMessage),
     })),
   )
 }

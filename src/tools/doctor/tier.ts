@@ -23,6 +23,7 @@ const ABANDONED_MS = 24 * 3_600_000
 
 const FAILURES: Readonly<Record<Failure['activity'], readonly [TierFinding['severity'], what: string, fix: string]>> = {
   upload: ['error', 'upload to', 'Repair the store. Until then the log grows, and a full disk rejects sends'],
+  verification: ['error', 'verify its objects in', 'Repair the store. Until then the log grows'],
   read: ['error', 'read from', 'Repair the store, or restore the object. Consumers wait, and skip nothing'],
   cleanup: ['warning', 'clean up', 'Allow the nodes to list and delete objects, or restore the object'],
 }

@@ -102,7 +102,6 @@ describe('the data directory identity', () => {
   })
 
   test.each([
-    ['an older format', { format: 1 }, 'STORE_OLDER_FORMAT'],
     ['a newer format', { format: 3, featureLevel: 1 }, 'STORE_NEWER_FORMAT'],
     ['a higher feature level', { format: 2, featureLevel: 99 }, 'STORE_NEWER_FORMAT'],
   ])('is rejected, and nothing is changed, if it has %s', async (_case, version, code) => {

@@ -28,7 +28,6 @@ export const mirrorOperations = defineOperations({
    * of the preflight.
    */
   inspectMirrorSource: operation({
-    addedFields: ['sourceBroker'],
     request: shape({
       ...named,
       source: SourceAccess,
@@ -50,7 +49,6 @@ export const mirrorOperations = defineOperations({
   }),
   /** Creates a mirror in this group, or replaces the definition of one that is copying. */
   setMirror: operation({
-    addedFields: ['mustExist'],
     request: shape({ ...named, ...MirrorDefinition.fields, mustExist: maybe(isBoolean) }),
     result: none,
     ...toChange,
@@ -79,7 +77,6 @@ export const mirrorOperations = defineOperations({
    * `accepted`.
    */
   checkMirrorPromotion: operation({
-    addedFields: ['accepted'],
     request: shape({ ...named, accepted: maybe(arrayOf(field.keyword, 64)) }),
     result: arrayOf(isString),
     ...toRead,
@@ -154,16 +151,10 @@ export const mirrorOperations = defineOperations({
    * to continue; it is absent on the last page.
    */
   readFencedPending: operation({
-    addedFields: ['unfenced', 'copied'],
     request: shape({
       ...ofFence,
       cursor: maybe(field.shortText),
       unfenced: maybe(MirrorDefinition.fields.topics),
-      /**
-       * Sent by a standby of 0.2.0, to say which messages it has already copied. The field is ignored, because that
-       * standby accepts getting the messages again.
-       */
-      copied: maybe(shape({ version: field.shortText })),
     }),
     result: shape({ items: arrayOf(PendingItem), cursor: maybe(isString) }),
     ...toChange,

@@ -4,10 +4,11 @@
  * the position in the staging queue, so a failover neither repeats nor skips a message.
  */
 import { createHash } from 'node:crypto'
+import { EARLY_QUEUE_ID, References, STAGED_REFERENCES } from '../../../old-formats/mirrors.ts'
 import { assert } from '../../../lib/assert.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
-import { arrayOf, type Guard, isCount, tupleOf } from '../../../lib/guards.ts'
+import type { Guard } from '../../../lib/guards.ts'
 import { withStockListings } from '../../../message/logical-queues.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { draftFrom, realDestination } from '../../../message/real-destination.ts'
@@ -36,9 +37,7 @@ export interface StagingDeps {
 }
 
 /** The `flag` of a staged record. */
-const Staged = { message: 0, unlessCopied: 1, queueRows: 2, references: 3 } as const
-/** The body of `Staged.references`: ranges of the `earlyQueue`. */
-const Ranges = arrayOf(tupleOf<[from: number, to: number]>(isCount, isCount))
+const Staged = { message: 0, unlessCopied: 1, queueRows: 2, references: STAGED_REFERENCES } as const
 const PAGE = { maxCount: 1_024, maxBytes: 512 * 1024 }
 /**
  * The number of messages that are remembered to detect duplicates. Beyond it, a message that changes its form in the
@@ -54,11 +53,10 @@ export const stagingQueue = ({ name }: Pick<Mirror, 'name'>): Queue => ({
   queueId: 0,
 })
 
-/**
- * A leader of 0.2.0 copies scheduled messages into this queue before the fence, and stages references to them. This
- * build only reads them, to complete a promotion that such a leader has begun.
- */
-export const earlyQueue = (mirror: Pick<Mirror, 'name'>): Queue => ({ ...stagingQueue(mirror), queueId: 1 })
+export const earlyQueue = (mirror: Pick<Mirror, 'name'>): Queue => ({
+  ...stagingQueue(mirror),
+  queueId: EARLY_QUEUE_ID,
+})
 
 /**
  * Identifies a message, whether it is a half message, a timer or already delivered. The message id alone is not enough:
@@ -209,7 +207,7 @@ export async function unstage(deps: StagingDeps, session: MirrorSession): Promis
         continue
       }
       if (records.length > 0) await move(records.splice(0), record.queueOffset)
-      for (const [from, to] of parsed(Ranges, record.body)) {
+      for (const [from, to] of parsed(References, record.body)) {
         for await (const early of pagesOf(deps, earlyQueue(session.mirror), from, to)) records.push(...early.records)
       }
       await move(records.splice(0), record.queueOffset + 1)

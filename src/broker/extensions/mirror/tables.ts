@@ -1,4 +1,5 @@
 /** The replicated tables of mirrors. The progress of a copy needs no row: it is the end of each queue. */
+import { fencingSuffixes } from '../../../old-formats/mirrors.ts'
 import { allows } from '../../../domain/feature-levels.ts'
 import * as field from '../../foundation/api/fields.ts'
 import { assert } from '../../../lib/assert.ts'
@@ -218,9 +219,7 @@ export class ClosedTopics extends RowTable<Closure> implements ReplicatedTable {
     if (this.fencedOrigin(topic, group) !== undefined) return true
     if (this.stored.size === 0 || !isRetryTopic(topic)) return false
     if (allows(this.#deps.featureLevel.current, 'exactFences')) return false
-    // At feature level 1, applying a pop fails if any suffix of the retry topic's name is a fenced topic. For example,
-    // a fence on `c` also closes `%RETRY%a_b_c` for the retries of topic `b_c`. Those retries wait, and are not lost.
-    return [...topic.matchAll(/[_+]/g)].some(({ index }) => this.get(topic.slice(index + 1))?.kind === 'fence')
+    return fencingSuffixes(topic).some((suffix) => this.get(suffix)?.kind === 'fence')
   }
 
   isReadHere(topic: string, group: string): boolean {

@@ -75,7 +75,7 @@ export class GatewayRegistry {
     this.#gateways.clear()
   }
 
-  async poll(id: string, receipt: string | undefined, deadlineMs: number): Promise<Omit<MqttEvents, 'end'>> {
+  async poll(id: string, receipt: string | undefined, deadlineMs: number): Promise<Omit<MqttEvents, 'end' | 'nowMs'>> {
     const { table, leadership, polls } = this.#deps
     const gateway = this.#gatewayOf(id)
     this.liveness.heardFrom(gateway)

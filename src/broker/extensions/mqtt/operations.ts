@@ -130,7 +130,7 @@ export const mqttOperations = defineOperations({
       ...mqttConnection,
       discardsWill: maybe(isBoolean),
       expirySeconds: maybe(seconds),
-      /** The session's cursor. It is a list because 0.2.0 had one for each shard. */
+      /** The session's cursor. See `Positions`. */
       cursors: maybe(positions),
       recoveryTerm,
     }),

@@ -1,4 +1,5 @@
 /** Requests and results of the MQTT operations (`broker/extensions/mqtt`). */
+import { SHARDS_MAX } from '../../../old-formats/mqtt-shards.ts'
 import {
   arrayOf,
   between,
@@ -17,7 +18,7 @@ import {
 } from '../../../lib/guards.ts'
 import { PropertyName } from '../../../message/properties.ts'
 import * as field from '../../foundation/api/fields.ts'
-import { Attempt, SHARDS_MAX } from '../protocol-state/shapes.ts'
+import { Attempt } from '../protocol-state/shapes.ts'
 
 /** MQTT 5 §1.5.4. */
 export const mqttString = stringOf(65_535)
@@ -34,7 +35,7 @@ export const mqttConnection = { gateway: field.name, token: isCount }
 
 /**
  * The term of the group's latest recovery (`recoveries.ts`), or 0. A gateway repeats the one that it was told, and the
- * leader believes its positions only if there has been none since. Release 0.3.0 neither sends nor reads it.
+ * leader believes its positions only if there has been none since.
  */
 export const recoveryTerm = maybe(isCount)
 
@@ -60,12 +61,6 @@ export type MqttMessage = Guarded<typeof MqttMessage>
 export const hasIdempotencyKey = (userProperties: MqttMessage['userProperties']): boolean =>
   userProperties?.some(([name]) => name === PropertyName.IDEMPOTENCY_KEY) === true
 
-/**
- * Only a holder that runs an earlier release reports shards. A gateway of this release cannot read from shards, so it
- * must refuse its clients.
- */
-const MqttShards = shape({ list: arrayOf(shape({ brokerName: isString })) })
-
 /** A subscription matches the messages from the queue offset `from` on. `starts` is left from former shards. */
 export const MqttStart = shape({ from: isCount, starts: maybe(positions) })
 export type MqttStart = Guarded<typeof MqttStart>
@@ -84,7 +79,7 @@ export type MqttSubscription = Guarded<typeof MqttSubscription>
 
 /**
  * A message on its way to a subscriber. `share` is the filter of a shared subscription. `packetId` is 0 if no
- * acknowledgement follows. Here and in assignments, `queueOffset` is a position (`positions.ts`).
+ * acknowledgement follows. Here and in assignments, `queueOffset` is a position (`mqtt-positions.ts`).
  */
 export const MqttDelivery = shape({
   packetId,
@@ -118,13 +113,7 @@ const Deliver = shape({
 /** From the client: `release` is PUBREL, `received` is PUBREC, and `complete` is PUBACK or PUBCOMP. */
 const Acknowledge = shape({ kind: literal('release', 'received', 'complete'), packetId })
 
-/** The session needs nothing before this position. Only earlier releases send it. */
-const Advance = shape({ kind: literal('advance'), cursor: isCount })
-
-export const MqttAction = either(
-  Publish,
-  either(Acknowledge, either(Deliver, either(Subscribe, either(Unsubscribe, Advance)))),
-)
+export const MqttAction = either(Publish, either(Acknowledge, either(Deliver, either(Subscribe, Unsubscribe))))
 export type MqttAction = Guarded<typeof MqttAction>
 
 /** `notRetained`: the message is stored and delivered, but its owner has no room to retain it. */
@@ -140,9 +129,8 @@ export const MqttSessionState = shape({
   /** Matching messages before this queue offset are acknowledged or in `inflight`. */
   cursor: isCount,
   inflight: arrayOf(MqttDelivery),
-  /** The holder's epoch, and an index of its log. A gateway of 0.2.0 rejects a result without it. */
-  generation: Attempt,
-  shards: maybe(MqttShards),
+  /** The holder's epoch, and an index of its log. Only a gateway of 0.4.0 requires it. */
+  generation: maybe(Attempt),
   /** The end of the queue. */
   end: isCount,
   recoveryTerm,
@@ -161,10 +149,9 @@ export const MqttEvents = shape({
   assignments: arrayOf(tupleOf(isCount, arrayOf(MqttAssignment))),
   /** All connections of the gateway that hold a session. */
   owned: maybe(arrayOf(isCount)),
-  shards: maybe(MqttShards),
   end: isCount,
-  /** The group's time, by which messages expire. Release 0.1.0 neither sends nor reads it. */
-  nowMs: maybe(isNumber),
+  /** The group's time, by which messages expire. */
+  nowMs: isNumber,
   recoveryTerm,
 })
 export type MqttEvents = Guarded<typeof MqttEvents>

@@ -12,7 +12,14 @@ import { scopedName } from '../../foundation/auth/scoped-name.ts'
 import { commandHandlers, defineCommands, listCommand } from '../../foundation/common/commands.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { TableRows } from '../../foundation/metadata/table-rows.ts'
-import { advanced, cursorIn, type Cursors, type Positions, queueOffsetOf, shardOf } from './positions.ts'
+import {
+  advanced,
+  cursorIn,
+  type Cursors,
+  type Positions,
+  queueOffsetOf,
+  shardOf,
+} from '../../../old-formats/mqtt-positions.ts'
 import { recordsIn } from './records.ts'
 import { RetainedMessages } from './retained.ts'
 import { filterOfShare, isShared } from './topics.ts'
@@ -62,7 +69,7 @@ interface SessionFields extends Attachment {
   rejections: Rejections
   detachedAtMs: number
   cursor: number
-  /** The cursors in former shards (`positions.ts`). */
+  /** The cursors in former shards (`mqtt-positions.ts`). */
   cursors?: Positions
   lastSerial: number
 }
@@ -98,6 +105,8 @@ export type SessionChange =
   | readonly [packetId: number, position: number, qos: Qos]
   | { readonly kind: 'stored'; readonly packetId: number }
   | { readonly kind: 'subscribe'; readonly subscription: MqttSubscription }
+  /* Only in old logs: the session needs nothing before this position. */
+  | { readonly kind: 'advance'; readonly cursor: number }
 
 export type Change =
   | readonly [kind: 'attach', clientId: string, attachment: Attachment, revokedFilters: readonly string[]]

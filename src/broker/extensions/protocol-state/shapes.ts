@@ -1,4 +1,5 @@
 /** Data shapes of placements: which broker group holds the state that exists once in a cluster. */
+import { Shard } from '../../../old-formats/mqtt-shards.ts'
 import { arrayOf, type Guarded, isCount, isString, literal, maybe, shape, tupleOf } from '../../../lib/guards.ts'
 
 export const PLACEMENT_NAMES = ['mqtt', 'jms'] as const
@@ -21,14 +22,6 @@ export const Attempt = tupleOf(isCount, isCount)
 export type Attempt = Guarded<typeof Attempt>
 
 export const compareAttempts = (a: Attempt, b: Attempt = [0, 0]): number => a[0] - b[0] || a[1] - b[1]
-
-/** The limits with which earlier releases added shards: at a time, and in the life of a cluster. */
-export const SHARDS_MAX = 15
-export const SHARD_ID_MAX = 1_023
-
-/** A group in which an earlier release stored MQTT messages besides the holder (decision 48). */
-export const Shard = shape({ id: isCount, brokerName: isString, state: literal('open', 'closing', 'consumed') })
-export type Shard = Guarded<typeof Shard>
 
 /**
  * The cluster-wide row of a placement. `target` is the group that should hold it; if that is not the holder, a move is

@@ -81,7 +81,6 @@ export const stateMoveOperations = defineOperations({
       /** The queue offsets that the records are from, if there are gaps between them. */
       span: maybe(shape({ from: isCount, next: isCount })),
     }),
-    addedFields: ['span'],
     result: isBoolean,
     runsOn: 'leader',
     ...internal,

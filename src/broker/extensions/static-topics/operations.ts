@@ -75,7 +75,6 @@ export const staticTopicOperations = defineOperations({
    * queues are spread over `brokerNames`, by default over all active groups.
    */
   updateStaticTopic: operation({
-    addedFields: ['expectedQueueCount'],
     ...update,
     result: StaticTopicDescription,
     audit: (request) => ['static topic created or updated', request],

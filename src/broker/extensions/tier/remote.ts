@@ -3,6 +3,7 @@
  * the group's manifest refers to. A group without tiered storage never opens a store.
  */
 import { setMaxListeners } from 'node:events'
+import { hasTraces } from '../../../old-formats/tier.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { defineErrors, errorCode, errorMessage } from '../../../lib/errors.ts'
 import { evictOldest } from '../../../lib/evict-oldest.ts'
@@ -172,7 +173,7 @@ export class Remote {
 
   /**
    * Like `confirm`, but first stores the identity if the group has used no store yet, or if this store has the group's
-   * objects from an earlier release (`#hasTraces`).
+   * objects from before stores had an identity.
    */
   async identify(): Promise<void> {
     const key = identityKey(this.#prefix)
@@ -270,16 +271,11 @@ export class Remote {
     }
   }
 
-  /**
-   * Whether the store is this group's although it has no identity object, which earlier releases did not write. It
-   * looks for the group's oldest object or, if the manifest has none, for a claim.
-   */
   async #hasTraces(): Promise<boolean> {
-    const [oldest] = this.#deps.manifest.roots
-    if (oldest !== undefined) return this.#has(oldest.key, { position: 0, length: 1 })
-    const store = await this.store()
-    for await (const _claim of store.list(claimsDirectory(this.#prefix), { signal: this.signal })) return true
-    return false
+    const oldestKey = this.#deps.manifest.roots[0]?.key
+    const isReadable = (key: string): Promise<boolean> => this.#has(key, { position: 0, length: 1 })
+    const traces = { oldestKey, isReadable, claimsDirectory: claimsDirectory(this.#prefix) }
+    return hasTraces(await this.store(), traces, this.signal)
   }
 
   get #prefix(): string {

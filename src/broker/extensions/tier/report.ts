@@ -12,11 +12,8 @@ export type StoreAccess = Guarded<typeof StoreAccess>
 export const ACTIVITIES = ['upload', 'read', 'verification', 'cleanup'] as const
 export type Activity = (typeof ACTIVITIES)[number]
 
-/**
- * A failed verification is reported as `upload`, because the CLI and the console of 0.1.0 ignore a whole report that
- * has an activity that they do not know.
- */
-const Failure = shape({ activity: literal('upload', 'read', 'cleanup'), reason: isString })
+/** A failed verification is reported as `upload`, because the tools of 0.4.0 reject a report with that activity. */
+const Failure = shape({ activity: literal(...ACTIVITIES), reason: isString })
 export type Failure = Guarded<typeof Failure>
 
 export const TierReport = shape({

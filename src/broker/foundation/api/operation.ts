@@ -55,8 +55,8 @@ export interface OperationPolicy {
   /** For an operation that the previous release lacks, from `LEVEL_OF`: it is refused below that level. */
   readonly featureLevel?: number
   /**
-   * The optional request fields that an earlier release does not know and must not ignore, such as a condition. A node
-   * of that release refuses a forwarded call that uses one of these fields (`call-codec.ts`).
+   * The optional request fields that the previous release does not know and must not ignore, such as a condition. A
+   * node of that release refuses a forwarded call that uses one of these fields (`call-codec.ts`).
    */
   readonly addedFields?: readonly string[]
   /** A gateway calls it for itself, so it has no user. Only nodes can reach it, and no client request may map to it. */
@@ -70,7 +70,7 @@ export interface OperationPolicy {
 
 export interface OperationSpec<Request, Result> extends OperationPolicy {
   /** Every string, list, record and byte field needs a bound (`fields.ts`), which `boundsError` enforces. */
-  readonly request: Guard<Request>
+  readonly request: Guard<Request> & { readonly fields?: Readonly<Record<string, Guard<unknown>>> }
   readonly result: Guard<Result>
   /**
    * All of them are required. An empty list requires `All` on the cluster, unless `anyUser` or `checkedByHandler` is

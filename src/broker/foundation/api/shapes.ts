@@ -301,8 +301,8 @@ export const GroupProgress = shape({
       consumerOffset: isInteger,
       pullOffset: isInteger,
       lastTimestamp: isInteger,
-      /** The messages that the group can still receive. Absent in the answer of a 0.1.0 leader. */
-      lag: maybe(isInteger),
+      /** The messages that the group can still receive. */
+      lag: isInteger,
     }),
   ),
 })

@@ -12,11 +12,12 @@
  * | A dead-letter topic or light message queue | No `Deny` on the topic of any message that is returned |
  * | A retry or dead letter that has lost the name of its topic | No `Deny` on any topic |
  */
+import { mayLackRetryTopic } from '../../../old-formats/retries.ts'
 import { isLmq } from '../../../message/logical-queues.ts'
 import { popOriginOf, retriedTopic } from '../../../message/pop-retries.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
-import { PROPERTIES_BYTES_MAX, type RecordDraft } from '../../../message/record.ts'
+import { type RecordDraft } from '../../../message/record.ts'
 import { UNKNOWN_SENDER } from '../../../message/retry-properties.ts'
 import {
   isDlqTopic,
@@ -55,12 +56,6 @@ const within = (topic: string, restricted: Restricted): Resource[] =>
 
 const nameOf = ({ pattern, name }: Resource): string => (pattern === 'literal' ? name : `${name}*`)
 
-/**
- * Release 0.1.0 omitted the RETRY_TOPIC property of a retry or dead letter if it did not fit. That can have happened
- * only to a message whose properties exceed this size.
- */
-const FULL_PROPERTIES_BYTES = PROPERTIES_BYTES_MAX - 512
-
 /** What `permission` also needs if it is for a shared or temporary topic. */
 export function forSharedTopic(permission: Permission, restricted: Restricted): Permission[] {
   const { type, name, actions } = permission
@@ -95,7 +90,7 @@ export function forMessage(
   const consumed = isRetryTopic(topic) ? (popOriginOf({ topic, properties })?.topic ?? origin) : undefined
   const isOriginLost =
     origin === undefined
-      ? properties.length > FULL_PROPERTIES_BYTES
+      ? mayLackRetryTopic(properties)
       : isRetryTopic(origin) && findProperty(properties, PropertyName.RETURNED_BY) === UNKNOWN_SENDER
   const candidates =
     isOriginLost && (consumed === undefined || isRetryTopic(consumed)) ? within(via, restricted).map(nameOf) : []

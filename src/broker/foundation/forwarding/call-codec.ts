@@ -94,7 +94,8 @@ export function decodeCall(bytes: Buffer, find: (name: string) => Operation | un
 function findWithFields(text: string, find: (name: string) => Operation | undefined): Operation | undefined {
   const [name = '', ...fields] = text.split('+', ADDED_FIELDS_MAX + 2)
   const operation = find(name)
-  const isKnown = fields.length <= ADDED_FIELDS_MAX && fields.every((field) => operation?.addedFields?.includes(field))
+  const isKnown =
+    fields.length <= ADDED_FIELDS_MAX && fields.every((field) => field in (operation?.request.fields ?? {}))
   return isKnown ? operation : undefined
 }
 

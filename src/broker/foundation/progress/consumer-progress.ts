@@ -208,7 +208,7 @@ export class ConsumerProgress {
     const { queueOffset } = message
     if (queueOffset >= this.nextOf(queue, 'replicated')) return { state: 'waiting' }
     const isOpen = this.#unacknowledged(queue, queueOffset, queueOffset + 1).messages > 0
-    return { state: 'unknown', reason: isOpen ? 'uncommitted' : 'passed' }
+    return isOpen ? { state: 'unknown', reason: 'uncommitted' } : { state: 'committed', reason: 'passed' }
   }
 
   /** The visible messages of the queues that are served here. Empty queues are left out. */

@@ -71,7 +71,6 @@ export const definitionOperations = defineOperations({
       isNew: maybe(isBoolean),
       existing: maybe(ExistingTopic),
     }),
-    addedFields: ['isNew', 'existing'],
     ...change,
     permissions: ({ topic }, cluster) => updateTopics.permissions({ topics: [topic] }, cluster),
     audit: ({ topic }) => updateTopics.audit?.({ topics: [topic] }),
@@ -91,7 +90,6 @@ export const definitionOperations = defineOperations({
    */
   defineGroup: operation({
     request: shape({ group: isSubscriptionGroup, mustExist: maybe(isBoolean) }),
-    addedFields: ['mustExist'],
     ...change,
     permissions: ({ group }) => onGroup(group.groupName, 'Create'),
     audit: ({ group }) => updateGroups.audit?.({ groups: [group] }),

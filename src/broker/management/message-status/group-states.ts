@@ -257,8 +257,10 @@ export class GroupStates {
       (groups.get(group)?.retryQueueNums ?? 1) <= 0 ||
       messageHomes.homeOfRetries(subject.topic) !== undefined
     if (mayLackCopies) return unknown('untraceable')
-    // Without a witness, replicated state still proves that the group is done with it. Tools show that as `committed`.
-    return isGiven === undefined ? unknown('passed') : { state: 'consumed', client: this.#holderOf(position, witness) }
+    // Without a witness, replicated state still proves that the group is done with it.
+    return isGiven === undefined
+      ? { state: 'committed', reason: 'passed' }
+      : { state: 'consumed', client: this.#holderOf(position, witness) }
   }
 
   /**

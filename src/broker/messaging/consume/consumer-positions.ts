@@ -8,7 +8,7 @@
  * may be forgotten, so every limit and every election errs towards redelivery.
  */
 import { errorCode } from '../../../lib/errors.ts'
-import { isCount, isNumber, isString, maybe, shape } from '../../../lib/guards.ts'
+import { isCount, isNumber, isString, shape } from '../../../lib/guards.ts'
 import { isLiteQueue } from '../../../message/logical-queues.ts'
 import { TOOLS_GROUP } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
@@ -53,7 +53,7 @@ export interface ConsumerPositionsDeps
   readonly locator: Pick<LeaderLocator, 'current'>
 }
 
-type Connection = Pick<ClientSession, 'remoteHost' | 'remotePort' | 'isForwarded'>
+type Connection = Pick<ClientSession, 'remoteHost' | 'remotePort'>
 
 /** The readers that are remembered for each queue. The RocketMQ proxy spreads one consumer over six connections. */
 export const READERS_MAX = 8
@@ -70,15 +70,10 @@ const FollowerPull = shape({
   group: isString,
   queueId: isCount,
   queueOffset: isNumber,
-  from: maybe(shape({ remoteHost: isString, remotePort: isNumber, owner: isString, topicsVersion: isCount })),
+  from: shape({ remoteHost: isString, remotePort: isNumber, owner: isString, topicsVersion: isCount }),
 })
-/**
- * A follower of 0.2.0 does not say which connection has pulled. This placeholder is recorded as the reader, and matches
- * every forwarded connection.
- */
-const UNNAMED = { remoteHost: '', remotePort: 0, owner: BROKER_OWNER }
 
-const addressOf = ({ remoteHost, remotePort }: Omit<Connection, 'isForwarded'>): string => `${remoteHost} ${remotePort}`
+const addressOf = ({ remoteHost, remotePort }: Connection): string => `${remoteHost} ${remotePort}`
 
 export class ConsumerPositions implements Lifecycle {
   readonly notifier: OffsetResetNotifier
@@ -103,12 +98,12 @@ export class ConsumerPositions implements Lifecycle {
     deps.deletedQueues.offsetReset = (queue) => this.#applyingReset(queue)
     deps.peers.handle(METHOD, async (_from, meta) => {
       const { from, ...pull } = fromPeer(FollowerPull, meta, 'pull position')
-      const { owner, ...connection } = from ?? UNNAMED
+      const { owner, topicsVersion, ...connection } = from
       await this.recovery.prepare(pull)
       // A follower that has not applied a deletion yet serves the old queue, so its pull proves nothing.
-      const isCurrent = from === undefined || from.topicsVersion >= this.#topicsVersion
+      const isCurrent = topicsVersion >= this.#topicsVersion
       const isChecked = deps.leadership.isReady && isCurrent
-      const target = isChecked ? this.#check(pull, { ...connection, isForwarded: false }, owner) : undefined
+      const target = isChecked ? this.#check(pull, connection, owner) : undefined
       return { meta: target ?? null }
     })
   }
@@ -352,7 +347,6 @@ export class ConsumerPositions implements Lifecycle {
     if (queueOffset <= committed || queueOffset > this.#ranges.lastOf(position)) return false
     const readers = this.#readersOf(position)
     if (readers.includes(addressOf(connection))) return false
-    if (connection.isForwarded && readers.includes(addressOf(UNNAMED))) return false
     if (!readers.includes(connection.remoteHost) || this.#deps.clients.consumerGroup(group) !== undefined) return true
     const pulled = this.#deps.pullOffsets.get(topic, group, queueId) ?? 0
     return isCommit ? queueOffset > pulled : queueOffset !== pulled

@@ -28,7 +28,7 @@ const TABLE = 'deletedQueues'
 const EXEMPTION = { exempt: 'the leader merges its oldest rows' }
 const ROWS_MAX = 20_000
 /**
- * The leader starts to merge rows when the table has this many. Only the commands of a 0.2.0 leader can therefore reach
+ * The leader starts to merge rows when the table has this many. Only the commands of an old log can therefore reach
  * `ROWS_MAX`, at which the oldest rows are evicted.
  */
 export const ROWS_KEPT = ROWS_MAX - 2_000

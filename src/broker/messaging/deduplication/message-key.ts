@@ -28,8 +28,7 @@ const NOT_CONTENT: ReadonlySet<string> = new Set([
   'tracestate',
   'baggage',
   JmsProperty.origin,
-  // Gateways of 0.1.0 do not set the time to live, so it could differ between two attempts. The expiration time still
-  // counts as content.
+  // Stored digests leave out the time to live. The expiration time still counts as content.
   JmsProperty.timeToLiveMs,
   MQTT_CLIENT_ID_PROPERTY,
   MQTT_AFTER_PROPERTY,

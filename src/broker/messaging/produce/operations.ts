@@ -1,7 +1,7 @@
 /** The operations of storing messages. */
 import * as field from '../../foundation/api/fields.ts'
 import { arrayOf, isBoolean, isInteger, isString, maybe, shape } from '../../../lib/guards.ts'
-import { decodeSendParts, EXECUTED_PARTS_MAX, sendPartsBornMs } from '../../../message/send-parts.ts'
+import { decodeSendParts, sendPartsBornMs } from '../../../message/send-parts.ts'
 import { replyTopic } from '../../../message/topic-name.ts'
 import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
 import { onGroup, onNamed, onSomeTopic, toSend } from '../../foundation/api/permissions.ts'
@@ -46,13 +46,7 @@ export const produceOperations = defineOperations({
     permissions: ({ parts }) =>
       parts.length === 0
         ? onSomeTopic('Pub')
-        : [
-            ...new Set(
-              decodeSendParts(parts)
-                .slice(0, EXECUTED_PARTS_MAX)
-                .map(({ topic }) => topic),
-            ),
-          ].flatMap(toSend),
+        : [...new Set(decodeSendParts(parts).map(({ topic }) => topic))].flatMap(toSend),
   }),
   /** Delivers a reply to the producer that sent the request message, and stores it if `storeReplyMessageEnable`. */
   sendReply: operation({

@@ -7,7 +7,7 @@ import type { Timer } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { decodeOffsetMessageId, encodeOffsetMessageId } from '../../../message/message-id.ts'
 import { parseSendId, type SendId } from '../../../message/send-id.ts'
-import { decodeSendParts, EXECUTED_PARTS_MAX, type SendPart } from '../../../message/send-parts.ts'
+import { decodeSendParts, type SendPart } from '../../../message/send-parts.ts'
 import { type BrokerApi, callAsync } from '../../foundation/api/broker-api.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import { DEFERRED, type RequestOf } from '../../foundation/api/operation.ts'
@@ -27,16 +27,6 @@ type Identity = Pick<SendDeps['identity'], 'storeHost'>
 /** The client's largest `batch.maxBytes`, which is accepted even where `maxMessageSize` is smaller. */
 const PARTS_BYTES_MAX = 4 * 1024 * 1024
 const OFFSET_HEX_DIGITS = 16
-
-/**
- * The result of each part beyond the limit. Clients of 0.1.0 limit a request only by its size, and they retry a part
- * that gets `BROKER_BUSY`.
- */
-const EXCESS_PART: PartResult = {
-  status: 'failed',
-  errorCode: 'BROKER_BUSY',
-  message: `more than ${EXECUTED_PARTS_MAX} parts`,
-}
 
 export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMany'> {
   const { writePath, clock, options } = deps
@@ -76,10 +66,6 @@ export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMan
       let listings = 0
       let work = 0
       for (let at = 0; at < parts.length; at++) {
-        if (at >= EXECUTED_PARTS_MAX) {
-          results.settle(at, EXCESS_PART)
-          continue
-        }
         const before = prepared.length
         const part = present(parts[at], 'the index is within the parts')
         try {
@@ -184,7 +170,6 @@ export async function sendEach(
   let isIdempotent = id !== undefined
   const parts = decodeSendParts(request.parts).map(
     async ({ topic, queueId, bornMs, start, end }, at): Promise<PartResult> => {
-      if (at >= EXECUTED_PARTS_MAX) return EXCESS_PART
       const sendId = id && `${id.producerId}:${id.sequence + at}:${id.firstPending}`
       const send = { topic, queueId, bornMs, body: request.parts.subarray(start, end), isBatch: true }
       try {

@@ -36,7 +36,7 @@ export interface LossStatus {
   readonly isUnclean: boolean
   /**
    * Every lost message was acknowledged between these times, in milliseconds since the epoch on the group's clock. Both
-   * are null if that is unknown, as for an election below feature level 4.
+   * are null if that is unknown, as for a loss that an old release recorded.
    */
   readonly acknowledgedFromMs: number | null
   readonly acknowledgedUntilMs: number | null

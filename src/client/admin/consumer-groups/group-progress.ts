@@ -9,10 +9,7 @@ export type ProgressRow = ReturnType<typeof ConsumeStats.decode>['offsetTable'][
 
 const TOPICS_PER_REQUEST = 100
 
-/**
- * The broker's count. RocketMQ and RaftMQ 0.1.0 report only offsets, whose distance includes deleted and filtered
- * messages.
- */
+/** The broker's count. RocketMQ reports only offsets, whose distance includes deleted and filtered messages. */
 export const lagOf = ({ lag, brokerOffset, consumerOffset }: ProgressRow[1]): number =>
   lag ?? Math.max(0, brokerOffset - consumerOffset)
 

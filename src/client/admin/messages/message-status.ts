@@ -1,8 +1,7 @@
 /**
- * Asks all broker groups where a message is, and in which queues a consumer group is stuck. Needs RaftMQ brokers at
- * feature level 2.
+ * Asks all broker groups where a message is, and in which queues a consumer group is stuck. Needs RaftMQ brokers.
  */
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import { isUnsupported } from '../base/change-clusters.ts'
 import type { Guard } from '../../../lib/guards.ts'
 import { PropertyName } from '../../../message/properties.ts'
 import {
@@ -15,9 +14,8 @@ import {
 } from '../../../message/status.ts'
 import { isDlqTopic, isRetryTopic, isSendForbidden } from '../../../message/topic-name.ts'
 import { retriedTopic } from '../../../message/pop-retries.ts'
-import { ResponseCode } from '../../../remoting/codes.ts'
 import { operationRequest, succeeded } from '../../core/broker-client.ts'
-import { clientErrors, responseCodeOf } from '../../core/errors.ts'
+import { clientErrors } from '../../core/errors.ts'
 import type { ReceivedMessage } from '../../core/received-message.ts'
 import { type BrokerGroup, leaderOf } from '../../core/topic-route.ts'
 import { missingGroups } from '../base/change-groups.ts'
@@ -128,7 +126,7 @@ async function statusByKey(connection: AdminConnection, query: StatusQuery): Pro
     const copies = others.flatMap(({ groups }) => groups)
     const isComplete = [...unavailable, ...stale].every((name) => name === broker)
     const groups = message.groups.map((own): GroupStatus => {
-      const status = [own, ...copies.filter(({ group }) => group === own.group)].map(withCommitted).reduce(later)
+      const status = [own, ...copies.filter(({ group }) => group === own.group)].reduce(later)
       return isComplete || !isFinished(status.state)
         ? status
         : { group: own.group, state: 'unknown', reason: 'incomplete' }
@@ -143,10 +141,6 @@ async function statusByKey(connection: AdminConnection, query: StatusQuery): Pro
     unavailable: [...unavailable].sort(),
   }
 }
-
-/** Brokers send `committed` as `unknown`, because the tools of 0.2.0 reject a state that they do not know. */
-const withCommitted = (status: GroupStatus): GroupStatus =>
-  status.reason === 'passed' ? { ...status, state: 'committed' } : status
 
 /** These states claim that no broker group has a later retry or dead letter. */
 const isFinished = (state: GroupStatus['state']): boolean => state === 'consumed' || state === 'committed'
@@ -189,17 +183,9 @@ async function askLeaderFirst<Result extends { readonly isStale: boolean }>(
   throw failure ?? clientErrors.create('CLIENT_NO_LEADER', `${broker.brokerName} has no member`)
 }
 
-/**
- * Whether the broker is RocketMQ, an earlier release, or a group that is still at feature level 1. The last two have no
- * response code of their own, so they are recognized by the error's text.
- */
-export const isUnsupported = (error: unknown): boolean =>
-  responseCodeOf(error) === ResponseCode.REQUEST_CODE_NOT_SUPPORTED ||
-  (errorCode(error) === 'CLIENT_REJECTED' && /not a public operation|feature level/.test(errorMessage(error)))
-
 function explained(error: unknown, { brokerName }: BrokerGroup): unknown {
   if (!isUnsupported(error)) return error
-  const problem = `${brokerName} cannot report the status of messages, which needs RaftMQ at feature level 2; see raftmq upgrade status`
+  const problem = `${brokerName} cannot report the status of messages, which needs a RaftMQ broker`
   return clientErrors.create('CLIENT_REJECTED', problem, error)
 }
 

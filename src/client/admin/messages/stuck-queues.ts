@@ -1,4 +1,5 @@
 /** Explains why a consumer group does not advance, in the same way for the CLI and the console. */
+import { isUnsupported } from '../base/change-clusters.ts'
 import { commandWord } from '../../../lib/command-word.ts'
 import { formatDuration } from '../../../lib/durations.ts'
 import { errorMessage } from '../../../lib/errors.ts'
@@ -6,7 +7,7 @@ import { escapeControls } from '../../../lib/printable.ts'
 import type { StuckQueue } from '../../../message/status.ts'
 import { isRetryTopic } from '../../../message/topic-name.ts'
 import type { AdminConnection } from '../base/connection.ts'
-import { isUnsupported, stuckQueues } from './message-status.ts'
+import { stuckQueues } from './message-status.ts'
 
 interface Explanation {
   readonly problem: string

@@ -562,6 +562,4 @@ function mappingDetailOf(
   return { topic, bname, epoch, totalQueues, scope: STATIC_SCOPE, dirty: false, currIdMap: new Map(), hostedQueues }
 }
 
-function consumeStatsOf({ consumeTps, offsetTable }: GroupProgress): ConsumeStats {
-  return { consumeTps, offsetTable: offsetTable.map(([queue, row]) => [queue, { lag: undefined, ...row }]) }
-}
+const consumeStatsOf = ({ consumeTps, offsetTable }: GroupProgress): ConsumeStats => ({ consumeTps, offsetTable })

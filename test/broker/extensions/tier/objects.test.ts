@@ -271,7 +271,7 @@ describe('the page cache', () => {
   })
 })
 
-test('reports a failed verification as an activity that the CLI and the console of 0.1.0 accept', () => {
+test('reports a failed verification as an activity that the CLI and the console of 0.4.0 accept', () => {
   const { remote } = group(new MemoryStore(systemClock))
   remote.failed('verification', new Error('access denied'))
   expect(remote.problems).toEqual([{ activity: 'upload', reason: 'cannot verify the uploaded objects: access denied' }])

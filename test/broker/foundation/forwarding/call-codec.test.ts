@@ -33,6 +33,10 @@ test('an added field reaches a node that has it', () => {
   expect(forward({ isNew: true }, later)).toEqual({ isNew: true })
 })
 
+test('a field that the previous release still declares as added reaches this one', () => {
+  expect(forward({ isNew: true }, { ...later, addedFields: [] })).toEqual({ isNew: true })
+})
+
 test('a node of an earlier release refuses an added field instead of ignoring it', () => {
   expect(forward({ isNew: true }, earlier)).toMatchObject({
     code: 'BROKER_INVALID_PARAMETER',

@@ -264,8 +264,6 @@ test('refuses a damaged backup and overwrites nothing', async () => {
     await expect(verifyBackup({ path: damaged })).rejects.toMatchObject({ code: 'BACKUP_DAMAGED' })
   }
   expect((await restore(damaged, node)).error).toMatch('is not a valid backup')
-  writeFileSync(damaged, Buffer.concat([Buffer.from('RMQBACK1'), bytes.subarray(8)]))
-  expect((await restore(damaged, node)).error).toMatch('restore it with that build')
   expect((await restore(path, { ...node, brokerName: 'broker-b' })).error).toMatch('is a backup of broker-a')
   expect(existsSync(node.storePathRootDir)).toBe(false)
 

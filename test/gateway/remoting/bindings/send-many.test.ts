@@ -128,10 +128,12 @@ describe('SEND_TO_MANY_QUEUES', () => {
     expect(harness.log.all()).toHaveLength(1)
   })
 
-  test('answers the parts after the first 4,096 with busy', async () => {
+  test('stores 4,096 parts, and refuses a request with more', async () => {
     const harness = withTopics()
-    const body = Buffer.concat(Array<Buffer>(4_098).fill(partsOf(['T', 0, 'a'])))
-    expect(codesOf(await harness.sendRequest(CODE, HEADER, body), 4_098).slice(4_095)).toEqual([0, 2, 2])
+    const send = (count: number) =>
+      harness.sendRequest(CODE, HEADER, Buffer.concat(Array<Buffer>(count).fill(partsOf(['T', 0, 'a']))))
+    expect(await send(4_097)).toMatchObject({ code: 13, remark: expect.stringContaining('more than 4096 parts') })
+    expect(new Set(codesOf(await send(4_096), 4_096))).toEqual(new Set([0]))
     expect(harness.log.all()).toHaveLength(4_096)
   })
 

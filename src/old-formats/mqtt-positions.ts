@@ -1,9 +1,9 @@
 /**
- * The logs and sessions of a cluster that once had MQTT shards (decision 48) contain *positions*: one number for a
- * shard and a queue offset in it. The holder's queue is shard 0, so its positions are its queue offsets. This build
- * creates no others, but must apply old entries as 0.2.0 does, or the replicas of a group would differ.
+ * The logs and sessions of a cluster that once had MQTT shards contain *positions*: one number for a shard and a queue
+ * offset in it. The holder's queue is shard 0, so its positions are its queue offsets. No others are created, but
+ * replaying an old entry must have the same effect in every release.
  */
-import { SHARD_ID_MAX } from '../protocol-state/shapes.ts'
+import { SHARD_ID_MAX } from './mqtt-shards.ts'
 
 const SHARD_SPAN = 2 ** 53 / (SHARD_ID_MAX + 1)
 

@@ -1,0 +1,17 @@
+/** The object store of a group that began to upload before stores had an identity object. */
+import type { ObjectStore } from '../object-store/object-store.ts'
+
+export interface Traces {
+  /** The key of the group's oldest object, if its manifest has one. */
+  readonly oldestKey: string | undefined
+  readonly claimsDirectory: string
+  /** Whether the first byte of an object can be read. */
+  readonly isReadable: (key: string) => Promise<boolean>
+}
+
+/** Whether the store is the group's although it has no identity: it has the oldest object or, without one, a claim. */
+export async function hasTraces(store: ObjectStore, traces: Traces, signal: AbortSignal): Promise<boolean> {
+  if (traces.oldestKey !== undefined) return traces.isReadable(traces.oldestKey)
+  for await (const _claim of store.list(traces.claimsDirectory, { signal })) return true
+  return false
+}
