@@ -92,7 +92,10 @@ export class BaseWorkload {
     try {
       // Each group has its own deduplication window, so a repetition must go to the same queue.
       const shardingKey = isKeyed && this.#cluster.hasSeveralGroups ? id : undefined
-      const message = { topic: TOPIC, body: bodyOf(id), idempotencyKey: isKeyed ? id : undefined, shardingKey }
+      // The same guarantees apply to a client that asks not to wait.
+      const properties = this.#sends % 5 === 0 ? { WAIT: 'false' } : undefined
+      const idempotencyKey = isKeyed ? id : undefined
+      const message = { topic: TOPIC, body: bodyOf(id), idempotencyKey, shardingKey, properties }
       const result = await this.#producer.send(message).catch((error: unknown) => {
         if (!isKeyed) throw error
         return this.#producer.send(message)

@@ -2,7 +2,7 @@
  * Checks at each send acknowledgement that enough machines have stored the message (docs/concepts/durability.md).
  *
  * - Sync flush requires a durable copy. Async flush requires a copy written while the node was within its flush bounds.
- * - Sync replication requires a majority. Async replication and `WAIT=false` require one copy.
+ * - Sync replication requires a majority. Async replication requires one copy.
  *
  * A copy counts even if it was lost later, so a delayed response faces no stricter check. During a mode change the
  * weakest mode applies. Copies on non-voters also count.
@@ -18,8 +18,6 @@ import type { KnownModes, ModeTracker } from './mode-tracker.ts'
 export interface PendingSend {
   readonly id: string
   readonly modes: KnownModes | undefined
-  /** Whether the send waits for replication (the `WAIT` property). */
-  readonly waitsForReplication: boolean
 }
 
 export interface ReplicaCountCheckerDeps {
@@ -50,19 +48,16 @@ export class ReplicaCountChecker {
     this.#voters = Math.min(this.#voters, voters)
   }
 
-  begin(id: string, { waitsForReplication = true } = {}): PendingSend {
-    return { id, waitsForReplication, modes: this.#deps.modes.known }
+  begin(id: string): PendingSend {
+    return { id, modes: this.#deps.modes.known }
   }
 
   /** Throws if too few copies exist. `offsetMessageId` comes from the broker's response. */
-  acknowledged(
-    { id, modes, waitsForReplication }: PendingSend,
-    { offsetMessageId }: { readonly offsetMessageId: string },
-  ): void {
+  acknowledged({ id, modes }: PendingSend, { offsetMessageId }: { readonly offsetMessageId: string }): void {
     const { machines, scheduler, modes: tracker } = this.#deps
     const isKnown = modes !== undefined && modes.epoch === tracker.known?.epoch
     const isDurable = isKnown && modes.flush === 'sync'
-    const needed = isKnown && modes.replication === 'sync' && waitsForReplication ? Math.floor(this.#voters / 2) + 1 : 1
+    const needed = isKnown && modes.replication === 'sync' ? Math.floor(this.#voters / 2) + 1 : 1
     const { offset } = decodeOffsetMessageId(offsetMessageId)
     // The response does not locate a message that another group has stored.
     if (offset === IN_OTHER_LOG && this.#deps.hasSeveralGroups?.() === true) return

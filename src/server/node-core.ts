@@ -257,10 +257,10 @@ export class NodeCore {
       recordRefusal: replicated.recordRefusal,
       spaceRefusal: (command, bytes, queuedBytes, owner) => this.spaceRefusal?.(command, bytes, queuedBytes, owner),
       replication: () => replicated.tables.mode.current?.replication ?? 'sync',
-      mayBegin: (term, all) => {
+      mayBegin: (term) => {
         // Ask both, so that the lease is acquired while the gate opens.
         const isHeld = this.#earlyLease.isHeld()
-        return this.#earlyGate.isOpen(term, all) && isHeld
+        return this.#earlyGate.isOpen(term) && isHeld
       },
       proposing: (command) => {
         if (requiresSyncFlush(command)) this.replica.setFlushPolicy('durable')

@@ -55,13 +55,10 @@ test('sync flush requires durable copies on a majority', () => {
   expect(acknowledge()).not.toThrow()
 })
 
-test('async replication and WAIT=false require only one copy', () => {
+test('async replication requires only one copy', () => {
   const { first, acknowledge } = group({ flush: 'sync', replication: 'async' })
   write(first).settle()
   expect(acknowledge()).not.toThrow()
-  const noWait = group(syncFlush)
-  write(noWait.first).settle()
-  expect(noWait.acknowledge({ pending: noWait.copies.begin(ID, { waitsForReplication: false }) })).not.toThrow()
 })
 
 test('async flush counts a written copy only while unsynced data is within maxUnflushedMs', () => {
@@ -75,7 +72,7 @@ test('async flush counts a written copy only while unsynced data is within maxUn
   expect(acknowledge({ offset: BYTES })).not.toThrow()
   for (const log of [first, second]) write(log, 2 * BYTES, 'm2x200')
   const acknowledgeLater = acknowledge({
-    pending: { id: 'm2x200', modes: undefined, waitsForReplication: true },
+    pending: { id: 'm2x200', modes: undefined },
     offset: 2 * BYTES,
   })
   expect(acknowledgeLater).toThrow('within the async flush bounds: need 1, found 0')

@@ -18,7 +18,6 @@ import { OrderedPopWorkload } from './ordered-pops.ts'
 import { RecallWorkload } from './recalls.ts'
 import { sharedWorkload } from './shared-workload.ts'
 import { TopicRecreationWorkload } from './topic-recreation.ts'
-import { NoWaitWorkload } from './no-wait.ts'
 import { UpgradeWorkload } from './upgrade.ts'
 
 const OVERLOAD = 0
@@ -64,7 +63,6 @@ const features: Readonly<Record<number, FeatureFactory>> = {
     workloadNames.map((name) => [sharedSteps[name], (deps: FeatureDeps) => sharedWorkload(workloads[name], deps)]),
   ),
   [OVERLOAD]: (deps) => new OverloadWorkload(deps),
-  7: (deps) => new NoWaitWorkload(deps),
   8: (deps) => new RecallWorkload(deps),
   9: (deps) => new OrderedPopWorkload(deps),
   [TOPIC_RECREATION]: (deps) => new TopicRecreationWorkload(deps),

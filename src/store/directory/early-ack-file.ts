@@ -12,7 +12,7 @@ import { openSlots, type SlotFile } from '../fs/slot-file.ts'
 export interface EarlyAckState {
   /** 0 if no early acknowledgement is unaccounted for. */
   readonly term: number
-  /** Whether all messages were acknowledged early (async replication), or only those with `WAIT=false`. */
+  /** False for a term that a leader at feature level 4 or below recorded for messages with `WAIT=false` only. */
   readonly all: boolean
   /** The range that could not be archived because of corruption or a power loss, if any. */
   readonly corrupt?: CorruptSpan

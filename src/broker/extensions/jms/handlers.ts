@@ -328,8 +328,6 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
         requester: context,
         sends: prepareSends(request, context),
         command: chargedTo(ownerOf(context), destinationCommands.commit({ lease, slot, sequence, settlements })),
-        // Like other acknowledgements, those of a transaction do not wait for a slave.
-        skipsSlaves: sends.length === 0,
       }
       const { status } = await whileClaimed(claims, [claimOf(request)], () => writePath.writeAsync(write))
       return { status }

@@ -15,11 +15,10 @@ export interface Stored {
 
 /**
  * When a send is acknowledged:
- * - `written`: after the leader's local write (`early-acks.ts`).
  * - `byMode`: according to the group's durability mode.
  * - `applied`: after apply, in every mode. Used for half messages, which END_TRANSACTION looks up right afterwards.
  */
-export type AckWhen = 'written' | 'byMode' | 'applied'
+export type AckWhen = 'byMode' | 'applied'
 
 /** What the `sends` table records about a request, in the entry that holds its records (`deduplication`). */
 export interface SendReceipt {

@@ -1,6 +1,6 @@
 /**
  * Early acknowledgements, which are sent before the commit. They apply to all sends except half messages under async
- * replication, and in every mode to messages sent with `setWaitStoreMsgOK(false)` (RocketMQ `WAIT`).
+ * replication. Only the group's mode selects them, never a client.
  *
  * An entry is acknowledged early once it is stable on the leader, provided that acknowledged uncommitted bytes stay
  * within `maxUnreplicatedBytes` and the oldest uncommitted entry is within `maxUnreplicatedMs`. Other entries wait for
@@ -19,10 +19,10 @@ export interface EarlyAcksDeps {
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly replication: () => 'sync' | 'async'
   /**
-   * Whether this node has durably recorded that it acknowledges early in this term (`early-ack-file.ts`), for all
-   * messages or only for those sent without waiting, and holds its `EarlyLease`. If not, the call requests both.
+   * Whether this node has durably recorded that it acknowledges early in this term (`early-ack-file.ts`), and holds
+   * its `EarlyLease`. If not, the call requests both.
    */
-  readonly mayBegin: (term: number, all: boolean) => boolean
+  readonly mayBegin: (term: number) => boolean
   readonly clock: Clock
   readonly bounds: { readonly maxUnreplicatedBytes: number; readonly maxUnreplicatedMs: number }
 }
@@ -46,13 +46,13 @@ export class EarlyAcks {
   /** Calls `acknowledge` for each item that qualifies now. `from` is the position of its first record in the entry. */
   advance(stableIndex: number, acknowledge: (flight: InFlightEntry, item: ProposalItem, from: number) => void): void {
     const { flights, leadership, replication, mayBegin, clock, bounds } = this.#deps
+    if (replication() !== 'async') return
     // On a deposed leader, these indexes may by now hold another leader's entries.
     if (!leadership.isReady) return
     const first = flights.first()
     if (first === undefined) return
     const [firstIndex, oldest] = first
     if (clock.monotonicMs() - oldest.proposedMs > bounds.maxUnreplicatedMs) return
-    const isAsync = replication() === 'async'
     for (let index = Math.max(this.#next, firstIndex); index <= stableIndex; index++) {
       const flight = flights.get(index)
       // Nothing after a pending switch to sync replication is acknowledged early. Once the switch has been applied or
@@ -62,8 +62,8 @@ export class EarlyAcks {
       if (flight?.term === leadership.term && flight.items[0]?.command === undefined) {
         let from = 0
         for (const item of flight.items) {
-          if (item.done !== undefined && (item.when === 'written' || (isAsync && item.when === 'byMode'))) {
-            if (this.#bytes + item.bytes > bounds.maxUnreplicatedBytes || !mayBegin(leadership.term, isAsync)) return
+          if (item.done !== undefined && item.when === 'byMode') {
+            if (this.#bytes + item.bytes > bounds.maxUnreplicatedBytes || !mayBegin(leadership.term)) return
             this.#bytes += item.bytes
             flight.earlyBytes += item.bytes
             acknowledge(flight, item, from)

@@ -32,20 +32,19 @@ export class EarlyGate {
 
   /**
    * Whether the leader of `term` may acknowledge early now. If not, starts recording the term and later calls `opened`.
-   * `all` covers every message (async replication), not only those sent without waiting.
    */
-  isOpen(term: number, all: boolean): boolean {
+  isOpen(term: number): boolean {
     const { file, group } = this.#deps
     const earlyTerm = group.earlyTerm()
-    if (this.#isOnFile(term, all) && earlyTerm === term) return true
+    if (file.value.term === term && earlyTerm === term) return true
     const isFree = [file.value.term, earlyTerm].every((known) => known === 0 || known === term)
-    if (!this.#isOpening && isFree) this.#open(term, all)
+    if (!this.#isOpening && isFree) this.#open(term)
     return false
   }
 
-  #open(term: number, all: boolean): void {
+  #open(term: number): void {
     this.#isOpening = true
-    this.#save(term, all).then(
+    this.#save(term).then(
       async () => {
         const { group, opened } = this.#deps
         const isAnnounced = group.earlyTerm() === term || (await succeeds(group.announce(term)))
@@ -56,15 +55,9 @@ export class EarlyGate {
     )
   }
 
-  async #save(term: number, all: boolean): Promise<void> {
+  async #save(term: number): Promise<void> {
     const { file } = this.#deps
-    const { value } = file
-    if (!this.#isOnFile(term, all)) await file.save({ term, all: all || (value.term === term && value.all) })
-  }
-
-  #isOnFile(term: number, all: boolean): boolean {
-    const { value } = this.#deps.file
-    return value.term === term && (value.all || !all)
+    if (file.value.term !== term) await file.save({ term, all: true })
   }
 }
 

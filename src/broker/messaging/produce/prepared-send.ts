@@ -9,6 +9,8 @@ export interface PreparedSend extends CandidateSend {
   readonly topic: TopicConfig | undefined
   readonly uniqueKey: string | undefined
   readonly ackWhen: AckWhen
+  /** A SYNC_MASTER does not wait for a slave (RocketMQ `WAIT=false`). It has no effect on the group's mode. */
+  readonly skipsSlaves: boolean
   /** The logical queues that its messages will be listed in, if any, with repetitions. */
   readonly names?: readonly string[] | undefined
   /** See `batchWork`. */

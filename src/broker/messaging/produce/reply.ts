@@ -88,7 +88,7 @@ export function replyHandlers(deps: ReplyDeps): Pick<ProduceHandlers, 'sendReply
       bornHost(requester.session),
       await validator.resolveTopic(request, ownerOf(requester)),
     )
-    return (await writePath.writeAsync({ requester, sends: [send], skipsSlaves: true })).outcomes[0]
+    return (await writePath.writeAsync({ requester, sends: [{ ...send, skipsSlaves: true }] })).outcomes[0]
   }
 
   /** Resolves with RocketMQ's error text if the producer did not receive the reply. */

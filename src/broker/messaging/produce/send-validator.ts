@@ -47,7 +47,6 @@ import type { ClientSession } from '../../foundation/api/context.ts'
 import type { SendRequest } from '../../foundation/api/shapes.ts'
 import { brokerError, busy } from '../../foundation/common/errors.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import type { AckWhen } from '../../foundation/common/ports.ts'
 import { popRetryDestination } from '../consume/retry-topics.ts'
 import type { SendWindow } from '../deduplication/deduplicator.ts'
 import { messageKey } from '../deduplication/message-key.ts'
@@ -399,13 +398,11 @@ export class SendValidator {
       body: request.body,
       properties: encoded,
     }
-    let ackWhen = ackWhenOf(properties)
     const isHalf = sanitized !== undefined && this.#isHalfMessage(request, sanitized)
     if (sanitized !== undefined) {
       // Also validates the delay of a half message: an error at commit time would never reach its producer.
       const scheduled = scheduledMessages.schedule(draft, sanitized)
       draft = isHalf ? halfDraft(draft, uniqueKey) : scheduled
-      if (isHalf) ackWhen = 'applied'
     }
     const timerMs =
       draft.topic === SystemTopic.timer ? Number(findProperty(draft.properties, PropertyName.TIMER_OUT_MS)) || 0 : 0
@@ -415,7 +412,9 @@ export class SendValidator {
         { uniqueKey, isHalf, isTimer: timerMs > 0 },
       ),
     ])
-    return { draft, topic, part: 0, queueId, timerMs, window, uniqueKey, ackWhen, names }
+    const ackWhen = isHalf ? 'applied' : 'byMode'
+    const skipsSlaves = !isHalf && !waitsForSlaves(properties)
+    return { draft, topic, part: 0, queueId, timerMs, window, uniqueKey, ackWhen, skipsSlaves, names }
   }
 
   /**
@@ -501,7 +500,8 @@ export class SendValidator {
       timerMs: 0,
       window,
       uniqueKey,
-      ackWhen: ackWhenOf(properties),
+      ackWhen: 'byMode',
+      skipsSlaves: !waitsForSlaves(properties),
       names,
     }
   }
@@ -667,9 +667,9 @@ function uniqueKeyOfSend(sendId: string): string {
 }
 
 /** RocketMQ Message.isWaitStoreMsgOK: true by default, otherwise Boolean.parseBoolean. */
-function ackWhenOf(properties: string): AckWhen {
+function waitsForSlaves(properties: string): boolean {
   const value = lastProperty(properties, PropertyName.WAIT)
-  return value === undefined || value === 'true' || value.toLowerCase() === 'true' ? 'byMode' : 'written'
+  return value === undefined || value === 'true' || value.toLowerCase() === 'true'
 }
 
 const bornHosts = new WeakMap<ClientSession, Host>()

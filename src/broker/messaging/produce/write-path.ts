@@ -73,8 +73,6 @@ export interface Write {
    * it.
    */
   readonly command?: Command
-  /** Skips step 5. */
-  readonly skipsSlaves?: boolean
   /**
    * A consumer returns a message that it has failed to handle. This may use the disk space that sends must leave,
    * because the consumer cannot commit, and so free any space, until it has succeeded.
@@ -238,8 +236,9 @@ export class WritePath implements CopyWriter {
    */
   async writeCopy(requester: RequestContext, draft: RecordDraft): Promise<void> {
     const unchecked = { topic: undefined, window: undefined, uniqueKey: undefined }
-    const send: PreparedSend = { draft, queueId: draft.queueId, timerMs: 0, part: 0, ackWhen: 'byMode', ...unchecked }
-    await this.writeAsync({ requester, sends: [send], skipsSlaves: true, isReturn: true })
+    const ack = { ackWhen: 'byMode', skipsSlaves: true } as const
+    const send: PreparedSend = { draft, queueId: draft.queueId, timerMs: 0, part: 0, ...ack, ...unchecked }
+    await this.writeAsync({ requester, sends: [send], isReturn: true })
   }
 
   openEntry(): SharedEntry {
@@ -331,7 +330,7 @@ export class WritePath implements CopyWriter {
   }
 
   #submit(write: Write, pending: Pending): void {
-    const { sends, command, skipsSlaves } = write
+    const { sends, command } = write
     const planner = this.#deps.deduplicator.begin(write.id, pending.admitted.owner)
     let claim: Claim | undefined
     try {
@@ -346,8 +345,10 @@ export class WritePath implements CopyWriter {
       // The retry of a stored send must succeed whatever the guards say now, or its producer would store it again
       // elsewhere.
       if (planner.records() > 0 && !this.#passesGuards(write, pending)) return
-      const when = strictest(sends)
-      this.#complete(planner.finish(), command, when, when !== 'written' && skipsSlaves !== true, pending)
+      // Sends that share an entry are acknowledged together. A command alone, like any change, waits for no slave.
+      const when = sends.some(({ ackWhen }) => ackWhen === 'applied') ? 'applied' : 'byMode'
+      const awaitsSlaves = sends.some(({ skipsSlaves }) => !skipsSlaves)
+      this.#complete(planner.finish(), command, when, awaitsSlaves, pending)
     } else if (command === undefined) this.#submitAfter(claim, write, pending)
     else pending.onFailure(busy('an earlier copy of a message is waiting for the log', 'logWait'))
   }
@@ -505,9 +506,3 @@ const roomOf = ({ draft, topic }: PreparedSend): number =>
   isPendingTopic(draft.topic)
     ? deliveredBytes(plainDraftLength(draft), topic?.topicName ?? '')
     : plainDraftLength(draft)
-
-/** Sends that share an entry are acknowledged together. */
-function strictest(sends: readonly PreparedSend[]): AckWhen {
-  if (sends.some(({ ackWhen }) => ackWhen === 'applied')) return 'applied'
-  return sends.every(({ ackWhen }) => ackWhen === 'written') ? 'written' : 'byMode'
-}

@@ -59,7 +59,7 @@ async function lead(term: number, committed: Command[], commits: number): Promis
   report.settle()
   for (let count = 0; count < commits; count++) {
     // A message arrives that is eligible for early acknowledgement.
-    gate.isOpen(term, true)
+    gate.isOpen(term)
     await flushPromises()
     const next = proposed.shift()
     if (next === undefined) break
@@ -68,7 +68,7 @@ async function lead(term: number, committed: Command[], commits: number): Promis
     next.resolve(undefined)
     await flushPromises()
   }
-  return { acknowledgesEarly: gate.isOpen(term, true) }
+  return { acknowledgesEarly: gate.isOpen(term) }
 }
 
 test('declares a loss, with that leader’s own limit, for every crashed leader that acknowledged early', async () => {

@@ -3,6 +3,7 @@ import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
 import { modeCommands } from '../../../../src/broker/foundation/metadata/group-mode.ts'
 import type { Draft } from '../../../../src/broker/foundation/replication/proposal-flight.ts'
+import type { AckWhen } from '../../../../src/broker/foundation/common/ports.ts'
 import { LocalProposals } from '../../../../src/broker/foundation/replication/proposals.ts'
 import { QueueCounters } from '../../../../src/broker/foundation/replication/queue-counters.ts'
 import type { RecordDraft } from '../../../../src/message/record.ts'
@@ -20,7 +21,7 @@ function record(bytes: number): RecordDraft {
 /** One send: its log index and whether it was acknowledged. */
 interface Sent {
   readonly bytes: number
-  readonly isEarly: boolean
+  readonly when: AckWhen
   index: number
   acknowledged: boolean
 }
@@ -78,9 +79,9 @@ class Fixture {
     })
   }
 
-  send(bytes: number, isEarly: boolean): void {
+  send(bytes: number, when: AckWhen): void {
     const draft = record(bytes)
-    const sent: Sent = { bytes: recordLength(draft), isEarly, index: 0, acknowledged: false }
+    const sent: Sent = { bytes: recordLength(draft), when, index: 0, acknowledged: false }
     this.#byRecord.set(draft, sent)
     this.sent.push(sent)
     const done = (error: Error | undefined): void => {
@@ -88,12 +89,12 @@ class Fixture {
       sent.acknowledged = true
       if (sent.index <= this.commit) return
       // Check at the moment of the early acknowledgement, not only between steps.
-      expect(this.mode === 'async' || sent.isEarly).toBe(true)
+      expect([this.mode, sent.when]).toEqual(['async', 'byMode'])
       expect(sent.index).toBeLessThanOrEqual(this.stable)
       expect(this.unreplicated()).toBeLessThanOrEqual(MAX_BYTES)
       expect(this.clock.monotonicMs() - (this.proposedMs.get(this.commit + 1) ?? 0)).toBeLessThanOrEqual(MAX_MS)
     }
-    this.proposals.records([draft], done, isEarly ? 'written' : 'byMode')
+    this.proposals.records([draft], done, when)
   }
 
   unreplicated(): number {
@@ -139,13 +140,14 @@ class Fixture {
 }
 
 type Step =
-  | readonly ['send', number, boolean]
+  | readonly ['send', number, AckWhen]
   | readonly ['sync' | 'commit' | 'wait', number]
   | readonly ['mode', 'sync' | 'async']
   | readonly ['leave']
 
+const ackWhen = fc.constantFrom<AckWhen>('byMode', 'applied')
 const step: fc.Arbitrary<Step> = fc.oneof(
-  { weight: 6, arbitrary: fc.tuple(fc.constant('send' as const), fc.integer({ min: 0, max: 1_200 }), fc.boolean()) },
+  { weight: 6, arbitrary: fc.tuple(fc.constant('send' as const), fc.integer({ min: 0, max: 1_200 }), ackWhen) },
   { weight: 4, arbitrary: fc.tuple(fc.constant('sync' as const), fc.integer({ min: 1, max: 4 })) },
   { weight: 2, arbitrary: fc.tuple(fc.constant('commit' as const), fc.integer({ min: 1, max: 3 })) },
   { weight: 2, arbitrary: fc.tuple(fc.constant('wait' as const), fc.integer({ min: 1, max: 400 })) },
@@ -179,7 +181,7 @@ describe('early acknowledgements', () => {
     const fixture = new Fixture()
     fixture.mode = 'async'
     for (let at = 0; at < 10; at++) {
-      fixture.send(500, false)
+      fixture.send(500, 'byMode')
       fixture.clock.turn()
       fixture.sync(1)
     }
@@ -190,10 +192,11 @@ describe('early acknowledgements', () => {
     expect(fixture.sent.every(({ acknowledged }) => acknowledged)).toBe(true)
   })
 
-  test('apply to a message sent without waiting, but not to another in the same entry', () => {
+  test('apply to a message, but not to a half message in the same entry', () => {
     const fixture = new Fixture()
-    fixture.send(10, true)
-    fixture.send(10, false)
+    fixture.mode = 'async'
+    fixture.send(10, 'byMode')
+    fixture.send(10, 'applied')
     fixture.clock.turn()
     expect(fixture.sent.map(({ acknowledged }) => acknowledged)).toEqual([false, false])
     fixture.sync(1)
@@ -202,32 +205,20 @@ describe('early acknowledgements', () => {
     expect(fixture.sent.map(({ acknowledged }) => acknowledged)).toEqual([true, true])
   })
 
-  test('never apply to a half message', () => {
-    const fixture = new Fixture()
-    fixture.mode = 'async'
-    const results: unknown[] = []
-    fixture.proposals.records([record(10)], (error) => results.push(error), 'applied')
-    fixture.clock.turn()
-    fixture.sync(1)
-    expect(results).toEqual([])
-    fixture.commitNext(1)
-    expect(results).toEqual([undefined])
-  })
-
   test('do not apply to entries after a pending switch to sync replication', async () => {
     const fixture = new Fixture()
     fixture.mode = 'async'
     const acknowledged = (): boolean[] => fixture.sent.map((item) => item.acknowledged)
-    fixture.send(10, false)
+    fixture.send(10, 'byMode')
     const change = fixture.proposals.command(modeCommands.set({ replication: 'sync' }))
-    for (const isEarly of [false, true]) fixture.send(10, isEarly)
+    for (const bytes of [10, 20]) fixture.send(bytes, 'byMode')
     fixture.clock.turn()
     fixture.sync(3)
     expect(acknowledged()).toEqual([true, false, false])
     // Another leader truncates the switch and what follows. This node is re-elected, still with async replication.
     change.catch(() => undefined)
     fixture.truncateAfter(1)
-    fixture.send(10, false)
+    fixture.send(10, 'byMode')
     fixture.clock.turn()
     fixture.sync(1)
     expect(acknowledged()).toEqual([true, false, false, true])

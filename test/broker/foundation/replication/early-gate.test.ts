@@ -39,47 +39,41 @@ const flushPromises = (): Promise<void> => new Promise((resolve) => setImmediate
 
 test('stays closed until the term is recorded on disk', async () => {
   const { gate, opened } = setup({ term: 0, all: false })
-  expect(gate.isOpen(5, false)).toBe(false)
+  expect(gate.isOpen(5)).toBe(false)
   await flushPromises()
-  expect([gate.isOpen(5, false), opened()]).toEqual([true, 1])
-  expect(gate.isOpen(5, true)).toBe(false)
-  await flushPromises()
-  expect([gate.isOpen(5, true), opened()]).toEqual([true, 2])
+  expect([gate.isOpen(5), opened()]).toEqual([true, 1])
 })
 
 test('stays closed until this node’s older term is accounted for', () => {
   const { gate, file, saved } = setup({ term: 3, all: true })
-  expect(gate.isOpen(5, false)).toBe(false)
+  expect(gate.isOpen(5)).toBe(false)
   expect(saved).toEqual([])
   file.value = { term: 0, all: false }
-  expect(gate.isOpen(5, false)).toBe(false)
-  expect(saved).toEqual([{ term: 5, all: false }])
+  expect(gate.isOpen(5)).toBe(false)
+  expect(saved).toEqual([{ term: 5, all: true }])
 })
 
-test.each([true, false])('stays closed until the term is announced to the group (all: %s)', async (all) => {
+test('stays closed until the term is announced to the group', async () => {
   const { gate, group, opened } = setup({ term: 0, all: false })
   group.isReachable = false
-  expect(gate.isOpen(5, all)).toBe(false)
+  expect(gate.isOpen(5)).toBe(false)
   await flushPromises()
-  expect([gate.isOpen(5, all), opened()]).toEqual([false, 0])
+  expect([gate.isOpen(5), opened()]).toEqual([false, 0])
   await flushPromises()
   group.isReachable = true
-  expect(gate.isOpen(5, all)).toBe(false)
+  expect(gate.isOpen(5)).toBe(false)
   await flushPromises()
-  expect([gate.isOpen(5, all), opened(), group.early]).toEqual([true, 1, 5])
+  expect([gate.isOpen(5), opened(), group.early]).toEqual([true, 1, 5])
 })
 
-test.each([true, false])(
-  'stays closed until the previous leader’s possible loss is declared (all: %s)',
-  async (all) => {
-    const { gate, group, saved } = setup({ term: 0, all: false }, 4)
-    expect(gate.isOpen(5, all)).toBe(false)
-    await flushPromises()
-    expect([group.early, saved]).toEqual([4, []])
-    // The election's possible loss has now been declared.
-    group.early = 0
-    expect(gate.isOpen(5, all)).toBe(false)
-    await flushPromises()
-    expect([gate.isOpen(5, all), group.early]).toEqual([true, 5])
-  },
-)
+test('stays closed until the previous leader’s possible loss is declared', async () => {
+  const { gate, group, saved } = setup({ term: 0, all: false }, 4)
+  expect(gate.isOpen(5)).toBe(false)
+  await flushPromises()
+  expect([group.early, saved]).toEqual([4, []])
+  // The election's possible loss has now been declared.
+  group.early = 0
+  expect(gate.isOpen(5)).toBe(false)
+  await flushPromises()
+  expect([gate.isOpen(5), group.early]).toEqual([true, 5])
+})

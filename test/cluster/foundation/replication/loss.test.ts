@@ -6,7 +6,7 @@ import { Producer } from '../../../../src/client/index.ts'
 import { LostMessages } from '../../../../src/store/recovery/lost-messages.ts'
 import { nodeFileSystem } from '../../../../src/store/fs/node-file-system.ts'
 import { opened } from '../../../support/open.ts'
-import { until } from '../../../support/until.ts'
+import { until, untilPasses } from '../../../support/until.ts'
 import { converged, runtimeInfo, nextLeader } from '../../support/cluster-state.ts'
 import { startCluster } from '../../../support/cluster.ts'
 
@@ -100,22 +100,23 @@ test('a leader that shuts down cleanly reports zero loss', async () => {
   expect(losses).toMatchObject([{ found: { messages: 0, bytes: 0, reports: [{ node: leader.id }] } }])
 })
 
-test('declares a possible loss of WAIT=false messages in sync replication, even if the leader never returns', async () => {
-  const cluster = opened(await startCluster({ properties }))
+test('in sync replication, neither acknowledges a WAIT=false message without a majority nor declares a loss', async () => {
+  const cluster = opened(await startCluster({ properties: { ...properties, proposalTimeoutMs: '1000' } }))
   const leader = await until('a leader is elected', () => cluster.leader())
-  const producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })
+  const producer = opened(new Producer({ namesrv: cluster.namesrv, group: 'p' }))
   await producer.start()
-  const noWait = { topic: 'demo', body: 'no wait', properties: { WAIT: 'false' } }
-  // The first sends wait for their commit, until the log records that the leader acknowledges early.
-  for (let sent = 0; sent < 100; sent++) await producer.send(noWait)
+  const message = { topic: 'demo', body: 'no wait', properties: { WAIT: 'false' } }
+  // With async replication, this many sends would let the leader start to acknowledge early.
+  for (let sent = 0; sent < 100; sent++) await producer.send(message)
 
   const others = cluster.nodes.filter(({ id }) => id !== leader.id)
   for (const node of others) cluster.kill(node)
-  // The leader keeps acknowledging WAIT=false sends until it detects the loss of its quorum.
-  expect((await producer.send(noWait)).queueOffset).toBeGreaterThanOrEqual(0)
+  await expect(producer.send(message)).rejects.toMatchObject({ code: 'CLIENT_OUTCOME_UNKNOWN' })
   cluster.kill(leader)
-  await producer.close()
 
-  const { losses } = await lossOfNext(cluster, others)
-  expect(parseLosses(losses)).toMatchObject([{ maxBytes: 67_108_864, isUnclean: false, found: null }])
+  for (const node of others) await cluster.restart(node)
+  const next = await until('a new leader is elected', () => cluster.leader())
+  // A new leader declares a loss before it accepts its first message.
+  await untilPasses(() => producer.send(message))
+  expect((await runtimeInfo(next)).get('raftmq.losses')).toBe('[]')
 })

@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { decodeProperties } from '../../../../src/message/properties.ts'
 import { encodeBatch } from '../../../../src/message/batch.ts'
 import type { SlaveAckResult } from '../../../../src/broker/foundation/replication/slave-acks.ts'
@@ -51,15 +51,17 @@ describe('a send', () => {
   })
 
   test.each([
-    ['omits WAIT', '', 'byMode'],
-    ['waits', 'WAIT\u0001true\u0002', 'byMode'],
-    ['sets WAIT=false', 'WAIT\u0001false\u0002', 'written'],
-    ['sets a WAIT value that Java parses as false', 'WAIT\u0001no\u0002', 'written'],
-    ['sets a property that only ends in WAIT', 'AWAIT\u0001false\u0002', 'byMode'],
-  ])('gets the matching acknowledgement mode if the producer %s', async (_what, properties, when) => {
-    const harness = withTopic()
+    ['omits WAIT', '', 1],
+    ['waits', 'WAIT\u0001true\u0002', 1],
+    ['sets WAIT=false', 'WAIT\u0001false\u0002', 0],
+    ['sets a WAIT value that Java parses as false', 'WAIT\u0001no\u0002', 0],
+    ['sets a property that only ends in WAIT', 'AWAIT\u0001false\u0002', 1],
+  ])('follows the mode, and waits for slaves as in RocketMQ, if the producer %s', async (_what, properties, waits) => {
+    const confirm = vi.fn((_index: number, done: (outcome: SlaveAckResult) => void) => done('replicated'))
+    const harness = withTopic('T', {}, { slaveAcks: { confirm } })
     await harness.sendRequest(10, sendHeader('T', { properties }), 'hello')
-    expect(harness.log.acks).toEqual([when])
+    expect(harness.log.acks).toEqual(['byMode'])
+    expect(confirm).toHaveBeenCalledTimes(waits)
   })
 
   test('of a half message waits for replication regardless of WAIT', async () => {
@@ -85,8 +87,6 @@ describe('a send', () => {
     const reply = await harness.sendRequest(10, sendHeader('T'), 'hello')
     expect(reply).toMatchObject({ code, fields: { queueId: 0, queueOffset: 0, transactionId: 'U1' } })
     expect(harness.log.messages('T', 0)).toHaveLength(1)
-    // With WAIT=false, the send does not wait for slaves either (RocketMQ needHandleHA).
-    await harness.sendRequest(10, sendHeader('T', { properties: 'WAIT\u0001false\u0002' }), 'hello')
     expect(indexes).toEqual([1])
   })
 
