@@ -13,6 +13,7 @@ import { ClusterSecret } from '../../src/domain/cluster-secret.ts'
 import { errorCode } from '../../src/lib/errors.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { type Credentials, SigningKey } from '../../src/net/signing-key.ts'
+import { DamagedFrames } from '../../src/net/frame-checksum.ts'
 import { nodeSockets } from '../../src/net/sockets.ts'
 import type { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { retrying } from '../fuzz/honest-clients.ts'
@@ -51,6 +52,7 @@ export class Caller {
       brokerName: 'broker-a',
       clusterSecret: new ClusterSecret(readFileSync(secretFileIn(dir), 'utf8'), 'the cluster secret'),
       sockets: nodeSockets,
+      damagedFrames: new DamagedFrames({ clock: systemClock, log: silentLog }),
       clock: systemClock,
       log: silentLog,
       budgets: standaloneBudgets(),

@@ -19,6 +19,8 @@ export const LEVEL_OF = {
   recordedRecoveries: 2,
   /** A checkpoint saves the timers that are due soon in one row. */
   packedTimers: 4,
+  /** Peers exchange checked frames. It depends on the level that both builds support, and not on that of the group. */
+  checkedFrames: LATEST_LEVEL,
 } as const
 
 export const allows = (level: number, format: keyof typeof LEVEL_OF): boolean => level >= LEVEL_OF[format]

@@ -14,6 +14,7 @@ export interface NamesrvMetricsDeps {
   readonly table: Pick<RouteTable, 'topics' | 'groupMembers'>
   readonly connections: number
   readonly authFailures: AuthThrottle['counts']
+  readonly damagedFrames: Metric
   readonly tls: TlsStatus | undefined
   readonly labels: ReadonlyMap<string, string>
 }
@@ -55,7 +56,7 @@ export async function namesrvMetricsText(deps: NamesrvMetricsDeps): Promise<stri
   const scrape = { groups: deps.table.groupMembers(), deps }
   const metrics = namesrvFamilies.map(({ value, ...rest }) => ({ ...rest, samples: [{ value: value(scrape) }] }))
   let text = ''
-  for await (const chunk of exposition([...metrics, ...tlsMetrics(deps.tls)], {
+  for await (const chunk of exposition([...metrics, deps.damagedFrames, ...tlsMetrics(deps.tls)], {
     ...Object.fromEntries(deps.labels),
     node_type: 'nameserver',
   })) {

@@ -115,6 +115,7 @@ export class Namesrv {
           table: this.#table,
           connections: this.#server.connections.size,
           authFailures: throttle.counts,
+          damagedFrames: listeners.damagedFrames.metric,
           tls: certificates?.status,
           labels: options.metricsLabel,
         }),

@@ -9,6 +9,10 @@ export const remotingErrors = defineErrors({
     doc: 'A frame is not a valid remoting command: a length is inconsistent or the header cannot be parsed. The connection is closed.',
     retriable: false,
   },
+  REMOTING_FRAME_DAMAGED: {
+    doc: 'A frame failed its checksum. It is dropped, and the connection is closed.',
+    retriable: false,
+  },
   REMOTING_HEADER_INVALID: {
     doc: 'A header field is missing or has the wrong type. The message names the field.',
     retriable: false,
@@ -46,6 +50,10 @@ export const remotingErrors = defineErrors({
     retriable: false,
   },
 })
+
+export const damagedFrame = (reason: string): Error => remotingErrors.create('REMOTING_FRAME_DAMAGED', reason)
+
+export const isDamagedFrame = (error: unknown): boolean => errorCode(error) === 'REMOTING_FRAME_DAMAGED'
 
 /** Whether the error was caused by invalid input from the peer. */
 export function isBadFrame(error: unknown): boolean {

@@ -8,8 +8,10 @@
  */
 // The global `Buffer` is a getter that would run on every use.
 import { Buffer } from 'node:buffer'
+import { crc32 } from 'node:zlib'
 import type { Block, BufferPool } from '../lib/buffer-pool.ts'
-import { remotingErrors } from './errors.ts'
+import { damagedFrame, remotingErrors } from './errors.ts'
+import { startsCheckedFrame } from './frame-checksum.ts'
 
 const LENGTH_BYTES = 4
 const HEADER_WORD_BYTES = 4
@@ -26,6 +28,8 @@ export interface FrameSplitterDeps {
   readonly onFrame: OnFrame
   /** Pool for large frames. Set it only if the receiver releases them. */
   readonly blocks?: BufferPool | undefined
+  /** The start of a checked frame that its checksum covers, if the rest may have its own. It gets unverified bytes. */
+  readonly checkedPart?: (frame: Buffer) => Buffer
 }
 
 /** Initial buffer size for a frame that spans chunks. The buffer doubles as needed, up to the frame's length. */
@@ -37,6 +41,8 @@ const EMPTY = Buffer.alloc(0)
 const always = (): boolean => true
 
 export class FrameSplitter {
+  /** Whether the other side may start to send checked frames (`frame-checksum.ts`). */
+  acceptsChecks = false
   readonly #deps: FrameSplitterDeps
   /** The current frame's length, accumulated from the `#lengthBytes` prefix bytes received so far. */
   #length = 0
@@ -46,9 +52,19 @@ export class FrameSplitter {
   #block: Block | undefined
   #heldBytes = 0
   #stopped = false
+  #isChecked = false
+  /** The two words before the length of a checked frame, and how many of them have been read. */
+  #complement = 0
+  #crc = 0
+  #checkWords = 0
 
   constructor(deps: FrameSplitterDeps) {
     this.#deps = deps
+  }
+
+  /** Whether a checked frame has arrived. All further frames must then be checked. */
+  get isChecked(): boolean {
+    return this.#isChecked
   }
 
   /** Memory held for the incomplete frame: at most twice the bytes received or 1 KiB, rounded up to a pool block. */
@@ -66,7 +82,7 @@ export class FrameSplitter {
     return this.pendingFrameBytes - this.#heldBytes
   }
 
-  /** Throws REMOTING_FRAME_TOO_LARGE or REMOTING_FRAME_MALFORMED, after which the stream is unusable. */
+  /** Throws REMOTING_FRAME_TOO_LARGE, _MALFORMED or _DAMAGED, after which the stream is unusable. */
   push(chunk: Buffer): void {
     this.pushWhile(chunk, always)
   }
@@ -93,8 +109,31 @@ export class FrameSplitter {
     const bytes = this.#lengthBytes === 0 && chunk.length - at >= LENGTH_BYTES ? LENGTH_BYTES : 1
     this.#length = bytes === 1 ? this.#length * 256 + chunk.readUInt8(at) : chunk.readUInt32BE(at)
     this.#lengthBytes += bytes
-    if (this.#lengthBytes === LENGTH_BYTES) this.#checkLength()
+    if (this.#lengthBytes < LENGTH_BYTES) return at + bytes
+    if (this.acceptsChecks && (this.#isChecked || startsCheckedFrame(this.#length))) this.#readCheckWord()
+    else this.#checkLength()
     return at + bytes
+  }
+
+  /** Takes the word in `#length` as the next of the three that start a checked frame. */
+  #readCheckWord(): void {
+    const word = this.#length
+    const position = this.#checkWords
+    this.#isChecked = true
+    this.#checkWords = (position + 1) % 3
+    if (position === 2) {
+      if (~word !== this.#complement) this.#damaged('the length of a frame does not match its complement')
+      return this.#checkLength()
+    }
+    if (position === 0) this.#complement = word | 0
+    else this.#crc = word
+    this.#length = 0
+    this.#lengthBytes = 0
+  }
+
+  #damaged(reason: string): never {
+    this.stop()
+    throw damagedFrame(reason)
   }
 
   #readPayload(chunk: Buffer, at: number): number {
@@ -107,6 +146,9 @@ export class FrameSplitter {
     if (bytes < length) return end
     const block = this.#block
     const frame = block === undefined ? this.#assembly : this.#assembly.subarray(0, length)
+    if (this.#isChecked && crc32(this.#deps.checkedPart?.(frame) ?? frame) !== this.#crc) {
+      this.#damaged(`a frame of ${length} bytes does not match its checksum`)
+    }
     this.#reset()
     if (!this.#deps.onFrame(frame, block)) this.#stopped = true
     return end

@@ -12,6 +12,7 @@ import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import { BufferBudget } from './buffer-budget.ts'
 import { ConnectionLimiter } from './connection-limiter.ts'
 import { remotingErrors } from './errors.ts'
+import { DamagedFrames } from './frame-checksum.ts'
 import { Inbound, type InboundDeps } from './inbound.ts'
 import { InputWaits } from './input-wait.ts'
 import type { Pool } from './intake.ts'
@@ -87,11 +88,14 @@ interface Shared extends ListenersDeps {
 
 /** The ports of one server. */
 export class Listeners {
+  /** Over all connections of the server, including those that it opens. */
+  readonly damagedFrames: DamagedFrames
   readonly #sheddable: Port[] = []
   readonly #shared: Shared
 
   constructor(deps: ListenersDeps) {
     const { clock, log, connectionLimitOf, unauthenticatedBufferBytesMax: bytesMax } = deps
+    this.damagedFrames = new DamagedFrames(deps)
     this.#shared = {
       clock,
       log,

@@ -16,6 +16,8 @@ export type StreamSocket = Duplex &
     readonly hasNodeCertificate?: boolean
   }
 
+export const isTlsSocket = (socket: StreamSocket): boolean => 'encrypted' in socket
+
 export interface HostPort {
   readonly host: string
   readonly port: number
@@ -84,7 +86,7 @@ export function shareReadBuffer(socket: StreamSocket): void {
   const handle: unknown = Reflect.get(socket, '_handle')
   // Skip TLS sockets. They must keep their own buffers, because their handle goes on delivering decrypted data after a
   // pause.
-  if ('encrypted' in socket || typeof handle !== 'object' || handle === null) return
+  if (isTlsSocket(socket) || typeof handle !== 'object' || handle === null) return
   if (!('useUserBuffer' in handle) || typeof handle.useUserBuffer !== 'function') return
   handle.useUserBuffer(sharedReadBuffer)
   Reflect.set(socket, bufferKey, sharedReadBuffer)

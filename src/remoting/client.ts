@@ -5,16 +5,18 @@ import type { Clock } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
+import { checksumOffers } from './checksum-offer.ts'
 import type { RemotingCommand } from './command.ts'
 import { Connection } from './connection.ts'
 import { remotingErrors } from '../net/errors.ts'
-import type { OnResponse } from './invocations.ts'
+import type { DamagedFrames } from '../net/frame-checksum.ts'
+import { type OnResponse, requestTimeoutError } from './invocations.ts'
 import { type ConnectionLimits, defaultConnectionLimits, SWEEP_MS } from './limits.ts'
 import { SharedLoad } from './requests-in-flight.ts'
 import { Router, type Request } from './route.ts'
 import { requestSigner } from './signature.ts'
 import { hostResolver } from '../net/host-resolver.ts'
-import { type HostPort, nodeSockets, type Sockets, type StreamSocket } from '../net/sockets.ts'
+import { type HostPort, isTlsSocket, nodeSockets, type Sockets, type StreamSocket } from '../net/sockets.ts'
 import { Sweeper } from './sweeper.ts'
 import type { Credentials } from '../net/signing-key.ts'
 
@@ -35,6 +37,11 @@ export interface ClientDeps {
    */
   readonly fallbackOf?: (address: string) => string | undefined
   readonly onConnection?: (connection: Connection, address: string) => void
+  /** If set, connections without TLS use checked frames with every server that has them (`checksum-offer.ts`). */
+  readonly checksums?: {
+    readonly serverAt: (address: string) => keyof typeof checksumOffers
+    readonly damagedFrames: DamagedFrames
+  }
 }
 
 interface Waiter {
@@ -48,6 +55,8 @@ interface PendingConnect {
   /** Fires at the earliest deadline in `waiting`. */
   readonly overdue: Alarm
   readonly host: string
+  /** The socket is open, and the server has yet to respond to the offer of checksums. */
+  isReached: boolean
   abort(reason: string): void
 }
 
@@ -56,6 +65,8 @@ type OnConnected = (error: Error | undefined, connection: Connection | undefined
 const CONNECT_TIMEOUT_MS = 3000
 /** A firewall may drop packets silently, and the fallback must still connect within a request's timeout. */
 const BEFORE_FALLBACK_MS = 500
+/** Independent of the connect timeout, because the offer waits for the server's event loop and not only its kernel. */
+const OFFER_TIMEOUT_MS = 5_000
 const REACHED_MAX = 1_024
 /** Longer than a long-polling request is held, so a live server has responded by then. */
 const UNRESPONSIVE_MS = 20_000
@@ -201,7 +212,11 @@ export class RemotingClient {
     if (endpoint === undefined) return undefined
     const { clock, connectTimeoutMs: timeoutMs = CONNECT_TIMEOUT_MS } = this.#deps
     const finish = (outcome: StreamSocket | Error): void => {
-      if ('write' in outcome) return this.#finishConnect(address, undefined, this.#connectionOf(outcome, address))
+      if ('write' in outcome) {
+        pendingConnect.isReached = true
+        abort = this.#handshake(outcome, address)
+        return
+      }
       this.#finishConnect(
         address,
         this.#closed ? this.#closedError() : failed(address, errorMessage(outcome)),
@@ -222,6 +237,7 @@ export class RemotingClient {
     })
     const pendingConnect: PendingConnect = {
       host: endpoint.host,
+      isReached: false,
       waiting: [],
       overdue: new Alarm(clock, () => this.#expireWaiters(address)),
       abort(reason) {
@@ -259,6 +275,29 @@ export class RemotingClient {
     return end
   }
 
+  /**
+   * Finishes the connection attempt once requests can be sent, and returns a function that aborts it. Its errors are
+   * those of a request, because callers take REMOTING_CONNECT_FAILED to mean that no server is running.
+   */
+  #handshake(socket: StreamSocket, address: string): (error: Error) => void {
+    const { checksums, clock } = this.#deps
+    const connection = this.#connectionOf(socket, address)
+    if (checksums === undefined || isTlsSocket(socket)) this.#finishConnect(address, undefined, connection)
+    else {
+      const offer = checksumOffers[checksums.serverAt(address)]
+      let overdue: Error | undefined
+      const timeout = clock.after(OFFER_TIMEOUT_MS, () => {
+        overdue = requestTimeoutError(address)
+        connection.close('the peer is unresponsive')
+      })
+      connection.offerChecksums(this.#sign?.(offer) ?? offer, (error) => {
+        timeout.cancel()
+        this.#finishConnect(address, overdue ?? error, error === undefined ? connection : undefined)
+      })
+    }
+    return (error) => connection.close(error.message)
+  }
+
   /** Fails the waiters whose deadline has passed. */
   #expireWaiters(address: string): void {
     const pendingConnect = this.#pendingConnects.get(address)
@@ -269,7 +308,8 @@ export class RemotingClient {
     for (const { deadlineMs } of pendingConnect.waiting) {
       pendingConnect.overdue.fireBy(Math.max(deadlineMs, nowMs + SWEEP_MS))
     }
-    for (const { done, deadlineMs } of waiting) if (deadlineMs <= nowMs) done(connectTimeoutError(address), undefined)
+    const timeoutError = pendingConnect.isReached ? requestTimeoutError : connectTimeoutError
+    for (const { done, deadlineMs } of waiting) if (deadlineMs <= nowMs) done(timeoutError(address), undefined)
   }
 
   #connectionOf(socket: StreamSocket, peer: string): Connection {
@@ -284,6 +324,7 @@ export class RemotingClient {
       log,
       onDeadline: this.#sweeper.onDeadline,
       warnings: this.#warnings,
+      damagedFrames: this.#deps.checksums?.damagedFrames,
     })
   }
 

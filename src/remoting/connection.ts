@@ -11,11 +11,13 @@ import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import type { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import { Activity } from './activity.ts'
+import { isChecksumOffer } from './checksum-offer.ts'
 import { ResponseCode } from './codes.ts'
 import { decodeCommand, Flag, type RemotingCommand } from './command.ts'
-import { isBadFrame, remotingErrors } from '../net/errors.ts'
+import { isBadFrame, isDamagedFrame, remotingErrors } from '../net/errors.ts'
 import type { Fields } from './fields.ts'
 import { FrameSplitter } from '../net/frame.ts'
+import type { DamagedFrames } from '../net/frame-checksum.ts'
 import type { Inbound } from '../net/inbound.ts'
 import type { InputWait } from '../net/input-wait.ts'
 import { Intake } from '../net/intake.ts'
@@ -41,6 +43,7 @@ export interface ConnectionDeps {
   readonly onDeadline: (deadlineMs: number) => void
   /** The owner's logger for warnings that a peer can trigger repeatedly. */
   readonly warnings: RateLimitedLogger
+  readonly damagedFrames?: DamagedFrames | undefined
 }
 
 type CloseListener = (connection: Connection) => void
@@ -66,6 +69,8 @@ export class Connection implements Origin {
   readonly #clock: Clock
   readonly #log: Log
   readonly #warnings: RateLimitedLogger
+  readonly #damagedFrames: DamagedFrames | undefined
+  readonly #splitter: FrameSplitter
   readonly #intake: Intake
   readonly #inbound: Inbound | undefined
   readonly #outgoing: Outgoing
@@ -73,6 +78,8 @@ export class Connection implements Origin {
   readonly #slowReader: SlowReaderTimeout
   readonly #requests: RequestsInFlight
   readonly #closeListeners = new Set<CloseListener>()
+  /** True until the first frame of an accepted connection. */
+  #mayGetOffer: boolean
   /** The socket closes once all in-flight requests have completed. */
   #draining = false
   #ended = false
@@ -87,6 +94,8 @@ export class Connection implements Origin {
     this.#clock = deps.clock
     this.#log = deps.log
     this.#warnings = deps.warnings
+    this.#damagedFrames = deps.damagedFrames
+    this.#mayGetOffer = deps.inbound !== undefined
     this.#invocations = new Invocations(deps.onDeadline)
     this.#slowReader = new SlowReaderTimeout({ ...deps, timeoutMs: deps.limits.slowReaderMs })
     this.#activity = new Activity(deps.clock)
@@ -97,16 +106,20 @@ export class Connection implements Origin {
     this.remotePort = deps.socket.remotePort ?? 0
     this.remoteAddress = deps.peer ?? `${this.remoteHost}:${this.remotePort}`
     this.localAddress = `${plainHost(deps.socket.localAddress)}:${deps.socket.localPort ?? 0}`
+    let beforeFrame: (() => void) | undefined
+    this.#splitter = new FrameSplitter({
+      maxBytes: deps.limits.frameBytesMax,
+      blocks: deps.shared.blocks,
+      onFrame: (frame, block) => {
+        beforeFrame?.()
+        return this.#receive(frame, block)
+      },
+    })
     const reading = {
-      parser: (onFrame: () => void) =>
-        new FrameSplitter({
-          maxBytes: deps.limits.frameBytesMax,
-          blocks: deps.shared.blocks,
-          onFrame: (frame, block) => {
-            onFrame()
-            return this.#receive(frame, block)
-          },
-        }),
+      parser: (onFrame: () => void) => {
+        beforeFrame = onFrame
+        return this.#splitter
+      },
       otherBytes: () => this.#heldBytes(),
       evict: () => this.#closeWithWarning('the budget for connection buffers is exhausted', {}, this.#warnings),
     }
@@ -196,6 +209,19 @@ export class Connection implements Origin {
     this.#outgoing.request(request, opaque, 0)
   }
 
+  /**
+   * Sends one of `checksumOffers` as the first request. Nothing else may be sent until `done` is called, because it
+   * would be unchecked. There is no timeout.
+   */
+  offerChecksums(offer: Request, done: (error: Error | undefined) => void): void {
+    this.#splitter.acceptsChecks = true
+    this.invokeCallback(offer, Infinity, (error) => {
+      if (this.#splitter.isChecked) this.#outgoing.startChecks()
+      else this.#splitter.acceptsChecks = false
+      done(error)
+    })
+  }
+
   /** Sends a one-way request. Returns false if the connection is closed or over its limits. */
   invokeOneway(request: Request): boolean {
     if (this.#sendError() !== undefined) return false
@@ -247,6 +273,10 @@ export class Connection implements Origin {
     try {
       this.#intake.push(chunk)
     } catch (error) {
+      if (isDamagedFrame(error)) {
+        this.#damagedFrames?.record('remoting', this.remoteAddress, errorMessage(error))
+        return this.#finish('a frame was damaged in transit')
+      }
       // Any other exception is a bug and must stop the node.
       if (!isBadFrame(error)) throw error
       this.#rejectInput(error, chunk)
@@ -272,9 +302,18 @@ export class Connection implements Origin {
       this.#rejectInput(error)
       return false
     }
-    if (command.isResponse) this.#invocations.settle(command)
+    const isOffer = this.#mayGetOffer && isChecksumOffer(command)
+    this.#mayGetOffer = false
+    if (isOffer) this.#acceptChecksums(command)
+    else if (command.isResponse) this.#invocations.settle(command)
     else this.#request(command, frame.length, block)
     return !this.#closed
+  }
+
+  #acceptChecksums(offer: RemotingCommand): void {
+    this.#splitter.acceptsChecks = true
+    this.#outgoing.startChecks()
+    this.#outgoing.reply(offer, { code: ResponseCode.SUCCESS })
   }
 
   #request(command: RemotingCommand, frameBytes: number, block: Block | undefined): void {

@@ -3,6 +3,7 @@
  * copied after their header; large ones are referenced as separate buffers.
  */
 import { assert } from '../lib/assert.ts'
+import { CHECK_BYTES, writeCheck } from '../net/frame-checksum.ts'
 import { SerializeType } from './codes.ts'
 import type { HeaderRecord } from './fields.ts'
 import { NUMBER_BYTES_MAX, writeInt32, writeText, writeValue } from './frame-text.ts'
@@ -27,6 +28,7 @@ const BLOCK_BYTES_MAX = 65_536
 const LENGTH_AND_WORD_BYTES = 8
 /** Initial reservation for fields, enough for common headers. */
 const FIELDS_BYTES_GUESS = 512
+const NO_PARTS: readonly Buffer[] = []
 const noHeader: HeaderRecord = {}
 
 export class FrameWriter {
@@ -40,6 +42,13 @@ export class FrameWriter {
   #bytes = 0
   /** Size of the next block, adapted to recent output. */
   #blockBytes = BLOCK_BYTES_MIN
+  /** The bytes of a frame before its header. */
+  #prefixBytes = LENGTH_AND_WORD_BYTES
+
+  /** All further frames are checked (`net/frame-checksum.ts`). */
+  startChecks(): void {
+    this.#prefixBytes = CHECK_BYTES + LENGTH_AND_WORD_BYTES
+  }
 
   /** Bytes written and not yet taken. */
   get bytes(): number {
@@ -58,12 +67,13 @@ export class FrameWriter {
       form === SerializeType.ROCKETMQ
         ? this.#writeBinary(head, header ?? noHeader, remark, copied ? bodyBytes : 0)
         : this.#writeJson(head, header ?? noHeader, remark, copied ? bodyBytes : 0)
-    const headerBytes = this.#at - start - LENGTH_AND_WORD_BYTES
-    writeInt32(this.#block, start, 4 + headerBytes + bodyBytes)
-    writeInt32(this.#block, start + 4, (form << 24) | headerBytes)
-    if (body === undefined || bodyBytes === 0) return
-    if (copied) this.#copy(body)
-    else this.#attach(body, bodyBytes)
+    const headerBytes = this.#at - start - this.#prefixBytes
+    const lengthAt = start + this.#prefixBytes - LENGTH_AND_WORD_BYTES
+    writeInt32(this.#block, lengthAt, 4 + headerBytes + bodyBytes)
+    writeInt32(this.#block, lengthAt + 4, (form << 24) | headerBytes)
+    if (body !== undefined && copied) this.#copy(body)
+    if (lengthAt > start) writeCheck(this.#block, start, this.#at, copied ? NO_PARTS : partsOf(body))
+    if (body !== undefined && !copied) this.#attach(body, bodyBytes)
   }
 
   /** Removes and returns everything written so far. */
@@ -95,9 +105,9 @@ export class FrameWriter {
 
   #writeBinary(head: FrameHead, header: HeaderRecord, remark: string | undefined, extraBytes: number): number {
     const remarkBound = remark === undefined ? 0 : remark.length * 3
-    this.#begin(LENGTH_AND_WORD_BYTES + BINARY_FIXED_BYTES + remarkBound + FIELDS_BYTES_GUESS + extraBytes)
+    this.#begin(this.#prefixBytes + BINARY_FIXED_BYTES + remarkBound + FIELDS_BYTES_GUESS + extraBytes)
     const block = this.#block
-    let at = this.#at + LENGTH_AND_WORD_BYTES
+    let at = this.#at + this.#prefixBytes
     block[at] = head.code >>> 8
     block[at + 1] = head.code
     block[at + 2] = head.language
@@ -134,8 +144,8 @@ export class FrameWriter {
   }
 
   #writeJson(head: FrameHead, header: HeaderRecord, remark: string | undefined, extraBytes: number): number {
-    this.#begin(LENGTH_AND_WORD_BYTES + jsonHeaderBound(header, remark) + extraBytes)
-    this.#at = writeJsonHeader(this.#block, this.#frameAt + LENGTH_AND_WORD_BYTES, head, header, remark)
+    this.#begin(this.#prefixBytes + jsonHeaderBound(header, remark) + extraBytes)
+    this.#at = writeJsonHeader(this.#block, this.#frameAt + this.#prefixBytes, head, header, remark)
     return this.#frameAt
   }
 

@@ -17,6 +17,9 @@ interface Invocation {
 
 const OPAQUE_MAX = 2147483647
 
+export const requestTimeoutError = (peer: string): Error =>
+  remotingErrors.create('REMOTING_TIMEOUT', `the request to ${peer} timed out`)
+
 export class Invocations {
   readonly #waiting = new TransitMap<number, Invocation>()
   #opaque = 0
@@ -66,9 +69,7 @@ export class Invocations {
     }
     this.#nextDeadlineMs = next
     for (const [opaque] of due) this.#waiting.take(opaque)
-    for (const [, done] of due) {
-      done(remotingErrors.create('REMOTING_TIMEOUT', `the request to ${peer} timed out`), undefined)
-    }
+    for (const [, done] of due) done(requestTimeoutError(peer), undefined)
     return next
   }
 

@@ -52,6 +52,11 @@ export class Outgoing {
     return this.#writer.bytes === 0
   }
 
+  /** See `FrameWriter.startChecks`. */
+  startChecks(): void {
+    this.#writer.startChecks()
+  }
+
   request(request: Request, opaque: number, flag: number): void {
     const head = {
       form: request.form ?? SerializeType.JSON,

@@ -4,6 +4,7 @@ import { withKeepAlive, type Clock, sleep } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
+import type { DamagedFrames } from '../net/frame-checksum.ts'
 import type { Inbound } from '../net/inbound.ts'
 import { Listeners, type Port } from '../net/listeners.ts'
 import { nodeSockets, type Sockets } from '../net/sockets.ts'
@@ -55,6 +56,7 @@ export class RemotingServer {
   readonly #shared: SharedLoad
   readonly #connections = new Set<Connection>()
   readonly #port: Port
+  readonly #damagedFrames: DamagedFrames
   readonly #sweeper: Sweeper
   /** Rate-limited, because clients that were disconnected reconnect immediately. */
   readonly #warnings: RateLimitedLogger
@@ -65,6 +67,7 @@ export class RemotingServer {
     this.#limits = { ...defaultConnectionLimits, ...deps.limits }
     this.#shared = new SharedLoad(deps, new BufferPool(SPARE_BYTES))
     const { clock, log, listeners = new Listeners({ clock, log }) } = deps
+    this.#damagedFrames = listeners.damagedFrames
     const deadlineMs = deps.servesAnonymous === true ? Infinity : AUTHENTICATE_WITHIN_MS
     this.#port = listeners.port({
       protocol: 'remoting',
@@ -153,6 +156,7 @@ export class RemotingServer {
       log,
       onDeadline: this.#sweeper.onDeadline,
       warnings: this.#warnings,
+      damagedFrames: this.#damagedFrames,
     })
     inbound.isBusy = () => connection.requestsInFlight > 0
     this.#connections.add(connection)

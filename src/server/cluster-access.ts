@@ -66,6 +66,7 @@ export class ClusterAccess {
       namesrvs: namesrvsOf(options, parts),
       clusterSecret,
       sockets,
+      damagedFrames: network.listeners.damagedFrames,
       clock,
       random,
       log,

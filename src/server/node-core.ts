@@ -189,6 +189,7 @@ export class NodeCore {
           throw diverged(options.nodeId, index)
         },
         checkReceived: (frames, announced) => checkReceived(frames, announced, this.#deps.replicated.byName),
+        damaged: (reason) => network.listeners.damagedFrames.record('peer', 'the leader', reason),
         open: () => state.openSnapshot(),
         apply: (meta, chunks) => this.#installSnapshot(meta, chunks),
       }),

@@ -222,6 +222,7 @@ export class NodeNetwork {
       clock,
       log,
       sockets,
+      checksums: { serverAt: () => 'namesrv', damagedFrames: listeners.damagedFrames },
       router: new Router({ routes: [adminVerification(deps.accessCheck)], log }),
       onConnection: (connection, address) => connection.onClose(() => this.#namesrvLost(address)),
     })

@@ -59,6 +59,7 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
   const { clock, random, log } = parts
   const { replica } = core
   const { peers } = network
+  const { damagedFrames } = network.listeners
   const { tables, ledger, owners } = replicated
   const identity = identityOf(options)
   const bootTimestampMs = clock.nowMs()
@@ -107,7 +108,7 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
     balancerChecks: () => network.balancerChecks.count,
     canOpenFile: parts.canOpenFile ?? (() => true),
     openSource: (access, brokerName) =>
-      new RemotingSource({ sockets: parts.plainSockets ?? nodeSockets, clock, log }, access, brokerName),
+      new RemotingSource({ sockets: parts.plainSockets ?? nodeSockets, damagedFrames, clock, log }, access, brokerName),
     listGroups: clusterGroupsLookup(namesrvs, identity.clusterName),
     lookUpRoute: routeLookup(namesrvs),
     brokersOf: topicBrokersLookup(namesrvs),
@@ -151,6 +152,7 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
       metricsText({ ...provided, authFailures: deps.authThrottle.counts }, [
         ...provided.declared.metrics(),
         ...gateways.metrics(),
+        damagedFrames.metric,
         ...tlsMetrics(parts.certificates?.status),
       ]),
     async notReadyReason() {

@@ -8,6 +8,7 @@ import type { Clock } from '../lib/clock.ts'
 import type { ClusterSecret } from '../domain/cluster-secret.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
+import type { DamagedFrames } from '../net/frame-checksum.ts'
 import { Listeners, UNAUTHENTICATED_BYTES_MAX } from '../net/listeners.ts'
 import { nodeSockets, type Sockets } from '../net/sockets.ts'
 import { serverSockets } from '../net/tls/server-sockets.ts'
@@ -38,6 +39,7 @@ export class ProxyServer {
   readonly #log: Log
   readonly #cluster: ClusterClient
   readonly #ports: ProxyPorts
+  readonly #damagedFrames: DamagedFrames
   readonly #gateways = new ProtocolGateways()
   readonly #loadGateways: () => Promise<void>
   readonly #metrics: MetricsServer | undefined
@@ -63,6 +65,13 @@ export class ProxyServer {
     })
     this.#certificates = certificates
     const budgets = standaloneBudgets()
+    const listeners: Listeners = new Listeners({
+      clock,
+      log,
+      connectionLimitOf: (username) => cluster.connectionLimitOf(username),
+      otherWorkers: parts.otherWorkers,
+      unauthenticatedBufferBytesMax: UNAUTHENTICATED_BYTES_MAX,
+    })
     const cluster = new ClusterClient({
       budgets,
       random: systemRandom,
@@ -72,23 +81,18 @@ export class ProxyServer {
       requires: { authentication: options.authenticationEnabled, authorization: options.authorizationEnabled },
       clusterSecret,
       sockets,
+      damagedFrames: listeners.damagedFrames,
       clock,
       log,
     })
     this.#cluster = cluster
+    this.#damagedFrames = listeners.damagedFrames
     // All ports draw on the same file descriptors.
     const { openFilesMax = Infinity } = parts
     const connectionsMax =
       options.enableMqtt || options.enableAmqp
         ? Math.floor(remotingConnectionsMax(options, openFilesMax) / 2)
         : maxConnectionsFor(openFilesMax / 2)
-    const listeners = new Listeners({
-      clock,
-      log,
-      connectionLimitOf: (username) => cluster.connectionLimitOf(username),
-      otherWorkers: parts.otherWorkers,
-      unauthenticatedBufferBytesMax: UNAUTHENTICATED_BYTES_MAX,
-    })
     this.#ports = new ProxyPorts({ cluster, budgets, host, listeners, connectionsMax, options, sockets, clock, log })
     this.#loadGateways = () =>
       this.#gateways.load(options, { clock, log, sockets, openFilesMax }, () => cluster, budgets, listeners)
@@ -162,6 +166,7 @@ export class ProxyServer {
       ...metrics,
       ...grpcMetrics(this.#ports.grpc.stats),
       ...this.#gateways.metrics(),
+      this.#damagedFrames.metric,
       ...tlsMetrics(this.#certificates?.status),
     ]
     return proxyExposition(this.#options, all, worker)

@@ -9,6 +9,7 @@
 import type { Timer } from '../lib/clock.ts'
 import { deferred } from '../lib/deferred.ts'
 import { errorCode, errorMessage, toError } from '../lib/errors.ts'
+import { DamagedFrames } from '../net/frame-checksum.ts'
 import { RemotingClient } from '../remoting/client.ts'
 import { ProvingClient } from '../remoting/node-proof.ts'
 import { nodeSockets } from '../net/sockets.ts'
@@ -53,13 +54,20 @@ export class SlaveNode implements RunningBroker {
     this.#configuration = new LiveConfiguration(configuration, parts)
     this.#parts = parts
     const { clock, log, sockets = nodeSockets } = parts
+    const damagedFrames = new DamagedFrames(parts)
     this.#client = new RemotingClient({
       clock,
       log,
       sockets,
+      checksums: { serverAt: () => 'broker', damagedFrames },
       credentials: options.innerClientAuthenticationCredentials,
     })
-    this.#namesrvClient = new RemotingClient({ clock, log, sockets })
+    this.#namesrvClient = new RemotingClient({
+      clock,
+      log,
+      sockets,
+      checksums: { serverAt: () => 'namesrv', damagedFrames },
+    })
     this.#finder = new MasterFinder({
       client: this.#client,
       namesrvClient: new ProvingClient(this.#namesrvClient, parts.clusterSecret),

@@ -16,6 +16,7 @@ import { namesrvFamilies } from '../../src/namesrv/metrics.ts'
 import { cpuMetrics, exposition } from '../../src/net/metrics/exposition.ts'
 import { certificateExpiryFamily } from '../../src/net/tls/status.ts'
 import { namesrvKeys, namesrvOptionTable } from '../../src/namesrv/options.ts'
+import { damagedFramesFamily } from '../../src/net/frame-checksum.ts'
 import { proxyFamilies, workerFamilies } from '../../src/server/proxy-metrics.ts'
 import { proxyKeys, proxyOptionTable } from '../../src/server/proxy-options.ts'
 import { readPage, root } from './pages.ts'
@@ -125,7 +126,11 @@ test('the metrics page matches the metric definitions', async () => {
     'counted on one node, so you can sum over a group. Every series has the labels `cluster`, `node_type`, `node_id` (the',
     'broker name, as in RocketMQ), `node` (such as `n0`) and those in `metricsLabel`.',
     '',
-    ...metricsTable([...families, ...features.flatMap((feature: AnyFeature) => feature.metrics ?? [])]),
+    ...metricsTable([
+      ...families,
+      damagedFramesFamily,
+      ...features.flatMap((feature: AnyFeature) => feature.metrics ?? []),
+    ]),
     '',
     'Histograms have buckets from 0.1 ms to 5 minutes. Delivery latency includes the time that a message waits for its consumer.',
     '',
@@ -133,13 +138,13 @@ test('the metrics page matches the metric definitions', async () => {
     '',
     'These have the label `node_type="nameserver"`.',
     '',
-    ...metricsTable(namesrvFamilies),
+    ...metricsTable([...namesrvFamilies, damagedFramesFamily]),
     '',
     '## Proxy metrics',
     '',
     'These have the label `node_type="proxy"`. With several [workers](../operations/proxy.md#workers), every series also has the label `worker`.',
     '',
-    ...metricsTable([...proxyFamilies, ...workerFamilies]),
+    ...metricsTable([...proxyFamilies, damagedFramesFamily, ...workerFamilies]),
     '',
     '## gRPC metrics',
     '',
@@ -199,6 +204,7 @@ test.each(['deploy/prometheus/alerts.yml', 'deploy/grafana/raftmq.json'])('%s us
     ...proxyFamilies,
     ...workerFamilies,
     certificateExpiryFamily,
+    damagedFramesFamily,
     ...cpuMetrics(),
   ]
   expect(used.filter((name) => !all.some((family) => family.name === name))).toEqual([])

@@ -10,6 +10,7 @@ import { standaloneBudgets } from '../../src/broker/foundation/limits/registries
 import { ClusterClient } from '../../src/gateway/routing/cluster-client.ts'
 import { present } from '../../src/lib/assert.ts'
 import { silentLog } from '../../src/lib/log.ts'
+import { DamagedFrames } from '../../src/net/frame-checksum.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { idleGroup, sendHeader } from './scripted-requests.ts'
 import { callAsync as callByName } from '../../testkit/operations.ts'
@@ -72,6 +73,7 @@ test('a proxy that cannot reach the leader calls through a follower, and returns
     namesrvs: () => namesrvAddr.split(';'),
     clusterSecret: undefined,
     sockets,
+    damagedFrames: new DamagedFrames({ clock, log: silentLog }),
     clock,
     random,
     log: silentLog,

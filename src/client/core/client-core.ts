@@ -6,6 +6,7 @@ import { sleep, type Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
+import { DamagedFrames } from '../../net/frame-checksum.ts'
 import { RemotingClient } from '../../remoting/client.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
@@ -123,7 +124,11 @@ export class ClientCore {
       onChange: (namesrv, brokerName) => void this.#queryLeaders(namesrv, brokerName),
     })
     const { connectTimeoutMs } = options
-    const remotingDeps = { clock, log, sockets, connectTimeoutMs, credentials: credentialsOf(options) }
+    const checksums = {
+      serverAt: (address: string) => (addresses.includes(address) ? 'namesrv' : 'broker'),
+      damagedFrames: new DamagedFrames({ clock, log }),
+    } as const
+    const remotingDeps = { clock, log, sockets, connectTimeoutMs, checksums, credentials: credentialsOf(options) }
     this.remoting = new RemotingClient({
       ...remotingDeps,
       router: new Router({ routes: [this.#leaderWatch.route, ...(deps.routes ?? [])], log }),

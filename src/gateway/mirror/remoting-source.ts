@@ -25,6 +25,7 @@ import { stockMessagesOf } from '../../message/stock-state.ts'
 import { SysFlag, takesQueueOffset } from '../../message/sys-flag.ts'
 import { SystemTopic, topicsNamedAfter } from '../../message/topic-name.ts'
 import { remotingErrors } from '../../net/errors.ts'
+import type { DamagedFrames } from '../../net/frame-checksum.ts'
 import type { Sockets } from '../../net/sockets.ts'
 import { createTlsDialer, fixedContext } from '../../net/tls/dialer.ts'
 import { certificateOf } from '../../net/tls/pem.ts'
@@ -51,6 +52,7 @@ import { LEADER_ID } from '../../domain/rocketmq-constants.ts'
 export interface RemotingSourceDeps {
   /** Without TLS. */
   readonly sockets: Sockets
+  readonly damagedFrames: DamagedFrames
   readonly clock: Clock
   readonly log: Log
 }
@@ -116,8 +118,10 @@ export class RemotingSource implements MirrorSource, StockBroker {
   /** @throws `BROKER_INVALID_PARAMETER` if the TLS settings are invalid. */
   constructor(deps: RemotingSourceDeps, { namesrvs, credentials, tls }: SourceAccess, brokerName: string) {
     const sockets = tls === undefined ? deps.sockets : { ...deps.sockets, connect: dialerOf(tls) }
+    const serverAt = (address: string) => (namesrvs.includes(address) ? 'namesrv' : 'broker')
+    const checksums = { serverAt, damagedFrames: deps.damagedFrames } as const
     this.#newClient = () =>
-      new RemotingClient({ ...deps, sockets, credentials, limits: { frameBytesMax: FRAME_BYTES_MAX } })
+      new RemotingClient({ ...deps, sockets, credentials, checksums, limits: { frameBytesMax: FRAME_BYTES_MAX } })
     this.#client = this.#newClient()
     this.#clock = deps.clock
     this.#namesrvs = namesrvs

@@ -83,9 +83,14 @@ export class ClusterClient implements ClusterApi {
   #isClosed = false
 
   constructor(deps: ClusterClientDeps) {
-    const { clock, log, sockets, namesrvs, own } = deps
+    const { clock, log, sockets, damagedFrames, namesrvs, own } = deps
     this.#deps = deps
-    this.#namesrvClient = new RemotingClient({ clock, log, sockets })
+    this.#namesrvClient = new RemotingClient({
+      clock,
+      log,
+      sockets,
+      checksums: { serverAt: () => 'namesrv', damagedFrames },
+    })
     this.#directory = new RouteDirectory({
       client: this.#namesrvClient,
       namesrvs,

@@ -3,6 +3,7 @@ import type { Clock, Timer } from '../../lib/clock.ts'
 import type { ClusterSecret } from '../../domain/cluster-secret.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
+import type { DamagedFrames } from '../../net/frame-checksum.ts'
 import type { Sockets } from '../../net/sockets.ts'
 import { RemotingClient } from '../../remoting/client.ts'
 import { RelayCode, ResponseCode } from '../../remoting/codes.ts'
@@ -17,6 +18,7 @@ export interface LinkDeps {
   /** A node that does not enforce these refuses the proxy. */
   readonly requires?: AccessControl
   readonly sockets: Sockets
+  readonly damagedFrames: DamagedFrames
   readonly clock: Clock
   readonly log: Log
 }
@@ -66,7 +68,7 @@ export class MemberLink {
   #isClosed = false
 
   constructor(deps: MemberLinkDeps) {
-    const { clock, log, sockets, changed } = deps
+    const { clock, log, sockets, damagedFrames, changed } = deps
     this.#deps = deps
     this.address = deps.address
     this.#dialled = deps.address
@@ -84,6 +86,7 @@ export class MemberLink {
       clock,
       log,
       sockets,
+      checksums: { serverAt: () => 'relay', damagedFrames },
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
       limits: { frameBytesMax: RESPONSE_BYTES_MAX },
       router: new Router({ routes: [statusRoute, ...deps.routes], log }),

@@ -33,7 +33,7 @@ export function parseFrames(
 ): Buffer[] {
   const frames = splitFrames(entries.bytes)
   if (frames.length !== entries.last - entries.first + 1) {
-    throw badEntriesError(`${frames.length} frames for entries ${entries.first} to ${entries.last}`)
+    throw damagedEntriesError(`${frames.length} frames for entries ${entries.first} to ${entries.last}`)
   }
   let position = after
   let chained = isChained
@@ -45,7 +45,9 @@ export function parseFrames(
       previousCrc: chained ? position.crc : undefined,
       minTerm: chained ? position.term : 0,
     }
-    const problem = frameError(frame, 0, frame.length) ?? positionError(frame, 0, expected)
+    const damage = frameError(frame, 0, frame.length)
+    if (damage !== undefined) throw damagedEntriesError(`entry ${expected.index}: ${damage}`)
+    const problem = positionError(frame, 0, expected)
     if (problem !== undefined) throw badEntriesError(`entry ${expected.index}: ${problem}`)
     while ((runs[run]?.last ?? Infinity) < expected.index) run++
     const expectedRun = runs[run]
@@ -70,7 +72,7 @@ export function splitFrames(bytes: readonly Uint8Array[]): Buffer[] {
     let at = 0
     while (buffer.length - at >= FRAME_HEADER_BYTES) {
       const problem = headError(buffer, at, buffer.length)
-      if (problem !== undefined) throw badEntriesError(`invalid frame header: ${problem}`)
+      if (problem !== undefined) throw damagedEntriesError(`invalid frame header: ${problem}`)
       const end = at + frameLength(buffer, at)
       if (end > buffer.length) break
       frames.push(buffer.subarray(at, end))
@@ -78,7 +80,7 @@ export function splitFrames(bytes: readonly Uint8Array[]): Buffer[] {
     }
     rest = buffer.subarray(at)
   }
-  if (rest.length > 0) throw badEntriesError(`${rest.length} trailing bytes after the last frame`)
+  if (rest.length > 0) throw damagedEntriesError(`${rest.length} trailing bytes after the last frame`)
   return frames
 }
 
@@ -96,6 +98,9 @@ export function validFrames(bytes: Buffer): Buffer[] {
 function badEntriesError(message: string): Error {
   return storeErrors.create('RAFT_BAD_ENTRIES', message)
 }
+
+/** The bytes are not those that were written, as opposed to valid frames that do not fit the log. */
+const damagedEntriesError = (message: string): Error => Object.assign(badEntriesError(message), { isDamaged: true })
 
 /** The payload of a membership frame; undefined for any other kind. */
 export function membershipOf(frame: Buffer): Buffer | undefined {

@@ -9,6 +9,7 @@ import { ClusterSecret } from '../../../src/domain/cluster-secret.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { propertiesOf } from '../../../src/lib/properties.ts'
+import { DamagedFrames } from '../../../src/net/frame-checksum.ts'
 import { nodeSockets } from '../../../src/net/sockets.ts'
 import { readProxyOptions } from '../../../src/server/proxy-options.ts'
 import { ProxyServer } from '../../../src/server/proxy.ts'
@@ -56,6 +57,7 @@ export async function clusterClient({ namesrv }: Cluster, log = silentLog): Prom
     new ClusterClient({
       random: systemRandom,
       ...deps,
+      damagedFrames: new DamagedFrames(deps),
       budgets: standaloneBudgets(),
     }),
   )

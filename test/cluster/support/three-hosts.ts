@@ -6,8 +6,10 @@ import { startNamesrv } from '../../../src/process/start-namesrv.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
+import { nodeSockets, type Sockets } from '../../../src/net/sockets.ts'
 import { startBroker } from '../../../src/server/main.ts'
-import type { RunningBroker } from '../../../src/server/running-broker.ts'
+import type { NodeSockets, RunningBroker } from '../../../src/server/running-broker.ts'
+import type { Link } from '../../../testkit/link.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
@@ -28,13 +30,26 @@ export async function openNamesrv(): Promise<string> {
   return `127.0.0.1:${opened(await startNamesrv(localNamesrvOptions(temporaryDirectory(), 0), silentLog)).port}`
 }
 
-/** Resolves when the group has a registered leader. */
+/** Sockets that reach the peer port of each host through `link`. */
+async function socketsThrough(link: Link, peerPort: number | undefined): Promise<Sockets> {
+  const ports = new Map<string, number>()
+  for (const host of HOSTS) ports.set(host, Number((await link.relay(`${host}:${peerPort}`)).split(':')[1]))
+  return {
+    ...nodeSockets,
+    connect: ({ host }, connected) => nodeSockets.connect({ host: '127.0.0.1', port: ports.get(host) ?? 0 }, connected),
+  }
+}
+
+/** Resolves when the group has a registered leader. Its nodes reach each other through `link`, if there is one. */
 export async function openGroup(
   settings: Readonly<Record<string, string | number | boolean>>,
+  link?: Link,
 ): Promise<readonly HostedNode[]> {
   const dir = temporaryDirectory()
   const [listenPort = 0, peerPort] = await unusedPorts(2, systemRandom)
-  const parts = { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid }
+  const peerSockets = link === undefined ? nodeSockets : await socketsThrough(link, peerPort)
+  const wrapSockets = (own: NodeSockets): NodeSockets => (link === undefined ? own : { ...own, peerSockets })
+  const parts = { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid, wrapSockets }
   const nodes = await Promise.all(
     HOSTS.map(async (host, at) => {
       const id = `n${at}`

@@ -2,13 +2,22 @@
 import { nextTick } from 'node:process'
 import { BufferPool, type Lease } from '../../../lib/buffer-pool.ts'
 import { type Clock, oncePerTurn } from '../../../lib/clock.ts'
-import { toError } from '../../../lib/errors.ts'
+import { errorMessage, toError } from '../../../lib/errors.ts'
+import { isDamagedFrame } from '../../../net/errors.ts'
+import type { DamagedFrames } from '../../../net/frame-checksum.ts'
 import { hostResolver } from '../../../net/host-resolver.ts'
 import type { Inbound } from '../../../net/inbound.ts'
 import type { InputWait } from '../../../net/input-wait.ts'
 import type { Listeners } from '../../../net/listeners.ts'
-import { plainHost, shareReadBuffer, type Sockets, type StreamSocket, writeAll } from '../../../net/sockets.ts'
-import { encodePeerFrame, type PeerFrame, PeerFrameKind, PeerFrameSplitter } from './peer-wire.ts'
+import {
+  isTlsSocket,
+  plainHost,
+  shareReadBuffer,
+  type Sockets,
+  type StreamSocket,
+  writeAll,
+} from '../../../net/sockets.ts'
+import { encodePeerFrame, offersChecks, type PeerFrame, PeerFrameKind, PeerFrameSplitter } from './peer-wire.ts'
 
 export interface PeerSocketEvents {
   /** The memory of a `fixedLayout` frame is reused after this call returns. */
@@ -73,7 +82,7 @@ const POOL_BYTES = 4 * 1024 * 1024
 const PORT_LIMITS = { connectionsMax: 512, unauthenticatedMax: 64, authenticateWithinMs: 10_000, bufferBytesMax: 0 }
 
 export function streamPeerNetwork({ listeners, sockets, clock, limits }: PeerNetworkDeps): PeerNetwork {
-  const blocks = new BufferPool(POOL_BYTES)
+  const shared = { limits, clock, blocks: new BufferPool(POOL_BYTES), damagedFrames: listeners.damagedFrames }
   return {
     lookupFailureOf: (host) => hostResolver.failureOf(host),
     dial(host, port, timeoutMs) {
@@ -81,7 +90,7 @@ export function streamPeerNetwork({ listeners, sockets, clock, limits }: PeerNet
         const socket = sockets.connect({ host, port }, () => {
           timeout.cancel()
           socket.off('error', reject)
-          resolve(wrap(socket, { limits, blocks, clock }))
+          resolve(wrap(socket, shared))
         })
         const expire = (): void => {
           const message = `no connection to ${host}:${port} within ${timeoutMs} ms`
@@ -96,7 +105,7 @@ export function streamPeerNetwork({ listeners, sockets, clock, limits }: PeerNet
       const listener = listeners.port({
         protocol: 'peer',
         sockets,
-        accept: (inbound) => accept(wrap(inbound.socket, { limits, blocks, clock }, inbound)),
+        accept: (inbound) => accept(wrap(inbound.socket, shared, inbound)),
         ...PORT_LIMITS,
       })
       await listener.bind({ host, port })
@@ -116,7 +125,10 @@ const SLICE_MS = 10
 const PROGRESS_BYTES = 32_768
 const PROGRESS_MS = 50
 
-type WrapDeps = Pick<PeerNetworkDeps, 'limits' | 'clock'> & { readonly blocks: BufferPool }
+type WrapDeps = Pick<PeerNetworkDeps, 'limits' | 'clock'> & {
+  readonly blocks: BufferPool
+  readonly damagedFrames: DamagedFrames
+}
 
 /**
  * Returns a function that reports the time spent on input, and pauses the socket until timers have run if that is too
@@ -141,7 +153,7 @@ function timeSlice(socket: StreamSocket, clock: Clock, inputWait: InputWait | un
   }
 }
 
-function wrap(socket: StreamSocket, { limits, blocks, clock }: WrapDeps, inbound?: Inbound): PeerSocket {
+function wrap(socket: StreamSocket, { limits, blocks, clock, damagedFrames }: WrapDeps, inbound?: Inbound): PeerSocket {
   const inputWait = inbound?.inputWait
   let spend: ((ms: number) => void) | undefined
   const splitter = new PeerFrameSplitter(HANDSHAKE_FRAME_BYTES, blocks)
@@ -150,6 +162,9 @@ function wrap(socket: StreamSocket, { limits, blocks, clock }: WrapDeps, inbound
   let queuedBytes = 0
   let loans: Lease[] = []
   let failure: Error | undefined
+  /** The accepting side starts to send checked frames, and the other follows. */
+  let hasAcceptedChecks = false
+  const remoteHost = plainHost(socket.remoteAddress)
   socket.on('error', (error) => {
     failure = error
   })
@@ -162,7 +177,7 @@ function wrap(socket: StreamSocket, { limits, blocks, clock }: WrapDeps, inbound
     if (!socket.destroyed) writeAll(socket, parts, written)
   }
   return {
-    remoteHost: plainHost(socket.remoteAddress),
+    remoteHost,
     inputWait,
     get isClosed() {
       return socket.destroyed
@@ -175,7 +190,7 @@ function wrap(socket: StreamSocket, { limits, blocks, clock }: WrapDeps, inbound
     send(kind, meta, payload, lease) {
       if (socket.destroyed || queuedBytes + socket.writableLength > limits.maxOutgoingBytes) return false
       if (queued.length === 0) nextTick(flush)
-      for (const part of encodePeerFrame(kind, meta, payload)) {
+      for (const part of encodePeerFrame(kind, meta, payload, hasAcceptedChecks || splitter.isChecked)) {
         queued.push(part)
         queuedBytes += part.byteLength
       }
@@ -197,10 +212,12 @@ function wrap(socket: StreamSocket, { limits, blocks, clock }: WrapDeps, inbound
             if (frames.length === 0) events.progress?.()
           }
           for (const frame of frames) {
+            if (offersChecks(frame.kind, frame.meta)) hasAcceptedChecks = !isTlsSocket(socket)
             if (!socket.destroyed) events.frame(frame)
             if (frame.kind === PeerFrameKind.fixedLayout) frame.block?.release()
           }
         } catch (error) {
+          if (isDamagedFrame(error)) damagedFrames.record('peer', remoteHost, errorMessage(error))
           socket.destroy(toError(error))
         }
         inputWait?.consumed(chunk.length)

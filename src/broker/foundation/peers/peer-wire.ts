@@ -12,14 +12,20 @@
  * fields.
  *
  * The payload of a Raft append consists of whole log frames, each with its own checksum, and is sent without copying.
+ *
+ * Without TLS, nodes that support them send checked frames (`net/frame-checksum.ts`), starting with the response to the
+ * hello. Every release must be able to read the hello itself, so its checksum is the last field of its meta.
  */
+import { crc32 } from 'node:zlib'
 import { pack } from 'msgpackr'
+import { allows } from '../../../domain/feature-levels.ts'
 import type { Block, BufferPool } from '../../../lib/buffer-pool.ts'
 import { unpackBounded } from '../../../lib/bounded-msgpack.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import type { Guard } from '../../../lib/guards.ts'
-import { isBadFrame } from '../../../net/errors.ts'
+import { type Guard, isObject } from '../../../lib/guards.ts'
+import { damagedFrame, isBadFrame } from '../../../net/errors.ts'
 import { FrameSplitter, type OnFrame } from '../../../net/frame.ts'
+import { CHECK_BYTES, crcOfParts, writeCheck } from '../../../net/frame-checksum.ts'
 import { peerErrors } from './peer-errors.ts'
 
 /**
@@ -55,6 +61,7 @@ export interface PeerFrame {
   readonly block?: Block | undefined
 }
 
+const CRC_BYTES = 4
 const LENGTH_BYTES = 4
 const HEAD_BYTES = 9
 /** The header bytes included in `length`. */
@@ -68,16 +75,36 @@ function isKind(kind: number): kind is PeerFrameKind {
   return kinds.has(kind)
 }
 
+/** Whether this is the hello of a node that can exchange checked frames. */
+export function offersChecks(kind: PeerFrameKind, meta: unknown): meta is object {
+  const level = kind === PeerFrameKind.hello && isObject(meta) ? meta['supportedLevel'] : undefined
+  return typeof level === 'number' && allows(level, 'checkedFrames')
+}
+
 /** Encodes a frame as a list of buffers for a corked socket, without copying the payload. */
-export function encodePeerFrame(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[]): Uint8Array[] {
-  const packed = kind === PeerFrameKind.fixedLayout && Buffer.isBuffer(meta) ? meta : pack(meta)
+export function encodePeerFrame(
+  kind: PeerFrameKind,
+  meta: unknown,
+  payload: readonly Uint8Array[],
+  isChecked = false,
+): Uint8Array[] {
+  const isFixed = kind === PeerFrameKind.fixedLayout
+  const isOffer = offersChecks(kind, meta)
+  const fields = isOffer ? { ...meta, checksum: Buffer.alloc(CRC_BYTES) } : meta
+  const packed = isFixed && Buffer.isBuffer(fields) ? fields : pack(fields)
   let payloadBytes = 0
   for (const part of payload) payloadBytes += part.byteLength
-  const head = Buffer.allocUnsafe(HEAD_BYTES + packed.byteLength)
-  head.writeUInt32BE(HEAD_BYTES_COUNTED + packed.byteLength + payloadBytes, 0)
-  head.writeUInt8(kind, 4)
-  head.writeUInt32BE(packed.byteLength, 5)
-  packed.copy(head, HEAD_BYTES)
+  const at = isChecked ? CHECK_BYTES : 0
+  const head = Buffer.allocUnsafe(at + HEAD_BYTES + packed.byteLength)
+  head.writeUInt32BE(HEAD_BYTES_COUNTED + packed.byteLength + payloadBytes, at)
+  head.writeUInt8(kind, at + 4)
+  head.writeUInt32BE(packed.byteLength, at + 5)
+  packed.copy(head, at + HEAD_BYTES)
+  if (isOffer) {
+    const frame = head.subarray(at + LENGTH_BYTES)
+    frame.writeUInt32BE(helloCrc(frame, frame.length, payload), frame.length - CRC_BYTES)
+  }
+  if (isChecked) writeCheck(head, 0, head.length, isFixed ? [] : payload)
   return payloadBytes === 0 ? [head] : [head, ...payload]
 }
 
@@ -87,7 +114,7 @@ export function fromPeer<T>(guard: Guard<T>, value: unknown, label: string): T {
   throw peerErrors.create('PEER_BAD_FRAME', `a peer sent a malformed ${label}`)
 }
 
-/** Splits a byte stream into frames. Throws `PEER_BAD_FRAME` on malformed input. */
+/** Splits a byte stream into frames. Throws `REMOTING_FRAME_DAMAGED`, or `PEER_BAD_FRAME` on malformed input. */
 export class PeerFrameSplitter {
   readonly #splitter: FrameSplitter
   #frames: PeerFrame[] = []
@@ -104,8 +131,15 @@ export class PeerFrameSplitter {
         return maxBytes()
       },
       blocks,
+      checkedPart,
       onFrame,
     })
+    this.#splitter.acceptsChecks = true
+  }
+
+  /** See `FrameSplitter.isChecked`. */
+  get isChecked(): boolean {
+    return this.#splitter.isChecked
   }
 
   /** Does not retain `chunk`. */
@@ -138,5 +172,22 @@ function parse(frame: Buffer, block: Block | undefined): PeerFrame {
   } catch (error) {
     throw peerErrors.create('PEER_BAD_FRAME', `a peer sent invalid meta: ${errorMessage(error)}`, error)
   }
+  if (kind === PeerFrameKind.hello && isObject(meta) && ('checksum' in meta || offersChecks(kind, meta))) {
+    if (helloCrc(frame, metaEnd, [frame.subarray(metaEnd)]) !== frame.readUInt32BE(metaEnd - CRC_BYTES)) {
+      throw damagedFrame('a hello does not match its checksum')
+    }
+    Reflect.deleteProperty(meta, 'checksum')
+  }
   return { kind, meta, payload: frame.subarray(metaEnd), block }
 }
+
+/** The log frames of an append are verified when they enter the log, so the checksum of its frame leaves them out. */
+function checkedPart(frame: Buffer): Buffer {
+  if (frame[0] !== PeerFrameKind.fixedLayout || frame.length < HEAD_BYTES_COUNTED) return frame
+  const metaEnd = HEAD_BYTES_COUNTED + frame.readUInt32BE(1)
+  return metaEnd < frame.length ? frame.subarray(0, metaEnd) : frame
+}
+
+/** Covers a hello from its kind on, except for the checksum itself. */
+const helloCrc = (frame: Buffer, metaEnd: number, payload: readonly Uint8Array[]): number =>
+  crcOfParts(payload, crc32(frame.subarray(0, metaEnd - CRC_BYTES)))

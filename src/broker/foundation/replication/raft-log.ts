@@ -19,6 +19,8 @@ export interface RaftLogPorts {
   checkTruncation(this: void, index: number): void
   /** Throws `RAFT_BAD_ENTRIES` for frames whose contents must not be appended. */
   checkReceived(this: void, frames: readonly Buffer[], announced: readonly MembershipEntry[]): void
+  /** Called for an append whose log frames fail their checksums. It is rejected, and the leader sends it again. */
+  damaged(this: void, reason: string): void
   open(): Promise<SnapshotSource>
   apply(meta: SnapshotMeta, chunks: AsyncIterable<Uint8Array>): Promise<void>
 }
@@ -32,6 +34,9 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
       memberships: memberships.map(({ index, bytes }) => ({ index, membership: decodeMembership(bytes) })),
     }
   }
+  const reportDamage = (error: unknown): void => {
+    if (error instanceof Error && 'isDamaged' in error) ports.damaged(error.message)
+  }
   return {
     state,
     append(id, draft) {
@@ -44,7 +49,12 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
       if (ports.isSpaceReserved() || (log.isDiskFull && log.pendingBytes > 0)) {
         throw raftErrors.create('RAFT_LOG_FULL', 'the disk is full')
       }
-      log.appendFrames(entries, runs, (frames) => ports.checkReceived(frames, memberships))
+      try {
+        log.appendFrames(entries, runs, (frames) => ports.checkReceived(frames, memberships))
+      } catch (error) {
+        reportDamage(error)
+        throw error
+      }
     },
     validateFrames(entries, runs, memberships) {
       try {
@@ -54,6 +64,7 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
         return undefined
       } catch (error) {
         if (errorCode(error) !== 'RAFT_BAD_ENTRIES') throw error
+        reportDamage(error)
         return errorMessage(error)
       }
     },

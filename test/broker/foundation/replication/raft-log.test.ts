@@ -7,6 +7,7 @@ import { lastIds } from '../../../../src/raft/membership/removed-ids.ts'
 import type { Membership } from '../../../../src/raft/protocol/types.ts'
 import { LOG_ORIGIN } from '../../../../src/store/common/log-position.ts'
 import { LogStartFile } from '../../../../src/store/commitlog/log-start.ts'
+import { damagedCopies } from '../../../support/damage.ts'
 import { thrown } from '../../../support/error-code.ts'
 import { FaultyFileSystem } from '../../../../testkit/disk/faulty-file-system.ts'
 import { until } from '../../../support/until.ts'
@@ -74,6 +75,7 @@ test('on a full disk, lets one append wait for space and rejects further ones', 
     setDurable: unused,
     checkTruncation: unused,
     checkReceived: () => undefined,
+    damaged: unused,
     open: unused,
     apply: unused,
   })
@@ -93,4 +95,33 @@ test('on a full disk, lets one append wait for space and rejects further ones', 
   expect(await append(2)).toBeUndefined()
   isSpaceReserved = true
   expect(await append(3)).toBe('RAFT_LOG_FULL')
+})
+
+test('rejects and reports an append in which any byte is damaged, and accepts it intact', async () => {
+  const leader = await openNode(new FaultyFileSystem())
+  for (const index of [1, 2]) leader.log.append({ index, term: 1 }, draftOf(index, 20))
+  const intact = Buffer.concat(present(await leader.log.read(1, 2, Infinity), 'the entries').bytes)
+  const { log } = await openNode(new FaultyFileSystem())
+  const reasons: string[] = []
+  const store = raftLog(log, {
+    isSpaceReserved: () => false,
+    setDurable: unused,
+    checkTruncation: unused,
+    checkReceived: () => undefined,
+    damaged: (reason) => reasons.push(reason),
+    open: unused,
+    apply: unused,
+  })
+  const runs = [{ term: 1, first: 1, last: 2 }]
+  const entries = (bytes: Buffer) => ({ first: 1, last: 2, bytes: [bytes] })
+  for (const { bytes, where } of damagedCopies(intact)) {
+    expect(store.validateFrames(entries(bytes), runs, []), where).toBeDefined()
+    expect(
+      thrown(() => store.appendFrames(entries(bytes), runs, [])),
+      where,
+    ).toBe('RAFT_BAD_ENTRIES')
+    expect([reasons.splice(0).length, log.end.index], where).toEqual([2, 0])
+  }
+  store.appendFrames(entries(intact), runs, [])
+  expect([reasons, log.end.index]).toEqual([[], 2])
 })
