@@ -21,6 +21,7 @@ export type Release =
   | 'spring-cloud-2023'
   | 'grpc-5.2'
   | 'spring-2.3'
+  | 'spring-2.2'
   | 'qpid-jms'
   | 'tools-5.5'
   | 'tools-4.9'

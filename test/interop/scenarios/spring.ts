@@ -1,16 +1,74 @@
 /**
  * Applications that use rocketmq-spring-boot-starter (`java/SpringApp.java`) and Spring Cloud Stream
- * (`java/StreamApp.java`).
+ * (`java/StreamApp.java`), and the template of an old starter (`java/OldSpringSender.java`).
  */
 import assert from 'node:assert/strict'
+import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { Admin } from '../../../src/client/index.ts'
+import { systemClock } from '../../../src/lib/clock.ts'
+import { localTarget } from '../../../src/tools/faults/local.ts'
+import { readTopic } from '../../../src/tools/load/read-topic.ts'
 import { programClassPath } from '../../../testkit/java/maven.ts'
-import { javaSources } from '../../../testkit/paths.ts'
+import { javaSources, temporaryDirectory } from '../../../testkit/paths.ts'
+import { raftmqUp, type UpCluster } from '../../../testkit/raftmq-up.ts'
 import { runAndRead } from '../support/printed.ts'
-import type { Scenario } from '../support/scenario.ts'
+import { pause, type Scenario, until } from '../support/scenario.ts'
 import { createTopic } from '../support/topics.ts'
 
 const ORDERED_COUNT = 10
+const ISOLATION_MS = 4_000
+
+/** Cuts the leader off from its peers while the old template sends. Resolves with the number of acknowledged sends. */
+async function sendThroughIsolation(cluster: UpCluster, dir: string, classPath: string): Promise<number> {
+  const { namesrv } = cluster
+  const topic = 'Payments'
+  const stop = join(dir, 'stop')
+  const admin = new Admin({ namesrv })
+  const faults = localTarget(dir)
+  const stored = async (): Promise<number> => (await admin.topicStats(topic).catch(() => []))[0]?.maxOffset ?? 0
+  const storesMore = async (): Promise<void> => {
+    const before = await stored()
+    await until('200 more messages', async () => (await stored()) > before + 200, stored)
+  }
+  const isolateLeader = async (): Promise<void> => {
+    await storesMore()
+    const { broker, id, address, pid } = (await cluster.status()).find(({ role }) => role === 'leader') ?? {}
+    assert.ok(broker !== undefined && id !== undefined && address !== undefined && pid !== undefined, 'no leader')
+    await faults.inject('isolate', [{ broker, id, address, pid }])
+    await pause(ISOLATION_MS)
+    await faults.heal()
+    await storesMore()
+  }
+  try {
+    await admin.createTopic({ topic, queues: 1 })
+    const properties = { 'app.namesrv': namesrv, 'app.topic': topic, 'app.stop': stop }
+    const [printed] = await Promise.all([
+      runAndRead({ classPath, main: 'interop.OldSpringSender', properties }),
+      isolateLeader().finally(() => writeFileSync(stop, '')),
+    ])
+    const delivered = new Set<string>()
+    await readTopic({
+      namesrv,
+      clock: systemClock,
+      topic,
+      group: 'audit',
+      onMessage: ({ body }) => delivered.add(String(body)),
+    })
+    const acknowledged = printed('SEND_OK')
+    const lost = acknowledged.filter((body) => !delivered.has(body))
+    assert.equal(lost.length, 0, `${lost.length} of ${acknowledged.length} sends with SEND_OK were not delivered`)
+    const tried = new Set(printed('tried'))
+    assert.deepEqual(
+      [...delivered].filter((body) => !tried.has(body)),
+      [],
+    )
+    return acknowledged.length
+  } finally {
+    faults.close()
+    await admin.close()
+  }
+}
 
 export const spring: readonly Scenario[] = [
   {
@@ -41,6 +99,23 @@ export const spring: readonly Scenario[] = [
         Array.from({ length: ORDERED_COUNT }, (_, index) => `step-${index}`),
       )
       assert.deepEqual(printed('reply'), ['ping-pong'])
+    },
+  },
+  {
+    name: 'Spring Boot starter 2.2.0: every send with SEND_OK is delivered although the leader is cut off from its peers',
+    skip: ({ name }) => (name === 'raftmq' ? undefined : 'it needs a Raft group'),
+    timeoutMs: 400_000,
+    async run(context) {
+      const classPath = await programClassPath('spring-2.2', join(javaSources, 'OldSpringSender.java'))
+      // The shared cluster has longer election timeouts, with which the leader would keep its term.
+      const dir = temporaryDirectory('old-spring')
+      const cluster = await raftmqUp({ dir })
+      try {
+        context.note(`${await sendThroughIsolation(cluster, dir, classPath)} sends with SEND_OK`)
+      } finally {
+        await cluster.stop()
+        rmSync(dir, { recursive: true, force: true })
+      }
     },
   },
   {
