@@ -305,6 +305,18 @@ export const networkScenarios: readonly Scenario[] = [
   },
   {
     ...base,
+    usesProxies: false,
+    name: 'peer-bit-flips',
+    number: '26',
+    hypothesis: 'Frames that are damaged between peers are dropped, so nothing wrong is stored or delivered.',
+    fault: async ({ cluster }) => {
+      await Promise.all(cluster.nodes.map((node) => node.setFaults({ network: { peerBitFlipRate: 0.01 } })))
+      return async () => void (await Promise.all(cluster.nodes.map((node) => node.setFaults({}))))
+    },
+    maxGapMs: 5_000,
+  },
+  {
+    ...base,
     name: 'clients-cut-from-leader',
     number: '7, 35',
     hypothesis: 'Clients that cannot reach the leader lose nothing; only sends with an unknown outcome are duplicated.',

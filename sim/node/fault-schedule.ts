@@ -1,9 +1,11 @@
 /** Derives the fault schedule of a run from its seed. */
+import { flipRandomBit } from '../../src/local-cluster/faults/bit-flips.ts'
 import type { Random } from '../../src/lib/prng.ts'
 import { Steps, stepRandom } from '../runtime/steps.ts'
 import { noDiskFaults } from './disk.ts'
 import { powerLossAfterLossReport } from './loss-report-fault.ts'
 import type { Harness } from './harness.ts'
+import { PEER_PORT } from './machine.ts'
 import { noStreamFaults } from './stream-network.ts'
 import { type Fault, faults, type FaultName } from './faults.ts'
 
@@ -60,6 +62,17 @@ function drawDiskFaults({ cluster }: Environment, random: Random): void {
   }
 }
 
+/** In some runs, flips one bit in a share of the writes between peers. */
+function drawBitFlips({ cluster }: Environment, random: Random): void {
+  if (random.next() >= 0.15) return
+  const rate = random.next() < 0.5 ? 0.003 : 0.03
+  cluster.network.damage = ({ localPort, remotePort }, bytes) => {
+    if ((localPort !== PEER_PORT && remotePort !== PEER_PORT) || random.next() >= rate) return
+    flipRandomBit(bytes, random)
+    cluster.counts.add('flipped bit')
+  }
+}
+
 function drawLossReportFault({ cluster }: Harness, random: Random): void {
   powerLossAfterLossReport(cluster, random, cluster.scheduler.nowMs + DURATION_MS)
 }
@@ -71,7 +84,7 @@ export interface Schedule<Target, Name extends string> {
   readonly runLongSteps: Readonly<Record<number, Fault<Target>>>
 }
 
-export const environmentSteps = { 1: drawNetworkFaults, 2: drawDiskFaults } as const
+export const environmentSteps = { 1: drawNetworkFaults, 2: drawDiskFaults, 7: drawBitFlips } as const
 
 export const nodeSchedule: Schedule<Harness, FaultName> = {
   faults,
@@ -121,6 +134,7 @@ export function scheduleFaults<Target extends Environment, Name extends string>(
 export function clearFaults({ cluster }: Environment): void {
   cluster.network.partitions.heal()
   cluster.network.faults = noStreamFaults
+  cluster.network.damage = undefined
   cluster.wallClocks.restore()
   void cluster.startNameServers()
   for (const machine of cluster.machines) {

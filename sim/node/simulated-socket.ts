@@ -153,6 +153,7 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
     }
     const bytes = Buffer.concat(chunks)
     this.endpoint.clock.cpu.spend(bytes.length * BYTE_CPU_MS)
+    this.#network.damage?.(this.link, bytes)
     this.#network.wrote(bytes)
     for (const chunk of this.#slices(bytes)) this.#network.transmit(this, () => peer.#receive(chunk), chunk.length)
     peer.#unreadBytes += bytes.length

@@ -69,6 +69,8 @@ export class StreamNetwork {
   #blocked: Delivery[] = []
   #nextPort = 40_000
   faults = noStreamFaults
+  /** May change the bytes of each write. */
+  damage: ((link: Link, bytes: Buffer) => void) | undefined
   /** By host: the speed of each connection on which it sends. Unlimited by default. */
   readonly bytesPerMs = new Map<string, number>()
 

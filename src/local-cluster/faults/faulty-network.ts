@@ -3,8 +3,10 @@
  * when packets are dropped, and its data is delivered when the fault ends.
  */
 import type { Clock } from '../../lib/clock.ts'
+import { systemRandom } from '../../lib/prng.ts'
 import type { Sockets, StreamSocket } from '../../net/sockets.ts'
 import type { NodeSockets } from '../../server/running-broker.ts'
+import { flipRandomBit } from './bit-flips.ts'
 import { DelayedSocket } from './delayed-socket.ts'
 
 export interface NetworkFaults {
@@ -28,6 +30,8 @@ export interface NetworkFaults {
    * set.
    */
   readonly peerDelayMs?: number
+  /** The share of reads from peers in which one bit is flipped. Not for TLS, which would be below the fault. */
+  readonly peerBitFlipRate?: number
 }
 
 interface Connection {
@@ -69,6 +73,8 @@ export class FaultyNetwork {
           : socket
       const connection = { isPeer, peerPort, release: undefined, isHeld: false, isDeaf: false }
       this.#connections.set(delayed, connection)
+      // Unlike `on`, this does not start the flow of data.
+      if (isPeer) delayed.prependListener('data', this.#damage)
       delayed.once('close', () => this.#connections.delete(delayed))
       this.#apply(delayed, connection)
       return delayed
@@ -77,6 +83,11 @@ export class FaultyNetwork {
       connect: (endpoint, connected) => track(sockets.connect(endpoint, connected), isPeer ? endpoint.port : undefined),
       listen: (deps) => sockets.listen({ ...deps, accept: (socket) => deps.accept(track(socket)) }),
     }
+  }
+
+  readonly #damage = (chunk: Buffer): void => {
+    const { peerBitFlipRate } = this.#faults
+    if (peerBitFlipRate !== undefined && systemRandom.next() < peerBitFlipRate) flipRandomBit(chunk, systemRandom)
   }
 
   #apply(socket: StreamSocket, connection: Connection): void {
