@@ -1,4 +1,4 @@
-/** A network link to a cluster that a test can cut or make flip bits, while the cluster's own clients stay connected. */
+/** A network link to a cluster that a test can cut or damage, while the cluster's own clients stay connected. */
 import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { freePorts } from './ports.ts'

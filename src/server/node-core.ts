@@ -189,7 +189,8 @@ export class NodeCore {
           throw diverged(options.nodeId, index)
         },
         checkReceived: (frames, announced) => checkReceived(frames, announced, this.#deps.replicated.byName),
-        damaged: (reason) => network.listeners.damagedFrames.record('peer', 'the leader', reason),
+        damaged: (reason) =>
+          network.listeners.damagedFrames.record('peer', network.locator.current()?.id ?? '', reason),
         open: () => state.openSnapshot(),
         apply: (meta, chunks) => this.#installSnapshot(meta, chunks),
       }),

@@ -66,7 +66,7 @@ async function sendThroughIsolation(cluster: UpCluster, dir: string, classPath: 
     return acknowledged.length
   } finally {
     faults.close()
-    await admin.close()
+    admin.close()
   }
 }
 

@@ -97,6 +97,8 @@ test('on a full disk, lets one append wait for space and rejects further ones', 
   expect(await append(3)).toBe('RAFT_LOG_FULL')
 })
 
+const entries = (bytes: Buffer) => ({ first: 1, last: 2, bytes: [bytes] })
+
 test('rejects and reports an append in which any byte is damaged, and accepts it intact', async () => {
   const leader = await openNode(new FaultyFileSystem())
   for (const index of [1, 2]) leader.log.append({ index, term: 1 }, draftOf(index, 20))
@@ -113,7 +115,6 @@ test('rejects and reports an append in which any byte is damaged, and accepts it
     apply: unused,
   })
   const runs = [{ term: 1, first: 1, last: 2 }]
-  const entries = (bytes: Buffer) => ({ first: 1, last: 2, bytes: [bytes] })
   for (const { bytes, where } of damagedCopies(intact)) {
     expect(store.validateFrames(entries(bytes), runs, []), where).toBeDefined()
     expect(
