@@ -11,11 +11,11 @@ import { type ClientName, ROCKETMQ_CLIENT, sdkOf, startClient } from './clients.
 import type { Machine } from './configuration.ts'
 import { deploy, type Deployment, passes, type Server } from './deployment.ts'
 import { checkDiagnosis, isDiagnosedByLeader } from './diagnosis.ts'
+import { gapProblems } from './gap-limits.ts'
 import { type Lane, TIMEOUT_MS } from './matrices.ts'
 import { type ClientEvent, Periods } from './periods.ts'
 import { type Outcome, progressLine, type Result } from './table.ts'
 
-const GAP_MS_MAX = 5_000
 /** Events from before a fault or a repair may still be on their way from a client's process. */
 const SETTLE_MS = 500
 /** A stock client refreshes its routes every 30 s, and the previous round ended just after a refresh. */
@@ -114,7 +114,7 @@ async function assignRole(run: Run, role: Cell['role']): Promise<boolean> {
   await sleep(clock, SETTLE_MS)
   await settle(run)
   // A starved machine may move the leader or a connection at any time.
-  return !run.lane.isStrict || ((await isConnected()) && passes(nodes[role === 'leader' ? 0 : 1].host, '/leader'))
+  return !run.lane.diagnoses || ((await isConnected()) && passes(nodes[role === 'leader' ? 0 : 1].host, '/leader'))
 }
 
 async function findTarget(run: Run, { role, client }: Cell): Promise<Server | undefined> {
@@ -162,8 +162,7 @@ async function measure(run: Run, cell: Cell): Promise<Outcome> {
   }
   await Promise.all([held, sleep(clock, SETTLE_MS)])
   const stalled = await stalledAmong(watched, lane.recoveryMs)
-  if (stalled.length > 0 && !lane.allowsStalls) problems.push(`stalled: ${stalled.join(', ')}`)
-  const diagnosis = lane.isStrict ? await diagnose(run, cell, problems) : 'not checked'
+  const diagnosis = lane.diagnoses ? await diagnose(run, cell, problems) : 'not checked'
   for (const repair of repairs) await repair()
   await settle(run)
 
@@ -172,10 +171,7 @@ async function measure(run: Run, cell: Cell): Promise<Outcome> {
     isStalled: stalled.includes(client),
     ...periods.gaps(clock.monotonicMs()),
   }))
-  const late = samples.filter(
-    (one) => !one.isStalled && Math.max(one.sendGapMs, one.deliveryGapMs) > (cell.gapMsMax ?? GAP_MS_MAX),
-  )
-  if (late.length > 0 && lane.isStrict) problems.push(`late: ${late.map(({ client }) => client).join(', ')}`)
+  problems.push(...gapProblems(cell, samples))
   const failedSends = watched.reduce((sum, { periods }) => sum + (periods.counts.at(-1)?.failedSends ?? 0), 0)
   const elections = (await currentTerm(site)) - firstTerm
   if (cell.isMild === true && failedSends + elections > 0) problems.push('a send failed or an election happened')

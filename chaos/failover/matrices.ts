@@ -14,10 +14,8 @@ export interface Method {
   readonly holdMs: number
   /** A fault then lasts until the clients have recovered, but at most this long. */
   readonly recoveryMs: number
-  /** Whether a client may recover only after the fault has ended. */
-  readonly allowsStalls: boolean
-  /** Also judges what depends on the speed of the machine: the gaps, the health of the nodes and the diagnosis. */
-  readonly isStrict: boolean
+  /** Also judges the health of the nodes and the diagnosis while the fault lasts. */
+  readonly diagnoses: boolean
 }
 
 /** One cluster in its own namespaces. All of its clients run at the same time. */
@@ -85,8 +83,7 @@ export const TOTAL: Matrix = {
     pauseMs: 50,
     holdMs: 0,
     recoveryMs: 40_000,
-    allowsStalls: true,
-    isStrict: false,
+    diagnoses: false,
     rounds: 10,
   },
   smoke: { rounds: 1, client: ['own', 'java-stable'], fault: ['kill', 'drop'], target: ['leader'] },
@@ -108,14 +105,13 @@ export const PARTIAL: Matrix = {
     pauseMs: 200,
     holdMs: 7_000,
     recoveryMs: 35_000,
-    allowsStalls: false,
-    isStrict: true,
+    diagnoses: true,
     rounds: 1,
   },
   smoke: {
     holdMs: 1_000,
     recoveryMs: TIMEOUT_MS,
-    isStrict: false,
+    diagnoses: false,
     client: ['own', 'java-stable', 'mqtt'],
     cell: ['fsync-hang-leader', 'dns-slow'],
   },

@@ -6,7 +6,7 @@ import { PARTIAL, TOTAL } from './matrices.ts'
 import type { PeriodCounts } from './periods.ts'
 
 /** What one client experienced from a fault until after its repair. */
-interface Sample {
+export interface Sample {
   readonly client: ClientName
   readonly sendGapMs: number
   readonly deliveryGapMs: number
