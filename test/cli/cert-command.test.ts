@@ -165,7 +165,8 @@ describe.skipIf(!hasOpenSsl3)('OpenSSL', () => {
     appendFileSync(join(dir, 'ca.pem'), contentsOf(dir)['root.pem'] ?? '')
     for (const line of ['issue --host a', 'renew']) {
       await succeed(line)
-      openssl(dir, 'verify -x509_strict -CAfile root.pem -untrusted hosts/a/node.pem hosts/a/node.pem')
+      const verify = 'verify -x509_strict -CAfile root.pem -untrusted hosts/a/node.pem hosts/a/node.pem'
+      expect(openssl(dir, verify)).toContain('node.pem: OK')
     }
   })
 

@@ -83,9 +83,8 @@ test.skipIf(!hasOpenSsl3)('Create certificates', async () => {
     ['raftmq-config', 'admin/ca.pem'],
     ['own-ca', 'ca.pem'],
   ] as const) {
-    execFileSync('openssl', ['verify', '-x509_strict', '-verify_ip', FIRST, '-CAfile', ca, `hosts/${FIRST}/node.pem`], {
-      cwd: directory,
-    })
+    const verify = ['verify', '-x509_strict', '-verify_ip', FIRST, '-CAfile', ca, `hosts/${FIRST}/node.pem`]
+    expect(execFileSync('openssl', verify, { cwd: directory, encoding: 'utf8' })).toContain('node.pem: OK')
   }
 })
 

@@ -24,7 +24,7 @@ async function sendWith(options: ClientOptions, topic: string, body: string): Pr
 }
 
 /** The user `shop` may then use the topic `orders`, and nothing else. */
-async function giveAccess(operator: Operator): Promise<void> {
+async function expectAccessIsGiven(operator: Operator): Promise<void> {
   await operator.follow('security.md', 'Give an application access', { fails: { 'env -u': /NO_PERMISSION/ } })
   const shop = { ...operator.client, accessKey: 'shop', secretKey: PASSWORD }
   await sendWith(shop, 'orders', 'order-1042')
@@ -49,7 +49,7 @@ test('users, limits and diagnostics', { timeout }, async () => {
   expect(readFileSync('alerts.yml', 'utf8')).toContain('/raftmq/blob/main/docs/operations/runbook.md#raftmqnoleader')
   await operator.follow('name-servers.md', 'Name server security', { fails: { 'env -u': /NO_PERMISSION/ } })
 
-  await giveAccess(operator)
+  await expectAccessIsGiven(operator)
   await operator.run(['raftmq consume -t orders -g billing --count 1'])
   expect(await operator.follow('message-status.md', 'Where is my message?')).toMatch(/billing +consumed/)
 
@@ -138,7 +138,7 @@ test('a cluster that is secured by hand', { timeout }, async () => {
       },
     },
   })
-  await giveAccess(operator)
+  await expectAccessIsGiven(operator)
 })
 
 test('the console, the proxy and a stable address', { timeout }, async () => {

@@ -190,9 +190,14 @@ describe('a handshake', () => {
   })
 
   test('does not delay shutdown', async () => {
-    const { server } = await open({})
+    // The clock stands still, so no timeout closes the connections.
+    const port = await open({ clock: new FrozenClock() })
+    const { server } = port
     const both = [await connectRaw(server, partialHandshake), await connectRaw(server, Buffer.alloc(0))]
-    await server.close()
-    await Promise.all(both.map(({ closed }) => closed))
+    // The server accepts connections in order, so both are pending when it serves this one.
+    expect(await port.invoke(clientAs())).toBe(1)
+    let closes = 0
+    for (const closed of [server.close(), ...both.map((one) => one.closed)]) void closed.then(() => closes++)
+    await expect.poll(() => closes).toBe(3)
   })
 })

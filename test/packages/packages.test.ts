@@ -115,7 +115,7 @@ describe('the artifacts', () => {
 
 describe.each<Format>(['module', 'commonjs'])('@raftmq/client in a project of type %s', (format) => {
   let project: Project
-  const check = (home: string, module: string, resolution: string, ...flags: string[]): Promise<void> =>
+  const expectTypes = (home: string, module: string, resolution: string, ...flags: string[]): Promise<void> =>
     project.compile(home, '--noEmit', '--module', module, '--moduleResolution', resolution, ...flags, 'typed.ts')
 
   beforeAll(async () => {
@@ -144,9 +144,9 @@ describe.each<Format>(['module', 'commonjs'])('@raftmq/client in a project of ty
 
   test('has types for every module resolution', async () => {
     // `beforeAll` checked node16. The declaration files are slow to check, and are the same in each resolution.
-    await check(checkout, 'nodenext', 'nodenext', '--skipLibCheck')
-    await check(checkout, 'preserve', 'bundler', '--skipLibCheck')
-    await check(tools.directory, 'node16', 'node16', ...(format === 'commonjs' ? [] : ['--skipLibCheck']))
+    await expectTypes(checkout, 'nodenext', 'nodenext', '--skipLibCheck')
+    await expectTypes(checkout, 'preserve', 'bundler', '--skipLibCheck')
+    await expectTypes(tools.directory, 'node16', 'node16', ...(format === 'commonjs' ? [] : ['--skipLibCheck']))
   })
 
   test('works in a webpack bundle', async () => {

@@ -183,13 +183,15 @@ const responseHeaders = new Map<number, HeaderSchema<unknown>>([
   [361, pull.PullMessageResponseHeader],
 ])
 
+/** A stock broker adds these to a send's response, although they are not in its header class. */
+const besideHeader = new Set(['TRACE_ON', 'MSG_REGION'])
+
 test.for(find('response', responseHeaders))('the header of $file round-trips', (golden) => {
   const schema = responseHeaders.get(golden.requestCode)
   const header = schema?.decode(commandOf(golden).fields)
   const written: Readonly<Record<string, unknown>> = { ...(header === undefined ? {} : schema?.encode(header)) }
-  for (const [name, value] of Object.entries(golden.extFields ?? {})) {
-    if (name in written) expect([name, String(written[name])]).toEqual([name, value])
-  }
+  const sent = Object.entries(golden.extFields ?? {}).filter(([name]) => !besideHeader.has(name))
+  expect(sent.map(([name]) => [name, String(written[name])])).toEqual(sent)
 })
 
 const bodies: Readonly<Record<string, ReadonlyMap<number, Body<unknown>>>> = {

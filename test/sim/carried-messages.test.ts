@@ -174,9 +174,11 @@ test('a follower that deletes segments before it has their pages sends no consum
   follower.disk.faults.capacityBytes = follower.disk.usedBytes
   await turnOver(0)
   fill(0.92)
+  const answers = new Set<string>()
   for (let attempt = 0; attempt < 200; attempt++) {
     const response = await sendRequest(RequestCode.PULL_MESSAGE, pull, undefined, follower)
-    if (response.code !== ResponseCode.SYSTEM_BUSY) expect(bodiesOf(response)).toEqual(['kept'])
+    if (response.code !== ResponseCode.SYSTEM_BUSY) answers.add(bodiesOf(response).join())
     await wait(20)
   }
+  expect([...answers]).toEqual(['kept'])
 })

@@ -6,6 +6,7 @@ import { errorCode } from '../../../src/lib/errors.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import type { Call } from '../../../src/remoting/route.ts'
 import { stored } from '../../support/fake-fields.ts'
+import { FrozenClock } from '../../support/frozen-clock.ts'
 import { clusterWithTopic, isSend, producerOf } from '../../support/sending.ts'
 import { until } from '../../support/until.ts'
 
@@ -184,12 +185,16 @@ describe('a second close', () => {
   test('with an aborted signal does not wait for unregistration', async () => {
     const fake = await clusterWithTopic()
     fake.fault = ({ code }) => (code === RequestCode.UNREGISTER_CLIENT ? 'silence' : undefined)
-    const producer = await producerOf(fake, { requestTimeoutMs: 60_000 })
+    // The clock stands still, so no timeout ends the wait.
+    const producer = await producerOf(fake, { clock: new FrozenClock() })
     await producer.send(message)
     const first = producer.close()
     await until('UNREGISTER_CLIENT', () => fake.requests.includes(RequestCode.UNREGISTER_CLIENT))
-    await producer.close({ signal: AbortSignal.abort() })
-    await first
+    let isClosed = false
+    void Promise.all([first, producer.close({ signal: AbortSignal.abort() })]).then(() => {
+      isClosed = true
+    })
+    await expect.poll(() => isClosed).toBe(true)
   })
 })
 

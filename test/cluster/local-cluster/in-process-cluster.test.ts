@@ -107,8 +107,7 @@ test('closing during a node restart leaves no node running', async () => {
   await cluster.close()
   await restarting
   // The directory lock has been released.
-  const again = await startCluster({ nodes: 1, dir })
-  await again.close()
+  await expect(startCluster({ nodes: 1, dir }).then((again) => again.close())).resolves.toBeUndefined()
 })
 
 test('ready() waits for a leader when all nodes were stopped', async () => {

@@ -79,12 +79,12 @@ test('each user has its own client ids', async () => {
   const first = sole('writer')
   const second = sole('root')
   for (const client of [first, second, first]) await client.send('open.sole', 'x')
+  expect([first, second].map(({ connection }) => connection.is_open())).toEqual([true, true])
 })
 
 test('serves TLS with the certificate of the client port', async () => {
   const ca = readFileSync(certificatePath('authority.pem'))
-  await new Client(cluster, 0, { username: 'writer', password, transport: 'tls', servername: 'localhost', ca }).send(
-    'open.tls',
-    'x',
-  )
+  const client = new Client(cluster, 0, { username: 'writer', password, transport: 'tls', servername: 'localhost', ca })
+  await client.send('open.tls', 'x')
+  expect(client.connection.get_tls_socket()).toMatchObject({ authorized: true })
 })

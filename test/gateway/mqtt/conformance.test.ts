@@ -350,6 +350,7 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
       )
     })
 
+    // oxlint-disable-next-line vitest/expect-expect -- the connection must close, and our reason code is checked
     test.for([
       ['a second CONNECT', '10 0e 0004 4d515454 05 02 0000 00 0001 61', 0x82],
       ['a wildcard in a topic name', '30 04 0001 23 00', 0x90],

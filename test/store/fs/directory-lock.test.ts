@@ -51,5 +51,7 @@ test.each(['', 'MANIFEST-000009\n'])('is acquired although its own files are tor
   const directory = temporaryDirectory()
   mkdirSync(join(directory, 'lock'))
   writeFileSync(join(directory, 'lock', 'CURRENT'), current)
-  await (await nodeFileSystem.lock(directory)).release()
+  const lock = await nodeFileSystem.lock(directory)
+  await expect(nodeFileSystem.lock(directory)).rejects.toMatchObject({ code: 'STORE_LOCKED' })
+  await lock.release()
 })

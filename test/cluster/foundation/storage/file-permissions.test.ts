@@ -7,6 +7,7 @@ import { silentLog } from '../../../../src/lib/log.ts'
 import { restrictDirectory } from '../../../../src/lib/private-files.ts'
 import { startCluster } from '../../../support/cluster.ts'
 
+// oxlint-disable-next-line vitest/expect-expect -- this declares no test
 const posix = test.skipIf(process.platform === 'win32')
 const modeOf = (path: string): string => (statSync(path).mode & 0o7777).toString(8)
 
