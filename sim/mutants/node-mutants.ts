@@ -186,8 +186,8 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: 'retention deletes segments before the tables are checkpointed',
     seed: 16,
-    file: 'store/message-store',
-    find: 'await this.#writer.checkpoint()',
+    file: 'store/checkpoint/checkpoint-writer',
+    find: 'await this.checkpoint()',
     replace: 'await Promise.resolve()',
     scope: 'node',
     reference: 'past RaftMQ bug: topics and offsets stored only in deleted segments were lost after two crashes',

@@ -217,6 +217,7 @@ export function openMessageStore(
     mayPackTimers: () => allows(directory.featureLevel, 'packedTimers'),
     reserve,
     unrecoverable: unrecoverable.ranges,
+    companionIndex: () => tableStore.appliedIndex,
     companionRows: () => tables.changedRows,
     captureCompanion: () => tableStore.capture(tables.lastAppliedIndex, tables.byName.values()),
     fatal,

@@ -53,7 +53,7 @@ import { retryWhileExhausted } from './fs/resource-retry.ts'
 import type { LogPosition } from './common/log-position.ts'
 import type { LogSource } from './consumequeue/log-source.ts'
 import { unlessLost } from './commitlog/lost-frames.ts'
-import { saveQueueStarts } from './snapshot/queue-starts.ts'
+import { isBehindLog } from './snapshot/queue-starts.ts'
 import { SnapshotFile } from './snapshot/snapshot-format.ts'
 import { StoreTimestamps, type TimeBoundary } from './indexes/time-index.ts'
 import type { TablesSnapshot } from './metadata/table-store.ts'
@@ -88,6 +88,8 @@ export interface MessageStoreDeps {
   readonly options?: Partial<DerivedOptions>
   /** See `CheckpointWriterDeps`. Captures the tables with every checkpoint. */
   readonly captureCompanion?: () => () => Promise<void>
+  /** See `CheckpointWriterDeps`. */
+  readonly companionIndex?: () => number
   /** The number of rows that `captureCompanion` would encode. */
   readonly companionRows?: () => number
   /** See `CheckpointWriterDeps`. */
@@ -162,7 +164,10 @@ export class MessageStore {
       name.startsWith(SNAPSHOT_FILE_PREFIX),
     )
     for (const name of leftovers) await deps.fileSystem.unlink(`${deps.directory}/${name}`).catch(() => undefined)
-    return new MessageStore(deps, writer)
+    const store = new MessageStore(deps, writer)
+    // On a full disk, segments are deleted before the checkpoint that records it.
+    if (isBehindLog(store.logStart, deps.log)) await store.#raiseQueueMinimums(deps.log.startOffset)
+    return store
   }
 
   /** Index of the last applied entry. */
@@ -178,6 +183,11 @@ export class MessageStore {
   /** The log start offset set by retention. */
   get logStart(): number {
     return this.#writer.position.logStart
+  }
+
+  /** The log may delete the segments before this offset. It can advance even if `moveLogStart` fails. */
+  get deletableOffset(): number {
+    return this.#writer.deletableOffset
   }
 
   /** Where store timestamps decrease in the applied log, ascending. */
@@ -576,8 +586,8 @@ export class MessageStore {
   }
 
   /**
-   * Moves the log start to `offset` and raises each queue's minimum accordingly. Resolves when that and the tables are
-   * durable; only then may the log delete earlier segments.
+   * Moves the log start to `offset` and raises each queue's minimum accordingly. Resolves when `deletableOffset`
+   * has reached it.
    */
   moveLogStart(offset: number): Promise<void> {
     const run = this.#movingStart.then(() => this.#moveLogStart(offset))
@@ -663,8 +673,7 @@ export class MessageStore {
     assert(offset <= this.endOffset, 'the log start must not exceed the applied offset')
     if (offset > this.logStart) await this.#raiseQueueMinimums(offset)
     // Save unconditionally: an earlier attempt may have hit a full disk or crashed after raising the minimums.
-    await saveQueueStarts(this.#deps.fileSystem, this.#deps.directory, this.logStart, this.#writer.starts())
-    await this.#writer.checkpoint()
+    await this.#writer.saveLogStart(offset)
   }
 
   async #raiseQueueMinimums(offset: number): Promise<void> {

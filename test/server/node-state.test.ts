@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { encodeMembership } from '../../src/broker/foundation/replication/raft-log.ts'
+import { present } from '../../src/lib/assert.ts'
 import type { SnapshotSource } from '../../src/raft/protocol/ports.ts'
 import { archiveDamaged, openDataDirectory } from '../../src/server/node-state.ts'
 import { isDamage } from '../../src/store/index.ts'
@@ -30,12 +31,17 @@ const membership = { voters: ['n0', 'n1'], outgoing: [], learners: [] }
 /** A leader that has deleted its first segment. */
 async function compactedLeader(): ReturnType<Machine['open']> {
   const opened = await new Machine().open()
-  const { log } = opened.state
+  const { log, store } = opened.state
   log.appendMembership({ index: 1, term: 1 }, encodeMembership(membership))
-  while (log.segments().length < 3) log.append({ index: log.end.index + 1, term: 1 }, draftOf(1, 10_000))
+  while (log.segments().length < 3) {
+    log.append({ index: log.end.index + 1, term: 1 }, { ...draftOf(1, 10_000), queueOffsets: [log.end.index - 1] })
+  }
   await log.flush()
-  await log.dropBefore(log.segments()[0]?.endOffset ?? 0)
+  const start = log.segments()[0]?.endOffset ?? 0
+  while (store.endOffset < start) store.apply(present(await log.frameAt(store.endOffset), 'a frame'))
   opened.tables.begin(log.end)
+  await store.moveLogStart(start)
+  await log.dropBefore(start)
   return opened
 }
 

@@ -27,8 +27,12 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('rebuild' as const) }) },
   { weight: 2, arbitrary: fc.record({ kind: fc.constant('delete' as const), topic }) },
   {
-    weight: 2,
-    arbitrary: fc.record({ kind: fc.constant('start' as const), part: fc.double({ min: 0, max: 0.99, noNaN: true }) }),
+    weight: 5,
+    arbitrary: fc.record({
+      kind: fc.constant('start' as const),
+      part: fc.nat(99).map((percent) => percent / 100),
+      space: fc.constantFrom('free' as const, 'reserve' as const, 'none' as const),
+    }),
   },
   {
     weight: 1,
@@ -40,6 +44,20 @@ const step = fc.oneof(
 const of = (topic: string, queueId: number): MessageSpec => ({ topic, queueId, bodyBytes: 0 })
 
 const RECENT_BYTES = SMALL.recentQueueBytes ?? 0
+
+/** A checkpoint covers the first half of the log. */
+async function halfCovered() {
+  const harness = await StoreHarness.create(5)
+  harness.send(of('emptied', 0))
+  for (let i = 0; i < 600; i++) harness.send(of('a', 0))
+  await harness.store.checkpoint()
+  const coveredOffset = harness.store.endOffset
+  for (let i = 0; i < 600; i++) harness.send(of('a', 0))
+  const written = { companions: 0, paths: new Set<string>() }
+  harness.writeCompanion = () => Promise.resolve(void written.companions++)
+  harness.disk.before = (operation, path) => void (operation === 'writev' && written.paths.add(path))
+  return { harness, coveredOffset, written }
+}
 
 describe('the message store', () => {
   test("spreads a client's reads of a large message over several turns", async () => {
@@ -103,6 +121,45 @@ describe('the message store', () => {
     expect(written).toEqual([harness.logStart])
   })
 
+  describe('on a full disk', () => {
+    test.each([
+      ['within the last checkpoint', 0.25, 0],
+      ['beyond the last checkpoint', 0.75, 1],
+    ])('moves the log start %s without writing another', async (_where, part, companions) => {
+      const { harness, written } = await halfCovered()
+      await harness.moveStart(part, 'reserve')
+      expect(harness.store.deletableOffset).toBe(harness.logStart)
+      expect([written.companions, ...written.paths]).toEqual([companions, expect.stringContaining('queue-starts')])
+      await harness.crash(0)
+      await expectEqualToModel(harness)
+    })
+
+    test('gives up the log that the last checkpoint covers if nothing can be written', async () => {
+      const { harness, coveredOffset } = await halfCovered()
+      await harness.moveStart(0.75, 'none')
+      expect(harness.store.deletableOffset).toBe(coveredOffset)
+      await harness.crash(0)
+      await expectEqualToModel(harness)
+    })
+
+    test('keeps the log of a checkpoint whose companion was not written', async () => {
+      const { harness, coveredOffset } = await halfCovered()
+      harness.writeCompanion = () => Promise.reject(Object.assign(new Error('full'), { code: 'ENOSPC' }))
+      await expect(harness.moveStart(0.75)).rejects.toMatchObject({ code: 'ENOSPC' })
+      expect(harness.store.deletableOffset).toBe(coveredOffset)
+      harness.companionIndex = 1
+      await expect(harness.crash(0)).rejects.toMatchObject({ code: 'ENOSPC' })
+      expect(harness.store.deletableOffset).toBe(0)
+    })
+
+    test('does not rebuild its queues from outdated starts, which would reuse queue offsets', async () => {
+      const { harness } = await halfCovered()
+      await harness.moveStart(0)
+      await harness.moveStart(0.25, 'none')
+      await expect(harness.rebuild()).rejects.toMatchObject({ code: 'STORE_FILE_MISSING' })
+    })
+  })
+
   test.prop([fc.array(step, { minLength: 1, maxLength: 25 }), fc.nat()], { numRuns: 40 })(
     'matches a naive model across checkpoints, crashes, retention and topic deletion',
     async (steps, seed) => {
@@ -126,6 +183,8 @@ describe('the message store', () => {
             await harness.crash(action.ticks)
             break
           case 'rebuild':
+            // Retention repeats a move that found no space.
+            await harness.store.moveLogStart(harness.logStart)
             await harness.rebuild()
             break
           case 'restart':
@@ -135,7 +194,7 @@ describe('the message store', () => {
             harness.deleteTopic(action.topic)
             break
           case 'start':
-            await harness.moveStart(action.part)
+            await harness.moveStart(action.part, action.space)
             break
           case 'cold':
             harness.log.coldBelow = action.part * harness.log.endOffset

@@ -11,6 +11,9 @@
  *
  * A crash before step 4 leaves the previous checkpoint. Data from step 2 is then unreferenced or beyond the end of a
  * queue, and replaying the log rewrites the same units.
+ *
+ * A checkpoint can be larger than the disk reserve, so the deletion of segments on a full disk does not wait for one
+ * (`saveLogStart`).
  */
 import { BufferPool } from '../../lib/buffer-pool.ts'
 import { type Clock, nextTurn } from '../../lib/clock.ts'
@@ -36,7 +39,7 @@ import type { LogSource } from '../consumequeue/log-source.ts'
 import { PageFiles } from '../pages/page-files.ts'
 import { PAGE_BYTES, pageIndexOf, UNITS_PER_PAGE } from '../pages/page-layout.ts'
 import { PageStore } from '../pages/page-store.ts'
-import { type QueueStarts, queueStartsLost, restoreQueueStarts } from '../snapshot/queue-starts.ts'
+import { type QueueStarts, queueStartsLost, restoreQueueStarts, saveQueueStarts } from '../snapshot/queue-starts.ts'
 import type { QueueStart } from '../snapshot/snapshot-format.ts'
 import { capturePages, pageOf, writePages } from '../consumequeue/page-writer.ts'
 
@@ -49,10 +52,11 @@ export interface CheckpointWriterDeps {
   readonly options?: Partial<DerivedOptions>
   /**
    * Captures the companion, which is the snapshot of the replicated tables, together with a checkpoint. The function
-   * that it returns writes the companion, and is called once the checkpoint is durable. The tables on disk are
-   * therefore never ahead of the queues (`table-store.ts`).
+   * that it returns writes the companion, and is called once the checkpoint is durable.
    */
   readonly captureCompanion?: () => () => Promise<void>
+  /** The index of the last entry in the companion on disk. */
+  readonly companionIndex?: () => number
   /** The number of rows that `captureCompanion` would encode. */
   readonly companionRows?: () => number
   /**
@@ -106,6 +110,10 @@ export class CheckpointWriter {
   /** The position of the last durable checkpoint. */
   #saved: Position
   #savedAtMs: number
+  /** The end offset of the last checkpoint that is durable together with its companion. */
+  #coveredOffset: number
+  /** The last offset that `saveLogStart` has made durable. */
+  #savedLogStart = 0
   /** Whether the last captured companion was written. Initially false: an earlier process may not have written it. */
   #isCompanionSaved: boolean
   /** Rate-limited because a checkpoint on a full disk is retried every second. */
@@ -136,6 +144,7 @@ export class CheckpointWriter {
     this.#position = parts.position
     this.#saved = parts.position
     this.#savedAtMs = deps.clock.monotonicMs()
+    this.#coveredOffset = (deps.companionIndex?.() ?? Infinity) >= parts.position.index ? parts.position.endOffset : 0
     this.#blocks = parts.blocks
     this.#units = new UnitMemory(parts.pages, parts.queues.all())
     this.#isCompanionSaved = deps.captureCompanion === undefined
@@ -233,6 +242,11 @@ export class CheckpointWriter {
     return this.#waitingBytes + this.keys.unsavedBytes(isFull) + rewrittenBytes
   }
 
+  /** The offset before which no queue refers to the log, and recovery does not need it. */
+  get deletableOffset(): number {
+    return Math.max(this.#savedLogStart, Math.min(this.#position.logStart, this.#coveredOffset))
+  }
+
   get isSaturated(): boolean {
     return this.#waitingBytes > 4 * this.options.dirtyBytes
   }
@@ -301,12 +315,39 @@ export class CheckpointWriter {
       .catch(() => undefined)
       .then(() => {
         this.#next = undefined
-        this.#running = traced('checkpoint', () => this.#run()).finally(() => {
-          this.#running = undefined
-        })
-        return this.#running
+        return this.#start(() => this.#run())
       })
     return this.#next
+  }
+
+  /**
+   * Writes what recovery needs instead of the log before `offset`. On a full disk that is only what the remaining log
+   * cannot rebuild: the starts of the queues, and the companion. The last checkpoint then either still lies within the
+   * log, or recovery replays the remaining log, which is less than it would have replayed from that checkpoint.
+   */
+  async saveLogStart(offset: number): Promise<void> {
+    const { fileSystem, directory, reserve } = this.#deps
+    await saveQueueStarts(fileSystem, directory, this.#position.logStart, this.starts())
+    if (reserve?.isReleased !== true) await this.checkpoint()
+    else if (offset > this.deletableOffset) await this.#saveCompanion()
+    this.#savedLogStart = offset
+  }
+
+  async #saveCompanion(): Promise<void> {
+    // The companions must be written in the order of their capture.
+    while (this.#next ?? this.#running) await (this.#next ?? this.#running)?.catch(() => undefined)
+    await this.#start(async () => {
+      const writeCompanion = this.#deps.captureCompanion?.()
+      await this.#deps.log.flushedThrough(this.#position.endOffset)
+      await writeCompanion?.()
+    })
+  }
+
+  #start(work: () => Promise<void>): Promise<void> {
+    this.#running = traced('checkpoint', work).finally(() => {
+      this.#running = undefined
+    })
+    return this.#running
   }
 
   /**
@@ -425,6 +466,7 @@ export class CheckpointWriter {
       if (logicalCapture.part !== undefined) await logicalCapture.saved()
       await writeCompanion?.()
       this.#isCompanionSaved = true
+      this.#coveredOffset = position.endOffset
     } catch (error) {
       this.#failed(error)
       throw error

@@ -106,7 +106,13 @@ export class Checkpoint {
   async #append(buffers: readonly Buffer[]): Promise<void> {
     const file = this.#file ?? (await this.#fileSystem.open(this.#path, 'write'))
     this.#file = file
-    await file.writev(buffers, this.#length)
+    try {
+      await file.writev(buffers, this.#length)
+    } catch (error) {
+      // On a full disk, the partial record would keep the last free space from a deletion.
+      await file.truncate(this.#length).catch(() => undefined)
+      throw error
+    }
     await syncOrFail(this.#path, () => file.fdatasync())
     for (const buffer of buffers) this.#length += buffer.length
   }

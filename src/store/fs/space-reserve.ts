@@ -1,6 +1,6 @@
 /**
  * Disk space reserved in a file next to the segments. On a completely full disk the node could not write the retention
- * entry, the checkpoint that must precede a deletion, or its startup files, so the reserve is released. The empty file
+ * entry, the tables that must precede a deletion, or its startup files, so the reserve is released. The empty file
  * remains until there is free space again, which signals this state to the next process.
  *
  * If no segment can be deleted, it is released in steps, each when a write has failed, because another program may take

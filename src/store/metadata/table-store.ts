@@ -2,8 +2,8 @@
  * Snapshots of the replicated tables in a key-value store. Rows are stored as msgpack under `table/key`, in one atomic,
  * synced batch with the applied index. Values are encoded when captured, so later changes do not affect a snapshot.
  *
- * A snapshot is written after the checkpoint captured in the same turn, so it is never ahead of the queues. A replayed
- * entry, such as a topic deletion, may be skipped by the queues but is never missed.
+ * A snapshot is written after the checkpoint captured in the same turn, or without one on a full disk. It can therefore
+ * be behind or ahead of the queues, and each skips the replayed entries that it already reflects.
  */
 import { pack, unpack } from 'msgpackr'
 import { errorMessage } from '../../lib/errors.ts'

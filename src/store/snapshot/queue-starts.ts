@@ -44,13 +44,17 @@ export async function saveQueueStarts(
 interface QueueStartsDeps {
   readonly fileSystem: FileSystem
   readonly directory: string
-  readonly log: Pick<LogSource, 'startOffset'>
+  readonly log: Pick<LogSource, 'startOffset' | 'startIndex'>
   readonly logger: Log
 }
 
+/** Whether segments after `logStart` were deleted. A restored log lacks only its first entry, which has no messages. */
+export const isBehindLog = (logStart: number, log: QueueStartsDeps['log']): boolean =>
+  logStart < log.startOffset && log.startIndex > 1
+
 /**
- * Reads the file. If it is corrupt or missing, it is replaced with `checkpointed`, the same information from a valid
- * checkpoint. Returns undefined if neither exists.
+ * Reads the file. If it is corrupt, missing or outdated, it is replaced with `checkpointed`, the same information
+ * from a valid checkpoint. Returns undefined if neither exists.
  */
 export async function restoreQueueStarts(
   { fileSystem, directory, log, logger }: QueueStartsDeps,
@@ -58,7 +62,9 @@ export async function restoreQueueStarts(
 ): Promise<QueueStarts | undefined> {
   const path = `${directory}/${NAME}`
   try {
-    return await loadQueueStarts(fileSystem, path)
+    const stored = await loadQueueStarts(fileSystem, path)
+    if (!isBehindLog(stored.logStart, log)) return stored
+    throw storeErrors.create('STORE_SNAPSHOT_CORRUPT', 'the disk had no space to update the file at a deletion')
   } catch (error) {
     if (errorCode(error) !== 'STORE_SNAPSHOT_CORRUPT') throw error
     // A log that retention has not shortened needs no such file.

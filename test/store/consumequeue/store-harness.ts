@@ -79,6 +79,7 @@ export class StoreHarness {
   readonly logger = new RecordedLog()
   /** Writes the companion snapshot after a checkpoint. */
   writeCompanion: () => Promise<void> = () => Promise.resolve()
+  readonly reserve = { isReleased: false }
   readonly #commands: Map<number, Command>
   readonly #options: Partial<DerivedOptions>
   #store: MessageStore | undefined
@@ -115,6 +116,7 @@ export class StoreHarness {
   }
 
   companionRows = 0
+  companionIndex = Infinity
 
   get store(): MessageStore {
     if (this.#store === undefined) throw new Error('the store is not open')
@@ -130,6 +132,8 @@ export class StoreHarness {
       clock: this.clock,
       logger: this.logger,
       options: this.#options,
+      reserve: this.reserve,
+      companionIndex: () => this.companionIndex,
       companionRows: () => this.companionRows,
       captureCompanion: () => () => this.writeCompanion(),
       fatal: (error) => {
@@ -229,7 +233,7 @@ export class StoreHarness {
   }
 
   /** Moves the log start to the frame at the given fraction of the log, as retention does. */
-  async moveStart(fraction: number): Promise<void> {
+  async moveStart(fraction: number, space: 'free' | 'reserve' | 'none' = 'free'): Promise<void> {
     const { frames } = this.log
     const frame = frames[Math.floor(fraction * frames.length)]
     if (frame === undefined) return
@@ -238,9 +242,13 @@ export class StoreHarness {
     this.#commands.set(index, { kind: 'start', offset })
     this.#applyFrame(index)
     this.#modelStart(offset)
-    await this.store.moveLogStart(offset)
+    this.reserve.isReleased = space !== 'free'
+    if (space === 'none') this.disk.fail('writev', 'ENOSPC', { path: /queue-starts/ })
+    const moving = this.store.moveLogStart(offset)
+    await (space === 'none' ? moving.catch(() => undefined) : moving)
+    this.reserve.isReleased = false
     // Segment boundaries differ from the retention start, so the log may begin before it.
-    this.log.dropBefore(offset - this.random.integer(0, 1_000))
+    this.log.dropBefore(this.store.deletableOffset - this.random.integer(0, 1_000))
   }
 
   modelQueue(topic: string, queueId: number): ModelQueue {

@@ -15,7 +15,7 @@ import { fromPeer } from '../peers/peer-wire.ts'
 export interface LogStartMoverDeps {
   readonly state: {
     readonly log: Pick<CommitLog, 'start' | 'segments' | 'dropBefore'>
-    readonly store: Pick<MessageStore, 'logStart' | 'endOffset' | 'moveLogStart'>
+    readonly store: Pick<MessageStore, 'logStart' | 'endOffset' | 'moveLogStart' | 'deletableOffset'>
   }
   /** Whether a snapshot is being installed. Nothing else may modify the log during that time. */
   readonly isInstallingSnapshot: () => boolean
@@ -111,10 +111,17 @@ export class LogStartMover {
         if (isMoved && this.#lastErrorCode === undefined) return
         // A follower may learn the new start before it has applied the log that far.
         if (offset > state.store.endOffset) return
-        await state.store.moveLogStart(offset)
-        if (isInstallingSnapshot()) return
-        await state.log.dropBefore(offset, this.#deps.hasTime)
-        startMoved()
+        const dropBefore = async (end: number): Promise<void> => {
+          if (isInstallingSnapshot()) return
+          await state.log.dropBefore(end, this.#deps.hasTime)
+          startMoved()
+        }
+        await state.store.moveLogStart(offset).catch(async (error: unknown) => {
+          // What the last checkpoint covers can be deleted without a write, which makes room for the next attempt.
+          if (EXHAUSTION_CODES.has(errorCode(error) ?? '')) await dropBefore(state.store.deletableOffset)
+          throw error
+        })
+        await dropBefore(offset)
       })
       .then(() => {
         this.#lastErrorCode = undefined

@@ -73,6 +73,8 @@ export class ReserveManager {
           if (await reserve.release()) logger.warn({}, 'disk full: using reserved space to delete old segments')
           mover.move()
           await mover.whenIdle()
+          // A lagging follower would fill the freed space before the next check, and have none for the next deletion.
+          await reserve.grow(log.segments().length === 1)
         })
       }
     } catch (error) {

@@ -59,7 +59,7 @@ export interface RetentionServiceDeps extends ReplicaProgressDeps {
     >
     readonly store: Pick<
       MessageStore,
-      'logStart' | 'endOffset' | 'moveLogStart' | 'reusableBytes' | 'unwrittenBytes' | 'clockSteps'
+      'logStart' | 'endOffset' | 'moveLogStart' | 'deletableOffset' | 'reusableBytes' | 'unwrittenBytes' | 'clockSteps'
     >
     readonly directory: Pick<DataDirectory, 'space'>
     readonly reserve: Pick<

@@ -138,6 +138,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
       store: {
         clockSteps: [],
         unwrittenBytes: 0,
+        deletableOffset: 0,
         get logStart() {
           return state.store
         },
@@ -161,7 +162,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
         },
         grow: () => {
           if (state.reserveFailure !== undefined) return Promise.reject(state.reserveFailure)
-          state.reserve = 'reserved'
+          if (!state.isDiskFull && disks.log.freeBytes > 0) state.reserve = 'reserved'
           return Promise.resolve()
         },
         release: () => {
