@@ -256,7 +256,7 @@ function gatewayOf({ features: names = [], usesStockConsumers }: Scenario): Feat
   return names.flatMap((name) => featureRequirements[name]?.gateway ?? [])[0]
 }
 
-function startCluster(
+async function startCluster(
   dir: string,
   { scenario, workload, mode }: RunRequest,
   { proxies, tierStore }: Pick<FaultContext, 'proxies' | 'tierStore'>,
@@ -269,7 +269,7 @@ function startCluster(
     dir,
     ...mode,
     disk: discardUnsynced === true ? 'write-back' : 'faulty',
-    distDir,
+    distDir: (await scenario.firstDistDir?.()) ?? distDir,
     properties: (id, plans) => [
       ...(proxies === undefined ? [] : proxies.propertiesOf(id, plans)),
       ...(tierStore === undefined ? [] : [['tierUrl', tierStore.url] as const]),

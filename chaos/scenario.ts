@@ -95,6 +95,8 @@ export interface Scenario {
   readonly acknowledgesAll?: boolean
   /** Default: 3. */
   readonly nodes?: number
+  /** The build that creates the group. Default: this one. */
+  readonly firstDistDir?: () => Promise<string>
   /** Nodes hold unsynced writes in memory, so `kill -9` simulates a power failure. */
   readonly discardUnsynced?: boolean
   readonly usesProxies?: boolean

@@ -1,4 +1,5 @@
-// Builds the previous release from the Git history into a cache. As a program, it prints the directory.
+// Builds the previous release from the Git history into a cache. As a program, it prints the directory,
+// or with the argument `older` that of the release before it.
 import { execFileSync, spawnSync } from 'node:child_process'
 import { join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -7,6 +8,8 @@ import { main, root } from './steps.mjs'
 
 /** The commit of 0.4.0. */
 const RELEASE = 'e92ca3e8ed7ae1d03253319a5139cb7ba4316ba4'
+/** The commit of 0.3.0. */
+const OLDER_RELEASE = '1d5838c645049ba014d1e5796845cebc28fd2d9b'
 
 /** Returns the directory of a built checkout of `revision`. */
 export function buildRevision(revision) {
@@ -32,7 +35,7 @@ export function buildPreviousRelease() {
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   await main(() => {
-    console.log(buildPreviousRelease())
+    console.log(process.argv[2] === 'older' ? buildRevision(OLDER_RELEASE) : buildPreviousRelease())
     return 0
   })
 }

@@ -278,7 +278,12 @@ export const CAMPAIGNS = {
     },
   },
   endurance: { steps: { tools: CHAOS_TOOLS, everything: chaos('--scenario everything --minutes 90') } },
-  upgrade: { steps: { scenario: chaos('--scenario upgrade-from-previous-release') } },
+  upgrade: {
+    steps: {
+      previous: chaos('--scenario upgrade-from-previous-release'),
+      older: chaos('--scenario upgrade-never-finalized --scenario upgrade-from-older-release'),
+    },
+  },
   'long-abuse': {
     steps: {
       fuzz: 'npm run chaos -- fuzz --seconds 1800',

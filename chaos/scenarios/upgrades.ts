@@ -1,15 +1,19 @@
 /**
- * Rolling upgrades and rollbacks: to a build with one more feature level (`testkit/next-level.ts`), and from the
- * previous release.
+ * Rolling upgrades and rollbacks: to a build with one more feature level (`testkit/next-level.ts`), and from
+ * earlier releases.
  */
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import { LATEST_LEVEL, MINIMUM_LEVEL } from '../../src/domain/feature-levels.ts'
 import { Admin } from '../../src/client/admin/admin.ts'
 import { assert } from '../../src/lib/assert.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import type { LaunchOptions, NodeProcess } from '../../src/local-cluster/node-process.ts'
 import { NEXT_LEVEL } from '../../testkit/next-level.ts'
+import { distDir } from '../../testkit/paths.ts'
+import { until } from '../consumers/round.ts'
 import type { FaultContext, Scenario } from '../scenario.ts'
+import { distDirOf } from '../upgrade/releases.ts'
 import { runUpgrade } from '../upgrade/run.ts'
 
 const BROKER = 'broker-a'
@@ -17,6 +21,7 @@ const NEXT: LaunchOptions = {
   execArgv: ['--import', new URL('../../testkit/next-level-preload.js', import.meta.url).href],
 }
 const PREVIOUS: LaunchOptions = {}
+const THIS_BUILD: LaunchOptions = { distDir }
 
 /** Resolves with the result as JSON, or with the error message. */
 async function call({ cluster }: FaultContext, operation: string): Promise<string> {
@@ -53,7 +58,7 @@ async function settle(context: FaultContext, nodes: readonly NodeProcess[]): Pro
 
 async function roll(context: FaultContext, nodes: readonly NodeProcess[], build: LaunchOptions): Promise<void> {
   for (const node of nodes) {
-    context.note(`${node.id} restarts with the ${build === NEXT ? 'next' : 'previous'} build`)
+    context.note(`${node.id} restarts with ${build.distDir ?? (build === NEXT ? 'the next build' : 'its first build')}`)
     await node.stop()
     node.start(build)
     await settle(context, [node])
@@ -107,6 +112,59 @@ async function upgrade(context: FaultContext): Promise<void> {
   last.start(NEXT)
 }
 
+const expectLevel = (context: FaultContext, level: number): Promise<void> =>
+  expectOutcome(context, 'describeUpgrade', new RegExp(`^{"level":${level},`))
+
+async function upgradeUnfinalized(context: FaultContext): Promise<void> {
+  const { nodes } = context.cluster
+  const previous = { distDir: await distDirOf('previous') }
+  await roll(context, nodes, previous)
+  await expectLevel(context, MINIMUM_LEVEL - 1)
+  for (const build of [THIS_BUILD, previous, THIS_BUILD]) {
+    await roll(context, nodes, build)
+    await expectLevel(context, MINIMUM_LEVEL)
+  }
+  await expectOutcome(context, 'finalizeUpgrade', new RegExp(`"level":${LATEST_LEVEL}`))
+}
+
+async function upgradeStopped(context: FaultContext): Promise<void> {
+  const { nodes } = context.cluster
+  const [first] = nodes
+  assert(first !== undefined, 'the group has nodes')
+  await first.stop()
+  first.start(THIS_BUILD)
+  const isRefused = (): boolean =>
+    readFileSync(join(first.plan.dir, 'node.log'), 'utf8').includes(`supports only level ${MINIMUM_LEVEL - 1}`)
+  await until(`${first.id} logs why it cannot join`, () => Promise.resolve(isRefused()))
+  await roll(context, [first], PREVIOUS)
+
+  await Promise.all(nodes.map((node) => node.stop()))
+  for (const node of nodes) node.start(THIS_BUILD)
+  await settle(context, nodes)
+  await expectLevel(context, MINIMUM_LEVEL)
+}
+
+/** A scenario whose group is created by the release before the previous one. Later rounds only restart it. */
+const fromOlderRelease = (
+  name: string,
+  hypothesis: string,
+  steps: (context: FaultContext) => Promise<void>,
+): Scenario => ({
+  name,
+  family: 'restart',
+  number: '32',
+  hypothesis,
+  firstDistDir: () => distDirOf('older'),
+  isLong: true,
+  skipsFeatures: true,
+  async fault(context) {
+    await (context.round === 0 ? steps(context) : roll(context, context.cluster.nodes, THIS_BUILD))
+    return () => Promise.resolve()
+  },
+  holdMs: 0,
+  recoverWithinMs: 60_000,
+})
+
 export const upgradeScenarios: readonly Scenario[] = [
   {
     name: 'upgrade-and-roll-back',
@@ -135,4 +193,14 @@ export const upgradeScenarios: readonly Scenario[] = [
     holdMs: 0,
     recoverWithinMs: 180_000,
   },
+  fromOlderRelease(
+    'upgrade-never-finalized',
+    'A group of the previous release whose own upgrade was never finalized raises its level, and can still be rolled back.',
+    upgradeUnfinalized,
+  ),
+  fromOlderRelease(
+    'upgrade-from-older-release',
+    'An older release is upgraded with all nodes stopped. A node that is upgraded alone is refused, and can return.',
+    upgradeStopped,
+  ),
 ]

@@ -26,10 +26,14 @@ export interface Release {
 
 export const thisBuild: Release = { name: 'this build', distDir, library: ownLibrary }
 
-/** Builds it from the Git history, unless it is in the cache. */
+/** Builds the previous release, or the one before it, from the Git history unless it is in the cache. */
+export async function distDirOf(release: 'previous' | 'older'): Promise<string> {
+  const { stdout } = await execute(process.execPath, [join(checkout, 'scripts/previous-release.mjs'), release])
+  return join(stdout.trim().split('\n').at(-1) ?? '', 'dist')
+}
+
 export async function previousRelease(): Promise<Release> {
-  const { stdout } = await execute(process.execPath, [join(checkout, 'scripts/previous-release.mjs')])
-  const built = join(stdout.trim().split('\n').at(-1) ?? '', 'dist')
+  const built = await distDirOf('previous')
   const library: typeof ownLibrary = await import(pathToFileURL(join(built, 'packages/client/index.js')).href)
   return { name: 'the previous release', distDir: built, library }
 }

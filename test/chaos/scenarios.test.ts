@@ -66,7 +66,9 @@ test('all features run in every scenario that can satisfy their invariants', () 
     'slave-replaces-master',
     'tier-faults-while-leaders-die',
     'topic-grows',
+    'upgrade-from-older-release',
     'upgrade-from-previous-release',
+    'upgrade-never-finalized',
   ])
 })
 
