@@ -5,10 +5,10 @@ import { queueKey } from '../src/client/core/message-queue.ts'
 import { sleep, systemClock } from '../src/lib/clock.ts'
 import { type HistoryWriter, historyWriter } from '../src/tools/load/history.ts'
 import { LoadRecord, type Note, waitForCount } from '../src/tools/load/load-record.ts'
-import { retryUntilSuccess } from '../src/tools/load/retry-until.ts'
 import { readTopic } from '../src/tools/load/read-topic.ts'
 import { BODY_BYTES } from '../src/tools/load/recorded-load.ts'
 import { Workload } from '../src/tools/load/workload.ts'
+import { retryPatiently } from './retry.ts'
 import { Deliveries, LIVE_GROUP, type Traffic, type WorkloadName } from './traffic.ts'
 import { workloads } from './workloads.ts'
 
@@ -177,7 +177,7 @@ export class RunLoad {
   }
 
   #callAdmin<T>(call: (admin: Admin) => Promise<T>): Promise<T> {
-    return retryUntilSuccess(systemClock, () => call(this.#admin))
+    return retryPatiently(() => call(this.#admin))
   }
 
   async #shownOffsets(): Promise<ReadonlyMap<string, number>> {

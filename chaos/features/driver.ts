@@ -3,8 +3,8 @@ import { Admin, AdminConnection, type ClientOptions } from '../../src/client/ind
 import { present } from '../../src/lib/assert.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
-import { retryUntilSuccess } from '../../src/tools/load/retry-until.ts'
 import type { Driver, Exemptions } from '../../testkit/workloads/driver.ts'
+import { retryPatiently } from '../retry.ts'
 
 export interface RealDriver extends Driver {
   /** Resolves when the nodes' addresses are known. */
@@ -26,14 +26,6 @@ export interface Exposure extends Pick<Exemptions, 'mayHaveLostCommitted' | 'los
 }
 
 export const LOSSLESS: Exposure = { isReplicationAsync: false, mayHaveLostCommitted: false }
-
-/** Each lasts ten seconds. */
-const RETRY_SERIES = 9
-
-function retryInSeries<T>(work: () => Promise<T>, series: number): Promise<T> {
-  const result = retryUntilSuccess(systemClock, work)
-  return series === 1 ? result : result.catch(() => retryInSeries(work, series - 1))
-}
 
 export function realDriver({ namesrv, access, exposure = LOSSLESS, ...deps }: RealDriverDeps): RealDriver {
   const options = { namesrv, log: silentLog, ...access }
@@ -59,8 +51,7 @@ export function realDriver({ namesrv, access, exposure = LOSSLESS, ...deps }: Re
     invoke: connection.invoke,
     nowMs: () => systemClock.nowMs(),
     sleep: (delayMs) => sleep(systemClock, delayMs),
-    // An overloaded machine can keep a group in elections for longer than one series of retries lasts.
-    retry: (work) => retryInSeries(work, RETRY_SERIES),
+    retry: retryPatiently,
     nodeAddress() {
       // The result serves the next request. If the lookup fails, the previous addresses remain.
       lookUpNodes().catch(() => undefined)
@@ -78,7 +69,7 @@ export function realDriver({ namesrv, access, exposure = LOSSLESS, ...deps }: Re
       }
       return send
     },
-    start: () => retryUntilSuccess(systemClock, lookUpNodes),
+    start: () => retryPatiently(lookUpNodes),
     close: () => connection.close(),
   }
 }

@@ -214,19 +214,14 @@ class UpgradeRun {
       for (; delivered < sumOf(running, 'delivered'); delivered++) this.#deliveries.mark(nowMs)
     })
     try {
-      await load.start()
-      await progress(running, MESSAGES, this.#waitMs)
-      await work()
-      this.#note('the load is checked')
-      await load.stop(this.#waitMs)
-    } catch (error) {
-      // A violation often explains the timeout that follows it.
-      if (load.violations.length === 0) throw error
+      await load.during(async () => {
+        await progress(running, MESSAGES, this.#waitMs)
+        await work()
+        this.#note('the load is checked')
+      }, this.#waitMs)
     } finally {
       poll.cancel()
-      await load.close()
     }
-    if (load.violations.length > 0) throw new Error(load.violations.join('; '))
   }
 
   /**
