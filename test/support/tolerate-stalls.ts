@@ -2,6 +2,8 @@
  * Broker settings for tests that are not about timing. They keep a stall of the machine from causing an election, a
  * busy response or a timeout, after which a call fails or a stock client duplicates a message. Nodes that share a
  * process also share its stalls. A killed leader is still replaced at once, because its connections close.
+ *
+ * They also keep the handling of pauses from running, so `pauses.test.ts` stops real processes without them.
  */
 export const TOLERATE_STALLS = {
   raftElectionTimeoutMinMs: '2500',
