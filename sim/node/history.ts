@@ -17,7 +17,7 @@ import type { ModeTracker } from './mode-tracker.ts'
 import type { Queue } from './read-queue.ts'
 
 export interface HistoryDeps {
-  readonly modes: Pick<ModeTracker, 'strictEpoch' | 'wasAsync'>
+  readonly modes: Pick<ModeTracker, 'strictEpoch' | 'wasAsync' | 'wasReplicationAsync'>
   readonly scheduler: { readonly nowMs: number }
   readonly topic: string
   /** Consumes the topic from its start, and calls its handlers in queue order. */
@@ -154,8 +154,10 @@ export class History {
 
   #check(isDrained: boolean): Report {
     const { modes, bodyBytes } = this.#deps
+    // An election with untrusted logs may undo the change to sync replication.
+    const mayHaveUndoneChange = this.#declared.isUntrusted && modes.wasAsync.replication
     const allowedLosses = allowedLossesOf(this.#declared, bodyBytes).filter(
-      ({ includesCommitted }) => includesCommitted || modes.wasAsync.replication,
+      (loss) => loss.includesCommitted || modes.wasReplicationAsync(loss) || mayHaveUndoneChange,
     )
     const report = this.#checker.report({ isComplete: true, isDrained, isIdempotent: true, allowedLosses })
     const [finding] = report.findings

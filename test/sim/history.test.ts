@@ -156,3 +156,12 @@ test('treats the mode as unknown after a change whose response was lost', () => 
   expect(modes.strictEpoch).toBeUndefined()
   expect(modes.wasAsync).toEqual({ flush: true, replication: false })
 })
+
+test('allows no loss in a failover after async replication has ended', () => {
+  const modes = new ModeTracker(asyncReplication, { nowMs: -10 })
+  modes.beginChange(asyncFlush)(true)
+  const { history, acknowledge, read } = historyOf(modes)
+  acknowledge(m1, 0)
+  read([])
+  expect(() => history.checkReplicas(declared(1000))).toThrow(`loss: ${m1}`)
+})

@@ -562,6 +562,7 @@ test('keeps serving while a node hangs, and records it as slow, not as down', as
     const types = (await api.call('listEvents', {})).items.map(({ type }) => type)
     return (['nodeSlow', 'leaderElected', 'nodeResponded'] as const).every((type) => types.includes(type))
   })
+  expect((await api.call('listEvents', {})).items.map(({ type }) => type)).not.toContain('nodeDown')
 })
 
 test('lists and tails a compacted topic across its gaps, and sends deletion markers', async () => {
