@@ -21,6 +21,8 @@ export const LEVEL_OF = {
   packedTimers: 4,
   /** Peers exchange checked frames. It depends on the level that both builds support, and not on that of the group. */
   checkedFrames: LATEST_LEVEL,
+  /** A change of an ordered or lite message's invisible time stores its duration. */
+  invisibleDurations: LATEST_LEVEL,
 } as const
 
 export const allows = (level: number, format: keyof typeof LEVEL_OF): boolean => level >= LEVEL_OF[format]

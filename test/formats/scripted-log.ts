@@ -273,6 +273,7 @@ function pops(log: Log): void {
     orderChanges.release({ ...held, holder: { ...holder, response: '' } }, NOW_MS + 1),
     orderChanges.ack(ordered, NOW_MS, 0),
     orderChanges.move(ordered, NOW_MS, { offset: 1, visibleMs: NOW_MS + 5, isUncounted: true }),
+    orderChanges.move(ordered, NOW_MS, { offset: 1, visibleMs: NOW_MS + 7, invisibleMs: 6, isUncounted: false }),
     orderChanges.drop('~order@T@ordered@0'),
   ]
   log.add(...changes.map((change) => popCommands.apply([change])), popCommands.revive([[key, [2]]]))
@@ -292,7 +293,8 @@ function lite(log: Log): void {
     liteChanges.release({ ...holder, response: '' }, NOW_MS + 1),
     liteChanges.ack(binding, [receipt(0)]),
     liteChanges.bury(binding, receipt(1)),
-    liteChanges.hide({ ...binding, ...receipt(2) }, NOW_MS + 5, { isUncounted: true }),
+    liteChanges.hide({ ...binding, ...receipt(2) }, { visibleMs: NOW_MS + 5 }, { isUncounted: true }),
+    liteChanges.hide({ ...binding, ...receipt(2) }, { visibleMs: NOW_MS + 7, invisibleMs: 6 }, {}),
     liteChanges.pass({ ...binding, queueId: 0 }, generation, 0, 2),
     liteChanges.drop('L@g@a'),
   ]

@@ -122,6 +122,8 @@ export class Client extends Session {
   isAnnouncementQueued = false
   /** How long the client is kept without a telemetry stream, since its last call, stream or connection. */
   timeoutMs = IDLE_MS
+  /** Whether it has said that it has stopped, and its SDK says so only after its handlers have returned. */
+  hasStopped = false
   bytes = 0
   readonly owner: string
   readonly #clock: Clock
@@ -134,6 +136,10 @@ export class Client extends Session {
     this.owner = ownerOf(context)
     this.#clock = clock
     this.#needsGzip = needsGzip(context.call)
+  }
+
+  get isConnected(): boolean {
+    return this.connections.some(({ closed }) => !closed)
   }
 
   /** The replies have the bodies that `mqadmin` expects (RocketMQ ClientActivity). */

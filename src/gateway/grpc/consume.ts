@@ -94,8 +94,11 @@ export function consumeHandlers(deps: ConsumeDeps) {
       ? isExpired || renewed === undefined
       : isExpired && hasPushDuration && registration?.hasSettings !== true
     await metadata.checkBroker(topic, handle.brokerName, 'INVALID_RECEIPT_HANDLE')
-    const isInFlight = mayBeRenewedElsewhere && (await takeOver(deps, context, { topic, group, handle }))
-    if (isInFlight && consumer === undefined) {
+    // The wall clock may have been stepped, so only the broker can tell that a receipt has expired.
+    const isAsked = mayBeRenewedElsewhere || (isExpired && !mayBeExpired)
+    const renewalMs = mayBeRenewedElsewhere ? options.defaultInvisibleTimeMills : 0
+    const isInFlight = isAsked && (await takeOver(deps, context, { topic, group, handle }, renewalMs))
+    if (isInFlight && mayBeRenewedElsewhere && consumer === undefined) {
       const isLite = handle.liteTopic !== undefined
       deps.clients.learnConsumer(context, { group, isPush, isLite, isOrdered: handle.receipt.ordered })
     }

@@ -249,10 +249,13 @@ export function receiveHandlers(deps: ReceiveDeps) {
     const { context, client, pop } = receive
     const { topic, group, holder } = pop
     const responses: object[] = []
-    const renewed: (() => boolean)[] = []
+    const renewed: string[] = []
     if (holder !== undefined) {
-      const isSettled = (): boolean => renewed.length > 0 && !renewed.some((isRenewed) => isRenewed())
-      void recipients.follow(context, homeOf(deps, receive.brokerName, pop), holder, isSettled)
+      const isSettled = (): boolean => renewed.length > 0 && !renewed.some((key) => renewals.has(key))
+      // Messages that the consumer may not have must reappear, but not before their invisible time has passed.
+      void recipients
+        .follow(context, homeOf(deps, receive.brokerName, pop), holder, isSettled)
+        .then((hasArrived) => hasArrived || renewed.forEach((key) => renewals.delete(key)))
     }
     const converting = responseBodies(
       popped.map(({ stored }) => stored),

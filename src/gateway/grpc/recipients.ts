@@ -1,16 +1,19 @@
 /**
- * Reports to the broker groups which FIFO push consumers this gateway serves, and which responses are on their way to
- * them. A broker group releases the messages of a consumer or response that no gateway reports
+ * Reports to the broker groups which FIFO push consumers are connected to this gateway, and which responses have reached
+ * them. A broker group renews the messages that those consumers hold, whichever gateway delivered them
  * (`broker/messaging/pop/recipients.ts`).
  */
 import { hash, randomUUID } from 'node:crypto'
-import type { ClientSession } from '../../broker/foundation/api/context.ts'
 import { ROWS_MAX } from '../../broker/foundation/api/fields.ts'
 import type { PopRecipient } from '../../broker/foundation/api/shapes.ts'
 import { popOperations } from '../../broker/messaging/pop/operations.ts'
 import { sleep, type Timer } from '../../lib/clock.ts'
 import { gatewayContext } from '../routing/holder-client.ts'
+import type { Session } from './session.ts'
 import { callBroker, type CallContext, type HandlerDeps } from './context.ts'
+
+/** A push consumer. It outlives its connections for a while, because it may reconnect. */
+export type Consumer = Session & { readonly isConnected: boolean }
 
 interface Response {
   readonly id: string
@@ -20,7 +23,10 @@ interface Response {
   isReceived: boolean
 }
 
+/** A leader of the previous release releases a response that is not reported for a second. */
 const REPORT_PERIOD_MS = 200
+/** A report that asks for renewals makes the leader visit everything that its consumers hold. */
+const REPORTS_PER_RENEWAL = 5
 const REPORT_TIMEOUT_MS = 1_000
 /**
  * The wait before a response is confirmed. An acknowledgement confirms it too, so a consumer that acknowledges within
@@ -31,17 +37,18 @@ const CONFIRM_AFTER_MS = 20
 export class Recipients {
   readonly #deps: HandlerDeps
   readonly #context = gatewayContext()
-  readonly #consumers = new Map<ClientSession, { readonly id: string; readonly brokerNames: Set<string> }>()
+  readonly #consumers = new Map<Consumer, { readonly id: string; readonly brokerNames: Set<string> }>()
   readonly #responses = new Set<Response>()
   readonly #timer: Timer
+  #rounds = 0
 
   constructor(deps: HandlerDeps) {
     this.#deps = deps
     this.#timer = deps.clock.every(REPORT_PERIOD_MS, () => this.#reportAll())
   }
 
-  /** Returns the recipient for one receive. The client is reported to these groups until it closes. */
-  add({ clientId, principal }: CallContext, client: ClientSession, brokerNames: readonly string[]): PopRecipient {
+  /** Returns the recipient for one receive. The client is reported to these groups while it is connected. */
+  add({ clientId, principal }: CallContext, client: Consumer, brokerNames: readonly string[]): PopRecipient {
     const consumer = this.#consumers.get(client) ?? {
       // Every gateway derives the same id, so a consumer keeps its messages by reconnecting to another.
       id: hash('sha256', JSON.stringify([clientId, principal.username]), 'base64').slice(0, 22),
@@ -53,9 +60,8 @@ export class Recipients {
   }
 
   /**
-   * Reports a response while it is on its way, and confirms it when it has arrived. It counts as lost only when the
-   * connection ends, never after a timeout. Otherwise a client that is merely slow would get its messages again and
-   * again, because each redelivery voids its acknowledgements.
+   * Confirms a response when it has arrived. Resolves with false if it may have been lost, which is the case only when
+   * the connection ends, never after a timeout.
    * @param isSettled Whether the client has settled all of its messages.
    */
   async follow(
@@ -63,23 +69,23 @@ export class Recipients {
     brokerName: string,
     { response: id }: PopRecipient,
     isSettled: () => boolean,
-  ): Promise<void> {
+  ): Promise<boolean> {
     const { clock, options } = this.#deps
     const untilMs = clock.monotonicMs() + options.defaultInvisibleTimeMills
     const response: Response = { id, brokerName, untilMs, isReceived: false }
     this.#responses.add(response)
     await sleep(clock, CONFIRM_AFTER_MS)
-    // Report the response once more anyway. If this gateway has stalled and the leader has released the response
-    // meanwhile, that report tells the leader to wait longer next time.
-    if (isSettled()) {
-      response.untilMs = 0
-      return
+    const needsProof = !isSettled()
+    const isLost = needsProof && !(await call.isReceived())
+    if (!needsProof || isLost) {
+      this.#responses.delete(response)
+      return !isLost
     }
-    if (!(await call.isReceived())) return void this.#responses.delete(response)
     response.isReceived = true
     response.untilMs = clock.monotonicMs() + options.defaultInvisibleTimeMills
     this.#responses.add(response)
-    this.#report(brokerName, [], [response])
+    this.#report(brokerName, [], [response], false)
+    return true
   }
 
   close(): void {
@@ -96,16 +102,17 @@ export class Recipients {
     }
     for (const [client, { id, brokerNames }] of this.#consumers) {
       if (client.closed) this.#consumers.delete(client)
-      else for (const name of brokerNames) reportTo(name).alive.push(id)
+      else if (client.isConnected) for (const name of brokerNames) reportTo(name).alive.push(id)
     }
     for (const response of this.#responses) {
       if (nowMs > response.untilMs) this.#responses.delete(response)
       if (response.isReceived) reportTo(response.brokerName).received.push(response)
       else reportTo(response.brokerName).alive.push(response.id)
     }
+    const renews = this.#rounds++ % REPORTS_PER_RENEWAL === 0
     for (const [name, { alive, received }] of reports) {
       for (let at = 0; at < Math.max(alive.length, received.length); at += ROWS_MAX) {
-        this.#report(name, alive.slice(at, at + ROWS_MAX), received.slice(at, at + ROWS_MAX))
+        this.#report(name, alive.slice(at, at + ROWS_MAX), received.slice(at, at + ROWS_MAX), renews)
       }
     }
   }
@@ -113,9 +120,14 @@ export class Recipients {
   /**
    * Does not wait for earlier reports, which may have gone to a silent leader. The next period repeats one that fails.
    */
-  #report(brokerName: string, alive: readonly string[], received: readonly Response[]): void {
+  #report(brokerName: string, alive: readonly string[], received: readonly Response[], renews: boolean): void {
+    const { defaultInvisibleTimeMills: invisibleMs, renewMaxTimeMillis: maxAgeMs } = this.#deps.options
     const context = { deadlineMs: this.#deps.clock.monotonicMs() + REPORT_TIMEOUT_MS, ...this.#context }
-    const request = { alive, received: received.map(({ id }) => id) }
+    const request = {
+      alive,
+      received: received.map(({ id }) => id),
+      renewal: renews ? { invisibleMs, maxAgeMs } : undefined,
+    }
     callBroker(this.#deps, [brokerName, popOperations.keepOrderedPops], context, request).then(
       () => received.forEach((response) => this.#responses.delete(response)),
       () => undefined,

@@ -11,12 +11,16 @@ import type { Timer } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { BudgetedMap } from '../../broker/foundation/limits/budgeted-map.ts'
 import { ownerOf } from '../../broker/foundation/limits/owner.ts'
+import type { Client } from './clients.ts'
 import { callBroker, type CallContext, type HandlerDeps } from './context.ts'
 import { ackRequest, type InFlight, liteReceiptOf, type ReceiptHandle } from './handles.ts'
 import { isUnavailable } from './metadata.ts'
 import { StatusError } from './status.ts'
 
+type Consumer = ClientSession & Pick<Client, 'isConnected' | 'hasStopped'>
+
 interface Renewal {
+  readonly client: Consumer
   message: InFlight
   readonly context: RequestContext
   readonly clientId: string
@@ -56,11 +60,15 @@ export async function changeInvisibility(
 
 /**
  * Renews a message that a push consumer received through another gateway and is still processing. Returns whether the
- * broker confirms that this delivery is in flight.
+ * broker confirms that this delivery is in flight. With an `invisibleMs` of 0, only asks whether it is still invisible.
  */
-export async function takeOver(deps: HandlerDeps, context: RequestContext, message: InFlight): Promise<boolean> {
+export async function takeOver(
+  deps: HandlerDeps,
+  context: RequestContext,
+  message: InFlight,
+  invisibleMs: number,
+): Promise<boolean> {
   const { brokerName } = message.handle
-  const invisibleMs = deps.options.defaultInvisibleTimeMills
   const lite = liteReceiptOf(message)
   if (lite !== undefined) {
     const request = { invisibleMs, isRenewal: true, includesLater: true, ...lite }
@@ -97,22 +105,22 @@ export class Renewals {
     return this.#renewals.size
   }
 
-  /**
-   * Renews the message until `take` is called for it, or `client` closes. Returns a test for whether it is still being
-   * renewed.
-   */
-  add(
-    { principal, clientId }: CallContext,
-    client: ClientSession,
-    message: InFlight,
-    receiptHandle: string,
-  ): () => boolean {
+  /** Renews the message until `take` is called for it, or `client` closes. Returns its key for `has` and `delete`. */
+  add({ principal, clientId }: CallContext, client: Consumer, message: InFlight, receiptHandle: string): string {
     const context = { principal, session: client }
     const sinceMs = this.#deps.clock.monotonicMs()
-    const renewal = { message, context, clientId, sinceMs, dueMs: this.#nextDueMs() }
+    const renewal = { client, message, context, clientId, sinceMs, dueMs: this.#nextDueMs() }
     const key = keyOf(context, message, receiptHandle)
     this.#renewals.set(key, renewal, ownerOf(context), MESSAGE_BYTES + key.length)
-    return () => this.#renewals.get(key) !== undefined
+    return key
+  }
+
+  has(key: string): boolean {
+    return this.#renewals.get(key) !== undefined
+  }
+
+  delete(key: string): void {
+    this.#renewals.delete(key)
   }
 
   /**
@@ -151,19 +159,21 @@ export class Renewals {
     const sequences = new Map<ClientSession, Set<string>>()
     const moves = new Map<string, Promise<boolean>>()
     for (const [key, renewal] of this.#renewals) {
-      const { context, message, sinceMs, dueMs } = renewal
-      const isLost = context.session.closed && dueMs !== Infinity
+      const { client, context, message, sinceMs, dueMs } = renewal
+      const { ordered } = message.handle.receipt
+      // A handler may outlast its connection. Only a consumer that has stopped gives up an ordered message early.
+      const isLost = client.closed && dueMs !== Infinity && (client.hasStopped || !ordered)
       // A push consumer caches up to 1,024 messages, and only the oldest is sure to have reached its application. The
       // redelivery of the others does not count as a retry.
       const isPrefetched = isLost && !isFirst(sequences, renewal)
       if (renewal.pending !== undefined) continue
-      if (context.session.closed || nowMs - sinceMs >= options.renewMaxTimeMillis) {
+      if (client.closed || nowMs - sinceMs >= options.renewMaxTimeMillis) {
         this.#renewals.delete(key)
         if (!isLost) continue
-        void this.#hasMoved(moves, renewal).then(
-          (hasMoved) => hasMoved || release(this.#deps, context, message, isPrefetched),
-        )
-      } else if (nowMs >= dueMs) renewal.pending = this.#renew(key, renewal)
+        const giveUp = (): void => release(this.#deps, context, message, isPrefetched)
+        if (ordered) giveUp()
+        else void this.#hasMoved(moves, renewal).then((hasMoved) => hasMoved || giveUp())
+      } else if (nowMs >= dueMs && (client.isConnected || !ordered)) renewal.pending = this.#renew(key, renewal)
     }
   }
 

@@ -11,6 +11,8 @@ import {
   filterOf,
   groupOf,
   type HandlerDeps,
+  header,
+  isNodeSdk,
   limited,
   type MethodHandlers,
   topicOf,
@@ -77,6 +79,7 @@ export function telemetryHandlers(deps: HandlerDeps & { readonly metadata: Metad
       }
       const consumer = client.registration?.consumer
       if (consumer !== undefined) groupOf(request.group)
+      client.hasStopped = waitsForHandlers(context.call)
       client.close()
       // Lite subscriptions are cleared only on termination, and not when the telemetry stream ends, because a client
       // that loses its gateway continues through another one.
@@ -134,6 +137,17 @@ export function telemetryHandlers(deps: HandlerDeps & { readonly metadata: Metad
       },
     }
   }
+}
+
+/**
+ * Whether the push consumer of the SDK sends `NotifyClientTermination` only after its handlers have returned. The
+ * Node.js and Python SDKs do not wait for them, nor does the Java SDK before 5.0.8. The C# SDK waits only in its latest
+ * source.
+ */
+function waitsForHandlers(call: CallContext['call']): boolean {
+  const language = header(call, 'x-mq-language')
+  if (language === 'JAVA') return !/^5\.0\.[0-7](?!\d)/.test(header(call, 'x-mq-client-version'))
+  return !isNodeSdk(call) && !['PYTHON', 'DOT_NET', 'DOTNET'].includes(language)
 }
 
 /** SDKs compare their number of subscriptions with this quota, so "no limit" is sent as the largest number. */

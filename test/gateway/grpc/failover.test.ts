@@ -49,8 +49,7 @@ test('a follower holds polls and sends through an election, and a graceful stop 
 })
 
 test('the FIFO messages of a push consumer that is lost with its gateway are delivered again, in order', async () => {
-  // Only a release can end such a long invisibility within the timeout of the test.
-  const servers = opened(await grpcCluster({ nodes: 3, properties: { defaultInvisibleTimeMills: '600000' } }))
+  const servers = opened(await grpcCluster({ nodes: 3, properties: { defaultInvisibleTimeMills: '6000' } }))
   const { cluster } = servers
   const topic = await servers.topic({ type: 'FIFO' })
   const group = 'ordered'
@@ -70,7 +69,7 @@ test('the FIFO messages of a push consumer that is lost with its gateway are del
 test('with access control, the lite topics of a lost gateway stay with their consumer while another gateway serves it', async () => {
   const user = { username: 'root', password: 'secret' }
   const properties = {
-    defaultInvisibleTimeMills: '600000',
+    defaultInvisibleTimeMills: '10000',
     authenticationEnabled: 'true',
     authorizationEnabled: 'true',
     initAuthenticationUser: JSON.stringify(user),
@@ -101,7 +100,8 @@ test('with access control, the lite topics of a lost gateway stay with their con
   const again = servers.connect((at + 1) % 3, { user, headers: { 'x-mq-client-id': first.clientId } })
   await again.asConsumer(topic, group, 5).first
   cluster.kill(present(cluster.nodes[at], 'the gateway'))
-  await expectBlocked()
+  // Longer than the invisible time.
+  for (let poll = 0; poll < 4; poll++) await expectBlocked()
 
   await again.call('NotifyClientTermination', { group: { name: group } })
   for (const body of ['1', '2']) {
@@ -109,4 +109,24 @@ test('with access control, the lite topics of a lost gateway stay with their con
     expect(bodies(received)).toEqual([body])
     await other.settle('AckMessage', group, received[0])
   }
+})
+
+test.each([
+  ['JAVA', '5.0.8', ['1', '2']],
+  ['JAVA', '5.0.7', []],
+  ['HTTP', '1.0.8', []],
+  ['PYTHON', '5.1.2', []],
+])('after the termination of %s %s, another consumer gets %j at once', async (language, version, expected) => {
+  // Only a release can end such a long invisibility within the timeout of the test.
+  const servers = opened(await grpcCluster({ nodes: 1, properties: { defaultInvisibleTimeMills: '600000' } }))
+  const topic = await servers.topic({ type: 'FIFO' })
+  const group = 'ordered'
+  const leader = await until('the group has a leader', () => servers.cluster.leader())
+  await sendRaw(leader.address, 200, {}, JSON.stringify({ groupName: group, consumeMessageOrderly: true }))
+  const closing = servers.connect(0, { headers: { 'x-mq-language': language, 'x-mq-client-version': version } })
+  await closing.send(...['1', '2'].map((body) => message(topic, body, { messageGroup: 'key' })))
+  await receiveAll(closing, [topic, group], 2, { autoRenew: true })
+  await closing.call('NotifyClientTermination', { group: { name: group } })
+  const poll = { autoRenew: true, longPollingTimeout: { seconds: expected.length > 0 ? 20 : 3 } }
+  expect(bodies((await servers.connect().receive(topic, group, poll)).messages)).toEqual(expected)
 })

@@ -82,7 +82,7 @@ async function received({
     checkBroker: () => {},
   }
   const recipients = opened(new Recipients(fake(deps)))
-  const client = { closed: false }
+  const client = { closed: false, isConnected: true, hasStopped: false }
   const arrival = deferred<boolean>()
   const clients = { touch: () => client, find: () => ({ registration }), learnConsumer: () => {} }
   const shared = { ...deps, renewals, recipients, metadata, clients }
@@ -146,35 +146,43 @@ test('reports a response until it has arrived, confirms that through an election
   expect(report).toEqual([])
 })
 
-test('reports a response to a client that is slow to confirm it, until the connection closes', async () => {
-  const { report, arrival, advance } = await received()
+test('stops reporting and renewing a response that may be lost, once its connection has closed', async () => {
+  const { calls, report, arrival, advance } = await received()
   for (const ms of [20, 10_000]) await advance(ms)
   expect(report).toEqual(['consumer', 'response'])
   arrival.resolve(false)
-  for (const ms of [0, 200]) await advance(ms)
-  expect(report).toEqual(['consumer'])
+  for (const ms of [0, 60_000]) await advance(ms)
+  expect([report, calls]).toEqual([['consumer'], ['pop 60000']])
 })
 
 test('a prompt acknowledgement needs neither a confirmation nor a renewal', async () => {
   const { calls, report, arrival, ack, advance } = await received()
   arrival.resolve(true)
   await ack()
-  await advance(20)
-  expect(report).toEqual([])
-  await advance(180)
-  expect(report).toEqual(['consumer', 'response'])
-  await advance(200)
-  expect(report).toEqual(['consumer'])
-  await advance(60_000)
-  expect(calls).toEqual(['pop 60000', 'ackBatch'])
+  for (const ms of [20, 60_000]) await advance(ms)
+  expect([report, calls]).toEqual([['consumer'], ['pop 60000', 'ackBatch']])
 })
 
+test('neither reports nor renews for a FIFO consumer without a connection', async () => {
+  const { calls, report, client, arrival, advance } = await received()
+  arrival.resolve(true)
+  client.isConnected = false
+  for (const ms of [20, 0]) await advance(ms)
+  report.length = 0
+  await advance(60_000)
+  expect([report, calls]).toEqual([[], ['pop 60000']])
+})
+
+const RELEASED = ['changeInvisibility 1000']
+
 test.each([
-  ['releases the messages of a consumer that has left its group', ['other'], ['changeInvisibility 1000']],
-  ['neither releases nor renews the messages of a consumer that another gateway serves', ['other', 'own'], []],
-])('%s', async (_title, members, expected) => {
-  const { calls, client, advance } = await received({ members })
-  client.closed = true
+  ['releases unordered messages if it has left its group', { ordered: false }, false, RELEASED],
+  ['keeps unordered messages if another gateway serves it', { ordered: false, members: ['own'] }, false, []],
+  ['keeps FIFO messages, whose handler may still run', {}, false, []],
+  ['releases FIFO messages if it has stopped', { members: ['own'] }, true, RELEASED],
+])('for a consumer that has gone, the gateway %s', async (_title, settings, hasStopped, expected) => {
+  const { calls, client, advance } = await received(settings)
+  Object.assign(client, { closed: true, hasStopped })
   for (const ms of [1_000, 60_000]) await advance(ms)
   expect(calls).toEqual(['pop 60000', ...expected])
 })

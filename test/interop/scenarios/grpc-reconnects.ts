@@ -172,7 +172,6 @@ export const grpcReconnects: readonly Scenario[] = [
       const settings = [
         ...TOLERATE_STALLS_LINES,
         `defaultInvisibleTimeMills=${INVISIBLE_MS}`,
-        'orderedPopHolderTimeoutMs=15000',
         `transactionCheckInterval=${CHECK_INTERVAL_MS}`,
         `transactionCheckMax=${CHECKS_MAX}`,
         'transactionTimeOut=500',

@@ -12,6 +12,7 @@ import { differential } from './differential.ts'
 import { failover } from './failover.ts'
 import { features } from './features.ts'
 import { go } from './go.ts'
+import { fifoTakeover } from './fifo-takeover.ts'
 import { grpcDifferential } from './grpc-differential.ts'
 import { hostLoss } from './host-loss.ts'
 import { javaGuide } from './java-guide.ts'
@@ -109,6 +110,7 @@ export const exclusive: readonly Scenario[] = [
   ...returningConsumers,
   ...powerLoss,
   ...grpcReconnects,
+  ...fifoTakeover,
 ]
 
 /** These measure client stalls under load, so no other scenario may run at the same time. */

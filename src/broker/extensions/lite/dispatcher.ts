@@ -14,7 +14,7 @@ import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { PopProposer } from '../../messaging/pop/checkpoint-proposer.ts'
 import type { LiteCursors } from './cursors.ts'
 import type { Binding } from './groups.ts'
-import { type LiteKeys, liteChanges, prefixOf, UNSCANNED, unblocksAtMs } from './keys.ts'
+import { type LiteKeys, liteChanges, prefixOf, remainingMsOf, UNSCANNED } from './keys.ts'
 import type { KeyRow } from './key-row.ts'
 import { hasUnscanned, type LiteMessage, type ScanDeps, scan } from './scan.ts'
 import type { LiteSubscriptions, Subscriber } from './subscriptions.ts'
@@ -83,7 +83,7 @@ export class Dispatcher implements Binding {
   readonly #shared: SharedLimits
   /** By subscriber id. */
   readonly #ready = new Map<string, Turns>()
-  /** The wall-clock time at which each blocked key is looked at again. */
+  /** The monotonic time at which each blocked key is looked at again. */
   readonly #blocked = new Map<string, number>()
   /** The keys that a pop is working on. */
   readonly #taken = new Set<string>()
@@ -199,12 +199,11 @@ export class Dispatcher implements Binding {
   take(subscriberId: string, count: number): string[] {
     const name = this.isWildcard ? ANY : subscriberId
     const ready = this.#ready.get(name)
-    const nowMs = this.#deps.clock.nowMs()
     const ids: string[] = []
     while (ids.length < count) {
       const id = ready?.next()
       if (id === undefined) break
-      if (!this.#isReady(id, nowMs)) continue
+      if (!this.#isReady(id)) continue
       this.#taken.add(id)
       // Withdraw the key from its other subscribers, so that they compute their shares from the keys that are left.
       for (const other of this.isWildcard ? [] : this.#deps.liteSubscriptions.subscribersOf(id)) {
@@ -218,7 +217,7 @@ export class Dispatcher implements Binding {
 
   release(id: string, hasFailed = false): void {
     this.#taken.delete(id)
-    if (hasFailed) this.#block(id, this.#deps.clock.nowMs() + PAUSE_MS)
+    if (hasFailed) this.#block(id, PAUSE_MS)
     else this.changed(id)
   }
 
@@ -331,12 +330,12 @@ export class Dispatcher implements Binding {
   /**
    * Whether the key has messages that can be delivered now. If it is blocked, also sets the alarm for when it unblocks.
    */
-  #isReady(id: string, nowMs: number): boolean {
+  #isReady(id: string): boolean {
     if (this.#taken.has(id)) return false
     const row = this.#deps.liteKeys.get(id)
-    const untilMs = row === undefined ? -Infinity : unblocksAtMs(row)
-    if (untilMs > nowMs) {
-      this.#block(id, untilMs)
+    const remainingMs = remainingMsOf(row)
+    if (remainingMs > 0) {
+      this.#block(id, remainingMs)
       return false
     }
     this.#blocked.delete(id)
@@ -345,29 +344,26 @@ export class Dispatcher implements Binding {
     return from < end
   }
 
-  #block(id: string, untilMs: number): void {
-    const { clock } = this.#deps
+  #block(id: string, forMs: number): void {
+    const untilMs = this.#deps.clock.monotonicMs() + forMs
     this.#blocked.set(id, untilMs)
-    if (!this.#isClosed) this.#alarm.fireBy(clock.monotonicMs() + Math.min(untilMs - clock.nowMs(), 10 * PAUSE_MS))
+    if (!this.#isClosed) this.#alarm.fireBy(untilMs)
   }
 
   #unblock(): void {
-    const { clock } = this.#deps
-    const nowMs = clock.nowMs()
+    const nowMs = this.#deps.clock.monotonicMs()
     let firstMs = Infinity
     for (const [id, untilMs] of this.#blocked) {
       if (untilMs > nowMs) firstMs = Math.min(firstMs, untilMs)
       else if (this.#blocked.delete(id)) this.changed(id)
     }
-    // The minimum delay grows with the cost of this loop. The maximum ensures that a jump of the wall clock is noticed.
-    const delayMs = Math.min(Math.max(firstMs - nowMs, 5 + this.#blocked.size / 500), 10 * PAUSE_MS)
-    if (firstMs < Infinity) this.#alarm.fireBy(clock.monotonicMs() + delayMs)
+    // The minimum delay grows with the cost of this loop.
+    if (firstMs < Infinity) this.#alarm.fireBy(Math.max(firstMs, nowMs + 5 + this.#blocked.size / 500))
   }
 
   #update(): void {
-    const nowMs = this.#deps.clock.nowMs()
     for (const id of this.#changed) {
-      if (!this.#isReady(id, nowMs)) continue
+      if (!this.#isReady(id)) continue
       if (this.isWildcard) this.#offer(ANY, id)
       else for (const subscriber of this.#deps.liteSubscriptions.subscribersOf(id)) this.#offer(subscriber.id, id)
     }

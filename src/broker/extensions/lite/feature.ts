@@ -5,7 +5,8 @@ import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { PopProposer } from '../../messaging/pop/checkpoint-proposer.ts'
-import { type Keeper, PopRecipients, type PopRecipientsDeps } from '../../messaging/pop/recipients.ts'
+import { newVisibility, type VisibilityDeps } from '../../messaging/pop/invisibility.ts'
+import { type Keeper, keeperOf } from '../../messaging/pop/recipients.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import { LiteClients, type LiteClientsDeps } from './clients.ts'
 import { LiteCursors } from './cursors.ts'
@@ -14,7 +15,7 @@ import type { Binding } from './groups.ts'
 import { checkKeyResets, type LiteHandlersDeps, liteHandlers } from './handlers.ts'
 import { KeyHomes, type KeyHomesDeps } from './key-homes.ts'
 import { keyRouting, type KeyRoutingDeps } from './key-routing.ts'
-import { liteChanges, liteCommands, LiteKeys } from './keys.ts'
+import { keyOfId, liteChanges, liteCommands, LiteKeys } from './keys.ts'
 import { liteOperations } from './operations.ts'
 import { LitePops, type LitePopsDeps } from './pops.ts'
 import { LiteProgress, type LiteProgressDeps } from './progress.ts'
@@ -30,9 +31,9 @@ export interface LiteTableDeps extends TableDeps {
 
 type LiteDeps = BasicDeps &
   KeyHomesDeps &
-  PopRecipientsDeps & {
+  VisibilityDeps & {
     readonly writeGuards: Pick<WriteGuards, 'add'>
-    readonly popRecipients: Keeper[]
+    readonly popKeepers: Keeper[]
     readonly progress: Pick<ConsumerProgress, 'register'>
   } & Omit<LitePopsDeps & LiteClientsDeps & LiteProgressDeps & ExpirationDeps, 'liteProposer' | 'liteProgress'>
 
@@ -43,10 +44,10 @@ const CHANGES_PER_ENTRY = 32
 export const liteFeature = defineFeature({
   directory: 'extensions/lite',
   operations: liteOperations,
-  tables({ topics, groups, offsets, isFenced, applying }: LiteTableDeps) {
+  tables({ topics, groups, offsets, isFenced, applying, clock }: LiteTableDeps) {
     const isKnown = ({ topic, group }: Binding): boolean => topics.has(topic) && groups.has(group)
     const cursors = new LiteCursors()
-    const keys = new LiteKeys({ cursors, offsets, isKnown, isFenced, applying })
+    const keys = new LiteKeys({ cursors, offsets, isKnown, isFenced, applying, clock })
     return {
       liteCursors: cursors,
       liteKeys: keys,
@@ -68,13 +69,24 @@ export const liteFeature = defineFeature({
       filterOf: (queue) => liteProgress.filterOf(queue),
       stateOf: (queue, message) => liteProgress.stateOf(queue, message),
     })
-    const recipients = new PopRecipients(deps, {
-      index: deps.liteKeys.holds,
-      ownerOf: ({ rows: [row] }) => deps.owners.ownerOf('liteKeys', row?.id ?? ''),
-      confirm: ({ holder }) => liteProposer.propose(liteChanges.confirm(holder)),
-      release: async ({ holder }, nowMs) => (await liteProposer.propose(liteChanges.release(holder, nowMs))) === true,
-    })
-    deps.popRecipients.push(listen(recipients))
+    const { byRecipient } = deps.liteKeys
+    deps.popKeepers.push(
+      keeperOf({
+        heldBy: (id) => byRecipient.get(id),
+        invisibilityOf: ({ flight }) => flight?.holder && flight.invisibility,
+        async confirm(id) {
+          const holder = byRecipient.get(id)[0]?.flight?.holder
+          if (holder !== undefined) await liteProposer.propose(liteChanges.confirm(holder))
+        },
+        renew({ topic, group, id, next, flight }, invisibleMs) {
+          const popTimeMs = flight?.popTimeMs ?? 0
+          const first = { topic, group, liteTopic: keyOfId(id), queueOffset: next, popTimeMs }
+          const flags = { isRenewal: true, includesLater: true }
+          const hide = liteChanges.hide(first, newVisibility(deps, popTimeMs, invisibleMs), flags)
+          return liteProposer.proposeFor(deps.owners.ownerOf('liteKeys', id), hide)
+        },
+      }),
+    )
     const litePops = listen(new LitePops(deps))
     const liteClients = listen(new LiteClients(deps))
     const liteExpiration = listen(new Expiration({ ...deps, liteProgress }))

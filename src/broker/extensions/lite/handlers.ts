@@ -11,6 +11,8 @@ import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { SubscriptionGroup, SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { type AccessDeps, checkPopAccess } from '../../messaging/pop/access.ts'
 import { checkInvisibleTime } from '../../messaging/pop/ack.ts'
+import { LatestAttempts } from '../../messaging/pop/attempts.ts'
+import { newVisibility, type VisibilityDeps } from '../../messaging/pop/invisibility.ts'
 import type { PopProposer } from '../../messaging/pop/checkpoint-proposer.ts'
 import type { DeliveryThrottle } from '../../foundation/quotas/delivery-throttle.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
@@ -20,13 +22,14 @@ import type { TableDeps } from '../../foundation/api/feature.ts'
 import type { LiteClients } from './clients.ts'
 import type { Dispatcher } from './dispatcher.ts'
 import { checkedGroup, checkedParent, isWildcard } from './groups.ts'
-import { liteChanges, PER_KEY_MAX, prefixOf } from './keys.ts'
+import { liteChanges, type LiteKeys, PER_KEY_MAX, positionInFlight, prefixOf, remainingMsOf } from './keys.ts'
 import type { LiteHandlers, liteOperations, LitePopResult } from './operations.ts'
 import type { LitePops, Popped } from './pops.ts'
 import type { LiteProgress } from './progress.ts'
 import { subscriberId } from './subscriptions.ts'
 
-export interface LiteHandlersDeps extends AccessDeps {
+export interface LiteHandlersDeps extends AccessDeps, VisibilityDeps {
+  readonly liteKeys: Pick<LiteKeys, 'get'>
   readonly litePops: LitePops
   readonly liteClients: LiteClients
   readonly liteProgress: Pick<LiteProgress, 'changed'>
@@ -35,7 +38,7 @@ export interface LiteHandlersDeps extends AccessDeps {
   readonly isFenced: TableDeps['isFenced']
   readonly polls: LongPolls
   readonly deliveryThrottle: DeliveryThrottle
-  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
   readonly stats: Pick<BrokerStats, 'got' | 'getMissed'>
   readonly clock: Clock
 }
@@ -45,6 +48,7 @@ interface PendingPop {
   readonly context: RequestContext
   readonly deadlineMs: number
   readonly done: Callback<LitePopResult>
+  readonly isSuperseded: () => boolean
   /** Whether to look for the messages of an earlier pop with the same attempt id, and return those again. */
   mayRepeat: boolean
 }
@@ -107,6 +111,7 @@ export function liteHandlers(deps: LiteHandlersDeps) {
   const { litePops, liteClients, liteProgress, liteProposer, polls, deliveryThrottle, clock } = deps
   /** By group and attempt id: the pops that are taking keys. They never reject. */
   const taking = new Map<string, Promise<unknown>>()
+  const attempts = new LatestAttempts()
 
   return {
     syncLiteSubscription: (request, context) => liteClients.sync(request, ownerOf(context)),
@@ -117,7 +122,8 @@ export function liteHandlers(deps: LiteHandlersDeps) {
       checkRange('maxPerKey', maxPerKey, PER_KEY_MAX)
       checkInvisibleTime(invisibleMs, 1)
       const deadlineMs = pollDeadline(context, waitMs, clock.monotonicMs())
-      start({ request, context, done, deadlineMs, mayRepeat: true }, waitMs > 0)
+      const isSuperseded = attempts.add(request, ownerOf(context))
+      start({ request, context, done, deadlineMs, isSuperseded, mayRepeat: true }, waitMs > 0)
       return DEFERRED
     },
 
@@ -128,11 +134,18 @@ export function liteHandlers(deps: LiteHandlersDeps) {
     },
 
     async changeLiteInvisibility(request, context) {
-      checkInvisibleTime(request.invisibleMs, 0)
-      const visibleMs = clock.nowMs() + request.invisibleMs
-      const hide = liteChanges.hide(request, visibleMs, request)
-      const isInFlight = (await liteProposer.proposeFor(ownerOf(context), hide)) === true
-      return { invisibleMs: visibleMs - request.popTimeMs, isInFlight }
+      const { liteTopic, queueOffset, popTimeMs, invisibleMs } = request
+      checkInvisibleTime(invisibleMs, 0)
+      const isQuestion = request.isRenewal === true && invisibleMs === 0
+      if (isQuestion) await deps.leadership.readBarrier()
+      const row = deps.liteKeys.get(prefixOf(request) + liteTopic)
+      const at = positionInFlight(row, queueOffset, popTimeMs)
+      const visibility = newVisibility(deps, popTimeMs, invisibleMs)
+      const result = { invisibleMs: visibility.visibleMs - popTimeMs }
+      if (isQuestion) return { isInFlight: at >= 0 && remainingMsOf(row) > 0, ...result }
+      row?.flight?.invisibility.extend(at, invisibleMs)
+      const hide = liteChanges.hide(request, visibility, request)
+      return { isInFlight: (await liteProposer.proposeFor(ownerOf(context), hide)) === true, ...result }
     },
 
     async deadLetterLite(request, context) {
@@ -173,19 +186,23 @@ export function liteHandlers(deps: LiteHandlersDeps) {
       if (dispatcher.isClosed) continue
       // A disconnected client must not take messages, so the next waiter is woken.
       if (context.session.closed && mayWait) return dispatcher.wake(id)
+      if (pop.isSuperseded()) {
+        dispatcher.wake(id)
+        // Unlike an empty result, this ends the receive in its gateway.
+        return completeEmpty(pop, 'tooManyWaiters', [])
+      }
       liteClients.heardFrom(id)
       consumed(topic)
       // The client may receive the response to only one of two requests with the same attempt id. The second therefore
       // waits for the first, and returns the same messages.
-      const name = attemptId === '' || holder !== undefined ? undefined : `${group} ${attemptId}`
+      const name = attemptId === '' ? undefined : `${group} ${attemptId}`
       if (name !== undefined && taking.has(name)) {
         await taking.get(name)
         continue
       }
       const repeated = pop.mayRepeat ? litePops.repeat(request, attemptId, holder) : undefined
       // A pop with a recipient looks for an earlier attempt only once. Its long poll can outlive its gateway, and must
-      // not later take over the messages that the client's retry received through another gateway. If it takes new
-      // messages, they are released when no gateway reports the recipient.
+      // not later take over the messages that the client's retry received through another gateway.
       pop.mayRepeat = holder === undefined
       if (repeated !== undefined) {
         dispatcher.wake(id)

@@ -25,9 +25,16 @@ import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
 import { RowTable, TableRows } from '../../foundation/metadata/table-rows.ts'
 import { isNumbers, listOf, numbersOf } from '../../messaging/pop/lists.ts'
-import { decodeRecipient, type EncodedRecipient, idOf, isRecipient } from '../../messaging/pop/ordered-pops.ts'
+import { Invisibility, type InvisibilityClock, type NewVisibility } from '../../messaging/pop/invisibility.ts'
+import {
+  decodeRecipient,
+  encodeHold,
+  type EncodedRecipient,
+  idOf,
+  isRecipient,
+} from '../../messaging/pop/ordered-pops.ts'
 import type { PopRecipient } from '../../foundation/api/shapes.ts'
-import { Holds } from './keys-by-recipient.ts'
+import { KeysByRecipient } from './keys-by-recipient.ts'
 import type { Cursor, LiteCursors } from './cursors.ts'
 import type { Binding } from './groups.ts'
 import type { TableDeps } from '../../foundation/api/feature.ts'
@@ -39,6 +46,7 @@ export interface LiteKeysDeps {
   readonly isKnown: (binding: Binding) => boolean
   readonly isFenced: TableDeps['isFenced']
   readonly applying: () => { readonly index: number }
+  readonly clock: InvisibilityClock
 }
 
 /** A read of one key. `from` is the position that it was based on, and `end` the position after it. */
@@ -67,8 +75,12 @@ export const prefixOf = ({ topic, group }: Binding): string => `${topic}@${group
 
 export const keyOfId = (id: string): string => id.slice(id.lastIndexOf('@') + 1)
 
-/** When the key can be delivered again without further acknowledgements. */
-export function unblocksAtMs({ flight }: KeyRow): number {
+/** How much longer the key is blocked without further acknowledgements. Zero or less if it is not blocked. */
+export const remainingMsOf = (row: KeyRow | undefined): number => row?.flight?.invisibility.remainingMs ?? 0
+
+/** Like `OrderedPops.earliestPopTimeMs`. */
+export function earliestPopTimeMs(row: KeyRow | undefined): number {
+  const flight = row?.flight
   let lastMs = -Infinity
   if (flight !== undefined) for (const visibleMs of flight.visibleMs) lastMs = Math.max(lastMs, visibleMs)
   return Math.min(lastMs, flight?.releasedMs ?? Infinity)
@@ -83,11 +95,6 @@ export function failuresOf({ failures, flight, next }: KeyRow): number {
   if (flight === undefined || (flight.releasedMs !== undefined && flight.holder?.response !== '')) return failures
   return failures + 1 - ((flight.uncounted >>> flight.offsets.indexOf(next)) & 1)
 }
-
-export const inFlightOf = (row: KeyRow | undefined, nowMs: number): number =>
-  row?.flight?.releasedMs !== undefined
-    ? 0
-    : sumOf(row?.flight?.visibleMs ?? [], (visibleMs) => Number(visibleMs > nowMs))
 
 /** The position of an unacknowledged message in its flight, or -1. */
 export function positionInFlight(
@@ -214,7 +221,10 @@ export const liteChanges = defineChanges({
     '',
     idOf(recipient),
   ]),
-  /** Unblocks the keys that the recipient has in flight, in any topic and group. Returns whether there were any. */
+  /**
+   * Ends the flights of the recipient, in any topic and group, and returns whether there were any. The leader proposes
+   * it with the next pop after a response that was never confirmed, which then counts as no failure.
+   */
   release: command<[...Names, recipientId: string, nowMs: number], boolean>(...names, isString, isAnyNumber).from(
     (recipient: PopRecipient, nowMs: number) => ['', '', idOf(recipient), nowMs],
   ),
@@ -254,18 +264,42 @@ export const liteChanges = defineChanges({
       isUncounted: boolean,
       includesLater: boolean,
       isRenewal: boolean,
+      invisibleMs?: number,
     ],
     boolean
-  >(...names, isString, isAnyNumber, isAnyNumber, isAnyNumber, isBoolean, isBoolean, isBoolean).from(
+  >(
+    ...names,
+    isString,
+    isAnyNumber,
+    isAnyNumber,
+    isAnyNumber,
+    isBoolean,
+    isBoolean,
+    isBoolean,
+    maybe(isAnyNumber),
+  ).from(
     (
       { topic, group, liteTopic, queueOffset, popTimeMs }: Binding & LiteReceipt,
-      visibleMs: number,
+      { visibleMs, invisibleMs }: NewVisibility,
       {
         isUncounted = false,
         includesLater = false,
         isRenewal = false,
       }: Partial<Record<'isUncounted' | 'includesLater' | 'isRenewal', boolean | undefined>>,
-    ) => [topic, group, liteTopic, queueOffset, popTimeMs, visibleMs, isUncounted, includesLater, isRenewal],
+    ) => {
+      const args = [
+        topic,
+        group,
+        liteTopic,
+        queueOffset,
+        popTimeMs,
+        visibleMs,
+        isUncounted,
+        includesLater,
+        isRenewal,
+      ] as const
+      return invisibleMs === undefined ? [...args] : [...args, invisibleMs]
+    },
   ),
   /** Advances the group's offset in the parent topic. */
   pass: command<[...Names, generation: number, queueId: number, from: number, to: number]>(
@@ -303,13 +337,13 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
   }
   /** Called during apply when the row or the offset of a key has changed. */
   onChange: (binding: Binding, id: string) => void = () => {}
-  readonly holds = new Holds()
+  readonly byRecipient = new KeysByRecipient()
   readonly #deps: LiteKeysDeps
   readonly #byTopic = this.stored.indexBy(({ topic }) => topic, 'topic')
   readonly #byGroup = this.stored.indexBy(({ group }) => group, 'group')
 
   constructor(deps: LiteKeysDeps) {
-    super({ name: TABLE, bytes: () => ROW_BYTES }, { encode, decode })
+    super({ name: TABLE, bytes: () => ROW_BYTES }, { encode, decode: (value, id) => decode(value, id, deps.clock) })
     this.#deps = deps
     this.stored.isShortLived = true
     this.stored.drop = (id) => this.#drop(id)
@@ -317,7 +351,7 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
 
   override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     super.load(rows)
-    this.holds.replaceAll(this.stored.values())
+    this.byRecipient.replaceAll(this.stored.values())
   }
 
   get(id: string): KeyRow | undefined {
@@ -415,9 +449,9 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     pop: (args) => this.#pop(args),
     repeat: ([topic, group, keys, popTimeMs, recipient]) =>
       keys.map((key) => this.#repeat(this.#rowOf(topic, group, key), popTimeMs, decodeRecipient(recipient))),
-    confirm: ([, , id]) => this.#confirm(this.#rowsHeldBy(id)),
+    confirm: ([, , id]) => this.#confirm(this.byRecipient.get(id)),
     release: ([, , id, nowMs]) => {
-      const rows = this.#rowsHeldBy(id).filter(({ flight }) => flight?.releasedMs === undefined)
+      const rows = this.byRecipient.get(id).filter(({ flight }) => flight?.releasedMs === undefined)
       for (const row of rows) this.#setRecipient(row, row.flight?.holder, nowMs)
       return rows.length > 0
     },
@@ -482,8 +516,8 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     return taken.map(([key, from, end, ...offsets]) => {
       const id = prefix + key
       let row = this.stored.get(id)
-      // Checked again on apply: the proposer may have been deposed, and missed a pop that the next leader served.
-      if (!isOpen || (row !== undefined && (row.next !== from || unblocksAtMs(row) > popTimeMs))) return REJECTED
+      // The leader has decided by its monotonic clock, which replicas do not share. They check what the log has.
+      if (!isOpen || (row !== undefined && (row.next !== from || earliestPopTimeMs(row) > popTimeMs))) return REJECTED
       if (row === undefined) {
         if (isWildcard || (this.offsetOf(binding, key) ?? 0) !== from) return REJECTED
         row = this.#add(binding, id, from, UNSCANNED)
@@ -491,18 +525,19 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
       }
       row.failures = failuresOf(row)
       const visibleMs = offsets.map(() => popTimeMs + invisibleMs)
-      this.holds.delete(row)
+      this.byRecipient.delete(row)
       row.flight = {
         popTimeMs,
         attemptId,
         offsets,
         visibleMs,
+        invisibility: new Invisibility(this.#deps.clock, popTimeMs, visibleMs),
         uncounted: 0,
         end,
         holder,
         releasedMs: undefined,
       }
-      this.holds.add(row)
+      this.byRecipient.add(row)
       this.#advance(row, row.flight)
       return row.failures
     })
@@ -517,17 +552,14 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     const at = positionInFlight(row, queueOffset, popTimeMs)
     if (row?.flight === undefined || at < 0) return
     row.flight.visibleMs[at] = ACKED
+    row.flight.invisibility.settle(at)
     const response = row.flight.holder?.response ?? ''
     if (isBuried) row.flight.uncounted |= -2 << at
     // An acknowledgement proves that the whole response has arrived, so it confirms all of its keys. A dead letter
     // proves nothing, because the broker may have made it without the consumer.
-    else if (response !== '') this.#confirm(this.#rowsHeldBy(response))
+    else if (response !== '') this.#confirm(this.byRecipient.get(response))
     else if (row.flight.releasedMs !== undefined) this.#confirm([row])
     this.#advance(row, row.flight)
-  }
-
-  #rowsHeldBy(id: string): KeyRow[] {
-    return this.holds.heldBy(id).flatMap(({ rows }) => [...rows])
   }
 
   #confirm(rows: readonly KeyRow[]): void {
@@ -542,10 +574,10 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
 
   #setRecipient(row: KeyRow, holder: PopRecipient | undefined, releasedMs?: number): void {
     if (row.flight === undefined) return
-    this.holds.delete(row)
+    this.byRecipient.delete(row)
     row.flight.holder = holder
     row.flight.releasedMs = releasedMs
-    this.holds.add(row)
+    this.byRecipient.add(row)
     this.#touch(row)
   }
 
@@ -559,7 +591,7 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
       if (row.end === UNSCANNED) this.#commit(row, keyOfId(row.id), next)
     }
     if (first === undefined) {
-      this.holds.delete(row)
+      this.byRecipient.delete(row)
       row.flight = undefined
     }
     if (first === undefined && next >= row.end) this.#delete(row)
@@ -567,7 +599,7 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
   }
 
   #hide(args: ArgsOf<typeof liteChanges.hide>): boolean {
-    const [topic, group, key, offset, popTimeMs, visibleMs, isUncounted, includesLater, isRenewal] = args
+    const [topic, group, key, offset, popTimeMs, visibleMs, isUncounted, includesLater, isRenewal, invisibleMs] = args
     const row = this.#rowOf(topic, group, key)
     const first = positionInFlight(row, offset, popTimeMs)
     if (row?.flight === undefined || first < 0) return false
@@ -575,11 +607,12 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     for (let at = first; at < (includesLater ? flight.offsets.length : first + 1); at++) {
       if (flight.visibleMs[at] === ACKED) continue
       flight.visibleMs[at] = visibleMs
+      flight.invisibility.change(at, { visibleMs, invisibleMs }, isRenewal)
       if (isUncounted || at > first) flight.uncounted |= 1 << at
       else flight.uncounted &= ~(1 << at)
     }
-    // Unless this is a renewal, the consumer has chosen when the message reappears. The recipient is cleared, so that a
-    // disconnect does not release the message earlier.
+    // Unless this is a renewal, the consumer has chosen when the message reappears. The recipient is cleared, so that
+    // the flight is no longer renewed for it.
     if (isRenewal) this.#touch(row)
     else this.#setRecipient(row, undefined)
     return true
@@ -609,7 +642,7 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
   }
 
   #delete(row: KeyRow): void {
-    this.holds.delete(row)
+    this.byRecipient.delete(row)
     this.stored.delete(row.id)
     this.onChange(row, row.id)
   }
@@ -630,12 +663,12 @@ function encode({ next, end, failures, flight }: KeyRow): unknown {
   if (flight === undefined) return [[next, end, failures]]
   const { popTimeMs, attemptId, offsets, visibleMs, uncounted, holder, releasedMs } = flight
   const encoded = [[next, end, failures, popTimeMs, uncounted, flight.end], attemptId, offsets, [...visibleMs]]
-  return holder === undefined ? encoded : [...encoded, [holder.response, holder.consumer], releasedMs ?? 0]
+  return [...encoded, ...encodeHold(holder, releasedMs, flight.invisibility)]
 }
 
-function decode(value: unknown, id: string): KeyRow {
+function decode(value: unknown, id: string, clock: InvisibilityClock): KeyRow {
   const [topic = '', group = ''] = id.split('@')
-  const [numbers, attemptId, offsets, visibleMs, holder, releasedMs] = listOf(value)
+  const [numbers, attemptId, offsets, visibleMs, holder, releasedMs, stored] = listOf(value)
   const [next = 0, end = 0, failures = 0, popTimeMs, uncounted = 0, flightEnd = 0] = numbersOf(numbers)
   const flight =
     popTimeMs === undefined
@@ -645,6 +678,12 @@ function decode(value: unknown, id: string): KeyRow {
           attemptId: String(attemptId),
           offsets: numbersOf(offsets),
           visibleMs: [...numbersOf(visibleMs)],
+          invisibility: new Invisibility(
+            clock,
+            popTimeMs,
+            numbersOf(visibleMs).map((one) => (one === ACKED ? -Infinity : one)),
+            stored === undefined ? undefined : numbersOf(stored),
+          ),
           uncounted,
           end: flightEnd,
           holder: decodeRecipient(holder),

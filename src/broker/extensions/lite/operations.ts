@@ -146,8 +146,8 @@ export const liteOperations = defineOperations({
       /** Also applies to the later messages of the lite topic that were popped with it. */
       includesLater: maybe(isBoolean),
       /**
-       * A gateway is extending the time on behalf of a consumer. After any other change, the lite topic is no longer
-       * released early if the consumer disconnects.
+       * A gateway is extending the time on behalf of a consumer. With an `invisibleMs` of 0, it only asks whether the
+       * message is still invisible. After any other change, `keepOrderedPops` no longer renews the lite topic.
        */
       isRenewal: maybe(isBoolean),
     }),

@@ -25,6 +25,7 @@ import { Dispatcher, type DispatcherDeps, type SharedLimits } from './dispatcher
 import { type Binding, isWildcard } from './groups.ts'
 import {
   ACKED,
+  earliestPopTimeMs,
   failuresOf,
   keyOfId,
   liteChanges,
@@ -32,12 +33,13 @@ import {
   positionInFlight,
   prefixOf,
   REJECTED,
+  remainingMsOf,
   type Taken,
-  unblocksAtMs,
 } from './keys.ts'
 import type { KeyRow } from './key-row.ts'
 import type { LiteDelivery } from './operations.ts'
 import type { LiteMessage } from './scan.ts'
+import { rethrowBug } from '../../foundation/leases/lease-watcher.ts'
 import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import { evictFairly } from '../../../lib/evict-oldest.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
@@ -186,8 +188,7 @@ export class LitePops implements Lifecycle {
   /**
    * The messages of an earlier pop with this attempt id that are still in flight; undefined if there was no such pop. A
    * repeated attempt gets no new messages, because it may be a long poll through a failed gateway that has outlived the
-   * client's retry, and nobody would receive them. If a recipient is given, it takes the messages over, even if they
-   * were released.
+   * client's retry, and nobody would receive them. If a recipient is given, it takes the messages over.
    */
   repeat(binding: Binding, attemptId: string, holder?: PopRecipient): Promise<Popped> | undefined {
     const ids = attemptId === '' ? undefined : this.#attempts.get(`${binding.group} ${attemptId}`)?.ids
@@ -197,12 +198,12 @@ export class LitePops implements Lifecycle {
   /** Rejects like `Proposals.command`, or if no key could be read. */
   async pop(selection: Selection): Promise<Popped> {
     const { dispatcher, subscriberId, owner, maxCount, invisibleMs, attemptId, holder } = selection
-    const { liteProposer, responses, clock } = this.#deps
+    const { liteKeys, liteProposer, responses, clock } = this.#deps
     const ids = dispatcher.take(subscriberId, Math.min(selection.maxKeys, maxCount))
     const maxPerKey = Math.min(selection.maxPerKey, Math.floor(maxCount / ids.length))
     // The first message is returned regardless of its size.
     const maxBytes = responses.isBackedUp ? 1 : Math.min(RESPONSE_BYTES_MAX, selection.maxBytes)
-    const reads = [] as Read[]
+    const reads: Read[] = []
     const failed = new Map<string, Error>()
     let bytes = 0
     const add = (read: Read | undefined): void => {
@@ -225,10 +226,16 @@ export class LitePops implements Lifecycle {
       if (reading.length > 0) await Promise.all(reading)
       for (const error of failed.values()) if (errorCode(error) === 'RMQ_ASSERTION' || reads.length === 0) throw error
       const fitting = this.#fit(reads, selection)
-      const taken = fitting instanceof Promise ? await fitting : fitting
-      const popTimeMs = clock.nowMs()
-      if (reads.length === 0 || dispatcher.isClosed) return poppedOf(popTimeMs, [])
-      if (typeof taken === 'number') return { neededBytes: taken, ...poppedOf(popTimeMs, []) }
+      const fitted = fitting instanceof Promise ? await fitting : fitting
+      if (typeof fitted === 'number') return { neededBytes: fitted, ...poppedOf(clock.nowMs(), []) }
+      // A consumer may have renewed its messages during the reads.
+      const taken = fitted.filter(({ id }) => remainingMsOf(liteKeys.get(id)) <= 0)
+      const rows = taken.map(({ id }) => liteKeys.get(id))
+      const popTimeMs = Math.max(clock.nowMs(), ...rows.map(earliestPopTimeMs))
+      if (taken.length === 0 || dispatcher.isClosed) return poppedOf(popTimeMs, [])
+      for (const lost of new Set(rows.map(unconfirmedOf))) {
+        if (lost !== undefined) liteProposer.propose(liteChanges.release(lost, popTimeMs), owner).catch(rethrowBug)
+      }
       const pop = { popTimeMs, invisibleMs, attemptId, holder, isWildcard: dispatcher.isWildcard }
       const failures = numbersOf(await liteProposer.propose(liteChanges.pop(dispatcher, pop, taken), owner))
       const delivered = taken.flatMap(({ id, key, messages }, at) => {
@@ -241,7 +248,7 @@ export class LitePops implements Lifecycle {
       // The budget has no room for new offsets. Pause the keys that need one, so that they do not keep failing the pops
       // of the other keys.
       for (const { id, key } of errorCode(error) === 'BROKER_LIMIT_EXCEEDED' ? reads : []) {
-        if (this.#deps.liteKeys.offsetOf(dispatcher, key) === undefined) failed.set(id, toError(error))
+        if (liteKeys.offsetOf(dispatcher, key) === undefined) failed.set(id, toError(error))
       }
       throw error
     } finally {
@@ -304,7 +311,7 @@ export class LitePops implements Lifecycle {
     const { liteKeys, reader, store } = this.#deps
     const row = liteKeys.get(id)
     const key = id.slice(dispatcher.prefix.length)
-    const failures = row === undefined ? 0 : failuresOf(row)
+    const failures = row === undefined || unconfirmedOf(row) !== undefined ? (row?.failures ?? 0) : failuresOf(row)
     if (row?.flight !== undefined && failures > Math.max(0, retryMaxTimes)) {
       return this.bury(id, row.next, row.flight.popTimeMs, owner).then(() => undefined)
     }
@@ -367,7 +374,7 @@ export class LitePops implements Lifecycle {
       const row = liteKeys.get(id)
       const flight = row?.flight
       if (row?.topic !== topic || flight?.attemptId !== attemptId) continue
-      if ((holder === undefined ? unblocksAtMs(row) : Math.max(...flight.visibleMs)) <= clock.nowMs()) continue
+      if (remainingMsOf(row) <= 0) continue
       if ((popTimeMs ??= flight.popTimeMs) !== flight.popTimeMs) continue
       const { offsets, visibleMs, end } = flight
       const read = await this.#messages(topic, keyOfId(id), row.next, end, end - row.next, RESPONSE_BYTES_MAX)
@@ -416,6 +423,12 @@ function withRecords(read: Read, records: readonly Buffer[]): Read | [] {
   })
   const end = read.messages[records.length]?.queueOffset ?? read.end
   return { ...read, end, offsets: read.offsets.slice(0, records.length), messages }
+}
+
+/** The response of the key's flight, if it is not known to have arrived. */
+function unconfirmedOf(row: KeyRow | undefined): PopRecipient | undefined {
+  const holder = row?.flight?.holder
+  return holder?.response === '' ? undefined : holder
 }
 
 function poppedOf(

@@ -18,7 +18,7 @@ import type { PopProposer } from '../../messaging/pop/checkpoint-proposer.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { LiteCursors } from './cursors.ts'
 import { type Binding, boundTopicOf, isWildcard } from './groups.ts'
-import { ACKED, failuresOf, keyOfId, type LiteKeys, liteChanges, prefixOf, unblocksAtMs } from './keys.ts'
+import { ACKED, failuresOf, keyOfId, type LiteKeys, liteChanges, prefixOf, remainingMsOf } from './keys.ts'
 import { keyIn, type ScanDeps } from './scan.ts'
 import type { LiteSubscriptions } from './subscriptions.ts'
 import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
@@ -186,8 +186,9 @@ export class LiteProgress {
     const visibleMs = row?.flight?.visibleMs[row.flight.offsets.indexOf(queueOffset)]
     if (visibleMs === ACKED) return { state: 'consumed' }
     const isFirst = row?.next === queueOffset
-    if (row !== undefined && visibleMs !== undefined && unblocksAtMs(row) > clock.nowMs()) {
-      return { state: 'inFlight', attempt: isFirst ? row.failures + 1 : undefined, nextAtMs: unblocksAtMs(row) }
+    if (row !== undefined && visibleMs !== undefined && remainingMsOf(row) > 0) {
+      const nextAtMs = clock.nowMs() + Math.ceil(remainingMsOf(row))
+      return { state: 'inFlight', attempt: isFirst ? row.failures + 1 : undefined, nextAtMs }
     }
     if (isFirst && failuresOf(row) > 0) return { state: 'retrying', attempt: failuresOf(row) + 1 }
     const passed: MessageState = { state: 'unknown', reason: 'passed' }

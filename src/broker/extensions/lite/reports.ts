@@ -7,7 +7,7 @@ import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { LiteClients } from './clients.ts'
 import { boundGroups, type ExpirationDeps } from './expiration.ts'
 import { type Binding, checkedGroup, checkedParent, expirationMinutesOf, isWildcard } from './groups.ts'
-import { failuresOf, inFlightOf, prefixOf, unblocksAtMs } from './keys.ts'
+import { failuresOf, prefixOf, remainingMsOf } from './keys.ts'
 import type { LiteHandlers, LiteLag } from './operations.ts'
 import type { LitePops } from './pops.ts'
 import type { Behind } from './progress.ts'
@@ -152,12 +152,11 @@ export function liteReports(deps: LiteReportsDeps) {
 
   async function lagOf(binding: Binding, { key, next, lag }: Behind): Promise<LiteLag> {
     const row = liteKeys.get(prefixOf(binding) + key)
-    const nowMs = clock.nowMs()
     return {
       liteTopic: key,
       lag,
-      inFlight: inFlightOf(row, nowMs),
-      reconsumeTimes: row === undefined ? 0 : unblocksAtMs(row) > nowMs ? row.failures : failuresOf(row),
+      inFlight: row?.flight?.invisibility.hiddenCount ?? 0,
+      reconsumeTimes: row === undefined ? 0 : remainingMsOf(row) > 0 ? row.failures : failuresOf(row),
       earliestUnconsumedMs: (lag > 0 ? await timeOf(liteQueueName(binding.topic, key), next) : undefined) ?? -1,
     }
   }

@@ -159,9 +159,7 @@ export const PullResult = shape({
 })
 export type PullResult = Guarded<typeof PullResult>
 
-/**
- * Ids that a gateway reports with `keepOrderedPops`. The messages of an ordered pop are released early if none does.
- */
+/** Ids that a gateway reports with `keepOrderedPops`, which renews the messages of an ordered pop. */
 export const PopRecipient = shape({
   /**
    * Identifies the response that carries the messages, until the consumer is known to have received them. Empty from

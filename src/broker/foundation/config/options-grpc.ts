@@ -58,7 +58,7 @@ export const grpcOptions = {
   }),
   defaultInvisibleTimeMills: option(integer(4_000, 43_200_000), {
     default: 60_000,
-    doc: 'Invisible duration of the messages of gRPC push consumers, which is renewed while they are processed. If the gateway fails, messages that were on their way reappear after this time.',
+    doc: 'Invisible duration of the messages of gRPC push consumers, which is renewed while they are processed. The FIFO queues of a crashed consumer, and messages that were lost with a gateway, wait for up to this time.',
   }),
   renewMaxTimeMillis: option(integer(0), {
     default: 10_800_000,

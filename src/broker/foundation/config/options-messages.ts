@@ -134,11 +134,6 @@ export const messageOptions = {
     isLive: true,
     doc: 'Maximum number of unacknowledged popped messages per consumer group and queue. At the limit, POP returns no new messages.',
   }),
-  orderedPopHolderTimeoutMs: option(integer(2_000), {
-    default: 2_500,
-    scope: 'replicated',
-    doc: 'How long a gRPC FIFO push consumer has to reach another gateway after the loss of its own. Then its messages are delivered again. A higher value means fewer duplicates, but longer stalls.',
-  }),
   popFromRetryProbability: option(integer(0, 100), {
     default: 20,
     scope: 'replicated',

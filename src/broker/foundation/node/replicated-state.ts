@@ -73,6 +73,7 @@ export class ReplicatedState<Tables = unknown> {
       isQueueClosed: this.isQueueClosed,
       isFenced: this.isFenced,
       applying: () => this.#applying,
+      clock: deps.clock,
       supportedLevel,
     }
     const context = new FeatureContext(features, { ...deps, ...shared })

@@ -25,14 +25,16 @@ import type { PopHandlers, popOperations } from './operations.ts'
 import { orderChanges } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
 import type { Prefetch } from './prefetch.ts'
-import { PopRenewals } from './renewals.ts'
+import { newVisibility, type VisibilityDeps } from './invisibility.ts'
+import type { PopRenewals } from './renewals.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 
-export interface AckDeps {
+export interface AckDeps extends VisibilityDeps {
   readonly topics: Topics
   readonly checkpoints: PopCheckpoints
   readonly proposer: PopProposer
   readonly acks: AcksInFlight
+  readonly popRenewals: PopRenewals
   readonly prefetch: Pick<Prefetch, 'settled'>
   readonly deliveries: Pick<Deliveries, 'holders' | 'acknowledged'>
   readonly polls: LongPolls
@@ -68,8 +70,7 @@ export function checkInvisibleTime(invisibleMs: number, minMs: number): void {
 }
 
 export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch' | 'changeInvisibility'> {
-  const { topics, checkpoints, proposer, leadership, store, clock } = deps
-  const renewals = new PopRenewals(deps)
+  const { topics, checkpoints, proposer, leadership, store, clock, popRenewals: renewals } = deps
   /** The number of messages in unfinished acknowledgements, by queue key. */
   const acknowledging = new Map<string, number>()
   /** Stock clients acknowledge messages one by one. Those of a checkpoint that arrive together share one change. */
@@ -123,16 +124,18 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
       const { popTimeMs } = receipt
       const nowMs = clock.nowMs()
       const renewal = { invisibleMs, owner: ownerOf(context) }
-      const unchanged = { receipt, invisibleMs: nowMs + invisibleMs - popTimeMs }
+      const unchanged = { receipt, invisibleMs: Math.max(0, nowMs - popTimeMs) + invisibleMs }
       if (request.isTakeover === true) {
         await leadership.readBarrier()
         if (renewals.takeOver(queue, receipt, offset, renewal)) return unchanged
         throw brokerError('BROKER_NO_MESSAGE', `the message at ${offset} is no longer in flight with this receipt`)
       }
       if (receipt.ordered) {
-        const visibleMs = nowMs + invisibleMs
         const { isRenewal } = request
-        const moved = orderChanges.move(queue, popTimeMs, { offset, visibleMs, isUncounted, isRenewal })
+        const visibility = newVisibility(deps, popTimeMs, invisibleMs)
+        const moved = orderChanges.move(queue, popTimeMs, { offset, isUncounted, isRenewal, ...visibility })
+        const at = checkpoints.ordered.offsetsOf(queue, popTimeMs).indexOf(offset)
+        checkpoints.ordered.invisibilityOf(queue, popTimeMs)?.extend(at, invisibleMs)
         await proposer.proposeFor(ownerOf(context), moved)
         // The queue may be unblocked sooner than its waiters expect.
         deps.polls.wake(queue.topic, queue.group)

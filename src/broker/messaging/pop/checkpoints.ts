@@ -18,6 +18,7 @@ import {
 import { arrayOf, isString, maybe, tupleOf } from '../../../lib/guards.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { TableRows } from '../../foundation/metadata/table-rows.ts'
+import { type InvisibilityClock, RECOUNTED_MAX_MS } from './invisibility.ts'
 import { isNumbers, numbersOf } from './lists.ts'
 import { orderChanges, OrderedPops } from './ordered-pops.ts'
 import { type IsPopClosed, type PopQueue, queueKey } from './pop-queue.ts'
@@ -34,6 +35,9 @@ export interface Checkpoint extends PopQueue {
   /** Its redelivery does not increment `reconsumeTimes`. */
   readonly isUncounted: boolean
   readonly pending: ReadonlySet<number>
+  /** Not replicated: this node has known the row since the monotonic time `seenMs`, and hides it for at least `heldMs`. */
+  readonly seenMs: number
+  readonly heldMs: number
 }
 
 export interface PopCheckpointsDeps {
@@ -44,6 +48,7 @@ export interface PopCheckpointsDeps {
   readonly isPopClosed: IsPopClosed
   /** How many bytes `commit` would add to the offsets. */
   readonly offsetGrowth: (queue: PopQueue) => number
+  readonly clock: InvisibilityClock
 }
 
 interface Taken {
@@ -265,7 +270,7 @@ export class PopCheckpoints implements ReplicatedTable {
 
   /** Adds a checkpoint that comes with its queue from another broker group. */
   restore(queue: PopQueue, moved: Delivery): void {
-    const row = rowOf(queue, moved)
+    const row = rowOf(queue, moved, this.#deps.clock)
     if (!this.#rows.has(row.key) && moved.offsets.length > 0) this.#add(row)
   }
 
@@ -303,7 +308,7 @@ export class PopCheckpoints implements ReplicatedTable {
     this.ordered.load(all.filter(([key]) => OrderedPops.isOrderedKey(key)))
     this.#rows.load(
       all.filter(([key]) => !OrderedPops.isOrderedKey(key)),
-      (value, key) => decode(key, value),
+      (value, key) => decode(key, value, this.#deps.clock),
     )
     this.#queues.clear()
     for (const row of this.#rows.values()) this.#index(row)
@@ -352,7 +357,8 @@ export class PopCheckpoints implements ReplicatedTable {
     if ((this.#deps.offsetOf(queue) ?? -1) !== from) return false
     const start = offsets[0]
     if (start !== undefined) {
-      const row = rowOf(queue, { start, popTimeMs, invisibleMs, isUncounted: uncounted === 1, offsets })
+      const delivery = { start, popTimeMs, invisibleMs, isUncounted: uncounted === 1, offsets }
+      const row = rowOf(queue, delivery, this.#deps.clock, invisibleMs)
       if (this.#rows.has(row.key)) return false
       this.#add(row)
     }
@@ -364,7 +370,9 @@ export class PopCheckpoints implements ReplicatedTable {
     const row = this.#rows.get(key)
     if (row?.pending.has(offset) !== true) return false
     this.#acknowledge(row.key, [offset])
-    this.#add(rowOf(row, { start: offset, popTimeMs, invisibleMs, isUncounted: uncounted === 1, offsets: [offset] }))
+    const delivery = { start: offset, popTimeMs, invisibleMs, isUncounted: uncounted === 1, offsets: [offset] }
+    // A renewal is not dated after the pop, and its `invisibleMs` includes the time that has passed (`renewals.ts`).
+    this.#add(rowOf(row, delivery, this.#deps.clock, popTimeMs > row.popTimeMs ? invisibleMs : row.heldMs))
     return true
   }
 
@@ -415,7 +423,12 @@ export function checkpointKey(queue: PopQueue, start: number, popTimeMs: number)
   return `${queueKey(queue)}@${start}@${popTimeMs}`
 }
 
-function rowOf(queue: PopQueue, { start, popTimeMs, invisibleMs, isUncounted, offsets }: Delivery): Row {
+function rowOf(
+  queue: PopQueue,
+  { start, popTimeMs, invisibleMs, isUncounted, offsets }: Delivery,
+  clock: InvisibilityClock,
+  heldMs = Math.min(invisibleMs, RECOUNTED_MAX_MS),
+): Row {
   return {
     topic: queue.topic,
     group: queue.group,
@@ -427,6 +440,8 @@ function rowOf(queue: PopQueue, { start, popTimeMs, invisibleMs, isUncounted, of
     invisibleMs,
     isUncounted,
     pending: new Set(offsets),
+    seenMs: clock.monotonicMs(),
+    heldMs,
   }
 }
 
@@ -436,7 +451,7 @@ function encode({ invisibleMs, isUncounted, pending }: Row): unknown {
   return [invisibleMs, Number(isUncounted), ...sorted.map((offset, at) => offset - (sorted[at - 1] ?? 0))]
 }
 
-function decode(key: string, value: unknown): Row {
+function decode(key: string, value: unknown, clock: InvisibilityClock): Row {
   const [topic = '', group = '', queueId, start, popTimeMs] = key.split('@')
   const [invisibleMs = 0, uncounted, ...deltas] = numbersOf(value)
   const offsets: number[] = []
@@ -444,5 +459,6 @@ function decode(key: string, value: unknown): Row {
   return rowOf(
     { topic, group, queueId: Number(queueId) },
     { start: Number(start), popTimeMs: Number(popTimeMs), invisibleMs, isUncounted: uncounted === 1, offsets },
+    clock,
   )
 }

@@ -6,26 +6,23 @@ import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
 import { type AckDeps, ackHandlers } from './ack.ts'
 import { AcksInFlight } from './acks-in-flight.ts'
-import { BlockedQueues, type BlockedQueuesDeps } from './blocked-queues.ts'
 import { PopProposer } from './checkpoint-proposer.ts'
 import { popChanges, popCommands, PopCheckpoints } from './checkpoints.ts'
 import { popHandlers, type PopHandlersDeps } from './handlers.ts'
 import { popOperations } from './operations.ts'
-import { orderChanges } from './ordered-pops.ts'
+import { keyOf, orderChanges } from './ordered-pops.ts'
 import { PopRetention, type PopRetentionDeps } from './pop-retention.ts'
 import { Pops, type PopsDeps } from './pops.ts'
 import { Prefetch } from './prefetch.ts'
 import { PopRevival, type PopRevivalDeps } from './revival.ts'
-import { type Keeper, orderedHolds, PopRecipients, type PopRecipientsDeps } from './recipients.ts'
+import { type Keeper, keeperOf } from './recipients.ts'
+import { PopRenewals, type PopRenewalsDeps } from './renewals.ts'
 import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 import type { IsPopClosed } from './pop-queue.ts'
 
 type PopDeps = BasicDeps &
   PopRetentionDeps &
-  Omit<
-    PopsDeps & PopRevivalDeps & BlockedQueuesDeps & PopRecipientsDeps,
-    'isPopClosed' | 'proposer' | 'claims' | 'acks' | 'ordered'
-  > & {
+  Omit<PopsDeps & PopRevivalDeps & PopRenewalsDeps, 'isPopClosed' | 'proposer' | 'claims' | 'acks'> & {
     readonly progress: Pick<ConsumerProgress, 'register'>
     readonly polls: PopHandlersDeps['polls']
     readonly leadership: Pick<Leadership, 'term'>
@@ -48,17 +45,18 @@ const closedPops =
 export const popFeature = defineFeature({
   directory: 'messaging/pop',
   operations: popOperations,
-  tables: ({ offsets, isQueueClosed, isFenced }: TableDeps & { readonly offsets: ConsumerOffsets }) => ({
+  tables: ({ offsets, isQueueClosed, isFenced, clock }: TableDeps & { readonly offsets: ConsumerOffsets }) => ({
     checkpoints: new PopCheckpoints({
       isPopClosed: closedPops({ isQueueClosed, isFenced }),
       offsetOf: ({ topic, group, queueId }) => offsets.get(topic, group, queueId),
       commit: (queue, queueOffset) => offsets.move(queue, queueOffset),
       offsetGrowth: ({ topic, group, queueId }) => offsets.growth(topic, group, [queueId]),
+      clock,
     }),
   }),
   services(given: PopDeps) {
     const deps = { ...given, isPopClosed: closedPops(given) }
-    const { checkpoints, leadership, listen } = deps
+    const { checkpoints, leadership } = deps
     deps.progress.register({ unacknowledgedOf: (queue) => checkpoints.unacknowledgedOf(queue) })
     const acks = new AcksInFlight()
     const proposer = new PopProposer({
@@ -69,19 +67,29 @@ export const popFeature = defineFeature({
     })
     const pops = new Pops({ ...deps, proposer, claims: new Claims(leadership) })
     void new PopRevival({ ...deps, acks, claims: new Claims(leadership) })
-    void new BlockedQueues({ ...deps, ordered: checkpoints.ordered, proposer })
-    // The extension for lite topics adds its own `PopRecipients` to this list.
-    const popRecipients: Keeper[] = [
-      listen(new PopRecipients(deps, orderedHolds(checkpoints.ordered, proposer, deps.polls, deps.owners))),
+    const popRenewals = new PopRenewals({ ...deps, proposer, acks })
+    const { ordered } = checkpoints
+    // The extension for lite topics adds its own keeper to this list.
+    const popKeepers = [
+      keeperOf({
+        heldBy: (id) => ordered.heldBy(id),
+        invisibilityOf: (pop) => ordered.invisibilityOf(pop, pop.popTimeMs),
+        confirm: (id) => Promise.all(ordered.heldBy(id).map((pop) => proposer.propose(orderChanges.confirm(pop)))),
+        renew: (pop, invisibleMs) =>
+          popRenewals.renewOrdered(pop, pop.popTimeMs, {
+            invisibleMs,
+            owner: deps.owners.ownerOf('orderedPops', keyOf(pop)),
+          }),
+      }),
     ]
     deps.logHolds.addSource(new PopRetention(given))
-    return { acks, proposer, pops, prefetch: new Prefetch(deps), popRecipients }
+    return { acks, proposer, pops, prefetch: new Prefetch(deps), popRenewals, popKeepers }
   },
-  handlers: (deps: PopHandlersDeps & AckDeps & { readonly popRecipients: readonly Keeper[] }) => ({
+  handlers: (deps: PopHandlersDeps & AckDeps & { readonly popKeepers: readonly Keeper[] }) => ({
     ...popHandlers(deps),
     ...ackHandlers(deps),
-    async keepOrderedPops({ alive, received }) {
-      await Promise.all(deps.popRecipients.map((recipients) => recipients.keep(alive, received)))
+    async keepOrderedPops(report) {
+      await Promise.all(deps.popKeepers.map((keep) => keep(report)))
     },
   }),
   *remains({ checkpoints, isQueueClosed }: PopDeps) {

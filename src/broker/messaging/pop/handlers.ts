@@ -32,6 +32,7 @@ import { type Subscription, parseSubscription } from '../../foundation/sessions/
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { checkPopAccess } from './access.ts'
 import { checkInvisibleTime } from './ack.ts'
+import { LatestAttempts } from './attempts.ts'
 import { checkpointKey, type PopCheckpoints } from './checkpoints.ts'
 import type { PopHandlers } from './operations.ts'
 import type { PopQueue } from './pop-queue.ts'
@@ -82,6 +83,7 @@ interface PendingPop {
   readonly consumer: PrefetchingConsumer | undefined
   readonly deadlineMs: number
   readonly waiting: WaitingPop
+  readonly isSuperseded: () => boolean
   readonly done: Callback<PopResult>
 }
 
@@ -89,6 +91,7 @@ export function popHandlers(deps: PopHandlersDeps) {
   const { topics, offsets, pops, prefetch, polls, deliveryThrottle, store, identity, clock, options } = deps
   const filters = new FilterCache()
   const consumers = new WaitingConsumers()
+  const attempts = new LatestAttempts()
 
   return {
     pop(request, context, done) {
@@ -133,6 +136,7 @@ export function popHandlers(deps: PopHandlersDeps) {
           consumer,
           deadlineMs: pollDeadline(context, waitMs, clock.monotonicMs()),
           waiting,
+          isSuperseded: attempts.add(request, selection.owner),
           done,
         },
         waitMs > 0,
@@ -234,6 +238,11 @@ export function popHandlers(deps: PopHandlersDeps) {
 
   function take(pop: PendingPop, mayWait: boolean, round: number): void {
     if (!deps.leadership.isReady) return reject(pop, brokerError('BROKER_NOT_LEADER', 'this node stepped down'))
+    if (pop.isSuperseded()) {
+      polls.wake(pop.selection.topic, pop.selection.group)
+      // Unlike an empty result, this ends the receive in its gateway.
+      return complete(pop, 'tooManyWaiters')
+    }
     const maxCount = allowedCount(pop)
     if (maxCount === 0) return defer(pop, mayWait)
     const selection = shared(pop, maxCount)

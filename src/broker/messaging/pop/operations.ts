@@ -1,6 +1,6 @@
 /** The operations of POP consumers. */
 import * as field from '../../foundation/api/fields.ts'
-import { arrayOf, isBoolean, isInteger, maybe, shape } from '../../../lib/guards.ts'
+import { arrayOf, isBoolean, isCount, isInteger, maybe, shape } from '../../../lib/guards.ts'
 import { defineOperations, type Handlers, operation } from '../../foundation/api/operation.ts'
 import { noPermissions, onNamed, toConsume } from '../../foundation/api/permissions.ts'
 import {
@@ -72,11 +72,15 @@ export const popOperations = defineOperations({
     permissions: ({ acks }) => acks.flatMap(toConsume),
   }),
   /**
-   * Keeps the ordered pops of these `PopRecipient` ids from being released, and records that the `received` responses
-   * have arrived.
+   * Records that the `received` responses have arrived. With `renewal`, also keeps the messages of the `alive`
+   * `PopRecipient` ids invisible, until their pop is `maxAgeMs` old.
    */
   keepOrderedPops: operation({
-    request: shape({ alive: arrayOf(field.keyword, field.ROWS_MAX), received: arrayOf(field.keyword, field.ROWS_MAX) }),
+    request: shape({
+      alive: arrayOf(field.keyword, field.ROWS_MAX),
+      received: arrayOf(field.keyword, field.ROWS_MAX),
+      renewal: maybe(shape({ invisibleMs: isCount, maxAgeMs: isCount })),
+    }),
     result: none,
     runsOn: 'leader',
     isInternal: true,
@@ -92,13 +96,14 @@ export const popOperations = defineOperations({
       /** The application has not processed the message, so its redelivery is not a retry (RocketMQ's `suspend`). */
       isUncounted: maybe(isBoolean),
       /**
-       * A gateway extends the time, and the receipt stays valid. Any other change ends the early release of an ordered
-       * pop.
+       * A gateway extends the time, and the receipt stays valid. After any other change, `keepOrderedPops` no longer
+       * renews an ordered pop.
        */
       isRenewal: maybe(isBoolean),
       /**
        * A gateway is about to settle a push consumer's message that it does not renew (`PopRenewals.takeOver`). Fails
-       * with `BROKER_NO_MESSAGE` if that delivery has ended.
+       * with `BROKER_NO_MESSAGE` if that delivery has ended. With an `invisibleMs` of 0, it only asks whether the
+       * delivery is still invisible.
        */
       isTakeover: maybe(isBoolean),
     }),

@@ -5,6 +5,7 @@
  */
 import { TableRows } from '../../foundation/metadata/table-rows.ts'
 import type { PopCheckpointsDeps } from './checkpoints.ts'
+import { Invisibility, type NewVisibility, RECOUNTED_MAX_MS } from './invisibility.ts'
 import { isNumbers, listOf, numbersOf } from './lists.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
 import { type BudgetedRows, textBytes } from '../../foundation/common/budgets.ts'
@@ -29,16 +30,12 @@ interface Row extends PopQueue {
    * that group.
    */
   readonly holder?: PopRecipient | undefined
-  /**
-   * When the pop was released because no gateway reported its recipient. A later confirmation or acknowledgement undoes
-   * the release.
-   */
+  /** When the pop was released. A later confirmation or acknowledgement undoes the release. */
   readonly releasedMs?: number | undefined
+  readonly invisibility: Invisibility
 }
 
-/**
- * An ordered pop that blocks its queue for a recipient. It is replaced by another object when its recipient changes.
- */
+/** An ordered pop that has a recipient. */
 export interface HeldPop extends PopQueue {
   readonly popTimeMs: number
   readonly holder: PopRecipient
@@ -46,9 +43,8 @@ export interface HeldPop extends PopQueue {
 
 /** An ordered pop with unacknowledged messages. */
 export interface UnfinishedPop extends PopQueue {
-  readonly key: string
   readonly popTimeMs: number
-  /** The longest invisible time among its messages. */
+  /** Counted from `popTimeMs`, until the queue unblocks. */
   readonly invisibleMs: number
   /** The unacknowledged queue offsets. */
   readonly offsets: readonly number[]
@@ -58,10 +54,9 @@ const PREFIX = '~order@'
 
 const RECIPIENT_BYTES = 400
 
-const rowBytes = (key: string, messages: number, attemptId: string, hasRecipient: boolean): number =>
-  640 + key.length + textBytes(attemptId) + 40 * messages + (hasRecipient ? RECIPIENT_BYTES : 0)
+const rowBytes = (key: string, messages: number, attemptId: string, isHeld: boolean): number =>
+  640 + key.length + textBytes(attemptId) + 40 * messages + (isHeld ? RECIPIENT_BYTES : 0)
 
-const isHeld = (row: Row | undefined): row is Row & HeldPop => row?.holder !== undefined && row.releasedMs === undefined
 /**
  * The id by which gateways report the recipient: that of the response until it has arrived, and then that of the
  * consumer.
@@ -80,9 +75,8 @@ interface Taken {
   readonly holder?: PopRecipient | undefined
 }
 
-interface Moved {
+interface Moved extends NewVisibility {
   readonly offset: number
-  readonly visibleMs: number
   readonly isUncounted: boolean
   readonly isRenewal?: boolean | undefined
 }
@@ -123,21 +117,19 @@ export const orderChanges = defineChanges({
     ])
     .storedAs('orderAck'),
   /** Changes when the message becomes visible. */
-  move: command<[...Pop, offset: number, visibleMs: number, uncounted: number, renewal?: number], boolean>(
-    ...pop,
-    isAnyNumber,
-    isAnyNumber,
-    isAnyNumber,
-    maybe(isAnyNumber),
-  )
+  move: command<
+    [...Pop, offset: number, visibleMs: number, uncounted: number, renewal?: number, invisibleMs?: number],
+    boolean
+  >(...pop, isAnyNumber, isAnyNumber, isAnyNumber, maybe(isAnyNumber), maybe(isAnyNumber))
     .from(
       (
         { topic, group, queueId }: PopQueue,
         popTimeMs: number,
-        { offset, visibleMs, isUncounted, isRenewal }: Moved,
+        { offset, visibleMs, invisibleMs, isUncounted, isRenewal = false }: Moved,
       ) => {
         const args = [topic, group, queueId, popTimeMs, offset, visibleMs, Number(isUncounted)] as const
-        return isRenewal === true ? [...args, 1] : [...args]
+        if (invisibleMs !== undefined) return [...args, Number(isRenewal), invisibleMs]
+        return isRenewal ? [...args, 1] : [...args]
       },
     )
     .storedAs('orderMove'),
@@ -145,7 +137,10 @@ export const orderChanges = defineChanges({
   confirm: command<[...Pop, recipientId: string], boolean>(...pop, isString)
     .from(({ topic, group, queueId, popTimeMs, holder }: HeldPop) => [topic, group, queueId, popTimeMs, idOf(holder)])
     .storedAs('orderConfirm'),
-  /** Unblocks the queue, if `recipientId` is still the id of the pop's recipient (`idOf`). */
+  /**
+   * Ends a pop whose recipient has the id `recipientId` (`idOf`), and decides which of its messages use up an attempt.
+   * The leader proposes it together with the next pop.
+   */
   release: command<[...Pop, recipientId: string, nowMs: number], boolean>(...pop, isString, isAnyNumber)
     .from(({ topic, group, queueId, popTimeMs, holder }: HeldPop, nowMs: number) => [
       topic,
@@ -173,9 +168,6 @@ export class OrderedPops {
   }
 
   readonly #byRecipient = this.#rows.indexBy(({ holder }) => holder && idOf(holder))
-  readonly #byState = this.#rows.indexBy((row) => (isHeld(row) ? 'held' : undefined))
-  /** Called when a pop becomes held and after a snapshot is loaded, so that the leader can start its timer. */
-  onHeld: () => void = () => {}
 
   constructor(deps: PopCheckpointsDeps) {
     this.#deps = deps
@@ -189,19 +181,45 @@ export class OrderedPops {
    * Whether the queue is waiting for acknowledgements. A retry of the same attempt is not blocked and gets the same
    * messages.
    */
-  isBlocked(queue: PopQueue, nowMs: number, attemptId: string | undefined): boolean {
+  isBlocked(queue: PopQueue, attemptId: string | undefined): boolean {
     const row = this.#rows.get(keyOf(queue))
-    if (row === undefined || (attemptId !== undefined && attemptId !== '' && attemptId === row.attemptId)) return false
-    return this.unblocksAtMs(queue) > nowMs
+    return row !== undefined && !isRetry(row, attemptId) && row.invisibility.remainingMs > 0
+  }
+
+  /** How much longer the queue is blocked without further acknowledgements. Zero or less if it is not blocked. */
+  remainingMs(queue: PopQueue): number {
+    return this.#rows.get(keyOf(queue))?.invisibility.remainingMs ?? 0
+  }
+
+  invisibilityOf(queue: PopQueue, popTimeMs: number): Invisibility | undefined {
+    const row = this.#rows.get(keyOf(queue))
+    return row?.popTimeMs === popTimeMs ? row.invisibility : undefined
+  }
+
+  /**
+   * The earliest `popTimeMs` with which a pop of the queue is accepted on apply. For a queue that is not blocked, it
+   * lies in the future only if the clock has gone back.
+   */
+  earliestPopTimeMs(queue: PopQueue, attemptId: string | undefined): number {
+    const row = this.#rows.get(keyOf(queue))
+    if (row === undefined || isRetry(row, attemptId)) return -Infinity
+    let lastMs = -Infinity
+    row.offsets.forEach((_offset, at) => {
+      if (row.acked[at] !== true) lastMs = Math.max(lastMs, visibleAt(row, at))
+    })
+    return Math.min(lastMs, row.releasedMs ?? Infinity)
+  }
+
+  /** The pop that a pop with this attempt id takes from a recipient, if any. */
+  takenOverBy(queue: PopQueue, attemptId: string | undefined): HeldPop | undefined {
+    const row = this.#rows.get(keyOf(queue))
+    return hasRecipient(row) && !isRetry(row, attemptId) ? row : undefined
   }
 
   /** How many bytes a pop of this many messages would add. */
-  growth(queue: PopQueue, messages: number, attemptId: string, hasRecipient: boolean): number {
+  growth(queue: PopQueue, messages: number, attemptId: string, isHeld: boolean): number {
     const key = keyOf(queue)
-    return Math.max(
-      0,
-      TableRows.bytesOfNew(key, rowBytes(key, messages, attemptId, hasRecipient)) - this.#rows.bytesAt(key),
-    )
+    return Math.max(0, TableRows.bytesOfNew(key, rowBytes(key, messages, attemptId, isHeld)) - this.#rows.bytesAt(key))
   }
 
   /** The attempt whose messages are unacknowledged, if any. */
@@ -232,43 +250,24 @@ export class OrderedPops {
       nextAttempt: attempt + Number(row.uncounted[at] !== true),
       isAcknowledged: row.acked[at] === true,
       isPostponed: (row.visibleMs[at] ?? 0) > 0 && row.holder === undefined,
-      visibleMs: this.unblocksAtMs(queue),
+      visibleMs: this.#deps.clock.nowMs() + Math.ceil(row.invisibility.remainingMs),
     }
   }
 
-  /** The time at which the queue unblocks without further acknowledgements; -Infinity if it is not blocked. */
-  unblocksAtMs(queue: PopQueue): number {
-    const row = this.#rows.get(keyOf(queue))
-    let last = -Infinity
-    row?.offsets.forEach((_offset, at) => {
-      if (row.acked[at] !== true) last = Math.max(last, visibleAt(row, at))
-    })
-    return Math.min(last, row?.releasedMs ?? Infinity)
-  }
-
-  get hasHeld(): boolean {
-    return this.#byState.count('held') > 0
-  }
-
-  *held(): Generator<HeldPop> {
-    for (const key of this.#byState.values('held')) {
-      const row = this.#rows.get(key)
-      if (isHeld(row)) yield row
-    }
-  }
-
-  /** The pops whose recipient currently has this id (`idOf`), including released ones. */
+  /** The pops whose recipient currently has this id (`idOf`). */
   heldBy(id: string): HeldPop[] {
-    const rows = this.#byRecipient.get(id).map((key) => this.#rows.get(key))
-    return rows.filter((row): row is Row & HeldPop => row?.holder !== undefined)
+    return this.#byRecipient
+      .get(id)
+      .map((key) => this.#rows.get(key))
+      .filter(hasRecipient)
   }
 
   *unfinished(): Generator<UnfinishedPop> {
     for (const row of this.#rows.values()) {
       const { topic, group, queueId, popTimeMs } = row
       const offsets = row.offsets.filter((_offset, at) => row.acked[at] !== true)
-      const key = `${keyOf(row)}@${popTimeMs}`
-      yield { topic, group, queueId, key, popTimeMs, invisibleMs: this.unblocksAtMs(row) - popTimeMs, offsets }
+      const invisibleMs = this.#deps.clock.nowMs() + row.invisibility.remainingMs - popTimeMs
+      yield { topic, group, queueId, popTimeMs, invisibleMs, offsets }
     }
   }
 
@@ -276,11 +275,12 @@ export class OrderedPops {
     pop: (args) => this.#pop(args),
     ack: ([topic, group, queueId, popTimeMs, offset]) =>
       this.#changeMessage({ topic, group, queueId }, popTimeMs, offset, (row, at) => this.#ack(row, at)),
-    move: ([topic, group, queueId, popTimeMs, offset, visibleMs, uncounted, renewal]) =>
+    move: ([topic, group, queueId, popTimeMs, offset, visibleMs, uncounted, renewal, invisibleMs]) =>
       this.#changeMessage({ topic, group, queueId }, popTimeMs, offset, (row, at) => {
         row.visibleMs[at] = visibleMs
         row.uncounted[at] = uncounted === 1
-        // The consumer has chosen when the message reappears, which must hold even if it disconnects.
+        row.invisibility.change(at, { visibleMs, invisibleMs }, renewal === 1)
+        // The consumer has chosen when the message reappears, so the pop is no longer renewed for it.
         if (renewal !== 1 && row.holder !== undefined) this.#set({ ...row, holder: undefined, releasedMs: undefined })
       }),
     confirm: ([topic, group, queueId, popTimeMs, id]) => {
@@ -317,11 +317,15 @@ export class OrderedPops {
   /** Adds a row that comes with its queue from another broker group. */
   restore(
     queue: PopQueue,
-    moved: { readonly [Name in Exclude<keyof Row, keyof HeldPop | 'releasedMs'> | 'popTimeMs']: Readonly<Row[Name]> },
+    moved: {
+      readonly [Name in Exclude<keyof Row, keyof HeldPop | 'releasedMs' | 'invisibility'> | 'popTimeMs']: Readonly<
+        Row[Name]
+      >
+    },
   ): void {
     const { popTimeMs, invisibleMs, attemptId, offsets, counts, visibleMs, acked, uncounted } = moved
     const encoded = [popTimeMs, invisibleMs, attemptId, offsets, counts, visibleMs, acked, uncounted]
-    this.#rows.set(keyOf(queue), decode(keyOf(queue), encoded))
+    this.#rows.set(keyOf(queue), decode(keyOf(queue), encoded, this.#deps))
   }
 
   forgetQueue(queue: Omit<PopQueue, 'group'>): void {
@@ -341,13 +345,11 @@ export class OrderedPops {
   }
 
   load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    this.#rows.load(rows, (value, key) => decode(key, value))
-    this.onHeld()
+    this.#rows.load(rows, (value, key) => decode(key, value, this.#deps))
   }
 
   #set(row: Row): void {
     this.#rows.set(keyOf(row), row)
-    if (isHeld(row)) this.onHeld()
   }
 
   #changeMessage(queue: PopQueue, popTimeMs: number, offset: number, change: (row: Row, at: number) => void): boolean {
@@ -375,8 +377,8 @@ export class OrderedPops {
     const queue = { topic, group, queueId }
     if (this.#deps.isPopClosed(queue)) return false
     if ((this.#deps.offsetOf(queue) ?? -1) !== from) return false
-    // Checked again on apply: the proposer may have been deposed, and missed a pop that the next leader served.
-    if (this.isBlocked(queue, popTimeMs, attempt)) return false
+    // The leader has decided by its monotonic clock, which replicas do not share. They check what the log has.
+    if (this.earliestPopTimeMs(queue, attempt) > popTimeMs) return false
     const before = this.#rows.get(keyOf(queue))
     // A retry of the same attempt lost its response, so it does not count as another delivery.
     const increment = attempt !== '' && before?.attemptId === attempt ? 0 : 1
@@ -388,6 +390,11 @@ export class OrderedPops {
       visibleMs: offsets.map(() => 0),
       acked: offsets.map(() => false),
       uncounted: offsets.map(() => false),
+      invisibility: new Invisibility(
+        this.#deps.clock,
+        popTimeMs,
+        offsets.map(() => popTimeMs + invisibleMs),
+      ),
     }
     this.#set({
       topic: queue.topic,
@@ -408,6 +415,7 @@ export class OrderedPops {
 
   #ack(row: Row, at: number): void {
     row.acked[at] = true
+    row.invisibility.settle(at)
     const first = row.acked.indexOf(false)
     const last = row.offsets.at(-1) ?? 0
     this.#deps.commit(row, first < 0 ? last + 1 : (row.offsets[first] ?? 0))
@@ -416,7 +424,10 @@ export class OrderedPops {
   }
 }
 
-function visibleAt(row: Row, at: number): number {
+const hasRecipient = (row: Row | undefined): row is Row & HeldPop => row?.holder !== undefined
+const isRetry = (row: Row, attemptId = ''): boolean => attemptId !== '' && attemptId === row.attemptId
+
+function visibleAt(row: Pick<Row, 'visibleMs' | 'popTimeMs' | 'invisibleMs'>, at: number): number {
   const changed = row.visibleMs[at] ?? 0
   return changed > 0 ? changed : row.popTimeMs + row.invisibleMs
 }
@@ -428,32 +439,52 @@ export function keyOf(queue: PopQueue): string {
 function encode(row: Row): unknown {
   const { popTimeMs, invisibleMs, attemptId, offsets, counts, visibleMs, acked, uncounted, holder, releasedMs } = row
   const encoded = [popTimeMs, invisibleMs, attemptId, offsets, counts, [...visibleMs], [...acked], [...uncounted]]
-  return holder === undefined ? encoded : [...encoded, [holder.response, holder.consumer], releasedMs ?? 0]
+  return [...encoded, ...encodeHold(holder, releasedMs, row.invisibility)]
+}
+
+/** The last fields of a stored row. Those that are absent are left out, unless a later one is present. */
+export function encodeHold(
+  holder: PopRecipient | undefined,
+  releasedMs: number | undefined,
+  { storedMs }: Invisibility,
+): unknown[] {
+  const recipient = [holder === undefined ? null : [holder.response, holder.consumer], releasedMs ?? 0]
+  if (storedMs !== undefined) return [...recipient, storedMs]
+  return holder === undefined ? [] : recipient
 }
 
 export function decodeRecipient(value: unknown): PopRecipient | undefined {
-  if (value === undefined) return undefined
+  if (value === undefined || value === null) return undefined
   const [response, consumer] = listOf(value)
   return { response: String(response), consumer: String(consumer) }
 }
 
-function decode(key: string, value: unknown): Row {
+function decode(key: string, value: unknown, { clock }: PopCheckpointsDeps): Row {
   const [topic = '', group = '', queueId] = key.slice(PREFIX.length).split('@')
-  const [popTime, invisible, attemptId, offsets, counts, visible, acked, uncounted, holder, released] = listOf(value)
+  const [popTime, invisible, attemptId, offsets, counts, visible, acked, uncounted, holder, released, stored] =
+    listOf(value)
   const [popTimeMs = 0, invisibleMs = 0] = numbersOf([popTime, invisible])
+  const times = { popTimeMs, invisibleMs, visibleMs: [...numbersOf(visible)] }
+  const isAcked = listOf(acked).map((one) => one === true)
+  // A row that has moved here has no stored durations, and its times may lie hours of renewals after the pop.
+  const visibleMs = isAcked.map((one, at) => {
+    const timeMs = visibleAt(times, at)
+    return one
+      ? -Infinity
+      : Math.min(timeMs, popTimeMs + Math.max(invisibleMs, RECOUNTED_MAX_MS, timeMs - clock.nowMs()))
+  })
   return {
     topic,
     group,
     queueId: Number(queueId),
-    popTimeMs,
-    invisibleMs,
+    ...times,
     attemptId: String(attemptId),
     offsets: numbersOf(offsets),
     counts: numbersOf(counts),
-    visibleMs: [...numbersOf(visible)],
-    acked: listOf(acked).map((one) => one === true),
+    acked: isAcked,
     uncounted: listOf(uncounted).map((one) => one === true),
     holder: decodeRecipient(holder),
     releasedMs: Number(released) || undefined,
+    invisibility: new Invisibility(clock, popTimeMs, visibleMs, stored === undefined ? undefined : numbersOf(stored)),
   }
 }

@@ -1,16 +1,11 @@
 /**
- * Finds popped messages whose invisible time is over. The wall clock is used for the age of a pop when this leader
- * first sees it, and the monotonic clock from then on, so a clock jump neither hides a message for longer nor
- * redelivers it early.
+ * Finds unordered messages whose invisible time is over. It must have passed on the monotonic clock since this node
+ * applied the pop (`Checkpoint.heldMs`). For what that does not cover, the wall clock gives the age of a pop when this
+ * leader first sees it, and the monotonic clock from then on.
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
-
-interface WaitingPop {
-  readonly key: string
-  readonly popTimeMs: number
-  readonly invisibleMs: number
-}
+import type { Checkpoint } from './checkpoints.ts'
 
 export class PopExpiryTracker {
   readonly #clock: Pick<Clock, 'nowMs' | 'monotonicMs' | 'endOfTurn'>
@@ -22,7 +17,7 @@ export class PopExpiryTracker {
   }
 
   /** Returns the expired pops among `all`, and stops tracking pops that are not in `all`. One call at a time. */
-  expired<Waiting extends WaitingPop>(all: Iterable<Waiting>): Promise<readonly Waiting[]> {
+  expired(all: Iterable<Checkpoint>): Promise<readonly Checkpoint[]> {
     const known = this.#seen
     this.#seen = new Map()
     return collectPaced(this.#clock, all, (pop) => {
@@ -33,6 +28,7 @@ export class PopExpiryTracker {
       const seen =
         last?.invisibleMs === invisibleMs ? last : { sinceMs: monotonicMs, ageMs: nowMs - popTimeMs, invisibleMs }
       this.#seen.set(key, seen)
+      if (monotonicMs - pop.seenMs < pop.heldMs) return undefined
       // The wall clock may have been ahead when the pop was first seen, and corrected since.
       const trackedMs = monotonicMs - seen.sinceMs
       return Math.max(trackedMs, Math.min(seen.ageMs + trackedMs, nowMs - popTimeMs)) >= invisibleMs ? pop : undefined

@@ -20,6 +20,7 @@ import type { Deliveries, Reader } from '../consume/deliveries.ts'
 import type { Recoveries } from '../consume/recoveries.ts'
 import type { OffsetInheritance } from '../consume/offset-inheritance.ts'
 import { ownRetries } from '../consume/retry-topics.ts'
+import { rethrowBug } from '../../foundation/leases/lease-watcher.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
@@ -195,7 +196,7 @@ export class Pops {
       }
       const fitting = this.#fit(taken, request)
       const batches = fitting instanceof Promise ? await fitting : fitting
-      const popTimeMs = clock.nowMs()
+      const popTimeMs = this.#popTimeMs(taken, request)
       if (typeof batches === 'number') {
         return { popTimeMs, queues: [], slices: [], lease, count: 0, bytes: 0, rest, neededBytes: batches }
       }
@@ -230,11 +231,11 @@ export class Pops {
    * counting an attempt. Resolves with their number.
    */
   async expire(queue: PopQueue): Promise<number> {
-    const { checkpoints, clock } = this.#deps
+    const { checkpoints } = this.#deps
     const unfiltered = { attemptId: undefined, tagsCodes: undefined, accept: undefined, initMode: 'min' } as const
     const request = { ...queue, ...unfiltered, owner: BROKER_OWNER, ordered: false, isUncounted: true, invisibleMs: 0 }
     let total = 0
-    while (checkpoints.inFlight(queue) < EXPIRED_MAX && checkpoints.ordered.unblocksAtMs(queue) <= clock.nowMs()) {
+    while (checkpoints.inFlight(queue) < EXPIRED_MAX && checkpoints.ordered.remainingMs(queue) <= 0) {
       const { count, lease } = await this.pop({ ...request, maxCount: CHECKPOINT_MESSAGES_MAX })
       lease.end()
       if (count === 0) break
@@ -288,11 +289,9 @@ export class Pops {
    */
   unblocksInMs(request: PopRequest): number | undefined {
     if (!request.ordered) return undefined
-    const { checkpoints, clock } = this.#deps
-    const nowMs = clock.nowMs()
     let first: number | undefined
     for (const queue of this.#allQueues(request)) {
-      const inMs = checkpoints.ordered.unblocksAtMs(queue) - nowMs
+      const inMs = this.#deps.checkpoints.ordered.remainingMs(queue)
       if (inMs > 0 && inMs < (first ?? Infinity)) first = inMs
     }
     return first
@@ -389,9 +388,19 @@ export class Pops {
   #isBlocked(queue: PopQueue, request: PopRequest): boolean {
     const { ordered, attemptId } = request
     if (!ordered) return false
-    const { checkpoints, clock } = this.#deps
+    const { checkpoints } = this.#deps
     if (this.isServed(request)) return checkpoints.ordered.attemptOf(queue) !== attemptId
-    return checkpoints.ordered.isBlocked(queue, clock.nowMs(), attemptId)
+    return checkpoints.ordered.isBlocked(queue, attemptId)
+  }
+
+  #popTimeMs(taken: readonly ClaimedBatch[], request: PopRequest): number {
+    const { checkpoints, clock } = this.#deps
+    let popTimeMs = clock.nowMs()
+    for (const { queue } of request.ordered ? taken : []) {
+      if (this.#isBlocked(queue, request)) continue
+      popTimeMs = Math.max(popTimeMs, checkpoints.ordered.earliestPopTimeMs(queue, request.attemptId))
+    }
+    return popTimeMs
   }
 
   #onServed({ ordered, group, queueId, owner, attemptId = '' }: PopRequest): void {
@@ -502,11 +511,16 @@ export class Pops {
   async #record(
     taken: ClaimedBatch,
     popTimeMs: number,
-    { ordered, invisibleMs, attemptId, holder, owner, isUncounted, reader }: PopRequest,
+    request: PopRequest,
   ): Promise<{ popped: PoppedQueue; slices: readonly Buffer[]; bytes: number } | Error | undefined> {
     const { queue, from, next, offsets, slices, bytes } = taken
-    const { proposer } = this.#deps
+    const { ordered, invisibleMs, attemptId, holder, owner, isUncounted, reader } = request
+    const { proposer, deliveries, checkpoints } = this.#deps
+    // The consumer may have renewed its messages during the read.
+    if (this.#isBlocked(queue, request)) return undefined
     const isOrdered = ordered && offsets.length > 0
+    const expired = isOrdered ? checkpoints.ordered.takenOverBy(queue, attemptId) : undefined
+    if (expired !== undefined) proposer.propose(orderChanges.release(expired, popTimeMs), owner).catch(rethrowBug)
     let result: unknown
     try {
       result = await proposer.propose(
@@ -521,7 +535,6 @@ export class Pops {
     }
     if (result === false) return undefined
     if (reader !== undefined) {
-      const { deliveries, checkpoints } = this.#deps
       deliveries.record(queue, reader, { from: taken.first, next, slices, committed: from, owner })
       const checkpoint = checkpoints.get(checkpointKey(queue, offsets[0] ?? -1, popTimeMs))
       if (checkpoint !== undefined) deliveries.holders.set(checkpoint, { address: reader.address, isPostponed: false })

@@ -5,7 +5,6 @@
  * renewed in place from then on. For example, a receipt with pop time 1000 also finds the checkpoint dated 999. Every
  * other change and every later delivery is dated after the pop, so an old receipt never finds one of those.
  */
-import { errorCode } from '../../../lib/errors.ts'
 import { evictOldest } from '../../../lib/evict-oldest.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import type { Clock } from '../../../lib/clock.ts'
@@ -15,10 +14,13 @@ import type { Deliveries } from '../consume/deliveries.ts'
 import type { AcksInFlight } from './acks-in-flight.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
 import { type Checkpoint, checkpointKey, type PopCheckpoints, popChanges } from './checkpoints.ts'
+import { newVisibility, type VisibilityDeps } from './invisibility.ts'
 import { orderChanges } from './ordered-pops.ts'
 import type { PopQueue } from './pop-queue.ts'
+import { isRenewalDue, RENEWALS_PER_INVISIBLE_TIME } from './recipients.ts'
+import { rethrowBug } from '../../foundation/leases/lease-watcher.ts'
 
-export interface PopRenewalsDeps {
+export interface PopRenewalsDeps extends VisibilityDeps {
   readonly checkpoints: PopCheckpoints
   readonly proposer: PopProposer
   readonly acks: AcksInFlight
@@ -32,8 +34,6 @@ interface Renewal {
   readonly owner: string
 }
 
-/** How often per invisible time the messages of a consumer that has lost its gateway are renewed. */
-const ROUNDS = 6
 const SUBSCRIPTIONS_MAX = 10_000
 const MESSAGES_AT_A_TIME = 128
 
@@ -76,31 +76,36 @@ export class PopRenewals {
 
   /**
    * A consumer is settling a message that its gateway does not renew, so it may have more of them in its cache. Starts
-   * to renew those, and returns whether the delivery is still in flight.
+   * to renew those, and returns whether the delivery is still in flight. With an `invisibleMs` of 0 it renews nothing,
+   * and returns whether the delivery is still invisible.
    */
   takeOver(queue: PopQueue, receipt: Receipt, offset: number, renewal: Renewal): boolean {
     const { ordered, popTimeMs } = receipt
-    const isInFlight = ordered
-      ? this.#deps.checkpoints.ordered.popTimeOf(queue, offset) === popTimeMs
-      : this.find(queue, receipt, offset) !== undefined
+    const { checkpoints, clock } = this.#deps
+    const checkpoint = ordered ? undefined : this.find(queue, receipt, offset)
+    const isInFlight = ordered ? checkpoints.ordered.popTimeOf(queue, offset) === popTimeMs : checkpoint !== undefined
     if (!isInFlight) return false
-    const round = ordered ? this.#renewOrdered(queue, popTimeMs, renewal) : this.#renewSince(queue, popTimeMs, renewal)
+    if (renewal.invisibleMs === 0) {
+      if (checkpoint === undefined) return checkpoints.ordered.remainingMs(queue) > 0
+      return clock.monotonicMs() - checkpoint.seenMs < checkpoint.heldMs
+    }
+    const round = ordered ? this.renewOrdered(queue, popTimeMs, renewal) : this.#renewSince(queue, popTimeMs, renewal)
     // The next round repeats what has failed. At worst, a message is delivered again.
-    round.catch((error: unknown) => {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
-    })
+    round.catch(rethrowBug)
     return true
   }
 
-  async #renewOrdered(queue: PopQueue, popTimeMs: number, { invisibleMs, owner }: Renewal): Promise<void> {
-    const { checkpoints, proposer, clock } = this.#deps
-    const visibleMs = clock.nowMs() + invisibleMs
-    if (checkpoints.ordered.unblocksAtMs(queue) > visibleMs - invisibleMs / ROUNDS) return
+  /** Renews the unsettled messages of an ordered pop, if that is due. Rejects like `Proposals.command`. */
+  async renewOrdered(queue: PopQueue, popTimeMs: number, { invisibleMs, owner }: Renewal): Promise<void> {
+    const { checkpoints, proposer } = this.#deps
+    const invisibility = checkpoints.ordered.invisibilityOf(queue, popTimeMs)
+    if (invisibility === undefined || !isRenewalDue(invisibility, invisibleMs)) return
+    const visibility = newVisibility(this.#deps, popTimeMs, invisibleMs)
     const changes = checkpoints.ordered.offsetsOf(queue, popTimeMs).flatMap((offset) => {
       const delivery = checkpoints.ordered.deliveryOf(queue, offset)
       if (delivery === undefined || delivery.isAcknowledged || delivery.isPostponed) return []
       const isUncounted = delivery.nextAttempt === delivery.attempt
-      return [orderChanges.move(queue, popTimeMs, { offset, visibleMs, isUncounted, isRenewal: true })]
+      return [orderChanges.move(queue, popTimeMs, { offset, isUncounted, isRenewal: true, ...visibility })]
     })
     await Promise.all(changes.map((change) => proposer.proposeFor(owner, change)))
   }
@@ -114,7 +119,7 @@ export class PopRenewals {
   async #renewSince(queue: PopQueue, popTimeMs: number, renewal: Renewal): Promise<void> {
     const { checkpoints, deliveries, clock } = this.#deps
     const { invisibleMs } = renewal
-    const periodMs = invisibleMs / ROUNDS
+    const periodMs = invisibleMs / RENEWALS_PER_INVISIBLE_TIME
     const topic = subscribedTopic(queue)
     const key = `${queue.group} ${topic}`
     const atMs = clock.monotonicMs()

@@ -169,11 +169,10 @@ export class QueueState {
       const owner = owners.ownerOf('popCheckpoints', key)
       yield { kind: 'pop', owner, group, start, popTimeMs, invisibleMs, isUncounted, offsets: [...pending] }
     }
-    for (const [
-      key,
-      { topic: _topic, queueId: _queueId, holder: _holder, releasedMs: _releasedMs, ...row },
-    ] of checkpoints.ordered.ofQueue({ topic, queueId })) {
-      yield { kind: 'orderedPop', owner: owners.ownerOf('orderedPops', key), ...row }
+    for (const [key, row] of checkpoints.ordered.ofQueue({ topic, queueId })) {
+      const { group, popTimeMs, invisibleMs, attemptId, offsets, counts, visibleMs, acked, uncounted } = row
+      const pop = { group, popTimeMs, invisibleMs, attemptId, offsets, counts, visibleMs, acked, uncounted }
+      yield { kind: 'orderedPop', owner: owners.ownerOf('orderedPops', key), ...pop }
     }
   }
 

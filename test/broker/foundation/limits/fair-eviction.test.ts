@@ -2,7 +2,6 @@
 import { expect, test } from 'vitest'
 import { outcomeUnknown } from '../../../../src/broker/foundation/replication/proposal-outcomes.ts'
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
-import { ReleaseBackoff } from '../../../../src/broker/messaging/pop/release-backoff.ts'
 import { UnknownOutcomes } from '../../../../src/broker/messaging/produce/unknown-outcomes.ts'
 import { errorCode } from '../../../../src/lib/errors.ts'
 import { evictFairly } from '../../../../src/lib/evict-oldest.ts'
@@ -29,15 +28,4 @@ test("a flood of unknown outcomes does not turn another user's into a rejection"
   for (let id = 0; id < 66_000; id++) fail('shop', id, unknown)
   const full = brokerError('BROKER_DISK_FULL', 'full')
   expect([fail('bank', 0, full), fail('shop', 0, full)]).toEqual(['BROKER_OUTCOME_UNKNOWN', 'BROKER_DISK_FULL'])
-})
-
-test("a flood of late consumers does not end the backoff of another user's", () => {
-  const backoff = new ReleaseBackoff(new ManualClock())
-  const late = (owner: string, consumer: string): void => {
-    backoff.released({ consumer, response: '' }, owner)
-    backoff.reported(consumer)
-  }
-  late('bank', 'teller')
-  for (let id = 0; id <= 10_000; id++) late('shop', String(id))
-  expect(['teller', '0'].map((consumer) => backoff.factorOf({ consumer, response: '' }))).toEqual([4, 1])
 })

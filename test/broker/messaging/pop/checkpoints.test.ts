@@ -1,10 +1,12 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { PopCheckpoints, popChanges } from '../../../../src/broker/messaging/pop/checkpoints.ts'
+import { ManualClock } from '../../../support/manual-clock.ts'
 
 const queue = { topic: 'T', group: 'CG', queueId: 3 }
 
 test('finds a moved message without scanning the checkpoints of other queues', () => {
   const table = new PopCheckpoints({
+    clock: new ManualClock(),
     isPopClosed: () => false,
     offsetGrowth: () => 0,
     offsetOf: () => undefined,
@@ -30,6 +32,7 @@ test('finds a moved message without scanning the checkpoints of other queues', (
 
 test('reports the first in-flight offset, from which consumer lag is computed', () => {
   const table = new PopCheckpoints({
+    clock: new ManualClock(),
     isPopClosed: () => false,
     offsetGrowth: () => 0,
     offsetOf: () => undefined,

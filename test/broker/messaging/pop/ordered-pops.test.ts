@@ -1,8 +1,10 @@
 import { expect, test } from 'vitest'
 import { OrderedPops, orderChanges } from '../../../../src/broker/messaging/pop/ordered-pops.ts'
+import { ManualClock } from '../../../support/manual-clock.ts'
 
 test("rejects a deposed leader's ordered pop while the next leader's pop blocks the queue", () => {
   const ordered = new OrderedPops({
+    clock: new ManualClock(),
     isPopClosed: () => false,
     offsetGrowth: () => 0,
     offsetOf: () => 6,

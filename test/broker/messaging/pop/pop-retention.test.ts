@@ -13,6 +13,7 @@ test.each([
   const clock = new ManualClock()
   const isQueueClosed = (): boolean => isClosed
   const checkpoints = new PopCheckpoints({
+    clock: new ManualClock(),
     isPopClosed: isQueueClosed,
     offsetOf: () => 0,
     commit() {},

@@ -199,7 +199,6 @@ export function createHarness(
     defaultMessageRequestMode: 'PULL' as const,
     defaultPopShareQueueNum: -1,
     popInflightMessageThreshold: 10,
-    orderedPopHolderTimeoutMs: 2_500,
     rejectTransactionMessage: false,
     transactionTimeOut: 6_000,
     transactionCheckInterval: 30_000,

@@ -9,6 +9,7 @@ import { digestRows } from '../../../../src/broker/foundation/metadata/table-row
 import { subscriptionGroup } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { createHarness, FakeOrigin, type Harness, sendHeader, type TestReply } from './harness.ts'
+import { ManualClock } from '../../../support/manual-clock.ts'
 
 const RETRY = '%RETRY%CG_T'
 
@@ -464,6 +465,7 @@ test('the checkpoint table survives a snapshot and is cleared when its group is 
   await ack(harness, one)
   await pop(harness, { queueId: 1, order: true })
   const copy = new PopCheckpoints({
+    clock: new ManualClock(),
     isPopClosed: () => false,
     offsetGrowth: () => 0,
     offsetOf: () => 0,
