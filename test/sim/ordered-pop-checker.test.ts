@@ -13,7 +13,7 @@ function batch(fromMs: number, ...offsets: readonly number[]): Batch {
     ackSentMs: Infinity,
     ackConfirmedMs: Infinity,
   }))
-  return { fromMs, requestedMs: fromMs, respondedMs: fromMs, deliveries }
+  return { requestedMs: fromMs, respondedMs: fromMs, deliveries }
 }
 
 function acknowledge(checker: OrderedPopChecker, { deliveries }: Batch, nowMs: number): void {
@@ -29,7 +29,7 @@ test('reports a pop while an earlier message is invisible', () => {
   checker.popped(first)
   checker.popped(batch(1400, 2))
   expect(checker.findViolation(neverExpired)).toBe(
-    'queueOffset 2 was popped at 1400 while 0 was invisible from 0 to 1500',
+    'two consumers held the queue: queueOffset 0 from 0 to 1500, and queueOffset 2 from 1400 to 2900',
   )
 })
 

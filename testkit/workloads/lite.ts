@@ -129,9 +129,11 @@ class Group {
     const { random } = driver
     const id = run.idOf(popped.message.body)
     if (id === undefined) return
-    const hold = { fromMs: popped.popTimeMs, untilMs: popped.popTimeMs + INVISIBLE_MS }
+    // The consumer's own times, which no clock jump of a node changes. A request times out before an invisible time
+    // ends, so two deliveries of a message arrive in the order in which they were made.
+    const hold = { fromMs: driver.nowMs(), untilMs: requestedMs + INVISIBLE_MS }
     driver.note(`${id} of ${popped.message.liteTopic} is popped by ${this.#name}, invisible until ${hold.untilMs}`)
-    if (run.judgedNowMs(id) !== undefined) this.pops.popped(id, requestedMs, hold)
+    this.pops.popped(id, requestedMs, hold)
     void this.#checkOrder(id)
     if (!run.isStopped && random.next() < 0.03) return
     await driver.sleep(random.next() * (!run.isStopped && random.next() < 0.03 ? 2 * INVISIBLE_MS : 30))

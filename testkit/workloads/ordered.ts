@@ -28,9 +28,9 @@ export const ordered: Workload = {
       run.checkOrder(order, id)
       const nowMs = driver.nowMs()
       const isMoving = nowMs - (exemptions.promotedMs ?? -Infinity) < LOCK_RENEWAL_MS
-      // A queue lock can expire early after a clock jump. A consumer relies on a lost one until its next renewal.
+      // A consumer relies on a lost queue lock until its next renewal.
       const sinceRenewal = { fromMs: nowMs - LOCK_RENEWAL_MS, untilMs: nowMs }
-      if (!exemptions.isTimeShifted(sinceRenewal) && !isMoving) {
+      if (!isMoving) {
         run.guardUnlessUndone(sinceRenewal, () => order.handlerStarted(id))
       }
       await driver.sleep(random.next() * LONGEST_HANDLER_MS)

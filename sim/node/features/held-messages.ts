@@ -1,8 +1,8 @@
 /**
  * Messages that belong to one consumer. The workload acts as a gateway, and consumes one queue twice:
  * - with two JMS consumers on one connection, between which a message group must never move;
- * - with ordered pops that have a recipient and would be invisible for an hour. It abandons some, which must be
- *   released, but not early, and without skipping a message.
+ * - with ordered pops that have a recipient. It reports some and abandons others, as if their gateway were lost. Those
+ *   must be delivered again, but not early, and without skipping a message.
  */
 import { Producer } from '../../../src/client/producer/producer.ts'
 import { JmsProperty } from '../../../src/message/jms-properties.ts'
@@ -23,8 +23,8 @@ const TOPIC = 'held'
 const QUEUE = { topic: TOPIC, group: 'holders', queueId: 0 }
 const MESSAGE_GROUPS = 5
 const BODY_BYTES = 100
-/** The shorter of the two timeouts of a recipient. */
-const HELD_MS = 1_000
+const INVISIBLE_MS = 3_000
+const REPORT = { alive: ['consumer'], renewal: { invisibleMs: INVISIBLE_MS, maxAgeMs: 2 * INVISIBLE_MS } }
 const RETRY_MS = 100
 
 export class HeldMessagesWorkload implements Feature {
@@ -69,11 +69,8 @@ export class HeldMessagesWorkload implements Feature {
   }
 
   check(_machine: Machine, { declared }: AuditContext): Promise<void> {
-    const { exemptions } = this.#deps.driver
     const losses = allowedLossesOf(declared, BODY_BYTES, 0)
-    const violation =
-      this.#violation ??
-      this.#checker.findViolation((id) => this.#sends.isExpired(id), losses, exemptions.isTimeShifted)
+    const violation = this.#violation ?? this.#checker.findViolation((id) => this.#sends.isExpired(id), losses)
     return violation === undefined ? Promise.resolve() : Promise.reject(new Violation('pop', violation))
   }
 
@@ -150,23 +147,26 @@ export class HeldMessagesWorkload implements Feature {
     const { popTimeMs, slices } = await this.#call('pop', {
       ...QUEUE,
       maxCount: 32,
-      invisibleMs: 3_600_000,
+      invisibleMs: INVISIBLE_MS,
       ordered: true,
       holder,
     })
-    const fromMs = popTimeMs
     const held = slices.flatMap(decodeRecords).map(({ body, queueOffset }) => ({
       id: idOf(body),
       queueOffset,
-      untilMs: fromMs + HELD_MS,
+      untilMs: requestedMs + INVISIBLE_MS,
       ackSentMs: Infinity,
       ackConfirmedMs: Infinity,
     }))
     if (held.length === 0) return
-    this.#checker.popped({ fromMs, requestedMs, respondedMs: wallClocks.nowMs, deliveries: held })
-    if (host.random.next() < 0.3) await this.#call('keepOrderedPops', { alive: [], received: [response] })
+    this.#checker.popped({ requestedMs, respondedMs: wallClocks.nowMs, deliveries: held })
+    if (!this.#isStopped && host.random.next() < 0.3) {
+      await this.#call('keepOrderedPops', { alive: [], received: [response] })
+      await host.sleep((host.random.next() * INVISIBLE_MS) / 2)
+      await this.#call('keepOrderedPops', { ...REPORT, received: [] })
+    }
     for (const delivery of held) {
-      if (!this.#isStopped && host.random.next() < 0.25) return
+      if (!this.#isStopped && host.random.next() < 0.15) return
       this.#received.pop.add(delivery.id)
       this.#checker.acknowledging(delivery, wallClocks.nowMs)
       await this.#call('ack', {

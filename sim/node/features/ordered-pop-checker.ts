@@ -1,9 +1,12 @@
-/** Checks the history of one queue consumed with ordered POP. All times are wall-clock times. */
-import { type AllowedLoss, mayBeUndone, type Period } from '../../../src/tools/history/allowed-losses.ts'
+/**
+ * Checks the history of one queue consumed with ordered POP. All times are the consumer's, so the checks hold
+ * whatever the clocks of the nodes show.
+ */
+import { type AllowedLoss, mayBeUndone } from '../../../src/tools/history/allowed-losses.ts'
 
 export interface Delivery {
   readonly queueOffset: number
-  /** The queue is locked until this time, unless the message is acknowledged first. */
+  /** The queue is locked at least until this time, unless the message is acknowledged first. */
   untilMs: number
   /** When the consumer first sent an ack. */
   ackSentMs: number
@@ -13,7 +16,6 @@ export interface Delivery {
 
 /** The messages of this queue in one POP response. */
 export interface Batch {
-  readonly fromMs: number
   readonly requestedMs: number
   readonly respondedMs: number
   readonly deliveries: readonly Delivery[]
@@ -26,8 +28,8 @@ export interface StoredPosition {
   readonly ackedMs: number
 }
 
-/** Broker timestamps are whole milliseconds. */
-const ROUNDING_MS = 1
+const heldUntilMs = ({ deliveries }: Batch): number =>
+  Math.max(...deliveries.map(({ untilMs, ackSentMs }) => Math.min(untilMs, ackSentMs)))
 
 export class OrderedPopChecker {
   readonly #batches: Batch[] = []
@@ -59,40 +61,33 @@ export class OrderedPopChecker {
 
   /**
    * Describes the first violation, if any. Messages deleted by retention (`isExpired`) may be skipped. A pop binds no
-   * later one if a loss may have undone it, its extension or its acknowledgement. The invisible time of a pop is not
-   * judged while the group's time is shifted.
+   * later one if a loss may have undone it, its extension or its acknowledgement.
    */
-  findViolation(
-    isExpired: (id: string) => boolean,
-    losses: readonly AllowedLoss[] = [],
-    isTimeShifted: (period: Period) => boolean = () => false,
-  ): string | undefined {
+  findViolation(isExpired: (id: string) => boolean, losses: readonly AllowedLoss[] = []): string | undefined {
     const binding = this.#batches.filter(({ requestedMs, respondedMs, deliveries }) => {
       const endsMs = deliveries.map(({ untilMs, ackConfirmedMs }) => Math.min(untilMs, ackConfirmedMs))
       const period = { fromMs: requestedMs, untilMs: Math.max(respondedMs, ...endsMs) }
-      return !mayBeUndone(losses, period) && !isTimeShifted(period)
+      return !mayBeUndone(losses, period)
     })
     const positions = this.#positions.filter(({ id }) => !isExpired(id))
     for (const batch of this.#batches) {
-      const isTimed = !isTimeShifted({ fromMs: batch.requestedMs, untilMs: batch.respondedMs })
       const offending =
-        (isTimed ? this.#findEarlyPop(batch, binding) : undefined) ??
-        this.#findSkipped(batch, positions) ??
-        this.#findRedelivery(batch, binding)
+        this.#findOverlap(batch, binding) ?? this.#findSkipped(batch, positions) ?? this.#findRedelivery(batch, binding)
       if (offending !== undefined) return offending
     }
     return undefined
   }
 
-  /** Detects a pop while an earlier message was invisible and unacknowledged. */
-  #findEarlyPop({ fromMs, deliveries: [first] }: Batch, binding: readonly Batch[]): string | undefined {
-    for (const { deliveries, fromMs: heldMs } of binding) {
-      if (heldMs >= fromMs) continue
-      const held = deliveries.find(({ untilMs, ackSentMs }) => fromMs + ROUNDING_MS < Math.min(untilMs, ackSentMs))
-      if (held === undefined) continue
-      return `queueOffset ${first?.queueOffset} was popped at ${fromMs} while ${held.queueOffset} was invisible from ${heldMs} to ${held.untilMs}`
-    }
-    return undefined
+  /** Detects two pops of which neither can have ended before the other was made. */
+  #findOverlap(batch: Batch, binding: readonly Batch[]): string | undefined {
+    if (!binding.includes(batch)) return undefined
+    const other = binding.find(
+      (one) => one !== batch && heldUntilMs(one) > batch.respondedMs && heldUntilMs(batch) > one.respondedMs,
+    )
+    if (other === undefined) return undefined
+    const held = (one: Batch): string =>
+      `queueOffset ${one.deliveries[0]?.queueOffset} from ${one.respondedMs} to ${heldUntilMs(one)}`
+    return `two consumers held the queue: ${held(batch)}, and ${held(other)}`
   }
 
   /** Detects a pop that skipped an earlier unacknowledged message. */

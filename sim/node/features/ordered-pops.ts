@@ -5,8 +5,7 @@
  * - a message acknowledged within its invisible time is never redelivered;
  * - any other message is redelivered until it is acknowledged.
  *
- * The exemptions in `testkit/workloads/pops.ts` apply. Out-of-order acks, which redeliver everything after the first
- * gap, are not covered.
+ * Clock jumps excuse nothing. Out-of-order acks, which redeliver everything after the first gap, are not covered.
  */
 import type { Popped } from '../../../src/client/pop/pop-requests.ts'
 import { Producer } from '../../../src/client/producer/producer.ts'
@@ -86,10 +85,9 @@ export class OrderedPopWorkload implements Feature {
   }
 
   check(_machine: Machine, { declared }: AuditContext): Promise<void> {
-    const { exemptions } = this.#deps.driver
     const losses = allowedLossesOf(declared, BODY_BYTES, 0)
     for (const [queueId, checker] of this.#checkers.entries()) {
-      const violation = checker.findViolation((id) => this.#sends.isExpired(id), losses, exemptions.isTimeShifted)
+      const violation = checker.findViolation((id) => this.#sends.isExpired(id), losses)
       if (violation !== undefined) return Promise.reject(new Violation('pop', `queue ${queueId}: ${violation}`))
     }
     return Promise.resolve()
@@ -128,15 +126,19 @@ export class OrderedPopWorkload implements Feature {
 
   #recordBatch(queueId: number, batch: readonly Popped[], requestedMs: number): readonly TrackedPop[] {
     const { cluster } = this.#deps
-    const fromMs = batch[0]?.popTimeMs ?? 0
     const pops = batch.map((popped) => {
       const { queueOffset, body } = popped.message
       cluster.guard(() => void idOf(body))
-      const delivery = { queueOffset, untilMs: fromMs + INVISIBLE_MS, ackSentMs: Infinity, ackConfirmedMs: Infinity }
+      const delivery = {
+        queueOffset,
+        untilMs: requestedMs + INVISIBLE_MS,
+        ackSentMs: Infinity,
+        ackConfirmedMs: Infinity,
+      }
       return { popped, delivery }
     })
     const offsets = pops.map(({ delivery }) => delivery.queueOffset)
-    cluster.log(`ordered pop of queue ${queueId} returned ${offsets.join(', ')} at ${fromMs}`)
+    cluster.log(`ordered pop of queue ${queueId} returned ${offsets.join(', ')}`)
     cluster.guard(() => {
       if (offsets.some((offset, at) => at > 0 && offset <= (offsets[at - 1] ?? 0))) {
         throw new Violation(
@@ -147,7 +149,6 @@ export class OrderedPopWorkload implements Feature {
     })
     const respondedMs = cluster.wallClocks.nowMs
     this.#checkers[queueId]?.popped({
-      fromMs,
       requestedMs,
       respondedMs,
       deliveries: pops.map(({ delivery }) => delivery),
