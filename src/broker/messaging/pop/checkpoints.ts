@@ -61,6 +61,8 @@ interface Taken {
 }
 
 const TABLE = 'popCheckpoints'
+/** A checkpoint that expired this long before it is loaded comes from a backup or a long outage, and waits no longer. */
+const STALE_MS = 86_400_000
 
 /** `key.length` counts the topic and group names, which a row holds in its fields as well as in its key. */
 const checkpointBytes = (key: string, messages: number): number => 480 + key.length + 32 * messages
@@ -358,7 +360,7 @@ export class PopCheckpoints implements ReplicatedTable {
     const start = offsets[0]
     if (start !== undefined) {
       const delivery = { start, popTimeMs, invisibleMs, isUncounted: uncounted === 1, offsets }
-      const row = rowOf(queue, delivery, this.#deps.clock, invisibleMs)
+      const row = rowOf(queue, delivery, this.#deps.clock)
       if (this.#rows.has(row.key)) return false
       this.#add(row)
     }
@@ -427,8 +429,10 @@ function rowOf(
   queue: PopQueue,
   { start, popTimeMs, invisibleMs, isUncounted, offsets }: Delivery,
   clock: InvisibilityClock,
-  heldMs = Math.min(invisibleMs, RECOUNTED_MAX_MS),
+  durationMs = invisibleMs,
 ): Row {
+  const remainingMs = popTimeMs + invisibleMs - clock.nowMs()
+  const heldMs = remainingMs < -STALE_MS ? 0 : Math.min(durationMs, Math.max(RECOUNTED_MAX_MS, remainingMs))
   return {
     topic: queue.topic,
     group: queue.group,
