@@ -1,6 +1,6 @@
 /**
- * Reports to the broker groups which FIFO push consumers are connected to this gateway, and which responses have reached
- * them. A broker group renews the messages that those consumers hold, whichever gateway delivered them
+ * Reports to the broker groups which FIFO push consumers are connected to this gateway, and which responses have
+ * reached them. A broker group renews the messages that those consumers hold, whichever gateway delivered them
  * (`broker/messaging/pop/recipients.ts`).
  */
 import { hash, randomUUID } from 'node:crypto'

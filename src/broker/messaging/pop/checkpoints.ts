@@ -35,7 +35,7 @@ export interface Checkpoint extends PopQueue {
   /** Its redelivery does not increment `reconsumeTimes`. */
   readonly isUncounted: boolean
   readonly pending: ReadonlySet<number>
-  /** Not replicated: this node has known the row since the monotonic time `seenMs`, and hides it for at least `heldMs`. */
+  /** Not replicated: this node hides the messages for at least `heldMs` from the monotonic time `seenMs`. */
   readonly seenMs: number
   readonly heldMs: number
 }
@@ -61,7 +61,7 @@ interface Taken {
 }
 
 const TABLE = 'popCheckpoints'
-/** A checkpoint that expired this long before it is loaded comes from a backup or a long outage, and waits no longer. */
+/** A loaded checkpoint that expired this long ago comes from a backup or a long outage, and waits no longer. */
 const STALE_MS = 86_400_000
 
 /** `key.length` counts the topic and group names, which a row holds in its fields as well as in its key. */

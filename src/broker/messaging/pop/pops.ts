@@ -140,11 +140,16 @@ const READ_RETRIES_MAX = 4
 const FILTER_BUDGET_MS = 250
 /** SDKs use UUIDs. Longer ids are not remembered. */
 const ATTEMPT_ID_LENGTH_MAX = 128
+/**
+ * Longer than a poll, but not forever: the Java SDK keeps an attempt id until it has received messages, even if another
+ * consumer has got those of its lost response.
+ */
+const SERVED_MS = 60_000
 
 export class Pops {
   readonly #deps: PopsDeps
   /** Attempt ids of recent ordered pops that returned messages, and their groups. */
-  readonly #servedAttempts = new Map<string, { readonly owner: string }>()
+  readonly #servedAttempts = new Map<string, { readonly owner: string; readonly untilMs: number }>()
 
   constructor(deps: PopsDeps) {
     this.#deps = deps
@@ -244,9 +249,10 @@ export class Pops {
     return total
   }
 
-  /** Whether an earlier pop with this attempt id has returned messages. */
+  /** Whether a recent pop with this attempt id has returned messages. */
   isServed({ ordered, group, attemptId }: PopRequest): boolean {
-    return ordered && attemptId !== undefined && this.#servedAttempts.has(`${group} ${attemptId}`)
+    const served = ordered && attemptId !== undefined ? this.#servedAttempts.get(`${group} ${attemptId}`) : undefined
+    return served !== undefined && served.untilMs > this.#deps.clock.monotonicMs()
   }
 
   /** Whether a pop would find messages to read now. */
@@ -406,7 +412,7 @@ export class Pops {
   #onServed({ ordered, group, queueId, owner, attemptId = '' }: PopRequest): void {
     // The id of a pop for a single queue is not remembered, because its client may use the same id for other queues.
     if (!ordered || queueId >= 0 || attemptId === '' || attemptId.length > ATTEMPT_ID_LENGTH_MAX) return
-    this.#servedAttempts.set(`${group} ${attemptId}`, { owner })
+    this.#servedAttempts.set(`${group} ${attemptId}`, { owner, untilMs: this.#deps.clock.monotonicMs() + SERVED_MS })
     evictFairly(this.#servedAttempts, FIXED_SIZES.popAttemptIds)
   }
 

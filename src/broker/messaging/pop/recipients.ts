@@ -1,6 +1,6 @@
 /**
  * Renews the ordered pops and lite keys of push consumers, which cannot do so themselves. Such a pop names its
- * `PopRecipient`, and gateways report the recipients that are connected to them. A consumer therefore keeps its messages
+ * `PopRecipient`, and gateways report the recipients that are connected to them. A consumer thus keeps its messages
  * through any gateway, even one that has never seen them. Silence releases nothing: the invisible time just runs out.
  */
 import { rethrowBug } from '../../foundation/leases/lease-watcher.ts'

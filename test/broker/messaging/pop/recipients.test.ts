@@ -21,11 +21,11 @@ function setUp() {
     harness,
     start,
     call,
-    async send(count: number): Promise<void> {
+    async send(this: void, count: number): Promise<void> {
       for (let at = 0; at < count; at++) await call('send', { ...queue, body: Buffer.from('x'), bornMs: 0 })
     },
     /** What another consumer gets, as `queueOffset:earlier deliveries`. */
-    async popped() {
+    async popped(this: void) {
       const { queues } = await call('pop', pop)
       return queues.flatMap(({ offsets, counts }) => offsets.map((offset, at) => `${offset}:${counts?.[at]}`))
     },
@@ -60,6 +60,19 @@ test('a long poll takes nothing once its consumer has repeated the request throu
   await send(1)
   await wait(harness, 11_000)
   expect([(await orphan).queues.length, (await repeated).queues.length]).toEqual([0, 1])
+})
+
+test('an attempt id whose messages another consumer has taken over is not refused forever', async () => {
+  const { harness, call, send } = setUp()
+  const request = { ...pop, queueId: -1, attemptId: 'attempt', holder }
+  await send(1)
+  await call('pop', request)
+  await wait(harness, 7_000)
+  const { popTimeMs } = await call('pop', pop)
+  await call('ack', { ...queue, queueOffset: 0, receipt: { start: 0, popTimeMs, ordered: true } })
+  await send(1)
+  await wait(harness, 54_000)
+  expect((await call('pop', request)).queues).toMatchObject([{ offsets: [1] }])
 })
 
 test.each([true, false])('a gateway can ask whether a message is still invisible (ordered: %s)', async (ordered) => {
