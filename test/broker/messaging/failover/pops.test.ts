@@ -120,7 +120,11 @@ const popped = (isV2: boolean): Scenario<Consumer> => ({
   async run(group) {
     const consumer = new Consumer(group, false)
     const touched = new Set<string>()
-    for (let passed = 0; passed < 9_000; passed += 200) {
+    // Each new leader here replays the log, and so counts the invisible times again.
+    const isPending = (): boolean =>
+      group.leader.harness.checkpoints.inFlight({ topic: 'T', group: 'CG', queueId: 0 }) > 0
+    for (let passed = 0, endMs = 9_000; passed < Math.min(endMs, 25_000); passed += 200) {
+      if (isPending()) endMs = Math.max(endMs, passed + 3_000)
       await group.wait(200, 100)
       for (const delivery of await consumer.pop()) {
         const isNew = !touched.has(delivery.text)
