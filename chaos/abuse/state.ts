@@ -11,7 +11,7 @@ import { until } from '../consumers/round.ts'
 import type { Caller } from './caller.ts'
 import { clientOperations } from './fields.ts'
 import { validValue } from './requests.ts'
-import { fillers } from './tables.ts'
+import { fillers, UNREPORTED_BUDGETS } from './tables.ts'
 
 export interface Tenant {
   readonly username: string
@@ -118,7 +118,8 @@ export function fillTable(tenant: Tenant, budget: string, mustGrow: boolean, cac
       return () => Promise.reject(error)
     })
     const measure = async (): Promise<number> => (await usageOf(tenant)).get(budget) ?? 0
-    const isCache = [...tableBudgets].some(([name, spec]) => name === budget && spec.isCache)
+    const isCache =
+      UNREPORTED_BUDGETS.has(budget) || [...tableBudgets].some(([name, spec]) => name === budget && spec.isCache)
     const { refusal, failure, bytes } = await (isCache
       ? repeat(step, measure, CACHE_STALLED_ROUNDS_MAX, cacheBytesMax)
       : repeat(step, measure, STALLED_ROUNDS_MAX))

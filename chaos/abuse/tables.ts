@@ -1,4 +1,5 @@
 /** Fills each replicated table as a hostile user would. The type requires an entry for every budget of a table. */
+import { setTimeout } from 'node:timers/promises'
 import { CLIENT_ID_LENGTH_MAX } from '../../src/broker/foundation/api/fields.ts'
 import type { TableBudgetName } from '../../src/broker/features.ts'
 import type { MqttAction } from '../../src/broker/extensions/mqtt/shapes.ts'
@@ -25,6 +26,11 @@ type Filler = (caller: Caller, name: string) => Promise<Step>
 
 const HOUR_MS = 3_600_000
 const QUEUES = 256
+/** The leader records a broadcasting member within a second. */
+const RECORDING_MS = 2_500
+
+/** The broker adds their rows in the background, so they stop growing without a refusal. */
+export const UNREPORTED_BUDGETS: ReadonlySet<string> = new Set<TableBudgetName>(['broadcastMembers'])
 
 const times = <T>(count: number, item: (at: number) => T): T[] => Array.from({ length: count }, (_, at) => item(at))
 const padded = (text: string, length: number): string => `${text}-`.padEnd(length, 'x')
@@ -162,6 +168,22 @@ export const fillers: Readonly<
     caller.call('updateTopics', { topics: times(8, (at) => topicConfig(padded(`${name}-${key}-${at}`, 127))) }),
   staticTopics: async (caller, name) => (key) =>
     caller.call('updateStaticTopic', { topic: `${name}-${key}`, queueCount: 64 }),
+  async broadcastMembers(caller, topic) {
+    await createTopic(caller, topic, 1)
+    const subscription = { topic, subString: '*', subVersion: 1, expressionType: 'TAG', tagsSet: [], codeSet: [] }
+    const consumers = times(64, (at) => ({
+      groupName: padded(`${topic}-${at}`, 120),
+      consumeType: 'CONSUME_PASSIVELY',
+      messageModel: 'BROADCASTING',
+      subscriptionDataSet: [{ ...subscription, classFilterMode: false }],
+      unitMode: false,
+    }))
+    const client = { language: 0, version: 0, address: 'abuse', producerGroups: [], withoutSubscriptions: false }
+    return async (key) => {
+      await caller.call('heartbeat', { ...client, clientId: padded(key, CLIENT_ID_LENGTH_MAX), consumers })
+      await setTimeout(RECORDING_MS)
+    }
+  },
   groups: async (caller, name) => (key) =>
     caller.call('updateGroups', { groups: times(8, (at) => subscriptionGroup(padded(`${name}-${key}-${at}`, 120))) }),
   definitions: async (caller, name) => (key) => {

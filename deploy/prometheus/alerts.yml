@@ -111,7 +111,10 @@ groups:
           description: Do not restart other nodes until it catches up. If it makes no progress, check its disk and network.
           runbook_url: docs/operations/runbook.md#raftmqfollowerlagging
       - alert: RaftmqDiskSpaceLow
-        expr: raftmq_disk_used_ratio > 0.8
+        # Expired segments that are kept only until the space is needed do not count, up to 90%.
+        expr: >-
+          raftmq_disk_used_ratio > 0.8 unless (raftmq_disk_used_ratio < 0.9)
+          - on (cluster, node_id) group_left () max by (cluster, node_id) (raftmq_disk_reclaimable_ratio) <= 0.8
         for: 5m
         annotations:
           summary: The disk of {{ $labels.node_id }} {{ $labels.node }} is {{ $value | humanizePercentage }} full
@@ -138,7 +141,7 @@ groups:
         for: 10m
         annotations:
           summary: "{{ $value }} idle lite topics of {{ $labels.topic }} do not expire in {{ $labels.node_id }}, because they have unconsumed messages"
-          description: Consume them before retention deletes them. "raftmq topic show '{{ $labels.topic }}'" names its consumer groups, and "raftmq group keys GROUP" lists them.
+          description: Consume them. "raftmq topic show '{{ $labels.topic }}'" names its consumer groups, and "raftmq group keys GROUP" lists them.
           runbook_url: docs/operations/runbook.md#raftmqlitetopicsoverdue
       - alert: RaftmqLiteScanStalled
         expr: raftmq_lite_scan_stalled == 1

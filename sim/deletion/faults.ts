@@ -19,7 +19,7 @@ export interface Harness {
 const HOUR_MS = 3_600_000
 const RESTART_MS = 1_000
 /** Above `diskSpaceCleanForciblyRatio`, and with room for every write. */
-const FOREIGN_RATIO = 0.92
+export const FOREIGN_RATIO = 0.92
 
 /** Every one of these deletes messages that the group's settings keep. */
 const HARMFUL_FILE = { fileReservedTime: '0', cleanFileForciblyEnable: 'true', diskSpaceCleanForciblyRatio: '30' }

@@ -1,7 +1,7 @@
 /**
  * Runs one seed of the deletion scope: the bystander workload, under faults that could make a group delete its
  * messages. In half of the seeds, a standby mirrors the one topic that the workload changes, and is promoted. Some of
- * the others end with repeated elections.
+ * the others end with repeated elections, and the rest with a long weekend.
  */
 import { Admin } from '../../src/client/admin/admin.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
@@ -25,12 +25,15 @@ import { reportOf } from '../node/run-seed.ts'
 import { stepRandom } from '../runtime/steps.ts'
 import type { SeedReport, SeedRequest } from '../seed-run.ts'
 import { schedule } from './faults.ts'
+import { spendLongWeekend } from './long-weekend.ts'
 
 const TOPIC = 'orders'
 const MIRROR = 'out'
 const MIRROR_STEP = 4
 const ELECTIONS_STEP = 5
 const ELECTIONS_MS = 200_000
+const WEEKEND_STEP = 6
+const WEEKEND_MS = 300_000
 const ROUNDS = 2
 const HOUR_MS = 3_600_000
 const BOOTSTRAP_MS = 20_000
@@ -57,6 +60,7 @@ export async function runDeletionSeed({
   const workload = new BystanderWorkload({
     name: TOPIC,
     reservedMs: RESERVED_HOURS * HOUR_MS,
+    isBuiltInAge: !isSetAtRunTime,
     maxAgeMs: random.next() < 0.5 ? 5_000 : 6 * HOUR_MS,
     wasDiskFull: () => cluster.counts.of('foreignFiles') > 0,
   })
@@ -127,6 +131,10 @@ export async function runDeletionSeed({
     await runWithTimeout(cluster, SETTLE_MS, 'the audit completes', audited)
     if (!isMirrored && stepRandom(seed, ELECTIONS_STEP).next() < 0.4 && !without.has(ELECTIONS_STEP)) {
       await runWithTimeout(cluster, ELECTIONS_MS, 'the lock of a dead client is released', repeatElections())
+    } else if (!isMirrored && !without.has(WEEKEND_STEP)) {
+      const weekend = { cluster, host, random: stepRandom(seed, WEEKEND_STEP), isBuiltInAge: !isSetAtRunTime }
+      const spent = feature.fixture.close().then(() => spendLongWeekend(weekend))
+      await runWithTimeout(cluster, WEEKEND_MS, 'the long weekend ends', spent)
     }
   } catch (error) {
     violation = error

@@ -45,6 +45,7 @@ export interface NodeSettings extends Modes {
   readonly tierPackBytes?: number | undefined
 }
 
+/** The built-in age, which no file names. */
 export const RESERVED_HOURS = 72
 export const ELECTION_TIMEOUT_MAX_MS = 500
 
@@ -80,7 +81,7 @@ export function nodeConfiguration(
     raftElectionTimeoutMinMs: 300,
     raftElectionTimeoutMaxMs: ELECTION_TIMEOUT_MAX_MS,
     mappedFileSizeCommitLog: 65_536,
-    fileReservedTime: reservedHours,
+    ...(reservedHours !== RESERVED_HOURS && { fileReservedTime: reservedHours }),
     maxMessageSize: Math.min(4_194_304, memory.maxInFlightBytes / 4),
     ...flushBounds,
     ...limits,

@@ -29,7 +29,7 @@ export class ProcessClock implements Clock {
     this.#scheduler = scheduler
     this.cpu = new StarvedCpu(scheduler)
     this.#run = run
-    this.#bootMs = scheduler.nowMs
+    this.#bootMs = scheduler.nowMs + scheduler.skippedMonotonicMs
   }
 
   nowMs(): number {
@@ -38,7 +38,7 @@ export class ProcessClock implements Clock {
 
   monotonicMs(): number {
     this.cpu.spend(READING_CPU_MS)
-    return this.cpu.nowMs - this.#bootMs
+    return this.cpu.nowMs + this.#scheduler.skippedMonotonicMs - this.#bootMs
   }
 
   after(delayMs: number, run: () => void): Timer {

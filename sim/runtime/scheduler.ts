@@ -14,6 +14,8 @@ export class Scheduler {
   nowMs = 0
   /** Time added to every wall clock without running any events. */
   skippedMs = 0
+  /** Likewise for every monotonic clock. Adding to both lets days pass while the processes keep running. */
+  skippedMonotonicMs = 0
 
   at(atMs: number, run: () => void): Event {
     const event: Event = { atMs: Math.max(atMs, this.nowMs), order: this.#order++, run, cancelled: false }

@@ -1,17 +1,23 @@
-/** Backlogs whose size in the log says little about what carrying them writes. */
+/** Backlogs whose size in the log says little about what carrying them writes, or that must not be carried at all. */
 import { NEVER } from '../../src/broker/extensions/mqtt/table.ts'
 import type { MqttAction } from '../../src/broker/extensions/mqtt/shapes.ts'
 import { AdminConnection, Messages, Producer } from '../../src/client/index.ts'
 import { decodeRecords } from '../../src/message/record.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
+import { commit, pullAll } from '../../testkit/workloads/scripted-readers.ts'
 import type { ClientHost } from '../node/client-host.ts'
 import type { Cluster } from '../node/cluster.ts'
+import { simulatedDriver } from '../node/driver.ts'
 import { callAsGateway } from '../node/features/gateway-call.ts'
+import { RESERVED_HOURS } from '../node/node-options.ts'
+import { passHours } from '../node/passing-days.ts'
 
 export interface Backlog {
+  /** Its messages expire before any other is stored. */
+  readonly isOldest?: true
   /** Needs a healthy group. */
   store(): Promise<void>
-  /** Throws a `Violation` unless the leader has every message, in order. */
+  /** Throws a `Violation` unless the leader has every message that it must keep, in order. */
   check(): Promise<void>
 }
 
@@ -87,6 +93,39 @@ export function skewedBacklog(cluster: Cluster, host: ClientHost): Backlog {
         end = read.end
       }
       checkEqual('the MQTT session', found, stored)
+    },
+  }
+}
+
+/** Fills most of the room for the log, so sends go on only if it yields. What it loses must be counted. */
+export function abandonedBacklog(cluster: Cluster, host: ClientHost): Backlog {
+  const reader = { topic: 'abandoned', group: 'gone' }
+  const driver = simulatedDriver(cluster, host)
+  let stored = 0
+  return {
+    isOldest: true,
+    async store() {
+      await host.retryForever(() => host.admin.createTopic({ topic: reader.topic, queues: 1 }))
+      await commit(driver, reader, 0)
+      const producer = new Producer({ ...host.producerOptions('abandoned'), compressOverBytes: Infinity })
+      await producer.start()
+      while (stored < 70) {
+        const sent = await host.retryForever(() => producer.send({ topic: reader.topic, body: Buffer.alloc(20_000) }))
+        stored = sent.queueOffset + 1
+      }
+      await producer.close()
+      await passHours(cluster, host, RESERVED_HOURS + 4)
+      if ((await pullAll(driver, reader)).size < stored) throw new Violation('loss', 'a backlog yielded to nothing')
+    },
+    async check() {
+      const { size } = await pullAll(driver, reader)
+      const [storage] = await host.retryForever(() => host.admin.topicStorage(reader.topic))
+      const counted = storage?.deleted.find(({ group }) => group === reader.group)?.messages ?? 0
+      if (size + counted === stored) return
+      throw new Violation(
+        'loss',
+        `of ${stored} abandoned messages, ${size} are stored and ${counted} counted as deleted`,
+      )
     },
   }
 }

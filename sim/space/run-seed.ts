@@ -17,7 +17,7 @@ import { Operator } from '../node/operator.ts'
 import { runWithTimeout } from '../node/recovery-phase.ts'
 import { reportOf } from '../node/run-seed.ts'
 import type { SeedReport, SeedRequest } from '../seed-run.ts'
-import { compressedBacklog, skewedBacklog } from './backlogs.ts'
+import { abandonedBacklog, compressedBacklog, skewedBacklog } from './backlogs.ts'
 
 /** Low ratios leave room for a second of traffic between the start of deletions and the rejection of sends. */
 const ROOMY = {
@@ -28,7 +28,7 @@ const ROOMY = {
 /** With the default ratios, less is free than the segments hold that one pass may carry. */
 const TIGHT = { diskBytes: 2_000_000, capacityBytes: 1_500_000, ratios: {} }
 /** By seed. */
-const BACKLOGS = [undefined, undefined, undefined, compressedBacklog, skewedBacklog]
+const BACKLOGS = [undefined, abandonedBacklog, undefined, compressedBacklog, skewedBacklog]
 const BODY_BYTES = 12_000
 const TIMEOUT_MS = 60_000
 const RECOVERY_MS = 3_000
@@ -117,8 +117,9 @@ export async function runSpaceSeed({ seed, nodes = 3, without = new Set(), trace
     limitDisks()
     await cluster.startNameServers()
     for (const machine of cluster.machines) cluster.boot(machine)
+    if (backlog?.isOldest) await runWithTimeout(cluster, 3 * TIMEOUT_MS, 'the backlog expires', backlog.store())
     await complete('the group bootstraps and stores the leftovers', workload.prepare())
-    if (backlog !== undefined) await complete('the backlog is stored', backlog.store())
+    if (backlog !== undefined && !backlog.isOldest) await complete('the backlog is stored', backlog.store())
     const running = workload.run()
     await complete('the disks fill up', fillOnce(checkNoWriteFailed))
     const faults = { ...environmentFaults, fillAtWrite }

@@ -32,6 +32,7 @@ import type { ClusterMembershipDeps } from './foundation/cluster/cluster-members
 import { clusterFeature } from './foundation/cluster/feature.ts'
 import { carryFeature } from './extensions/carry/feature.ts'
 import { compactionFeature } from './extensions/compaction/feature.ts'
+import { broadcastingFeature } from './messaging/broadcasting/feature.ts'
 import { consumeFeature } from './messaging/consume/feature.ts'
 import type { OffsetInheritanceDeps } from './messaging/consume/offset-inheritance.ts'
 import type { TopicQueuesDeps } from './messaging/consume/topic-queues.ts'
@@ -109,6 +110,7 @@ export const features = [
   protocolStateFeature,
   jmsFeature,
   consumeFeature,
+  broadcastingFeature,
   outboxFeature,
   popFeature,
   liteFeature,

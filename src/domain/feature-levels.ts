@@ -23,6 +23,10 @@ export const LEVEL_OF = {
   checkedFrames: LATEST_LEVEL,
   /** A change of an ordered or lite message's invisible time stores its duration. */
   invisibleDurations: LATEST_LEVEL,
+  /** A setting records whether its value is the built-in one. */
+  settingOrigins: LATEST_LEVEL,
+  /** The positions of the members of broadcasting groups have a table. */
+  broadcastMembers: LATEST_LEVEL,
 } as const
 
 export const allows = (level: number, format: keyof typeof LEVEL_OF): boolean => level >= LEVEL_OF[format]

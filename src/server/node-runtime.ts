@@ -39,7 +39,7 @@ export interface NodeRuntimeDeps {
   readonly stats: Pick<BrokerStats, 'sums'>
   readonly declared: Pick<Declared, 'runtimeInfo'>
   readonly configuration: Pick<LiveConfiguration, 'fileMode'>
-  readonly groupSettings: Pick<GroupSettings, 'overridden'>
+  readonly groupSettings: Pick<GroupSettings, 'overridden' | 'hasBuiltInAge'>
   readonly tasks: Pick<Tasks, 'failing'>
   readonly retention: Pick<RetentionService, 'rejectsSends'>
 }
@@ -149,6 +149,7 @@ function raftRows(
     peerRejections: JSON.stringify(deps.peerRejections),
     dialFailures: JSON.stringify(deps.dialFailures),
     overriddenSettings: JSON.stringify({ ...deps.groupSettings.overridden, ...overriddenMode(deps) }),
+    hasBuiltInAge: String(deps.groupSettings.hasBuiltInAge),
     failingTasks: JSON.stringify(deps.tasks.failing()),
     // A leader rejects sends before any write fails, to leave space for consumers and for deleting segments.
     diskFull: String(

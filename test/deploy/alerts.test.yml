@@ -271,3 +271,15 @@ tests:
               summary: a will reject sends for lack of disk space in 2h 0m 0s
               description: g holds 5GB of t. To give them up, run "raftmq group reset g --topic t --to-last". Run "raftmq doctor" for all causes.
               runbook_url: docs/operations/runbook.md#raftmqdiskfillingup
+  - interval: 1m
+    input_series:
+      - series: 'raftmq_disk_used_ratio{cluster="c",node_id="a",node="kept"}'
+        values: 0.85x20
+      - series: 'raftmq_disk_used_ratio{cluster="c",node_id="a",node="full"}'
+        values: 0.95x20
+      - series: 'raftmq_disk_reclaimable_ratio{cluster="c",node_id="a",node="kept"}'
+        values: 0.5x20
+    promql_expr_test:
+      - expr: count by (node) (ALERTS{alertstate="firing",alertname="RaftmqDiskSpaceLow"})
+        eval_time: 15m
+        exp_samples: [{ labels: '{node="full"}', value: 1 }]

@@ -192,7 +192,7 @@ const serviceRequests: readonly (readonly [method: string, meta?: unknown, ...pa
     },
   ],
   ['logStart'],
-  ['pulls.resetTarget', position],
+  ['pulls.resetTarget', { ...position, from: { remoteHost: '127.0.0.1', remotePort: 1, owner: '', topicsVersion: 0 } }],
   ['quotas.delivered', [['resumed', 1, 100]]],
   ['settings'],
   ['supportedLevel'],
@@ -314,7 +314,8 @@ export async function writePeerFixtures(
     ),
   ]
   const { handshake, responses } = await exchange(node, hello, requests)
-  expect(JSON.stringify(responses.map((frame) => decode(frame).meta))).not.toMatch(/malformed|unknown peer method/)
+  const heads = responses.map((frame) => JSON.stringify(decode(frame).meta))
+  expect(heads.filter((head) => /malformed|unknown peer method/.test(head))).toEqual([])
   const rejection = removalOf(identity, 'n1')
   const all = [...allOperations]
   return {

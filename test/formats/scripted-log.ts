@@ -23,6 +23,7 @@ import { liteChanges, liteCommands } from '../../src/broker/extensions/lite/keys
 import { subscriberId, subscriptionCommands } from '../../src/broker/extensions/lite/subscriptions.ts'
 import { encodeCommand } from '../../src/broker/foundation/metadata/command-codec.ts'
 import { offsetCommands } from '../../src/broker/foundation/metadata/consumer-offsets.ts'
+import { broadcastCommands } from '../../src/broker/messaging/broadcasting/table.ts'
 import { settingCommands } from '../../src/broker/foundation/metadata/settings-table.ts'
 import { featureLevelCommands } from '../../src/broker/foundation/metadata/feature-level.ts'
 import { forbiddenCommands } from '../../src/broker/foundation/metadata/group-forbidden.ts'
@@ -129,7 +130,8 @@ class Log {
 
 export function scriptedLog(): Buffer[] {
   const log = new Log()
-  for (const part of [frames, metadata, access, pops, lite, jms, mqtt, storage, moves, mirrors, cluster]) part(log)
+  for (const part of [frames, metadata, access, pops, lite, jms, mqtt, storage, moves, mirrors, cluster, broadcasting])
+    part(log)
   return log.frames
 }
 
@@ -183,6 +185,14 @@ function frames(log: Log): void {
   }
 }
 
+function broadcasting(log: Log): void {
+  const rows = ['Broadcast@g@10.0.0.1@DEFAULT', 'Broadcast@g@gone', 'Unknown@g@c'].map(
+    (key) => [key, [[0, 7]]] as const,
+  )
+  log.add(tables.topics.commands.create(oneQueue('Broadcast')))
+  log.add(broadcastCommands.record(rows), broadcastCommands.forget(['Broadcast@g@gone']))
+}
+
 const oneQueue = (name: string) => topicConfig(name, { readQueueNums: 1, writeQueueNums: 1 })
 
 const offsets = (queueOffset: number) => [{ topic: 'Gone', group: 'g', offsets: new Map([[0, queueOffset]]) }]
@@ -194,6 +204,8 @@ function metadata(log: Log): void {
     settingCommands.set({ key: 'fileReservedTime', value: '720', files: ['48'] }),
     settingCommands.survey({ key: 'fileReservedTime', value: '48', files: ['48'], isUnanimous: true }),
     settingCommands.survey({ key: 'fileReservedTime', value: '72', files: ['72'], isUnanimous: true }),
+    settingCommands.survey({ key: 'fileReservedTime', value: '72', files: [''], isUnanimous: true, isBuiltIn: true }),
+    settingCommands.set({ key: 'fileReservedTime', value: '72', files: [''], isBuiltIn: false }),
   )
   log.add(modeCommands.initialize({ flush: 'sync', replication: 'sync' }), modeCommands.set({ replication: 'async' }))
   log.add(

@@ -8,9 +8,12 @@ import { DiskView } from '../../sim/node/disk-view.ts'
 import { simulatedDriver } from '../../sim/node/driver.ts'
 import { addressOf, BROKER } from '../../sim/node/machine.ts'
 import { SimulatedStore } from '../../sim/tier/store.ts'
+import { MirrorSession } from '../../src/broker/extensions/mirror/session.ts'
+import { mirrorCommands } from '../../src/broker/extensions/mirror/tables.ts'
 import { subscriptionGroup } from '../../src/broker/foundation/metadata/subscription-groups.ts'
 import { AdminConnection, Messages, Producer, queueUnits } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
+import { deferred } from '../../src/lib/deferred.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
 import { BENCH_TOPIC } from '../../src/message/topic-name.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
@@ -69,12 +72,15 @@ function requestsTo({ cluster, host, run }: Harness, group: string, brokerName =
         queueOffset = next
       }
     },
-    /** Makes everything that was written so far leave its segments. */
-    async turnOver(): Promise<void> {
+    async fillDisk(): Promise<void> {
       const spy = vi.spyOn(DiskView.prototype, 'space').mockResolvedValue({ totalBytes: 1e10, freeBytes: 8e8 })
       await this.send(BENCH_TOPIC, Array<string>(8).fill('x'.repeat(20_000)))
       await wait(12_000)
       spy.mockRestore()
+    },
+    /** Makes everything that was written so far leave its segments. */
+    async turnOver(): Promise<void> {
+      await this.fillDisk()
       const { fields } = await request(RequestCode.GET_MIN_OFFSET, { topic: BENCH_TOPIC, queueId: 0 })
       expect(Number(fields.get('offset'))).toBeGreaterThan(0)
     },
@@ -148,6 +154,40 @@ describe('a mirror', () => {
     await source.wait(15_000)
     expect((await standby.consume(topic, [])).toSorted()).toEqual(HELD.toSorted())
   })
+
+  test.each(['fence', 'open'])(
+    'delivers the popped messages that it reports as transferred, if the standby deletes before the %s',
+    async (step) => {
+      const group = await groupWithTopic()
+      const { source, run } = group
+      const { sites, standby, mirror } = await withStandby(group)
+      const bodies = numbered(20)
+      await source.send(topic, bodies)
+      await source.consume(topic, bodies, 60_000)
+      await mirror()
+      await standby.send(BENCH_TOPIC, Array<string>(8).fill('x'.repeat(20_000)))
+      const reached = deferred<void>()
+      const released = deferred<void>()
+      // One moment is after the popped messages were read from the source, and the other after they were counted.
+      const propose = MirrorSession.prototype.propose // oxlint-disable-line typescript/unbound-method
+      const spy = vi.spyOn(MirrorSession.prototype, 'propose')
+      onTestFinished(() => spy.mockRestore())
+      spy.mockImplementation(async function (this: MirrorSession, ...args) {
+        if (step === 'open' ? this.mirror.phase === 'opening' : mirrorCommands.restart.is(args[0])) {
+          reached.resolve()
+          await released.promise
+        }
+        return propose.apply(this, args)
+      })
+      const promoted = sites.promote('out', {})
+      await run(reached.promise)
+      await standby.fillDisk()
+      released.resolve()
+      await run(promoted)
+      await source.wait(65_000)
+      expect((await standby.consume(topic, [])).toSorted()).toEqual(bodies.toSorted())
+    },
+  )
 
   test('reports the messages that it has missed, and a resync keeps those that are still held', async () => {
     const group = await groupWithTopic()

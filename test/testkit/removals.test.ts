@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { RemovalChecker, checkRejection } from '../../testkit/checkers/removals.ts'
 
-const policy = { maxAgeMs: 60_000, wasDiskFull: false }
+const policy = { maxAgeMs: 60_000, isBuiltInAge: false, wasDiskFull: false }
 
 /** Two messages that were sent at time 0. Only `billing` has consumed the first. */
 function checker(): RemovalChecker {
@@ -44,4 +44,15 @@ test('only live data justifies a lasting rejection for lack of space', () => {
   const lasting = { capacityBytes: 1_000, rejectedForMs: 10_000 }
   expect(() => checkRejection({ ...lasting, liveBytes: 10 })).toThrow('only 10 of 1000 bytes must be kept')
   expect(() => checkRejection({ ...lasting, liveBytes: 800 })).not.toThrow()
+})
+
+test.each([
+  [false, 60_000, ['a of orders to shipping', ...owedB]],
+  [true, 30_000, ['a of orders to shipping', ...owedB]],
+  [true, 60_000, ['b of orders to billing']],
+])('the built-in age excuses only a group that is away: full disk %s, away for %i ms', (wasDiskFull, awayMs, owed) => {
+  const removals = checker()
+  removals.stayedAway('shipping', awayMs)
+  removals.checkMinimum(2, { ...policy, isBuiltInAge: true, wasDiskFull }, 60_000)
+  expect(removals.undelivered).toEqual(owed)
 })

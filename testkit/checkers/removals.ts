@@ -10,6 +10,10 @@ interface RemovalPolicy {
    * The true age from which a message may be removed: the topic's maximum age, or else the group's `fileReservedTime`.
    */
   readonly maxAgeMs: number
+  /**
+   * Nobody has chosen `maxAgeMs`, so it removes an unconsumed message only to free space, from a group that is away.
+   */
+  readonly isBuiltInAge: boolean
   /** A disk has been nearly full, so consumed messages may have been removed at any age. */
   readonly wasDiskFull: boolean
 }
@@ -52,6 +56,8 @@ export class RemovalChecker {
   readonly #accounts = new Map<string, Account>()
   /** By id. A delivery can precede the acknowledgement of its send. */
   readonly #consumers = new Map<string, Set<string>>()
+  /** For how long each group has been away while the broker group was running. */
+  readonly #awayMs = new Map<string, number>()
   #purgedTo = 0
   #wasDiskFull = false
 
@@ -81,6 +87,12 @@ export class RemovalChecker {
   consumed(id: string, group: string): void {
     this.#consumers.set(id, (this.#consumers.get(id) ?? new Set<string>()).add(group))
     this.#accounts.get(id)?.owed.delete(group)
+    this.#awayMs.delete(group)
+  }
+
+  /** The group has neither connected nor consumed for `elapsedMs` more, during which the broker group was running. */
+  stayedAway(group: string, elapsedMs: number): void {
+    this.#awayMs.set(group, (this.#awayMs.get(group) ?? 0) + elapsedMs)
   }
 
   /** Call before the group is deleted. */
@@ -96,8 +108,8 @@ export class RemovalChecker {
   }
 
   /**
-   * Judges the minimum queue offset that a node has reported by `nowMs`. A message that a full disk has removed stays
-   * owed, because that is allowed only once it is consumed or waits in a retry topic.
+   * Judges the minimum queue offset that a node has reported by `nowMs`. A message that a full disk or the built-in age
+   * has removed stays owed, because that is allowed only once it is consumed or waits in a retry topic.
    */
   checkMinimum(minimum: number, policy: RemovalPolicy, nowMs: number): void {
     this.#wasDiskFull = policy.wasDiskFull
@@ -105,8 +117,13 @@ export class RemovalChecker {
       if (account.queueOffset >= minimum) continue
       account.isRemoved = true
       const ageMs = Math.round(nowMs - account.sentMs)
-      if (account.queueOffset < this.#purgedTo || hasExpired(policy.maxAgeMs, ageMs)) account.owed.clear()
-      else if (!policy.wasDiskFull) {
+      const isExpired = hasExpired(policy.maxAgeMs, ageMs)
+      if (account.queueOffset < this.#purgedTo || (isExpired && !policy.isBuiltInAge)) account.owed.clear()
+      else if (isExpired) {
+        for (const [group, awayMs] of this.#awayMs) {
+          if (policy.wasDiskFull && hasExpired(policy.maxAgeMs, awayMs)) account.owed.delete(group)
+        }
+      } else if (!policy.wasDiskFull) {
         const rule = `it is ${ageMs} ms old and must be kept for ${policy.maxAgeMs} ms`
         throw new Violation('removal', `${id} was removed from ${this.#where}, but ${rule}`)
       }

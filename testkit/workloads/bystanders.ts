@@ -23,6 +23,8 @@ export interface BystanderDeps {
   readonly name: string
   /** How long the broker group must keep the messages of a topic without a maximum age. */
   readonly reservedMs: number
+  /** Whether nobody has chosen `reservedMs`. */
+  readonly isBuiltInAge?: boolean
   /** Of one bystander topic. */
   readonly maxAgeMs: number
   readonly wasDiskFull: () => boolean
@@ -285,7 +287,8 @@ export class BystanderWorkload implements Workload {
   async #checkMinimum({ name, driver, checker, maxAgeMs }: Topic): Promise<void> {
     const { reservedMs, wasDiskFull } = this.#deps
     const { minOffset } = present((await driver.admin.topicStats(name))[0], `the queue of ${name}`)
-    const policy = { maxAgeMs: maxAgeMs ?? reservedMs, wasDiskFull: wasDiskFull() }
+    const isBuiltInAge = maxAgeMs === undefined && this.#deps.isBuiltInAge === true
+    const policy = { maxAgeMs: maxAgeMs ?? reservedMs, isBuiltInAge, wasDiskFull: wasDiskFull() }
     this.#run.driver.guard(() => checker.checkMinimum(minOffset, policy, driver.nowMs()))
   }
 

@@ -20,6 +20,7 @@ import { checkRejection } from '../checkers/removals.ts'
 import { Violation } from '../checkers/violation.ts'
 import type { Driver } from './driver.ts'
 import { PopClient } from './pop-client.ts'
+import { commit, visitAsBroadcaster } from './scripted-readers.ts'
 
 export interface LeftoverOptions {
   /** The room for the log. */
@@ -79,7 +80,8 @@ export class LeftoverWorkload {
     const keyed = this.#name('keyed')
     const workers = this.#name('workers')
     const failing = this.#name('failing')
-    for (const topic of [busy, unread, this.#name('light')]) {
+    const announced = this.#name('announced')
+    for (const topic of [busy, unread, announced, this.#name('light')]) {
       await this.#driver.retry(() => admin.createTopic({ topic, broker, queues: 1 }))
     }
     await admin.createTopic({ topic: keyed, broker, queues: 2, messageType: 'LITE' })
@@ -101,7 +103,11 @@ export class LeftoverWorkload {
     const { message } = await this.#driver.retry(async () => present((await pops.pop())?.[0], 'the popped message'))
     const header = { offset: message.offset, group: failing, delayLevel: -1 }
     await this.#driver.invoke(this.#driver.nodeAddress(), { code: RequestCode.CONSUMER_SEND_MSG_BACK, header })
-    for (const topic of [busy, unread, dlqTopic(failing)]) {
+    // Only a broadcasting member that has left needs this message.
+    await visitAsBroadcaster(this.#driver, { topic: announced, group: this.#name('screens') }, 'leftover')
+    await this.#driver.retry(() => this.#producer.send({ topic: announced, body: 'announced' }))
+    await commit(this.#driver, { topic: announced, group: workers }, 1)
+    for (const topic of [busy, unread, announced, dlqTopic(failing)]) {
       this.#held.push(...(await this.#driver.retry(() => this.#read(topic))))
     }
 

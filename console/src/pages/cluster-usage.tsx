@@ -22,6 +22,7 @@ const BUDGETS = new Map<string, Text>(
     liteCursors: 'Positions of wildcard groups',
     liteSubscriptions: 'Subscriptions to lite topics',
     requestModes: 'Pull or POP settings of groups',
+    broadcastMembers: 'Members of broadcasting groups',
     forbiddenTopics: 'Topics that groups may not read',
     definitions: 'Cluster-wide topic and group definitions',
     staticTopics: 'Static topics',

@@ -1,4 +1,5 @@
 /** The checks of `raftmq doctor`: pure functions from an observation to findings (docs/operations/deployment.md). */
+import { AGE_KEY, BUILT_IN_AGE } from '../../broker/foundation/config/built-in-age.ts'
 import { isLiveSetting } from '../../broker/foundation/config/live-configuration.ts'
 import { brokerOptionTable } from '../../broker/foundation/config/options-table.ts'
 import { parseAddress } from '../../broker/foundation/config/options-values.ts'
@@ -444,7 +445,8 @@ function* diskSpace(observation: Observation): Iterable<Finding> {
     const percent = Math.floor(Number(node.runtime?.get('commitLogDiskRatio')) * 100)
     const limit = Number(setting(node, 'diskSpaceCleanForciblyRatio') || Number.NaN)
     if (row(node, 'diskFull') === 'true') yield error(`the disk of ${nameOf(node)} is full`, fix)
-    else if (percent >= limit - 5) {
+    // The built-in age fills the disk up to the limit with segments that it deletes once the space is needed.
+    else if (percent - (percent < limit + 5 ? reclaimablePercent(observation, node) : 0) >= limit - 5) {
       const effect =
         setting(node, 'cleanFileForciblyEnable') === 'true'
           ? `above ${limit}%, unconsumed messages can be deleted`
@@ -452,6 +454,11 @@ function* diskSpace(observation: Observation): Iterable<Finding> {
       yield warning(`the disk of ${nameOf(node)} is ${percent}% full; ${effect}`, fix)
     }
   }
+}
+
+function reclaimablePercent({ retention: groups = [] }: Observation, node: ObservedNode): number {
+  const report = groups.find(({ broker }) => broker === node.brokerName)?.report
+  return typeof report === 'object' ? 100 * (report.disk?.reclaimableRatio ?? 0) : 0
 }
 
 const percentOf = ({ bytes, maxBytes }: { bytes: number; maxBytes: number }): number =>
@@ -545,8 +552,10 @@ function* overriddenSetting(group: string, members: readonly ObservedNode[], key
   const node = members.find((member) => overriddenOf(member).has(key))
   // A temporary mode has a finding of its own, and ends by itself.
   if (node === undefined || (MODE_KEYS.has(key) && members.some((each) => row(each, 'mode.returnsTo') !== ''))) return
-  const inFile = (member: ObservedNode): string => overriddenOf(member).get(key) ?? setting(member, key)
-  const value = setting(node, key)
+  const inEffect = (member: ObservedNode): string =>
+    key === AGE_KEY && row(member, 'hasBuiltInAge') === 'true' ? BUILT_IN_AGE : setting(member, key)
+  const inFile = (member: ObservedNode): string => overriddenOf(member).get(key) ?? inEffect(member)
+  const value = inEffect(node)
   const values = describeValues(members, inFile, nameOf)
   const command = settingCommand(group, key, inFile(node))
   const change =
@@ -557,7 +566,7 @@ function* overriddenSetting(group: string, members: readonly ObservedNode[], key
     values === undefined
       ? `${key} is ${value} in ${group}, but ${inFile(node)} according to its files`
       : `${key} differs between the files of ${group}: ${values}; the group uses ${value}`,
-    `${change} To keep ${value}, set it in all files and restart the nodes one at a time.`,
+    `${change} To keep ${value}, ${value === BUILT_IN_AGE ? 'remove the key from' : 'set it in'} all files and restart the nodes one at a time.`,
   )
 }
 

@@ -34,7 +34,7 @@ const FIXES = {
   age: 'raise --max-age',
   bytes: 'raise --max-bytes',
   purge: '',
-  retention: 'protect them with --max-backlog',
+  retention: 'return to the built-in age with "raftmq config set fileReservedTime=default"',
   disk: 'add space, or protect them with --max-backlog',
 } as const
 

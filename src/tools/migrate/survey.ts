@@ -68,6 +68,8 @@ export interface SurveyDeps {
   readonly store: StockStore
   readonly definitions: Definitions
   readonly options: Pick<BrokerOptions, 'messageDelayLevel' | 'fileReservedTime' | 'mappedFileSizeCommitLog'>
+  /** The built-in age deletes no unconsumed message. */
+  readonly hasBuiltInAge: boolean
   readonly findings: Findings
   readonly nowMs: number
   /** Called now and then with the offset that the pass has reached. */
@@ -172,7 +174,7 @@ export class Survey {
       this.#queues.set(key, queue)
     }
     queue.lastStoreMs = recordStoreTimestampMs(record, 0)
-    const isExpired = nowMs - queue.lastStoreMs > options.fileReservedTime * HOUR_MS
+    const isExpired = !this.#deps.hasBuiltInAge && nowMs - queue.lastStoreMs > options.fileReservedTime * HOUR_MS
     try {
       for (const message of stockMessagesOf(record)) {
         const queueOffset = recordQueueOffset(message, 0)

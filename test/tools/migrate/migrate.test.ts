@@ -352,8 +352,8 @@ describe('a dry run', () => {
   test('finds unconsumed messages that retention would delete at once', async () => {
     const source = written(load(2_000, Date.now() - 100 * HOUR_MS))
     writeFileSync(join(source.store, 'config/consumerOffset.json'), '{"offsetTable":{"load@slow":{0:5,1:9999}}}')
-    expect(await findingsOf(await Node.master(), source)).toEqual(['retention'])
-    const node = await Node.master({ fileReservedTime: '200' })
+    expect(await findingsOf(await Node.master({ fileReservedTime: '72' }), source)).toEqual(['retention'])
+    const node = await Node.master()
     expect((await node.migrate(source)).notes).toContainEqual(
       expect.stringContaining('slow in load/1 from 9999 to 667'),
     )

@@ -14,8 +14,8 @@ import { type MirrorHandlerDeps, mirrorHandlers, mirrorInterceptors } from './ha
 import { heldTimer } from './closed-topic-timers.ts'
 import { mirrorOperations } from './operations.ts'
 import { MirroredQueues } from './queue-history.ts'
-import { earlyQueue, stagingQueue } from './staging.ts'
-import { ClosedTopics, type ClosedTopicsDeps, isOpened, Mirrors } from './tables.ts'
+import { earlyQueue, stagedHolds, stagingQueue } from './staging.ts'
+import { ClosedTopics, type ClosedTopicsDeps, isOpened, type Mirror, Mirrors } from './tables.ts'
 import { type MirrorDeps, MirrorRunner } from './runner.ts'
 
 type Reporting = Pick<MirrorDeps, 'mirrors' | 'leadership'> & { readonly mirrorRunner: MirrorRunner }
@@ -59,6 +59,11 @@ export const mirrorFeature = defineFeature({
     deps.writeGuards.add({ scope: closedTopics.scope, refusalOfWrite: (send) => refusalOfWrite(closedTopics, send) })
     deps.topicDependents.add({ immovableState: (topic) => closedTopics.get(topic) && 'a mirror' })
     deps.logHolds.addPin({ reason: 'the promotion of a mirror is not complete', offset: () => stagedOffset(deps) })
+    deps.logHolds.addSource({
+      async *holds() {
+        for (const mirror of mirrors.all().filter(isStaging)) yield* stagedHolds(deps, mirror)
+      },
+    })
     deps.positions.expectForeignWhile(() => mirrors.all().some(isOpened))
     listen(new CopiedOffsetsService(deps))
     const fencedSource = new FencedSource(deps)
@@ -108,11 +113,12 @@ function refusalOfWrite(closedTopics: ClosedTopics, { topic, draft }: PreparedSe
   return closedTopics.refusal(closedTopics.get(origin)?.kind === 'fence' ? origin : destination)
 }
 
+const isStaging = ({ phase }: Mirror): boolean => phase === 'preparing' || phase === 'fencing' || phase === 'opening'
+
 /** The CommitLog offset of the oldest message that a promotion has staged (`staging.ts`), or Infinity. */
 function stagedOffset({ mirrors, store }: MirrorDeps): number {
   let offset = Infinity
-  for (const mirror of mirrors.all()) {
-    if (mirror.phase !== 'preparing' && mirror.phase !== 'fencing' && mirror.phase !== 'opening') continue
+  for (const mirror of mirrors.all().filter(isStaging)) {
     for (const { topic, queueId } of [stagingQueue(mirror), earlyQueue(mirror)]) {
       offset = Math.min(offset, store.oldestOffset(topic, queueId))
     }

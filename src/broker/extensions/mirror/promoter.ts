@@ -12,6 +12,7 @@ import { isRetryTopic, retryTopic } from '../../../message/topic-name.ts'
 import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { clampQueueCount, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
@@ -35,6 +36,7 @@ export interface PromoterDeps extends StagingDeps {
   readonly positions: ConsumerPositions
   readonly groups: Pick<SubscriptionGroups, 'get'>
   readonly flushBarrier: Pick<FlushBarrier, 'before'>
+  readonly retention: Pick<RetentionService, 'settle'>
   readonly log: Log
 }
 
@@ -148,6 +150,7 @@ export class Promoter {
       if (items === undefined) return []
       const stager = new Stager(this.#deps, session, true)
       await this.#stage(items, offsets, stager)
+      await stager.countPopped()
       this.#counted = { ...stager.carried, atMs }
       await session.change(['copying'], { pending: this.#counted })
       return stager.obstacles
@@ -251,6 +254,8 @@ export class Promoter {
     })
     await stager.flush()
     await this.#catchUp()
+    await this.#settleRetention()
+    await stager.countPopped()
     await this.#copy.offsets.apply(offsets)
     await this.#copy.topics.sync()
     if (this.#configs.some(({ topicName }, at) => topicName !== fenced[at]?.topicName)) {
@@ -345,6 +350,17 @@ export class Promoter {
     }
   }
 
+  /**
+   * Waits for the deletions that were decided before the holds of the popped messages changed hands. The barrier waits
+   * for one whose entry has timed out.
+   */
+  async #settleRetention(): Promise<void> {
+    const { retention } = this.#deps
+    await retention.settle()
+    await this.#session.propose(mirrorCommands.barrier())
+    await retention.settle()
+  }
+
   async #catchUp(): Promise<void> {
     await Promise.all(Array.from(this.#copy.topics.queues(), (follower) => follower.catchUp()))
   }
@@ -396,6 +412,7 @@ export class Promoter {
     const { name, promotion } = session.mirror
     await this.#resetConsumers(promotion?.isComplete === true && promotion.obstacles.length === 0)
     await unstage(this.#deps, session)
+    await this.#settleRetention()
     await session.change(['opening'], { phase: 'promoted' })
     this.#deps.log.warn({ mirror: name, ...promotion }, 'the mirror is promoted, and its topics accept writes')
   }

@@ -25,7 +25,7 @@ export type MirrorDeps = Pick<BasicDeps, 'listen'> &
     readonly tasks: Pick<Tasks, 'define'>
     readonly messageHomes: Pick<MessageHomes, 'holdOf'>
     readonly staticTopics: Pick<StaticTopics, 'live' | 'keys'>
-    readonly logHolds: Pick<LogHolds, 'addPin'>
+    readonly logHolds: Pick<LogHolds, 'addPin' | 'addSource'>
     readonly writeGuards: Pick<WriteGuards, 'add'>
     readonly topicDependents: Pick<TopicDependents, 'add'>
     readonly store: Pick<MessageStore, 'oldestOffset'>

@@ -9,6 +9,7 @@ import { assert } from '../../../lib/assert.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import type { Guard } from '../../../lib/guards.ts'
+import { pace } from '../../../lib/pacing.ts'
 import { withStockListings } from '../../../message/logical-queues.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { draftFrom, realDestination } from '../../../message/real-destination.ts'
@@ -19,6 +20,7 @@ import type { MessageStore } from '../../../store/index.ts'
 import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import type { Hold } from '../../foundation/progress/queue-holds.ts'
 import { enclosed } from '../../messaging/outbox/envelope.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
@@ -29,7 +31,7 @@ import type { MirrorSession } from './session.ts'
 import { type Mirror, mirrorCommands, QueueRows } from './tables.ts'
 
 export interface StagingDeps {
-  readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'byKey'>
+  readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'byKey' | 'localMin'>
   readonly autoCreate: Pick<AutoCreate, 'topicWithQueues'>
   readonly identity: Pick<BrokerIdentity, 'storeHost'>
   readonly uniqueId: () => string
@@ -77,6 +79,8 @@ export class Stager {
   #unfit = 0
   /** The popped messages that only the source still has. Until a promotion, this group takes them for consumed. */
   #deleted = 0
+  /** The unacknowledged messages of the added rows, until `countPopped` has looked for their copies. */
+  #popped: (Queue & { readonly queueOffsets: readonly number[] })[] = []
   readonly #deps: StagingDeps
   readonly #session: MirrorSession
   readonly isDryRun: boolean
@@ -129,18 +133,32 @@ export class Stager {
   async addRows(queue: QueueRows): Promise<void> {
     const { storeHost } = this.#deps.identity
     const { topic, queueId, rows } = queue
-    const popped = rows.flatMap((row) => (row.kind === 'pop' ? row.offsets : []))
-    const min = this.#deps.store.queueBounds(topic, queueId)?.min ?? 0
-    const absent = popped.filter((queueOffset) => queueOffset < min)
-    this.carried.popped += popped.length - absent.length
-    if (absent.length > 0) {
-      const source = await this.#session.source.read({ topic, queueId }, min, 1)
-      this.#deleted += absent.filter((queueOffset) => queueOffset >= source.min).length
-    }
+    const queueOffsets = rows.flatMap(unacknowledgedIn)
+    if (queueOffsets.length > 0) this.#popped.push({ topic, queueId, queueOffsets })
     if (this.isDryRun) return
     const head = { sysFlag: 0, bornTimestampMs: 0, bornHost: storeHost, storeHost, reconsumeTimes: 0 }
     const content = { flag: Staged.queueRows, body: Buffer.from(JSON.stringify(queue)), properties: NO_PROPERTIES }
     await this.#add({ ...stagingQueue(this.#session.mirror), ...head, ...content, preparedTransactionOffset: 0 })
+  }
+
+  /**
+   * Counts the popped messages of the added rows as transferred, or as deleted. The rows name them only by their queue
+   * offsets, so call this once `stagedHolds` keeps their copies.
+   */
+  async countPopped(): Promise<void> {
+    const { store, clock } = this.#deps
+    for (const { topic, queueId, queueOffsets } of this.#popped.splice(0)) {
+      const min = store.queueBounds(topic, queueId)?.min ?? 0
+      const absent: number[] = []
+      for (const queueOffset of queueOffsets) {
+        if (queueOffset < min || (await isGap(store, { topic, queueId }, queueOffset))) absent.push(queueOffset)
+        await pace(clock, 2)
+      }
+      this.carried.popped += queueOffsets.length - absent.length
+      if (absent.length === 0) continue
+      const source = await this.#session.source.read({ topic, queueId }, min, 1)
+      this.#deleted += absent.filter((queueOffset) => queueOffset >= source.min).length
+    }
   }
 
   /**
@@ -175,6 +193,37 @@ export class Stager {
     this.#drafts.push({ ...draft, ...stagingQueue(this.#session.mirror) })
     this.#bytes += draft.body.length
     if (this.#bytes >= PAGE.maxBytes || this.#drafts.length >= PAGE.maxCount) await this.flush()
+  }
+}
+
+function unacknowledgedIn(row: QueueRows['rows'][number]): readonly number[] {
+  if (row.kind === 'orderedPop') return row.offsets.filter((_queueOffset, at) => row.acked[at] !== true)
+  return row.kind === 'pop' ? row.offsets : []
+}
+
+/** Whether a message is missing between carried ones. */
+async function isGap(store: StagingDeps['store'], queue: Queue, queueOffset: number): Promise<boolean> {
+  if (queueOffset >= store.localMin(queue.topic, queue.queueId)) return false
+  const { slices } = await store.pull({ ...queue, queueOffset, maxCount: 1, maxBytes: 1 })
+  return decodeRecords(Buffer.concat(slices))[0]?.queueOffset !== queueOffset
+}
+
+/**
+ * The copies of the popped messages that a promotion has staged. The copied offsets have passed them, so nothing else
+ * holds them until the promotion has moved their rows into place.
+ */
+export async function* stagedHolds(deps: StagingDeps, mirror: Mirror): AsyncGenerator<Hold> {
+  const queue = stagingQueue(mirror)
+  const end = deps.store.queueBounds(queue.topic, queue.queueId)?.max ?? 0
+  for await (const { records } of pagesOf(deps, queue, 0, end)) {
+    for (const { body } of records.filter(({ flag }) => flag === Staged.queueRows)) {
+      const { topic, queueId, rows } = parsed(QueueRows, body)
+      for (const row of rows) {
+        if (row.kind !== 'pop' && row.kind !== 'orderedPop') continue
+        const earlier = unacknowledgedIn(row)
+        yield { topic, queueId, group: row.group, reason: 'popped', isFirm: true, from: Infinity, earlier }
+      }
+    }
   }
 }
 

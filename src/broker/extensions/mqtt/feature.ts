@@ -36,7 +36,8 @@ export const mqttFeature = defineFeature({
   services(deps: MqttDeps) {
     deps.progress.register(mqttConsumers(deps))
     deps.progress.register({
-      filterOf: ({ group }) => (group === MQTT_SESSIONS ? receivableFilter(deps.mqttTable, deps.clock) : undefined),
+      filterOf: ({ group }, includes) =>
+        group === MQTT_SESSIONS ? receivableFilter(deps.mqttTable, deps.clock, includes) : undefined,
     })
     deps.topicDependents.add({ whyNeeded: (topic) => (topic === MQTT_TOPIC ? whyTopicIsNeeded(deps) : undefined) })
     return { mqtt: deps.listen(new MqttServices({ ...deps, table: deps.mqttTable })) }

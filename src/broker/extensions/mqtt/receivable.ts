@@ -9,15 +9,19 @@ import { filterOfShare, FilterTree, isShared, plainFilter } from './topics.ts'
 
 type Tables = Pick<MqttTable, 'sessions' | 'shares'>
 
+/** The names of sessions and shared subscriptions as members of their reader (`IndependentMember`). */
+export const sessionMember = (clientId: string): string => `session ${clientId}`
+export const shareMember = (key: string): string => `share ${key}`
+
 /**
  * Matches the messages that some session or shared subscription can still be given. A device that is offline therefore
  * keeps only the messages that match its subscriptions from being deleted, not all messages of the topic.
  */
-export function receivableFilter(table: Tables, clock: Clock): RecordFilter {
+export function receivableFilter(table: Tables, clock: Clock, includes = (_member: string) => true): RecordFilter {
   const spend = workMeter(clock)
   let readers: ReturnType<typeof readersIn> | undefined
   return async (record) => {
-    const { unacknowledged, cursors, tree } = await (readers ??= readersIn(table, clock))
+    const { unacknowledged, cursors, tree } = await (readers ??= readersIn(table, clock, includes))
     const queueOffset = recordQueueOffset(record, 0)
     const work = { units: 2 }
     const filters = tree.match(mqttTopicOf(record), work)
@@ -30,18 +34,20 @@ export function receivableFilter(table: Tables, clock: Clock): RecordFilter {
  * Collects what the sessions and shared subscriptions still need. Both tables are read without an await, because a
  * message that moves from one to the other could otherwise be missed.
  */
-async function readersIn({ sessions, shares }: Tables, clock: Clock) {
+async function readersIn({ sessions, shares }: Tables, clock: Clock, includes: (member: string) => boolean) {
   const unacknowledged = new Set<number>()
   /** The lowest cursor for each topic filter. */
   const cursors = new Map<string, number>()
   const add = (filter: string, cursor: number): unknown =>
     cursors.set(filter, Math.min(cursor, cursors.get(filter) ?? cursor))
-  for (const { cursor, subscriptions, inflight, assignments } of sessions.values()) {
+  for (const { clientId, cursor, subscriptions, inflight, assignments } of sessions.values()) {
+    if (!includes(sessionMember(clientId))) continue
     for (const filter of subscriptions.keys()) if (!isShared(filter)) add(filter, cursor)
     for (const { queueOffset } of inflight.values()) unacknowledged.add(queueOffset)
     for (const { queueOffset } of assignments) unacknowledged.add(queueOffset)
   }
   for (const [key, { cursor, returned }] of shares.entries()) {
+    if (!includes(shareMember(key))) continue
     add(plainFilter(filterOfShare(key)), cursor)
     for (const [queueOffset] of returned) unacknowledged.add(queueOffset)
   }

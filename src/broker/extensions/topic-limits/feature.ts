@@ -11,6 +11,7 @@ import type { RetryExpiry } from '../../messaging/delivery/retry-ages.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import type { QueueFloors } from '../../foundation/metadata/queue-floors.ts'
 import { Contents, type ContentsDeps } from './contents.ts'
+import { DeletionAudit, type DeletionAuditDeps } from './deletion-audit.ts'
 import { DeletionLog } from './deletion-log.ts'
 import { Cause, CAUSES, Deletions, Unconsumed } from './deletions.ts'
 import { ExpiredRetries, type ExpiredRetriesDeps } from './expired-retries.ts'
@@ -26,6 +27,7 @@ import { Reports, type ReportsDeps } from './reports.ts'
 
 export type TopicLimitDeps = BasicDeps &
   ContentsDeps &
+  DeletionAuditDeps &
   LimitPermissionsDeps &
   PendingCountsDeps &
   Omit<
@@ -63,7 +65,11 @@ export const topicLimitFeature = defineFeature({
     store.setFloors(deps.queueFloors.get)
     guardRejectingLimits(deps)
     const deletionLog = listen(new DeletionLog(deps))
-    deletions.onDeleted = (cause, unconsumed) => deletionLog.add(cause, unconsumed)
+    const deletionAudit = listen(new DeletionAudit(deps))
+    deletions.onDeleted = (cause, unconsumed) => {
+      deletionLog.add(cause, unconsumed)
+      if (cause === 'disk') deletionAudit.add(unconsumed)
+    }
 
     const parts = { contents: listen(new Contents(deps)), pendingCounts: listen(new PendingCounts(deps)) }
     const logGuard = new LogGuard({ ...deps, ...parts })

@@ -10,6 +10,7 @@ import { isSendForbidden, SystemTopic } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
 import { type BrokerApi, callAsync, promised } from '../../foundation/api/broker-api.ts'
+import { AGE_KEY, inFileSyntax } from '../../foundation/config/built-in-age.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import { type Handlers, intercept, type Interceptor, invoke, type RequestOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
@@ -187,10 +188,8 @@ export function topicLimitInterceptors(deps: TopicLimitHandlersDeps): Intercepto
 /** NaN if the text does not set `fileReservedTime`, or is invalid, which the handler reports. */
 function requestedHours(text: string): number {
   try {
-    const value = parseRemoteProperties(text, 'request').entries.findLast(
-      ({ key }) => key === 'fileReservedTime',
-    )?.value
-    return Number.parseInt(value ?? '', 10)
+    const value = parseRemoteProperties(text, 'request').entries.findLast(({ key }) => key === AGE_KEY)?.value
+    return Number.parseInt(inFileSyntax(AGE_KEY, value ?? ''), 10)
   } catch {
     return Number.NaN
   }

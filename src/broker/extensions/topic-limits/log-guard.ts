@@ -5,6 +5,7 @@
 import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import type { MessageStore } from '../../../store/index.ts'
+import { readerKey } from '../../foundation/maintenance/held-messages.ts'
 import type { LogDeletion } from '../../foundation/maintenance/retention-service.ts'
 import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
@@ -14,7 +15,7 @@ import { type Cause, largestCounts, type Unconsumed } from './deletions.ts'
 import type { Floors } from './floors.ts'
 import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import { countUnconsumed, protectedGroups } from './unconsumed.ts'
-import type { Hold, HoldQuery } from '../../foundation/progress/queue-holds.ts'
+import { HeldQueue, type Hold, type HoldQuery } from '../../foundation/progress/queue-holds.ts'
 
 export interface LogGuardDeps {
   readonly floors: Pick<Floors, 'topicsThat'>
@@ -79,7 +80,7 @@ export class LogGuard {
   }
 
   /** The unconsumed messages that a move of the log start deletes. Undefined if there are none. */
-  async count({ from, to, isForced, held }: LogDeletion): Promise<readonly [Cause, Unconsumed] | undefined> {
+  async count({ from, to, isForced, held, yielding }: LogDeletion): Promise<readonly [Cause, Unconsumed] | undefined> {
     const { topics, contents, progress, retentionPolicy, store, clock } = this.#deps
     const spend = workMeter(clock)
     const counts: Unconsumed[number][] = []
@@ -88,20 +89,29 @@ export class LogGuard {
       const config = topics.get(topic)
       if (config === undefined || retentionPolicy.keeperOf(config) !== undefined) continue
       const spans: Span[] = []
+      // A filter may leave out the messages that a reader yields, so for those readers it saves none.
+      const yielded: Span[] = []
       for (const span of contents.spans(topic)) {
         const { queueId } = span
         // An earlier move has counted what lies before `from`, although the queues may not have dropped it yet.
         const min = await store.queueOffsetAt(topic, queueId, from, span)
         const max = await store.queueOffsetAt(topic, queueId, to, { min, max: span.max })
         const inRange = { queueId, min, max }
-        for (const deleted of carried.get(`${topic}@${queueId}`)?.outside(inRange) ?? [inRange]) {
-          if (deleted.min < deleted.max) spans.push(deleted)
-        }
+        const queue = carried.get(`${topic}@${queueId}`)
+        for (const part of outside(queue, inRange)) spans.push(part)
+        const unfiltered = queue?.holds.filter(({ filter }) => filter === undefined) ?? []
+        for (const part of yielding.size > 0 ? outside(queue && new HeldQueue(queue, unfiltered), inRange) : [])
+          yielded.push(part)
         await spend(READ_UNITS)
       }
-      for (const count of await countUnconsumed(progress, topic, spans)) counts.push(count)
+      const yields = ([, group]: Unconsumed[number]): boolean => yielding.has(readerKey({ topic, group }))
+      for (const count of await countUnconsumed(progress, topic, spans)) if (!yields(count)) counts.push(count)
+      for (const count of await countUnconsumed(progress, topic, yielded)) if (yields(count)) counts.push(count)
       await spend()
     }
     return counts.length === 0 ? undefined : [isForced ? 'disk' : 'retention', largestCounts(counts)]
   }
 }
+
+const outside = (queue: HeldQueue | undefined, span: Span): Span[] =>
+  (queue?.outside(span) ?? [span]).filter(({ min, max }) => min < max)

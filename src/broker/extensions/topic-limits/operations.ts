@@ -38,6 +38,8 @@ export const TopicStorage = shape({
   maxAgeMs: maybe(isNumber),
   /** Whether that age is the topic's own, rather than that of the broker group. */
   hasOwnAge: isBoolean,
+  /** `maxAgeMs` is the built-in age, which deletes only consumed messages. */
+  keepsUnconsumed: maybe(isBoolean),
   agePolicy: Policy,
   maxBytes: maybe(isNumber),
   bytesPolicy: Policy,

@@ -27,7 +27,7 @@ export interface RemoverDeps {
   readonly progress: ConsumerProgress
   readonly retentionPolicy: RetentionPolicy
   /** Its time does not follow a wall clock that jumps ahead. */
-  readonly retention: Pick<RetentionService, 'nowMs'>
+  readonly retention: Pick<RetentionService, 'nowMs' | 'hasBuiltInAge'>
   readonly store: Pick<MessageStore, 'queueOffsetByTime' | 'queueOffsetAt' | 'clockSteps' | 'olderPart'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'isReady'>
@@ -274,7 +274,7 @@ export class Remover implements Lifecycle {
     const { store, progress, retention } = this.#deps
     const { topicName: name } = topic
     const { agePolicy, maxAgeMs, rejects } = limitsOf(topic)
-    const isProtected = agePolicy === 'reject' || (maxAgeMs === undefined && rejects)
+    const isProtected = agePolicy === 'reject' || (maxAgeMs === undefined && (rejects || retention.hasBuiltInAge))
     const unconsumed = isProtected
       ? await progress.slowest(name, { basis: 'reported', spans, groups: protectedGroups(progress, topic) })
       : undefined

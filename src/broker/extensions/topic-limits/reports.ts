@@ -27,7 +27,7 @@ export interface ReportsDeps {
   readonly pendingCounts: Pick<PendingCounts, 'of'>
   readonly logGuard: LogGuard
   readonly retentionPolicy: RetentionPolicy
-  readonly retention: Pick<RetentionService, 'nowMs' | 'threatenedOffset' | 'blocker'>
+  readonly retention: Pick<RetentionService, 'nowMs' | 'threatenedOffset' | 'blocker' | 'hasBuiltInAge' | 'isExposed'>
   readonly diskForecast: Pick<DiskForecast, 'measure'>
   readonly store: Pick<MessageStore, 'topics' | 'queueOffsetAt' | 'gapsIn'>
   readonly clock: Clock
@@ -68,6 +68,8 @@ export class Reports {
       oldestMs: await this.#oldestMs(topic, spans),
       maxAgeMs: maxAgeMs === Infinity ? undefined : maxAgeMs,
       hasOwnAge: ownAgeMs !== undefined,
+      keepsUnconsumed:
+        (ownAgeMs === undefined && maxAgeMs < Infinity && this.#deps.retention.hasBuiltInAge) || undefined,
       ...limits,
       backlog: backlog && { group: backlog.group, messages: backlog.messages },
       reachedLimit: await gates.reachedLimit(topic),
@@ -119,13 +121,16 @@ export class Reports {
     const isKept = retentionPolicy.keeperOf(config) !== undefined
     const maxAgeMs = retentionPolicy.maxAgeMs(config)
     const isSized = maxBytes !== undefined && bytesPolicy === 'discard'
+    const hasChosenAge = maxAgeMs < Infinity && (ownAgeMs !== undefined || !retention.hasBuiltInAge)
     for await (const backlog of progress.backlogs(topic, { basis: 'receivable', spans })) {
       const { group, messages } = backlog
       const isProtected = rejects && backlogGroups?.includes(group) !== false
-      const expires = maxAgeMs < Infinity && !(isProtected && (ownAgeMs === undefined || agePolicy === 'reject'))
+      const expires = hasChosenAge && !(isProtected && (ownAgeMs === undefined || agePolicy === 'reject'))
       const sinceMs = expires ? await this.#oldestMs(topic, backlog.spans) : undefined
       const inMs = (sinceMs ?? Infinity) + maxAgeMs - retention.nowMs()
-      if (!isKept && !isProtected && (await this.#startsBefore(topic, backlog, retention.threatenedOffset))) {
+      const isForcible =
+        !isKept && !isProtected && (await this.#startsBefore(topic, backlog, retention.threatenedOffset))
+      if (isForcible || retention.isExposed({ topic, group })) {
         yield { topic, group, messages, cause: 'disk' }
       } else if (inMs < maxAgeMs * (1 - WARNING_FRACTION)) {
         yield {

@@ -1,6 +1,7 @@
 /** The unconsumed messages that the limits of a topic protect, and those that a deletion must report. */
+import { sumOf } from '../../foundation/common/budgets.ts'
 import { limitsOf, type LimitedTopic } from '../../foundation/metadata/topic-limits.ts'
-import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
+import { type ConsumerProgress, NO_GROUP } from '../../foundation/progress/consumer-progress.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import { largestCounts, type Unconsumed } from './deletions.ts'
 
@@ -14,9 +15,23 @@ export async function countUnconsumed(
   topic: string,
   spans: readonly Span[],
 ): Promise<Unconsumed> {
-  const counts: Unconsumed[number][] = []
+  if (spans.length === 0) return []
+  const counts = new Map<string, number>()
+  const members = progress.membersOf(topic)
   for await (const { group, messages } of progress.backlogs(topic, { basis: 'reported', spans })) {
-    counts.push([topic, group, messages])
+    if (group !== NO_GROUP || members.length === 0) counts.set(group, messages)
   }
-  return largestCounts(counts)
+  // A member that is not connected has reported nothing to this leader. Its group counts what the slowest one loses.
+  const slowest = new Map<string, Map<number, number>>()
+  const queueIds = new Set(spans.map(({ queueId }) => queueId))
+  for (const { group, firstOf } of members.filter(({ isConnected }) => !isConnected)) {
+    const firsts = slowest.get(group) ?? new Map<number, number>()
+    slowest.set(group, firsts)
+    for (const queueId of queueIds) firsts.set(queueId, Math.min(firstOf(queueId), firsts.get(queueId) ?? Infinity))
+  }
+  for (const [group, firsts] of slowest) {
+    const messages = sumOf(spans, ({ queueId, min, max }) => Math.max(0, max - Math.max(min, firsts.get(queueId) ?? 0)))
+    if (messages > (counts.get(group) ?? 0)) counts.set(group, messages)
+  }
+  return largestCounts(Array.from(counts, ([group, messages]) => [topic, group, messages] as const))
 }

@@ -126,6 +126,14 @@ export class Auditor implements Lifecycle {
     return result
   }
 
+  /**
+   * Records what the broker has done on its own. The caller must limit the rate. The entry goes to the pool of users,
+   * so it cannot displace those of administrators.
+   */
+  note(action: string, summary: string, details: object): void {
+    void this.#store({ ...this.#describe(action, this.#own, [summary, details]), outcome: 'succeeded', pool: 'users' })
+  }
+
   async leave(): Promise<void> {
     await this.#briefly(this.#retry().then(() => true))
   }
@@ -163,12 +171,24 @@ export class Auditor implements Lifecycle {
     return { user, userVerified, address: clip(requester.session.remoteHost) }
   }
 
-  #rowOf(operation: Operation, requester: Requester, [summary, details = {}]: readonly [string, object?]): AuditRow {
-    const { authorizer, identity, options, clock } = this.#deps
-    const atMs = Math.floor(clock.nowMs())
+  #rowOf(operation: Operation, requester: Requester, described: readonly [string, object?]): AuditRow {
+    const { authorizer, identity } = this.#deps
     // The principal is rebuilt without `isWhitelisted`, which would allow anything and says nothing about the user.
     const user = { principal: { username: requester.principal.username }, session: requester.session }
     const isAdministrator = authorizer.allows(operation, user, onCluster('Update')(undefined, identity.clusterName))
+    return {
+      ...this.#describe(operation.name, requester, described),
+      pool: isAdministrator ? 'administrators' : 'users',
+    }
+  }
+
+  #describe(
+    action: string,
+    requester: Requester,
+    [summary, details = {}]: readonly [string, object?],
+  ): Omit<AuditRow, 'pool'> {
+    const { identity, options, clock } = this.#deps
+    const atMs = Math.floor(clock.nowMs())
     // One long value must not push the others out of the entry.
     const input = JSON.stringify(details, (_key, value: unknown) => (typeof value === 'string' ? clip(value) : value))
     return {
@@ -176,13 +196,12 @@ export class Auditor implements Lifecycle {
       atMs,
       node: clip(options.nodeId),
       ...this.#requesterOf(requester),
-      action: operation.name,
+      action,
       summary: clip(summary),
       input: clip(input, AUDIT_INPUT_BYTES_MAX),
       outcome: 'unknown',
       error: '',
       droppedBefore: 0,
-      pool: isAdministrator ? 'administrators' : 'users',
     }
   }
 

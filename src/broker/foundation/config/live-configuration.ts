@@ -11,6 +11,7 @@ import type { Log } from '../../../lib/log.ts'
 import type { Option, OptionTable } from '../../../lib/options.ts'
 import { formatProperties, parseRemoteProperties } from '../../../lib/properties.ts'
 import { brokerError } from '../common/errors.ts'
+import { inFileSyntax } from './built-in-age.ts'
 import { type Mode, modeOf } from './mode.ts'
 import { brokerOptionTable } from './options-table.ts'
 import { formatAddress } from './options-values.ts'
@@ -36,7 +37,7 @@ const comparedKeys = [...replicatedKeys, ...keysOf('group')].filter(
 type ModeChange = Partial<Pick<BrokerOptions, (typeof modeKeys)[number]>>
 
 export interface Update extends ModeChange {
-  /** The replicated options, in file syntax. */
+  /** The replicated options, in file syntax or as `BUILT_IN_AGE`. */
   readonly settings: Readonly<Record<string, string>>
   /** Whether anything was applied to this node alone. */
   readonly isLocal: boolean
@@ -141,14 +142,15 @@ export class LiveConfiguration {
       // Scripts and dashboards repeat settings that cannot change, which asks for nothing.
       if (!isLiveSetting(key) && this.#effective.get(key) === value) continue
       const option = optionOf(key)
-      const parsed = option.fromText(value)
+      const inFile = inFileSyntax(key, value)
+      const parsed = option.fromText(inFile)
       if (parsed === undefined) {
         throw brokerError('BROKER_INVALID_PARAMETER', `${key}=${value} is invalid: it must be ${option.allowed}`)
       }
       if (key === 'maxMessageSize') this.#checkSize(parsed)
       if (modeKeys.some((name) => name === key)) mode[key] = parsed
       else if (ADDRESS_KEYS.has(key)) address.set(key, option.toText(parsed))
-      else if (replicatedKeys.has(key)) settings[key] = option.toText(parsed)
+      else if (replicatedKeys.has(key)) settings[key] = inFile === value ? option.toText(parsed) : value
       else local.set(key, value)
     }
     for (const [key, value] of local) {
@@ -223,7 +225,8 @@ export function shownSettings(text: string): Readonly<Record<string, string>> {
     return Object.fromEntries(
       known.map(({ key, value }) => {
         const option = table[key]
-        const isShown = isChangeable(key) && option?.isSecret !== true && option?.fromText(value) !== undefined
+        const isShown =
+          isChangeable(key) && option?.isSecret !== true && option?.fromText(inFileSyntax(key, value)) !== undefined
         return [key, isShown ? value : '******']
       }),
     )

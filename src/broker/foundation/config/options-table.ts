@@ -188,7 +188,7 @@ const store = {
     scope: 'replicated',
     isLive: true,
     unit: 'hours',
-    doc: 'Hours to retain a segment after its last write.',
+    doc: 'Hours to retain a segment after its last write. A value that you set, even 72, deletes unconsumed messages too. While the key is not set, they stay for as long as the disks have room. `raftmq config set fileReservedTime=default` returns to that.',
   }),
   diskMaxUsedSpaceRatio: option(integer(10, 95), {
     default: 75,
@@ -200,7 +200,7 @@ const store = {
     default: 85,
     scope: 'replicated',
     isLive: true,
-    doc: 'Disk usage percentage above which unexpired segments are also deleted (see cleanFileForciblyEnable). A full disk on one node does not trigger this if a quorum can write without it.',
+    doc: 'Disk usage percentage above which unexpired segments are also deleted (see cleanFileForciblyEnable), and readers that are away give up their expired messages. A full disk on one node does not trigger this if a quorum can write without it.',
   }),
   cleanFileForciblyEnable: option(forcedCleaning, {
     default: 'consumed',

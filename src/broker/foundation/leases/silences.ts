@@ -1,6 +1,7 @@
 /**
  * For how long leaders have heard nothing from the holders of leases. Only the leases of silent holders have a row. A
- * member whose replication has stalled is recorded here too (`maintenance/replica-progress.ts`).
+ * member whose replication has stalled is recorded here too (`maintenance/replica-progress.ts`), and so is a reader
+ * that is absent (`progress/absences.ts`).
  *
  * The row `kind` is a counter of the time that has passed under a leader, and the row `kind@id` is the value that the
  * counter had when the silence began. With a counter of 9,000 and a row of 4,000, the holder has been silent for 5 s.
@@ -16,7 +17,9 @@ import { RowTable } from '../metadata/table-rows.ts'
 export type Silence = readonly [id: string, silentMs: number]
 
 const TABLE = 'leaseSilences'
-const EXEMPTION = { exempt: 'only the leader adds rows, at most one for each member or lease, and those are limited' }
+const EXEMPTION = {
+  exempt: 'only the leader adds rows, at most one for each member, reader or lease, which are limited',
+}
 
 const isSilence = (value: unknown): value is Silence => Array.isArray(value) && isString(value[0]) && isNumber(value[1])
 

@@ -6,6 +6,8 @@
  * messages counts as full.
  */
 export const CARRIED_FRACTION_MAX = 3 / 4
+/** The limit for messages that only the built-in age keeps, until a disk is nearly full. */
+export const CHEAP_FRACTION_MAX = 1 / 8
 /** The fraction of the free space that rewritten messages may use before segments are deleted. */
 export const REWRITE_FRACTION = 1 / 4
 
@@ -15,6 +17,8 @@ export interface CarryInput {
   readonly dueEnds: readonly number[]
   /** The offset up to which the log could be deleted if no message were held. */
   readonly deletableEnd: number
+  /** The largest fraction of a part of the log that may be carried out of it. */
+  readonly maxFraction: number
   /** What may be written (`WriteLimits.retentionBytes`). */
   readonly freeBytes: number
   /** An estimate of the size of the held messages before an offset. */
@@ -29,8 +33,8 @@ export interface CarryInput {
  * been measured, because a carry that stops halfway has used up space without freeing any.
  */
 export async function chooseCarry(input: CarryInput): Promise<{ before: number; bytes: number } | undefined> {
-  const { logStart, dueEnds, deletableEnd, freeBytes, heldBytes, measure } = input
-  const sparseBytes = (end: number): number => (end - logStart) * CARRIED_FRACTION_MAX
+  const { logStart, dueEnds, deletableEnd, maxFraction, freeBytes, heldBytes, measure } = input
+  const sparseBytes = (end: number): number => (end - logStart) * maxFraction
   for (let count = dueEnds.length; count > 0; count >>= 1) {
     const before = dueEnds[count - 1] ?? 0
     const estimate = await heldBytes(before)

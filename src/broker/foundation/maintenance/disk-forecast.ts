@@ -32,6 +32,8 @@ export const Forecast = shape({
   /** The part of the log that cannot be deleted, and the size of the log at which sends are rejected. */
   keptBytes: isNumber,
   capacityBytes: isNumber,
+  /** The fraction of the leader's disk with expired segments that the built-in age keeps until the space is needed. */
+  reclaimableRatio: maybe(isNumber),
   /** The holders of the most bytes, in descending order. Several holders can hold the same messages. */
   holders: arrayOf(Holder),
   /** What else keeps segments. Completes "no segment can be deleted: ". */
@@ -102,9 +104,10 @@ export class DiskForecast {
     const capacityBytes = bytesFrom(0) + outlook.availableBytes
     if (bytesFrom(0) < capacityBytes * MEASURED_FRACTION) return undefined
 
-    // If unexpired segments are never deleted, releasing held messages would free no space, so the held queues are not
-    // measured.
-    const queues = outlook.isForcible ? await heldMessages.select(endOffset, outlook.rules) : []
+    // If unexpired segments are never deleted, and expired ones always are, releasing held messages would free no
+    // space.
+    const { rules } = outlook
+    const queues = outlook.isForcible || rules.keepsExpired ? await heldMessages.select(endOffset, rules) : []
     const isCarrying = logHolds.carrier?.takesMessages === true
     const spanOf = async (some: readonly HeldQueue[]): Promise<number> =>
       bytesFrom((await heldMessages.oldest(some))?.offset)
@@ -113,13 +116,23 @@ export class DiskForecast {
     const heldBytes = Math.min(await spanOf(queues), (await sizeOf(queues)) / CARRIED_FRACTION_MAX)
     const rewritten = await this.#rewritten()
     const rewrittenBytes = sumOf(rewritten, (holder) => holder.bytes)
+    // The backlog of a reader that stays absent levels off, because it yields. That of a present one never expires.
+    const ofPresent = (rules.keepsExpired ? queues : []).map(
+      (queue) =>
+        new HeldQueue(
+          queue,
+          queue.holds.filter(({ absence, reason }) => reason === 'unconsumed' && !absence),
+        ),
+    )
+    const isOutlasting = rules.keepsExpired && (await sizeOf(ofPresent)) > (await sizeOf(queues)) / 2
     const pin = await logHolds.lowestPin(endOffset, false)
     const setting = `raftmq config set cleanFileForciblyEnable=consumed --broker ${identity.brokerName}`
     const causes: { bytes: number; obstacle?: string | undefined; isLasting?: boolean }[] = [
       {
         bytes: Math.min(bytesFrom(0), heldBytes + rewrittenBytes),
         obstacle: isCarrying ? undefined : NOT_CARRYING,
-        isLasting: rewrittenBytes > heldBytes || queues.some(({ holds }) => holds[0]?.reason === 'outbox'),
+        isLasting:
+          isOutlasting || rewrittenBytes > heldBytes || queues.some(({ holds }) => holds[0]?.reason === 'outbox'),
       },
       { bytes: bytesFrom(pin?.offset), obstacle: pin?.reason, isLasting: true },
       {
@@ -139,7 +152,19 @@ export class DiskForecast {
     )
     const fullInMs = outlook.availableBytes === 0 ? 0 : trendMs
     const holders = [...rewritten, ...(await this.#holders(queues, sizeOf))].sort((a, b) => b.bytes - a.bytes)
-    return { fullInMs, keptBytes, capacityBytes, obstacle, holders: holders.slice(0, HOLDERS_MAX) }
+    const reclaimableBytes = rules.keepsExpired
+      ? await this.#reclaimableBytes(queues, rules.expiredOffset, pin?.offset)
+      : 0
+    const reclaimableRatio = outlook.totalBytes > 0 ? reclaimableBytes / outlook.totalBytes : 0
+    return { fullInMs, keptBytes, capacityBytes, reclaimableRatio, obstacle, holders: holders.slice(0, HOLDERS_MAX) }
+  }
+
+  /** The part of the expired segments that a full disk would free, although `queues` hold messages. */
+  async #reclaimableBytes(queues: readonly HeldQueue[], expiredOffset: number, pinned = Infinity): Promise<number> {
+    const { heldMessages, logStart } = this.#deps
+    const end = Math.min(expiredOffset, pinned)
+    if (end <= logStart.offset) return 0
+    return Math.max(0, end - logStart.offset - (await heldMessages.bytesOf(queues, end)) / CARRIED_FRACTION_MAX)
   }
 
   /** The topics whose scheduled messages or survivors are written again whenever their segment is deleted. */

@@ -24,6 +24,10 @@ export interface DiskOptions extends RetentionOptions {
   readonly deletesUnconsumed: boolean
   /** Above this disk usage sends are rejected, until it is back at `forceUsedRatio`. 1 disables this. */
   readonly rejectUsedRatio: number
+  /** Whether `reservedMs` is the built-in age, which deletes only consumed messages, and not a user's choice. */
+  readonly isBuiltInAge: boolean
+  /** Under the built-in age, readers that are away yield above this disk usage, even if `forceUsedRatio` is 1. */
+  readonly yieldUsedRatio: number
 }
 
 /**

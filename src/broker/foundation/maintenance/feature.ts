@@ -4,6 +4,7 @@ import { type CommitLog, DEFAULT_RETENTION_OPTIONS } from '../../../store/index.
 import { type BasicDeps, defineFeature } from '../api/feature.ts'
 import type { BrokerOptions } from '../config/options.ts'
 import { LogStartTable } from '../metadata/log-start-table.ts'
+import type { GroupSettings } from '../settings/group-settings.ts'
 import { type BackupDeps, Backups } from './backups.ts'
 import { CorruptionRepair, type CorruptionRepairDeps } from './corruption-repair.ts'
 import { DiskForecast, type DiskForecastDeps } from './disk-forecast.ts'
@@ -17,7 +18,7 @@ export type MaintenanceDeps = BasicDeps &
   HeldMessagesDeps &
   Omit<DiskForecastDeps, 'retention' | 'heldMessages'> &
   Pick<RetentionServiceDeps, 'state' | 'isInstallingSnapshot' | 'leadership' | 'peers' | 'fatal' | 'tasks'> &
-  Pick<RetentionServiceDeps, 'leaseSilences' | 'auditor'> &
+  Pick<RetentionServiceDeps, 'leaseSilences' | 'auditor' | 'owners'> &
   Pick<CorruptionRepairDeps & LostEntriesDeps, 'peers' | 'store'> &
   Omit<BackupDeps, 'openBackup'> & {
     readonly state: { readonly log: CommitLog } & Pick<BackupDeps, 'openBackup'>
@@ -25,7 +26,7 @@ export type MaintenanceDeps = BasicDeps &
       CorruptionRepairDeps['replica'],
       'setHealth'
     >
-    readonly groupSettings: RetentionServiceDeps['groupSettings']
+    readonly groupSettings: Pick<GroupSettings, 'isKnown' | 'hasBuiltInAge'>
     readonly logStart: LogStartTable
     readonly logHolds: LogHolds
     readonly options: BrokerOptions
@@ -54,6 +55,8 @@ export const maintenanceFeature = defineFeature({
         forceUsedRatio: options.cleanFileForciblyEnable === false ? 1 : options.diskSpaceCleanForciblyRatio / 100,
         deletesUnconsumed: options.cleanFileForciblyEnable === true,
         rejectUsedRatio: options.cleanFileForciblyEnable === true ? options.diskSpaceWarningLevelRatio / 100 : 1,
+        isBuiltInAge: deps.groupSettings.hasBuiltInAge,
+        yieldUsedRatio: options.diskSpaceCleanForciblyRatio / 100,
       }),
     })
     listen({
@@ -83,6 +86,13 @@ export const maintenanceFeature = defineFeature({
         const fullInMs = leadership.isReady ? diskForecast.latest?.fullInMs : undefined
         return fullInMs === undefined ? [] : [{ value: fullInMs / 1_000 }]
       },
+    },
+    {
+      name: 'raftmq_disk_reclaimable_ratio',
+      type: 'gauge',
+      help: 'On the leader: the fraction of its disk with expired segments that are kept only until the space is needed',
+      samples: ({ diskForecast, leadership }) =>
+        leadership.isReady ? [{ value: diskForecast.latest?.reclaimableRatio ?? 0 }] : [],
     },
     {
       name: 'raftmq_held_bytes',

@@ -5,17 +5,18 @@ import { type MessageStore, searchQueue } from '../../../store/index.ts'
 import { sumOf } from '../common/budgets.ts'
 import type { RetentionPolicy } from '../metadata/topic-limits.ts'
 import type { Topics } from '../metadata/topics.ts'
-import { type ConsumerProgress, READ_UNITS } from '../progress/consumer-progress.ts'
+import { READ_UNITS } from '../progress/consumer-progress.ts'
 import { firstOf, HeldQueue, type Hold } from '../progress/queue-holds.ts'
+import type { ReaderHolds } from '../progress/reader-holds.ts'
 import type { Queue } from '../replication/queue-copier.ts'
 import type { CarriedSpan, LogHolds } from './log-holds.ts'
 
 export interface HeldMessagesDeps {
   readonly store: Pick<
     MessageStore,
-    'queueBounds' | 'localMin' | 'oldestOffset' | 'units' | 'queueOffsetAt' | 'bytesBefore' | 'pull'
+    'queueBounds' | 'localMin' | 'oldestOffset' | 'units' | 'queueOffsetAt' | 'bytesBefore' | 'pull' | 'endOffset'
   >
-  readonly progress: Pick<ConsumerProgress, 'holds'>
+  readonly readerHolds: Pick<ReaderHolds, 'holds'>
   readonly logHolds: Pick<LogHolds, 'holds' | 'carrier'>
   readonly retentionPolicy: Pick<RetentionPolicy, 'keeperOf'>
   readonly topics: Pick<Topics, 'get'>
@@ -29,6 +30,10 @@ export interface HoldRules {
   /** A carried message has expired if its `agesFromMs` (`CarriedSpan`) is before this time. */
   readonly expiredMs: number
   readonly keepsUnconsumed: boolean
+  /** Unconsumed messages are held after they have expired, because the age is the built-in one. */
+  readonly keepsExpired: boolean
+  /** The exception: these readers, by `readerKey`, give up their expired messages while they are away. */
+  readonly yielding: Pick<ReadonlySet<string>, 'has' | 'size'>
   /** A disk is filling up. */
   readonly needsSpace: boolean
   /** The disks that a quorum needs are nearly full. */
@@ -46,6 +51,17 @@ const SAMPLES = 17
 const GOLDEN_RATIO = 0.618_034
 
 const keyOf = ({ topic, queueId }: Queue): string => `${topic}@${queueId}`
+export const readerKey = ({ topic, group }: Pick<Hold, 'topic' | 'group'>): string => `${topic}@${group}`
+
+/**
+ * Whether a hold ends when its messages expire. A popped or protected message is held even after that, unless the disk
+ * is nearly full. Under the built-in age it is then still unconsumed. The messages of an outbox are held in every case.
+ */
+export function endsWithAge(hold: Hold, { keepsExpired, yielding, isFull }: HoldRules): boolean {
+  if (hold.reason === 'outbox' || hold.isFirm === true) return false
+  if (hold.reason !== 'unconsumed') return isFull
+  return !keepsExpired || (hold.absence === 'away' && yielding.has(readerKey(hold)))
+}
 
 export class HeldMessages {
   readonly #deps: HeldMessagesDeps
@@ -56,12 +72,10 @@ export class HeldMessages {
 
   /**
    * Selects the queues that have held or carried messages before the CommitLog offset `before`, or carried messages
-   * that have expired or were purged. An unconsumed message is held until it expires. A popped or protected message is
-   * held even after that, unless the disk is nearly full, so that no consumer can stop the group. The messages of an
-   * outbox are held in every case.
+   * that have expired or were purged. `endsWithAge` decides which expired messages are held.
    */
   async select(before: number, rules: HoldRules): Promise<HeldQueue[]> {
-    const { store, progress, logHolds, clock } = this.#deps
+    const { store, readerHolds, logHolds, clock } = this.#deps
     const spend = workMeter(clock)
     const found = new Map<string, { readonly queue: Queue; readonly holds: Hold[] }>()
     for (const queue of logHolds.carrier?.queues() ?? []) {
@@ -76,7 +90,7 @@ export class HeldMessages {
 
     const includes = (topic: string, queueId: number): boolean =>
       (store.oldestOffset(topic, queueId) < before || found.has(keyOf({ topic, queueId }))) && !this.#hasKeeper(topic)
-    for (const source of rules.keepsUnconsumed ? [logHolds, progress] : [logHolds]) {
+    for (const source of rules.keepsUnconsumed ? [logHolds, readerHolds] : [logHolds]) {
       for await (const hold of source.holds({ includes, needsSpace: rules.needsSpace })) {
         if (!includes(hold.topic, hold.queueId)) continue
         const entry = found.get(keyOf(hold)) ?? { queue: hold, holds: [] }
@@ -131,6 +145,31 @@ export class HeldMessages {
     return Math.ceil(bytes)
   }
 
+  /** An estimate of the size of the expired messages that each reader holds while it is away. */
+  async ofAwayReaders(rules: HoldRules): Promise<(Pick<Hold, 'topic' | 'group'> & { bytes: number })[]> {
+    const spend = workMeter(this.#deps.clock)
+    const readers = new Map<string, Pick<Hold, 'topic' | 'group'> & { bytes: number }>()
+    for (const held of await this.select(rules.expiredOffset, { ...rules, yielding: new Set() })) {
+      const away = held.holds.filter(({ absence }) => absence === 'away')
+      if (away.length === 0) continue
+      const unexpired = await this.#firstUnexpired(held, rules)
+      for (const hold of away) {
+        // Carried messages expire wherever their page is, so the whole hold is measured, less its unexpired part.
+        const earlier = hold.earlier?.filter((one) => one >= unexpired) ?? []
+        const [all = 0, recent = 0] = await Promise.all(
+          [hold, { ...hold, from: Math.max(unexpired, hold.from), earlier }].map((part) =>
+            this.bytesOf([new HeldQueue(held, [part])], this.#deps.store.endOffset),
+          ),
+        )
+        const reader = readers.get(readerKey(hold)) ?? { topic: hold.topic, group: hold.group, bytes: 0 }
+        reader.bytes += Math.max(0, all - recent)
+        readers.set(readerKey(hold), reader)
+        await spend(READ_UNITS)
+      }
+    }
+    return [...readers.values()]
+  }
+
   async #inEffect(queue: Queue, holds: readonly Hold[], rules: HoldRules): Promise<Hold[]> {
     const { topic, queueId } = queue
     const bounds = this.#boundsOf(queue)
@@ -139,8 +178,7 @@ export class HeldMessages {
     if (this.#hasKeeper(topic)) return [{ topic, queueId, group: '', reason: 'unconsumed', from: bounds.min }]
     const unexpired = Math.max(bounds.min, await this.#firstUnexpired(queue, rules))
     return holds.map((hold) => {
-      const yields = hold.reason === 'unconsumed' || (rules.isFull && hold.reason !== 'outbox')
-      const min = yields ? unexpired : bounds.min
+      const min = endsWithAge(hold, rules) ? unexpired : bounds.min
       return { ...hold, from: Math.max(min, hold.from), earlier: (hold.earlier ?? []).filter((one) => one >= min) }
     })
   }

@@ -21,9 +21,12 @@ import {
   timesOf,
 } from '../../../store/index.ts'
 import type { Auditor } from '../audit/auditor.ts'
+import { busy } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
+import type { RowOwners } from '../limits/row-owners.ts'
 import { logStartCommands, type LogStartTable } from '../metadata/log-start-table.ts'
 import type { PeerServices } from '../peers/peers.ts'
+import type { TopicGroup } from '../progress/consumer-kind.ts'
 import type { HeldQueue } from '../progress/queue-holds.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { GroupSettings } from '../settings/group-settings.ts'
@@ -33,21 +36,24 @@ import { DiskAdmission } from './disk-admission.ts'
 import type { DiskOptions } from './disk-headroom.ts'
 import { ForcedDeletion } from './forced-deletion.ts'
 import { canSpare, fullerRatio, isReportedByQuorum, type KnownDisks, usedDisks } from './group-disks.ts'
-import type { HeldMessages, HoldRules, OldestHold } from './held-messages.ts'
+import { type HeldMessages, type HoldRules, type OldestHold, readerKey } from './held-messages.ts'
 import type { CarryPlan, LogHolds } from './log-holds.ts'
 import { LogStartMover } from './log-start-mover.ts'
 import { PinnedSegments } from './pinned-segments.ts'
 import { ReplicaProgress, type ReplicaProgressDeps } from './replica-progress.ts'
 import { ReserveManager } from './reserve-manager.ts'
 import {
+  type AwayBacklog,
   endsUpTo,
   holdRulesOf,
   isForced,
+  isYieldingNear,
   logStartOf,
   type ObservedLog,
   planRetention,
   type RetentionObservation,
   type RetentionPlan,
+  THREATENED_RATIO,
 } from './retention-plan.ts'
 import { SegmentClearer } from './segment-clearer.ts'
 
@@ -76,7 +82,8 @@ export interface RetentionServiceDeps extends ReplicaProgressDeps {
   readonly peers: PeerServices
   readonly logHolds: LogHolds
   readonly auditor: Pick<Auditor, 'isExecuting'>
-  readonly heldMessages: Pick<HeldMessages, 'select' | 'oldest' | 'bytesOf'>
+  readonly heldMessages: Pick<HeldMessages, 'select' | 'oldest' | 'bytesOf' | 'ofAwayReaders'>
+  readonly owners: Pick<RowOwners, 'ownerOf'>
   /** The current leader and, on the leader, the followers' progress. */
   readonly status: () => Pick<ReplicaStatus, 'leader' | 'members' | 'progress'>
   /** Notifies Raft that a prefix of the log was deleted. */
@@ -88,13 +95,14 @@ export interface RetentionServiceDeps extends ReplicaProgressDeps {
   readonly tasks: Pick<Tasks, 'define' | 'every'>
 }
 
-/** A move of the log start between two CommitLog offsets. `isForced`: some of the segments have not expired. */
+/** A move of the log start between two CommitLog offsets. `isForced`: a full disk is the cause, and not an age. */
 export interface LogDeletion {
   readonly from: number
   readonly to: number
   readonly isForced: boolean
   /** The messages that these queues hold have been carried, so the move does not delete them. */
   readonly held: readonly HeldQueue[]
+  readonly yielding: HoldRules['yielding']
 }
 
 /** What the limits of topics add to the retention of the log. */
@@ -110,6 +118,8 @@ export interface RetentionGuard {
 interface Pass extends RetentionObservation {
   /** On this node's log disk. */
   readonly freeBytes: number
+  /** What retention may write. */
+  readonly writableBytes: number
   /** The size of the held messages in the oldest segment, which sends leave free. */
   readonly carryBytes: number
 }
@@ -119,11 +129,12 @@ const PERIOD_MS = 10_000
 /** The period under disk pressure. Gigabytes can arrive in ten seconds, and a full disk blocks even deletion. */
 const PRESSURE_PERIOD_MS = 1_000
 const DELETION_POLL_MS = 20
+/** Measuring the readers that are away visits every queue, so it is repeated only after this many times as long. */
+const AWAY_PAUSE_FACTOR = 20
 /**
  * Once the disk usage is within `THREATENED_RATIO` of forced deletion, the oldest `THREATENED_FRACTION` of the segments
  * counts as threatened (`threatenedOffset`).
  */
-const THREATENED_RATIO = 0.1
 const THREATENED_FRACTION = 1 / 4
 /**
  * Within this margin of forced deletion, deleted segments are freed at once instead of gradually. Space that is not
@@ -153,6 +164,9 @@ export class RetentionService {
   /** The hold that kept segments which were due for deletion at the last check. */
   #blocker: OldestHold | undefined
   #isFull = false
+  /** Of the last plan. */
+  #exposed: RetentionPlan['exposed'] = new Set()
+  #away = { backlogs: [] as readonly AwayBacklog[], untilMs: -Infinity }
   /** The last decision failed for lack of space, as when a full disk keeps the timer index closed. */
   #isOutOfSpace = false
   #isClosed = false
@@ -262,6 +276,7 @@ export class RetentionService {
     if (this.#isUnderPressure) {
       this.#knownDisks = undefined
       this.#blocker = undefined
+      this.#exposed = new Set()
       this.#isOutOfSpace = false
       return this.admission.checkOwn()
     }
@@ -284,10 +299,39 @@ export class RetentionService {
 
   /** The state from which `DiskForecast` predicts a full disk. */
   get outlook() {
-    const { forceUsedRatio, reservedMs } = this.#deps.options()
+    const options = this.#deps.options()
     const { availableBytes } = this.admission
-    const rules = { ...this.#holdRules(), needsSpace: true, isFull: true }
-    return { availableBytes, rules, reservedMs, isForcible: forceUsedRatio < 1, obstacle: this.#pinned.reason }
+    const everyReader = { has: () => true, size: Infinity }
+    return {
+      availableBytes,
+      totalBytes: this.#knownDisks?.own.log.totalBytes ?? 0,
+      /** The holds that remain on a full disk. */
+      rules: holdRulesOf(this.#observeLog(), options, { needsSpace: true, isFull: true, yielding: everyReader }),
+      reservedMs: options.reservedMs,
+      isForcible: options.forceUsedRatio < 1,
+      obstacle: this.#pinned.reason,
+    }
+  }
+
+  /** Whether the age is the built-in one, which deletes only consumed messages. */
+  get hasBuiltInAge(): boolean {
+    return this.#deps.options().isBuiltInAge
+  }
+
+  /** On the leader: whether a reader is away, and gives up its expired messages if the disk fills any further. */
+  isExposed(reader: TopicGroup): boolean {
+    return this.#exposed.has(readerKey(reader))
+  }
+
+  /**
+   * Resolves once the queues of this node show every deletion that it has begun to decide. Rejects if they cannot yet.
+   */
+  async settle(): Promise<void> {
+    const { state, table } = this.#deps
+    await this.#deciding
+    const { offset } = table
+    await this.#mover.whenIdle()
+    if (state.store.logStart < offset) throw busy('old segments are still being deleted')
   }
 
   /** See `ForcedDeletion.retry`. */
@@ -350,7 +394,7 @@ export class RetentionService {
     const due = retentionOffset({ ...log, diskUsedRatio, replicatedOffset: Infinity }, options()) ?? 0
     if (due <= table.offset) return false
     try {
-      const hold = await heldMessages.oldest(await heldMessages.select(due, { ...this.#holdRules(), isFull: true }))
+      const hold = await heldMessages.oldest(await heldMessages.select(due, this.outlook.rules))
       return endsUpTo(log, Math.min(due, hold?.offset ?? due)).length > 0
     } catch (error) {
       // A follower that lacks carried messages cannot tell what is held.
@@ -359,10 +403,14 @@ export class RetentionService {
     }
   }
 
-  /** The holds that apply under the pressure of the last pass. */
+  /** The holds that apply under the pressure of the last pass, less those that yield before they are carried. */
   #holdRules(): HoldRules {
     const needsSpace = this.#isUnderPressure || this.admission.headroom.isExhausted
-    return holdRulesOf(this.#observeLog(), this.#deps.options(), { needsSpace, isFull: this.#isFull })
+    return holdRulesOf(this.#observeLog(), this.#deps.options(), {
+      needsSpace,
+      isFull: this.#isFull,
+      yielding: this.#exposed,
+    })
   }
 
   /** Records only committed segments, because uncommitted ones may be truncated and replaced. */
@@ -401,7 +449,8 @@ export class RetentionService {
     const asked = this.#progress.update(status, Math.min(PERIOD_MS, checkMs - this.#progressCheckMs))
     this.#progressCheckMs = checkMs
     const known = await admission.checkGroup(status, asked)
-    const disks = { ...usedDisks(known), isReportedByQuorum: isReportedByQuorum(known, asked) }
+    const { totalBytes } = known.own.log
+    const disks = { ...usedDisks(known), isReportedByQuorum: isReportedByQuorum(known, asked), totalBytes }
     const options = this.#deps.options()
     const log = this.#observeLog()
     const segments = state.log.segments()
@@ -426,7 +475,25 @@ export class RetentionService {
     const replicated = { patient: replicatedEnd(false), urgent: replicatedEnd(true) }
     const { isExhausted, isNearlyExhausted } = admission.headroom
     const headroom = { isExhausted, isNearlyExhausted }
-    return { options, isManual, log, disks, headroom, replicated, roundOffset, freeBytes, carryBytes }
+    const away = isYieldingNear({ options, disks, headroom }) ? await this.#awayBacklogs() : []
+    // Carrying must not fill the leader's own disk either, even if a quorum could do without it.
+    const writableBytes = Math.min(admission.limits.retentionBytes, Math.max(freeBytes, state.reserve.stepBytes))
+    const carriableBytes = logHolds.carrier?.takesMessages === true ? writableBytes : 0
+    const space = { freeBytes, writableBytes, carriableBytes, carryBytes }
+    return { options, isManual, log, disks, headroom, replicated, roundOffset, away, ...space }
+  }
+
+  async #awayBacklogs(): Promise<readonly AwayBacklog[]> {
+    const { heldMessages, owners, clock } = this.#deps
+    const startMs = clock.monotonicMs()
+    if (startMs < this.#away.untilMs) return this.#away.backlogs
+    const backlogs = (await heldMessages.ofAwayReaders(this.#holdRules())).map(({ bytes, ...reader }) => ({
+      reader: readerKey(reader),
+      owner: owners.ownerOf('topics', reader.topic),
+      bytes,
+    }))
+    this.#away = { backlogs, untilMs: startMs + AWAY_PAUSE_FACTOR * (clock.monotonicMs() - startMs) }
+    return backlogs
   }
 
   /** The space that sends must leave for carrying the held messages of the oldest segment. */
@@ -453,16 +520,16 @@ export class RetentionService {
 
   /** Clears the segments that are due, and moves the log start past those that nothing keeps. */
   async #act(pass: Pass, plan: RetentionPlan, term: number): Promise<void> {
-    const { state, table, heldMessages, logHolds, leadership, proposals, logger } = this.#deps
+    const { table, heldMessages, logHolds, leadership, proposals, logger } = this.#deps
     const { log, options, freeBytes } = pass
     const { due, rules } = plan
     this.#isFull = rules.isFull
+    this.#exposed = plan.exposed
     this.#progress.record(rules.isFull)
     const released = await this.#clearer.carry({
       log,
       plan,
-      // Carrying must not fill the leader's own disk either, even if a quorum could do without it.
-      freeBytes: Math.min(this.admission.limits.retentionBytes, Math.max(freeBytes, state.reserve.stepBytes)),
+      freeBytes: pass.writableBytes,
       reservedBytes: pass.carryBytes,
       reservedMs: options.reservedMs,
       count: this.guard?.countCarried ?? (() => Promise.resolve(undefined)),
@@ -472,7 +539,9 @@ export class RetentionService {
     // Select the holds again, because a consumer's offset may have been reset while messages were rewritten.
     const held = due > table.offset ? await heldMessages.select(due, rules) : []
     const hold = await heldMessages.oldest(held)
-    this.#blocker = hold !== undefined && hold.offset < due ? hold : undefined
+    // While there is room, the built-in age keeps segments on purpose.
+    const isBlocked = hold !== undefined && hold.offset < due && (rules.isFull || !rules.keepsExpired)
+    this.#blocker = isBlocked ? hold : undefined
     // The pins are asked last, so that little can change between their answers and the proposal.
     const pin = due > table.offset ? await logHolds.lowestPin(cleared, cleared > table.offset) : undefined
     const offset = logStartOf(log, cleared, {
@@ -491,7 +560,14 @@ export class RetentionService {
     if (offset <= table.offset) return
 
     const isEarly = offset > rules.expiredOffset
-    const deleted = this.guard && (await this.guard.count({ from: table.offset, to: offset, isForced: isEarly, held }))
+    const deletion = {
+      from: table.offset,
+      to: offset,
+      isForced: isEarly || rules.keepsExpired,
+      held,
+      yielding: rules.yielding,
+    }
+    const deleted = this.guard && (await this.guard.count(deletion))
     // Another leader may have changed what is held or carried since it was checked.
     if (leadership.term !== term) return
     await proposals.command(logStartCommands.move(offset, deleted))

@@ -59,7 +59,8 @@ export class SegmentClearer {
    * If held messages keep the oldest segment, carries them out of the segments that are due. Also drops the carried
    * messages that have expired. Resolves with the offset up to which no hold remains.
    */
-  async carry({ log, plan: { due, deletableEnd, rules }, freeBytes, reservedBytes, ...given }: Clearing) {
+  async carry({ log, plan: planned, freeBytes, reservedBytes, reservedMs, count }: Clearing): Promise<number> {
+    const { due, deletableEnd, rules, carriedFraction: maxFraction } = planned
     const { heldMessages, logHolds, table, state, clock, admission } = this.#deps
     const { offset: logStart } = table
     // Do not carry while the store is still moving its log start, because the minimum offsets of the queues change
@@ -72,15 +73,18 @@ export class SegmentClearer {
     if (carrier === undefined || queues.length === 0) return free
 
     const plan: Omit<CarryPlan, 'before'> = {
-      ...given,
       logStart,
       queues,
-      expiredMs: rules.expiredMs,
+      reservedMs,
+      // Dropping a page frees no space, so a reader that yields keeps its pages for as long as their segments stay.
+      // Only a full table of pages is a reason to drop them sooner.
+      expiredMs: rules.yielding.size > 0 && carrier.takesMessages ? -Infinity : rules.expiredMs,
+      count: (topic, spans, isExpired) => count(topic, spans, isExpired && !rules.keepsExpired),
       agesFromMs: (offset) => log.segments.find(({ endOffset }) => endOffset > offset)?.lastTimestampMs ?? log.nowMs,
     }
     let choice: Awaited<ReturnType<typeof chooseCarry>>
     const isTime = rules.isFull || clock.monotonicMs() - (this.#blockedSinceMs ?? 0) >= CARRY_AFTER_MS
-    if (isBlocked && clock.monotonicMs() >= this.#nextMeasureMs) {
+    if (isBlocked && maxFraction > 0 && clock.monotonicMs() >= this.#nextMeasureMs) {
       const pin = await logHolds.lowestPin(due, false)
       const dueEnds = endsUpTo(log, Math.min(due, pin?.offset ?? due))
       const heldBytes = async (end: number): Promise<number> =>
@@ -92,7 +96,7 @@ export class SegmentClearer {
         measuringMs += clock.monotonicMs() - startMs
         return bytes
       }
-      const limits = { logStart, dueEnds, deletableEnd, freeBytes: isTime ? freeBytes : 0 }
+      const limits = { logStart, dueEnds, deletableEnd, maxFraction, freeBytes: isTime ? freeBytes : 0 }
       choice = await chooseCarry({ ...limits, heldBytes, measure })
       if (choice === undefined) this.#nextMeasureMs = clock.monotonicMs() + MEASURE_PAUSE_FACTOR * measuringMs
       // Carrying uses the space that was reserved for it, so it must not reduce the headroom of sends.

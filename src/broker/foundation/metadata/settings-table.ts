@@ -1,7 +1,8 @@
 /** The values of the options whose scope is `replicated`, by key (docs/concepts/deletion.md). */
+import { LEVEL_OF, MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import { assert } from '../../../lib/assert.ts'
-import { arrayOf, isBoolean, isString, struct } from '../../../lib/guards.ts'
-import { commandHandlers, defineCommands, listCommand } from '../common/commands.ts'
+import { arrayOf, isBoolean, isString, maybe, struct } from '../../../lib/guards.ts'
+import { commandHandlers, commandReader, defineCommands, listCommand } from '../common/commands.ts'
 import type { ReplicatedTable } from '../common/ports.ts'
 import { RowTable } from './table-rows.ts'
 
@@ -14,6 +15,8 @@ export interface SettingRow {
    * new member with a copy of an old file undoes `raftmq config set`.
    */
   readonly files: readonly string[]
+  /** Whether nobody has chosen the value, where that matters and the value does not show it (`stored-age.ts`). */
+  readonly isBuiltIn?: boolean | undefined
 }
 
 export interface Setting extends SettingRow {
@@ -28,7 +31,7 @@ export interface FileSurvey extends Setting {
 const TABLE = 'settings'
 const EXEMPTION = { exempt: 'it has one row for each replicated option' }
 
-const rowFields = { value: isString, files: arrayOf(isString) }
+const rowFields = { value: isString, files: arrayOf(isString), isBuiltIn: maybe(isBoolean) }
 const isRow = struct<SettingRow>(rowFields)
 export const isSetting = struct<Setting>({ key: isString, ...rowFields })
 
@@ -43,15 +46,22 @@ export const settingCommands = defineCommands(TABLE, {
  * The row of a key after a survey of the voters' files. The files decide the first value. They change it later only if
  * all of them agree, on a text that is not in `row.files`. Returns `row` if nothing changes.
  */
-export function afterSurvey(row: SettingRow | undefined, { value, files, isUnanimous }: FileSurvey): SettingRow {
-  if (row === undefined) return { value, files: isUnanimous ? files : [] }
+export function afterSurvey(row: SettingRow | undefined, survey: FileSurvey): SettingRow {
+  const { files, isUnanimous } = survey
+  if (row === undefined) return rowOf(survey, isUnanimous ? files : [])
   const old = files.filter((text) => row.files.includes(text))
-  if (isUnanimous && old.length === 0) return { value, files }
+  if (isUnanimous && old.length === 0) return rowOf(survey, files)
   // Forget the texts that no file has any more. If the files are later changed back to such a text, that counts as an
   // edit.
   const isReduced = old.length > 0 && old.length === files.length && old.length < row.files.length
-  return isReduced ? { value: row.value, files } : row
+  return isReduced ? rowOf(row, files) : row
 }
+
+const rowOf = ({ value, isBuiltIn }: SettingRow, files: readonly string[]): SettingRow =>
+  isBuiltIn === undefined ? { value, files } : { value, files, isBuiltIn }
+
+const levelOf = (settings: readonly SettingRow[]): number =>
+  settings.some(({ isBuiltIn }) => isBuiltIn !== undefined) ? LEVEL_OF.settingOrigins : MINIMUM_LEVEL
 
 export class SettingsTable extends RowTable<SettingRow> implements ReplicatedTable {
   readonly name = TABLE
@@ -69,14 +79,17 @@ export class SettingsTable extends RowTable<SettingRow> implements ReplicatedTab
 
   readonly apply = commandHandlers(settingCommands, {
     set: (settings) => {
-      for (const { key, value, files } of settings) {
-        this.#write(key, { value, files: [...new Set([...(this.get(key)?.files ?? []), ...files])] })
+      for (const setting of settings) {
+        const { key, files } = setting
+        this.#write(key, rowOf(setting, [...new Set([...(this.get(key)?.files ?? []), ...files])]))
       }
     },
     survey: (surveys) => {
       for (const survey of surveys) this.#write(survey.key, afterSurvey(this.get(survey.key), survey))
     },
   })
+
+  readonly featureLevelOf = commandReader(settingCommands, { set: levelOf, survey: levelOf }, MINIMUM_LEVEL)
 
   override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     super.load(rows)

@@ -26,6 +26,18 @@ export interface Unacknowledged {
   readonly queueOffsets: Iterable<number>
 }
 
+/** One of the consumers of a group that each need every message, such as an MQTT session. */
+export interface IndependentMember {
+  readonly group: string
+  /** Unique in the group. */
+  readonly name: string
+  readonly isConnected: boolean
+  /** Changes when the member consumes. */
+  readonly mark: number
+  /** The first message of a queue that it still needs. */
+  readonly firstOf: (queueId: number) => number
+}
+
 /**
  * Each method returns undefined, or nothing, for the topics and groups of other kinds, and at most one kind answers for
  * a group. The methods are called on the leader for every queue of every group, so the synchronous ones must be cheap.
@@ -38,6 +50,11 @@ export interface ConsumerKind {
    * groups.
    */
   readersOf?(topic: string): Iterable<string>
+  /**
+   * The readers of `topic` that come and go independently of their group. They hold messages in place of the group,
+   * unless that has offsets or connected consumers, which hold theirs too.
+   */
+  membersOf?(topic: string): Iterable<IndependentMember>
   /**
    * The topics in which messages of `reader.topic` wait for the group, although it may have no offsets or subscription
    * there.
@@ -63,9 +80,9 @@ export interface ConsumerKind {
   receivedOf?(queue: GroupQueue): number | undefined
   /**
    * A filter that accepts the messages, from the group's position on, that the group can still be given. It may depend
-   * only on replicated tables.
+   * only on replicated tables. `includes` selects some of the group's `membersOf` by name.
    */
-  filterOf?(queue: GroupQueue): RecordFilter | undefined
+  filterOf?(queue: GroupQueue, includes?: (member: string) => boolean): RecordFilter | undefined
   /**
    * The messages that the group was given and has not acknowledged. The answer may depend only on replicated tables.
    */

@@ -4,10 +4,11 @@
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import { isLightQueue, isLmq, isListable, listingsOf } from '../../../message/logical-queues.ts'
-import { recordOffset, type StoredMessage } from '../../../message/record.ts'
+import { isLightQueue, isLmq, listingsOf } from '../../../message/logical-queues.ts'
+import type { StoredMessage } from '../../../message/record.ts'
 import {
   isDlqTopic,
+  isRetryTopic,
   isSystemGroup,
   isSystemTopic,
   replyTopic,
@@ -20,22 +21,18 @@ import type { BrokerIdentity } from '../common/identity.ts'
 import type { IsQueueClosed } from '../common/ports.ts'
 import type { BrokerOptions } from '../config/options.ts'
 import type { ConsumerOffsets, GroupQueue } from '../metadata/consumer-offsets.ts'
-import { keyParts } from '../metadata/table-rows.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { Clients } from '../sessions/clients.ts'
 import type { Registrant } from '../sessions/member.ts'
-import type { ConsumerKind, MessageState, TopicGroup } from './consumer-kind.ts'
-import { firstOf, type Hold, type HoldQuery, type RecordFilter } from './queue-holds.ts'
+import type { ConsumerKind, IndependentMember, MessageState, TopicGroup } from './consumer-kind.ts'
+import type { Hold, RecordFilter } from './queue-holds.ts'
 import type { Span, SubscriptionMatches } from './subscription-matches.ts'
 
 export interface ConsumerProgressDeps {
   readonly topics: Pick<Topics, 'get'>
-  readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic' | 'all'>
+  readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic'>
   readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'subscription' | 'hasMixedSubscriptions'>
-  readonly store: Pick<
-    MessageStore,
-    'topics' | 'queueIds' | 'queueBounds' | 'logStart' | 'gapsIn' | 'queueOffsetAt' | 'logical'
-  >
+  readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds' | 'gapsIn' | 'logical'>
   /** Whether a connected consumer has the permissions to read a topic. */
   readonly mayConsume: (registrant: Registrant, reader: TopicGroup) => boolean
   readonly matches: Pick<SubscriptionMatches, 'count'>
@@ -141,6 +138,13 @@ export class ConsumerProgress {
       const permitted = [...(connected.get(topic) ?? [])].filter((group) => this.#hasPermittedMember({ topic, group }))
       return applicationGroups([...this.#knownReaders(topic), ...permitted])
     }
+  }
+
+  /** Whether a consumer of the group is connected, and reads the topic. Nobody subscribes to the retries of pops. */
+  isConnected(reader: TopicGroup): boolean {
+    const { clients } = this.#deps
+    if (isRetryTopic(reader.topic)) return clients.consumerGroup(reader.group) !== undefined
+    return clients.subscription(reader.group, reader.topic) !== undefined && this.#hasPermittedMember(reader)
   }
 
   #hasPermittedMember(reader: TopicGroup): boolean {
@@ -259,39 +263,28 @@ export class ConsumerProgress {
     return largest && { ...largest, spans: [...firsts.values()] }
   }
 
-  /**
-   * What the readers of each queue have not consumed according to the replicated tables. A topic that expects readers
-   * and has none counts as unconsumed. Scheduled messages, open transactions and other records of the broker are not
-   * considered. The search takes many turns, and offsets may be reset meanwhile.
-   */
-  async *holds(query: HoldQuery): AsyncGenerator<Hold> {
-    const { store, clock } = this.#deps
-    const spend = workMeter(clock)
-    const readersOf = this.allReaders()
-    for (const topic of Array.from(store.topics())) {
-      // A closed queue counts too, because its move may be cancelled.
-      const queueIds = store.queueIds(topic).filter((queueId) => query.includes(topic, queueId))
-      await spend(1 + queueIds.length)
-      if (queueIds.length === 0) continue
-      const groups = readersOf(topic)
-      for (const group of groups.length === 0 && this.expectsReaders(topic) ? [NO_GROUP] : groups) {
-        for (const queueId of queueIds) {
-          const hold = this.holdOf({ topic, group, queueId })
-          yield hold
-          await spend(2 + (hold.earlier?.length ?? 0) / 20)
-        }
-      }
-    }
-    yield* this.#lightQueueHolds(query)
-  }
-
   /** What one group has not consumed of one queue, according to the replicated tables. */
   holdOf(queue: GroupQueue): Hold {
     const from = this.nextOf(queue, 'replicated')
     const earlier = [...(this.#ask((kind) => kind.unacknowledgedOf?.(queue))?.queueOffsets ?? [])]
     const isParent = queue.group === NO_GROUP && this.#deps.store.logical.isParent(queue.topic)
-    const filter = isParent ? this.#lacksReader : this.#ask((kind) => kind.filterOf?.(queue))
+    const filter = isParent ? this.#lacksReader : this.filterOf(queue)
     return { ...queue, reason: 'unconsumed', from, earlier, filter }
+  }
+
+  /** See `ConsumerKind.filterOf`. */
+  filterOf(queue: GroupQueue, includes?: (member: string) => boolean): RecordFilter | undefined {
+    return this.#ask((kind) => kind.filterOf?.(queue, includes))
+  }
+
+  /** See `ConsumerKind.membersOf`. */
+  membersOf(topic: string): IndependentMember[] {
+    return this.#kinds.flatMap((kind) => [...(kind.membersOf?.(topic) ?? [])])
+  }
+
+  /** Whether the group has been given messages of the queue that it has not acknowledged. */
+  hasUnacknowledged(queue: GroupQueue): boolean {
+    return (this.#ask((kind) => kind.unacknowledgedOf?.(queue))?.count ?? 0) > 0
   }
 
   /**
@@ -302,46 +295,6 @@ export class ConsumerProgress {
     const listings = listingsOf(record)
     const isRead = ({ name }: { name: string }): boolean => isLightQueue(name) && this.#knownReaders(name).length > 0
     return listings.length === 0 || !listings.every(isRead)
-  }
-
-  /**
-   * The holds of the readers of light message queues. These readers have their offsets in the light message queue, so
-   * the offsets must be translated to the topics that store its messages.
-   */
-  async *#lightQueueHolds({ includes }: HoldQuery): AsyncGenerator<Hold> {
-    const { store, offsets, clock } = this.#deps
-    const spend = workMeter(clock)
-    const positions = new Map<string, number>()
-    /**
-     * The oldest unconsumed message by parent topic. A queue that lists the messages of several topics may hold
-     * messages of any topic, and has the key ''.
-     */
-    const firsts = new Map<string, { readonly offset: number; readonly group: string }>()
-    for (const [key] of offsets.all()) {
-      const turn = spend()
-      if (turn !== undefined) await turn
-      const [name, group] = keyParts(key)
-      if (!isLightQueue(name) || isSystemGroup(group)) continue
-      const next = firstOf(this.holdOf({ topic: name, group, queueId: 0 }))
-      positions.set(name, Math.min(next, positions.get(name) ?? next))
-      const parent = store.logical.soleTopicOf(name) ?? ''
-      const offset = await this.#offsetOf(name, next)
-      if (offset < (firsts.get(parent)?.offset ?? Infinity)) firsts.set(parent, { offset, group })
-      await spend(offset < Infinity ? READ_UNITS : 2)
-    }
-    const filter: RecordFilter = (record) =>
-      listingsOf(record).some(({ name, queueOffset }) => queueOffset >= (positions.get(name) ?? Infinity))
-    for (const [parent, { offset, group }] of firsts) {
-      for (const topic of parent === '' ? Array.from(store.topics()).filter(isListable) : [parent]) {
-        for (const queueId of store.queueIds(topic)) {
-          const bounds = store.queueBounds(topic, queueId)
-          if (bounds === undefined || !includes(topic, queueId)) continue
-          const from = offset < store.logStart ? 0 : await store.queueOffsetAt(topic, queueId, offset, bounds)
-          yield { topic, queueId, group, reason: 'unconsumed', from, filter }
-          await spend(READ_UNITS)
-        }
-      }
-    }
   }
 
   #ask<Answer>(question: (kind: ConsumerKind) => Answer | undefined): Answer | undefined {
@@ -409,17 +362,5 @@ export class ConsumerProgress {
       held.first = Math.min(held.first, queueOffset)
     }
     return held
-  }
-
-  /** The CommitLog offset of the first message of a logical queue from `queueOffset` on; Infinity if there is none. */
-  async #offsetOf(name: string, queueOffset: number): Promise<number> {
-    const { store } = this.#deps
-    for (let from = queueOffset; ; ) {
-      const read = await store.logical.read({ name, queueOffset: from, maxCount: 1, maxBytes: 1 })
-      const [message] = read.messages
-      if (message !== undefined) return recordOffset(message.record, 0)
-      if (read.nextQueueOffset <= from) return Infinity
-      from = read.nextQueueOffset
-    }
   }
 }

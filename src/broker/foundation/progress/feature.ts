@@ -4,17 +4,19 @@ import { toConsume } from '../api/permissions.ts'
 import type { Authorizer, AuthorizerDeps } from '../auth/authorizer.ts'
 import { sessionOperations } from '../sessions/operations.ts'
 import { ConsumerProgress, type ConsumerProgressDeps } from './consumer-progress.ts'
+import { ReaderHolds, type ReaderHoldsDeps } from './reader-holds.ts'
 import { SubscriptionMatches, type SubscriptionMatchesDeps } from './subscription-matches.ts'
 
 type ProgressDeps = Pick<BasicDeps, 'listen'> &
   SubscriptionMatchesDeps &
+  Omit<ReaderHoldsDeps, 'progress'> &
   Omit<ConsumerProgressDeps, 'matches' | 'mayConsume'> &
   Pick<AuthorizerDeps, 'plainAcl'> & { readonly authorizer: Pick<Authorizer, 'allows'> }
 
 export const progressFeature = defineFeature({
   directory: 'foundation/progress',
-  services: (deps: ProgressDeps) => ({
-    progress: new ConsumerProgress({
+  services(deps: ProgressDeps) {
+    const progress = new ConsumerProgress({
       ...deps,
       matches: deps.listen(new SubscriptionMatches(deps)),
       // With a plain ACL file, every consumer counts as permitted: such a file also permits by address, which a
@@ -22,6 +24,7 @@ export const progressFeature = defineFeature({
       mayConsume: (registrant, reader) =>
         deps.plainAcl !== undefined ||
         deps.authorizer.allows(sessionOperations.heartbeat, registrant, toConsume(reader)),
-    }),
-  }),
+    })
+    return { progress, readerHolds: new ReaderHolds({ ...deps, progress }) }
+  },
 })

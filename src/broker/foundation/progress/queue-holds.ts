@@ -19,7 +19,17 @@ export interface Hold {
   readonly filter?: RecordFilter | undefined
   /** The queue offsets of single messages before `from`, in any order. */
   readonly earlier?: readonly number[]
+  /** Undefined while the reader is present. Only `unconsumed` holds have it. */
+  readonly absence?: Absence | undefined
+  /** The hold applies whatever the age of its messages and the state of the disk. */
+  readonly isFirm?: true
 }
+
+/**
+ * `absent`: the reader is not connected, and has not moved for a minute. `away`: that has lasted for longer than the
+ * built-in age, or the topic has no reader.
+ */
+export type Absence = 'absent' | 'away'
 
 export interface HoldQuery {
   /** The holds of other queues are ignored, so they need not be computed. */
@@ -79,8 +89,11 @@ export class HeldQueue {
    */
   covers(later: HeldQueue, end: number): boolean {
     if (later.from < Math.min(this.from, end)) return false
-    const isKnown = ({ group, from }: Hold): boolean =>
-      from >= Math.min(this.from, end) || this.#filtered.some((own) => own.group === group && own.from <= from)
+    // The members of a group that are away have a hold, and so a filter, of their own.
+    const isSame = (a: Hold, b: Hold): boolean =>
+      a.group === b.group && (a.absence === 'away') === (b.absence === 'away')
+    const isKnown = (hold: Hold): boolean =>
+      hold.from >= Math.min(this.from, end) || this.#filtered.some((own) => isSame(own, hold) && own.from <= hold.from)
     return later.#filtered.every(isKnown) && later.earlierIn(0, end).every((one) => this.nextCandidate(one) === one)
   }
 

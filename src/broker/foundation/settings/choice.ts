@@ -3,13 +3,14 @@
  * make a group keep fewer messages, because an operator's edit cannot be distinguished from the fresh files of nodes
  * that were restored or replaced.
  */
+import { AGE_KEY, BUILT_IN_AGE, inFileSyntax } from '../config/built-in-age.ts'
 import type { FileSetting } from '../config/live-configuration.ts'
 import type { BrokerOptions } from '../config/options.ts'
 import { afterSurvey, type FileSurvey, type SettingRow } from '../metadata/settings-table.ts'
 
 /** For the options that can delete messages: a value with a higher rank keeps more of them. */
 const RANKS: Readonly<Record<string, (value: string) => number>> = {
-  fileReservedTime: Number,
+  fileReservedTime: (value) => Number(inFileSyntax(AGE_KEY, value)),
   diskMaxUsedSpaceRatio: Number,
   diskSpaceCleanForciblyRatio: Number,
   cleanFileForciblyEnable: (value) => ['true', 'consumed', 'false'].indexOf(value),
@@ -44,7 +45,9 @@ export const textsOf = (files: readonly FileSetting[]): string[] =>
 
 function safest(key: string, values: readonly string[]): string | undefined {
   const rank = RANKS[key]
-  return rank && values.toSorted((a, b) => rank(b) - rank(a))[0]
+  // The built-in age keeps more than the same hours would if they were chosen.
+  const isBuiltIn = (value: string): number => Number(value === BUILT_IN_AGE)
+  return rank && values.toSorted((a, b) => rank(b) - rank(a) || isBuiltIn(b) - isBuiltIn(a))[0]
 }
 
 /**
@@ -68,7 +71,8 @@ export function choose({ key, row, own, files, voters }: Evidence): Choice {
     const mayBeEdit = textsOf(files).every((text) => !row.files.includes(text))
     return { value: (mayBeEdit ? safer : undefined) ?? row.value, survey: undefined }
   }
-  const survey = { value: safer ?? common ?? row.value, ...seen }
+  const isShorter = common === undefined || (RANKS[key]?.(common) ?? 0) < (RANKS[key]?.(row.value) ?? 0)
+  const survey = { value: isShorter ? row.value : common, ...seen }
   const next = afterSurvey(row, survey)
   return { value: next.value, survey: next === row ? undefined : survey }
 }

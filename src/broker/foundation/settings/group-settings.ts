@@ -2,28 +2,33 @@
  * Keeps the replicated options of this node at the group's values. Those are in the log, and until a leader has
  * recorded them, every node derives them from the files of the voters. See `choice.ts`.
  */
+import { allows } from '../../../domain/feature-levels.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { Replica } from '../../../raft/driver/replica.ts'
 import type { Lifecycle } from '../api/feature.ts'
 import type { Proposals } from '../common/ports.ts'
+import { AGE_KEY, BUILT_IN_AGE, inFileSyntax } from '../config/built-in-age.ts'
 import {
   type FileSetting,
   isLiveSetting,
   type LiveConfiguration,
   replicatedKeys,
 } from '../config/live-configuration.ts'
+import type { FeatureLevel } from '../metadata/feature-level.ts'
 import type { Draft } from '../replication/proposal-flight.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 import { type Choice, choose, type Evidence, textsOf } from './choice.ts'
 import { MemberFiles, type MemberFilesDeps } from './member-files.ts'
+import { fromFile, fromRow, toStored } from './stored-age.ts'
 import { type FileSurvey, settingCommands, type SettingsTable } from '../metadata/settings-table.ts'
 import { commandText } from '../../../lib/platform.ts'
 
 export interface GroupSettingsDeps extends Pick<MemberFilesDeps, 'peers'> {
   readonly clock: Clock
   readonly settingsTable: SettingsTable
+  readonly featureLevel: Pick<FeatureLevel, 'current'>
   readonly configuration: Pick<LiveConfiguration, 'file' | 'options' | 'adopt'>
   readonly replica: Pick<Replica<Draft>, 'status'>
   readonly leadership: Pick<Leadership, 'isReady'>
@@ -44,6 +49,7 @@ export class GroupSettings implements Lifecycle {
   #seen = { version: -1, voters: '' }
   #surveys: readonly FileSurvey[] = []
   #isKnown = false
+  #hasBuiltInAge = true
   #overridden: Readonly<Record<string, string>> = {}
   #warning = ''
   #drifts = new Map<string, { readonly differs: string; readonly warnAtMs: number }>()
@@ -54,7 +60,8 @@ export class GroupSettings implements Lifecycle {
     this.#recorder = deps.tasks.every(
       { name: 'record-settings', periodMs: PERIOD_MS, isLeaderOnly: true },
       async () => {
-        if (this.#surveys.length > 0) await deps.proposals.command(settingCommands.survey(...this.#surveys))
+        const surveys = this.#surveys.map((survey) => toStored(survey, this.#recordsOrigins))
+        if (surveys.length > 0) await deps.proposals.command(settingCommands.survey(...surveys))
       },
     )
     deps.tasks.every({ name: 'compare-settings', periodMs: PERIOD_MS }, () => {
@@ -72,6 +79,11 @@ export class GroupSettings implements Lifecycle {
    */
   get isKnown(): boolean {
     return this.#isKnown
+  }
+
+  /** Whether nobody has chosen `fileReservedTime`. */
+  get hasBuiltInAge(): boolean {
+    return this.#hasBuiltInAge
   }
 
   /** The values of this node's file that are not in effect. */
@@ -95,12 +107,16 @@ export class GroupSettings implements Lifecycle {
   /** Commits values in file syntax. Rejects like `Proposals.command`. */
   async change(values: Readonly<Record<string, string>>): Promise<void> {
     const files = this.#filesOf(this.#voters())
-    const settings = Object.entries(values).map(([key, value]) => ({
-      key,
-      value,
-      files: textsOf(files.flatMap((file) => file.get(key) ?? [])),
-    }))
+    const settings = Object.entries(values).map(([key, value]) => {
+      const setting = { key, value, files: textsOf(files.flatMap((file) => file.get(key) ?? [])) }
+      // A return to the built-in age has no effect unless its origin is recorded, so a lower feature level refuses it.
+      return toStored(setting, this.#recordsOrigins || value === BUILT_IN_AGE)
+    })
     await this.#deps.proposals.command(settingCommands.set(...settings))
+  }
+
+  get #recordsOrigins(): boolean {
+    return allows(this.#deps.featureLevel.current, 'settingOrigins')
   }
 
   /** Called after a change at run time that applies to this node only. */
@@ -125,11 +141,12 @@ export class GroupSettings implements Lifecycle {
     this.#seen = { version: table.version, voters: voters.join() }
     const choices = [...configuration.file].flatMap(([key, own]) => {
       if (!replicatedKeys.has(key)) return []
-      const files = answers.flatMap((file) => file.get(key) ?? [])
-      const evidence = { key, own, files, row: table.get(key), voters: voters.length }
+      const files = answers.flatMap((file) => file.get(key) ?? []).map((setting) => fromFile(key, setting))
+      const evidence = { key, own: fromFile(key, own), files, row: fromRow(key, table.get(key)), voters: voters.length }
       return { ...evidence, ...choose(evidence) }
     })
-    configuration.adopt(new Map(choices.map(({ key, value }) => [key, value])))
+    configuration.adopt(new Map(choices.map(({ key, value }) => [key, inFileSyntax(key, value)])))
+    this.#hasBuiltInAge = choices.some(({ key, value }) => key === AGE_KEY && value === BUILT_IN_AGE)
     this.#isKnown = answers.length > voters.length / 2 || choices.every(({ row }) => row !== undefined)
     const overridden = choices.filter(({ own, value }) => own.value !== value)
     this.#overridden = Object.fromEntries(overridden.map(({ key, own }) => [key, own.value]))
@@ -143,7 +160,7 @@ export class GroupSettings implements Lifecycle {
     const text = overridden
       .map(
         ({ key, own, value }) =>
-          `${key} is ${value}, but ${own.value} ${own.isDefault ? 'by default' : "in this node's file"}`,
+          `${key} is ${value}, but ${own.value} ${own.isDefault && own.value !== BUILT_IN_AGE ? 'by default' : "in this node's file"}`,
       )
       .join('; ')
     if (text !== '' && text !== this.#warning) {

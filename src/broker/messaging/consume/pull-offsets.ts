@@ -80,6 +80,14 @@ export class PullOffsets {
     return [...latest.values()].reduce((lowest, position) => Math.min(lowest, position?.queueOffset ?? 0), Infinity)
   }
 
+  /** The position of the latest pull on any of a member's connections. */
+  ofMember({ topic, group, queueId }: GroupQueue, addresses: readonly string[]): number | undefined {
+    const positions = addresses.flatMap(
+      (address) => this.#positions.get(topic, memberName(group, address), queueId) ?? [],
+    )
+    return positions.sort((a, b) => (b.serial ?? 0) - (a.serial ?? 0))[0]?.queueOffset
+  }
+
   /** Merges a follower's report. Malformed entries are ignored. */
   merge(report: unknown): void {
     if (!this.#deps.leadership.isReady || !Array.isArray(report)) return

@@ -83,7 +83,9 @@ function limitsText(row: TopicStorage): string {
   const { maxAgeMs, hasOwnAge, agePolicy, maxBytes, bytesPolicy, backlogMessages, backlogGroups } = row
   const whose = backlogGroups === undefined ? '' : ` of ${backlogGroups.join(', ')}`
   return [
-    maxAgeMs === undefined ? 'no maximum age' : `${formatDuration(maxAgeMs)} (${hasOwnAge ? agePolicy : 'default'})`,
+    maxAgeMs === undefined
+      ? 'no maximum age'
+      : `${formatDuration(maxAgeMs)} (${hasOwnAge ? agePolicy : row.keepsUnconsumed === true ? 'once consumed' : 'default'})`,
     ...(maxBytes === undefined ? [] : [`${formatBytes(maxBytes)} (${bytesPolicy})`]),
     ...(backlogMessages === undefined ? [] : [`backlog of ${pluralize(backlogMessages, 'message')}${whose}`]),
   ].join(', ')

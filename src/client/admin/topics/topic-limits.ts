@@ -69,6 +69,8 @@ export interface TopicStorage extends TopicLimits {
   readonly maxAgeMs?: number | undefined
   /** Whether `maxAgeMs` is set for the topic, rather than for the broker group. */
   readonly hasOwnAge: boolean
+  /** Whether `maxAgeMs` is the built-in age, which deletes only consumed messages. */
+  readonly keepsUnconsumed?: boolean | undefined
   /** The largest protected backlog, if a limit rejects sends. */
   readonly backlog?: UnconsumedMessages | undefined
   /**
@@ -141,6 +143,7 @@ const isStorage = arrayOf(
     oldestMs: maybe(isNumber),
     maxAgeMs: maybe(isNumber),
     hasOwnAge: isBoolean,
+    keepsUnconsumed: maybe(isBoolean),
     agePolicy: policy,
     maxBytes: maybe(isNumber),
     bytesPolicy: policy,

@@ -205,7 +205,9 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
       select: () => Promise.resolve([]),
       oldest: () => Promise.resolve(undefined),
       bytesOf: () => Promise.resolve(0),
+      ofAwayReaders: () => Promise.resolve([]),
     },
+    owners: { ownerOf: () => '' },
     status: () => ({
       leader: leadership.isReady ? 'n0' : 'n1',
       members: { voters, outgoing: [], learners: [] },
@@ -224,6 +226,8 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
       maxSegments,
       deletesUnconsumed: true,
       rejectUsedRatio: 1,
+      isBuiltInAge: false,
+      yieldUsedRatio: 0.85,
     }),
   })
   const advance = async (periodMs = PERIOD_MS): Promise<void> => {

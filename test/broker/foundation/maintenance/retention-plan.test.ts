@@ -1,5 +1,6 @@
 import { fc, test } from '@fast-check/vitest'
 import { expect } from 'vitest'
+import { endsWithAge } from '../../../../src/broker/foundation/maintenance/held-messages.ts'
 import {
   logStartOf,
   planRetention,
@@ -25,6 +26,9 @@ const observation: fc.Arbitrary<RetentionObservation> = fc
     ratios: fc.tuple(ratio, ratio),
     forcibly: fc.constantFrom('consumed', 'true', 'false'),
     isManual: fc.boolean(),
+    isBuiltInAge: fc.boolean(),
+    away: fc.array(fc.record({ owner: fc.constantFrom('a', 'b'), bytes: fc.oneof(fc.nat(20), fc.nat(900)) })),
+    carriableBytes: fc.constantFrom(0, 30, Infinity),
     isReportedByQuorum: fc.boolean(),
     headroom: fc.constantFrom('ample', 'ample', 'little', 'none'),
     replicated: fc.tuple(segmentEnd, segmentEnd),
@@ -36,6 +40,8 @@ const observation: fc.Arbitrary<RetentionObservation> = fc
       forceUsedRatio: forcibly === 'false' ? 1 : 0.85,
       deletesUnconsumed: forcibly === 'true',
       rejectUsedRatio: 1,
+      isBuiltInAge: drawn.isBuiltInAge,
+      yieldUsedRatio: 0.85,
     },
     isManual: drawn.isManual,
     log: {
@@ -48,10 +54,17 @@ const observation: fc.Arbitrary<RetentionObservation> = fc
       hour: drawn.hour,
       coveredOffset: drawn.coveredOffset,
     },
-    disks: { fullest: Math.max(...ratios), needed: Math.min(...ratios), isReportedByQuorum: drawn.isReportedByQuorum },
+    disks: {
+      fullest: Math.max(...ratios),
+      needed: Math.min(...ratios),
+      isReportedByQuorum: drawn.isReportedByQuorum,
+      totalBytes: 2_000,
+    },
     headroom: { isExhausted: headroom === 'none', isNearlyExhausted: headroom !== 'ample' },
     replicated: { patient: Math.min(...replicated), urgent: Math.max(...replicated) },
     roundOffset: drawn.roundOffset,
+    away: drawn.isBuiltInAge ? drawn.away.map((backlog, at) => ({ ...backlog, reader: `topic@${at}` })) : [],
+    carriableBytes: drawn.carriableBytes,
   }))
 
 const dueSegments = (observed: RetentionObservation) => {
@@ -91,7 +104,7 @@ test.prop([observation], RUNS)('nothing is due outside deleteWhen while the disk
 test.prop([observation], RUNS)('a manual request makes exactly the expired, durable segments due', (observed) => {
   const { segments, coveredOffset } = observed.log
   const expired = segments.slice(0, -1).filter((segment) => isExpired(segment) && segment.endOffset <= coveredOffset)
-  expect(dueSegments({ ...observed, isManual: true })).toEqual(expired)
+  expect(dueSegments({ ...observed, isManual: true, away: [] })).toEqual(expired)
 })
 
 test.prop([observation], RUNS)('unconsumed messages are held unless the user has given them up', (observed) => {
@@ -107,3 +120,46 @@ test.prop([observation, fc.record({ held: offset, pending: offset, pinned: offse
     expect(logStartOf(log, due, obstacles)).toBe(end > log.logStart ? end : 0)
   },
 )
+
+const builtIn = observation.map((observed) => ({ ...observed, options: { ...observed.options, isBuiltInAge: true } }))
+const needsRoom = ({ disks, headroom }: RetentionObservation): boolean =>
+  headroom.isExhausted || (disks.needed > 0.85 && disks.isReportedByQuorum)
+
+test.prop([builtIn, fc.constantFrom(undefined, 'absent' as const, 'away' as const)], RUNS)(
+  'the built-in age gives up a hold only if its reader is away and a quorum needs the room',
+  (observed, absence) => {
+    const { rules } = planRetention(observed)
+    const hold = { topic: 'topic', group: '0', queueId: 0, from: 0, reason: 'unconsumed', absence } as const
+    const mayYield = absence === 'away' && needsRoom(observed)
+    expect(mayYield || !endsWithAge(hold, rules)).toBe(true)
+    expect(rules.keepsUnconsumed || needsRoom(observed)).toBe(true)
+  },
+)
+
+test.prop([builtIn], RUNS)('the built-in age copies nothing while the disks have room', (observed) => {
+  const disks = { ...observed.disks, fullest: 0.74, needed: 0.74 }
+  const headroom = { isExhausted: false, isNearlyExhausted: false }
+  expect(planRetention({ ...observed, disks, headroom }).carriedFraction).toBe(0)
+})
+
+test.prop([builtIn], RUNS)('on a full disk, readers that are away keep only what is cheap to carry', (observed) => {
+  const { rules } = planRetention({ ...observed, headroom: { isExhausted: true, isNearlyExhausted: true } })
+  const kept = observed.away.filter(({ reader }) => !rules.yielding.has(reader))
+  const logBytes = observed.log.segments.length * SEGMENT_BYTES - observed.log.logStart
+  const keptBytes = kept.reduce((sum, { bytes }) => sum + bytes, 0)
+  expect(keptBytes).toBeLessThanOrEqual(Math.min(logBytes / 16, observed.carriableBytes))
+})
+
+test.prop([builtIn], RUNS)("the backlogs of other users never cost a user's small one", (observed) => {
+  // Three owners share what is spared.
+  const logBytes = observed.log.segments.length * SEGMENT_BYTES - observed.log.logStart
+  const small = { reader: 'small@', owner: 'honest', bytes: Math.floor(logBytes / 16 / 3) }
+  const { exposed } = planRetention({ ...observed, away: [...observed.away, small], carriableBytes: Infinity })
+  expect(exposed.has(small.reader)).toBe(false)
+})
+
+test.prop([builtIn], RUNS)('readers that yield lose at most one segment more than makes room', (observed) => {
+  const { due, rules } = planRetention(observed)
+  const excessBytes = Math.max(0, observed.disks.needed - 0.85) * observed.disks.totalBytes
+  expect(rules.yielding.size === 0 || due - observed.log.logStart <= excessBytes + SEGMENT_BYTES).toBe(true)
+})

@@ -5,10 +5,21 @@ import { type MessageSpec, StoreHarness } from '../../../store/consumequeue/stor
 import { progressOver } from './progress-fixture.ts'
 import { HeldMessages } from '../../../../src/broker/foundation/maintenance/held-messages.ts'
 import { LogHolds } from '../../../../src/broker/foundation/maintenance/log-holds.ts'
+import { LeaseSilences } from '../../../../src/broker/foundation/leases/silences.ts'
+import { ReaderHolds } from '../../../../src/broker/foundation/progress/reader-holds.ts'
+import { ManualClock } from '../../../support/manual-clock.ts'
+import { testTasks } from '../../../support/tasks.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 
 const reader = { topic: 'T', group: 'g' }
 const tagged = (at: number) => ({ tag: at % 500 === 499 ? 'rare' : 'common' })
+
+const unelected = {
+  leaseSilences: new LeaseSilences(),
+  leadership: { term: 0 },
+  proposals: { commandWithRecords: () => expect.fail('nothing is proposed') },
+  tasks: testTasks({ clock: new ManualClock() }),
+}
 
 async function setUp() {
   const harness = await StoreHarness.create()
@@ -21,11 +32,12 @@ async function setUp() {
         ...fixture,
         store: harness.store,
         logHolds: new LogHolds(),
+        readerHolds: new ReaderHolds({ ...fixture, ...unelected, store: harness.store }),
         topics: { get: (topic) => topicConfig(topic) },
         retentionPolicy: { keeperOf: () => (hasKeeper ? { name: 'tier', keeps: () => true } : undefined) },
       })
       const rules = { expiredOffset: 0, expiredMs: 0, keepsUnconsumed: true, needsSpace: true, isFull: true }
-      return held.oldest(await held.select(before, rules))
+      return held.oldest(await held.select(before, { ...rules, keepsExpired: false, yielding: new Set() }))
     },
     send: (count: number, specOf: (at: number) => Partial<MessageSpec> = () => ({})) => {
       for (let at = 0; at < count; at++) harness.send({ topic: 'T', queueId: 0, ...specOf(at) })

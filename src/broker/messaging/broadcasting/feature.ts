@@ -1,0 +1,32 @@
+/** The members of broadcasting groups, which count as readers of their topics while they are not connected. */
+import { LEVEL_OF } from '../../../domain/feature-levels.ts'
+import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
+import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
+import { BroadcastMembers, type BroadcastMembersDeps } from './members.ts'
+import { broadcastCommands, BroadcastTable } from './table.ts'
+
+export type BroadcastingDeps = Pick<BasicDeps, 'listen'> &
+  BroadcastMembersDeps & {
+    readonly progress: Pick<ConsumerProgress, 'register'>
+    readonly proposals: Pick<Proposals, 'command'>
+  }
+
+export const broadcastingFeature = defineFeature({
+  directory: 'messaging/broadcasting',
+  featureLevel: LEVEL_OF.broadcastMembers,
+  tables: ({ topics }: { readonly topics: Topics }) => ({ broadcastTable: new BroadcastTable(topics) }),
+  services(deps: BroadcastingDeps) {
+    const members = deps.listen(new BroadcastMembers(deps))
+    deps.progress.register({ membersOf: (topic) => members.membersOf(topic) })
+    return {}
+  },
+  budgets: {
+    broadcastMembers: {
+      size: 1 / 4,
+      remedy: 'delete the members of broadcasting groups that will not return',
+      deleteRow: (key, { proposals }) => proposals.command(broadcastCommands.forget([key])),
+    },
+  },
+})
