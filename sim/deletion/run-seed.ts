@@ -1,7 +1,7 @@
 /**
  * Runs one seed of the deletion scope: the bystander workload, under faults that could make a group delete its
- * messages. In half of the seeds, a standby mirrors the one topic that the workload changes, and is promoted. Some of
- * the others end with repeated elections, and the rest with a long weekend.
+ * messages. In half of the seeds, a standby mirrors the one topic that the workload changes, and is promoted. The
+ * others end with a long weekend, some after repeated elections.
  */
 import { Admin } from '../../src/client/admin/admin.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
@@ -131,7 +131,8 @@ export async function runDeletionSeed({
     await runWithTimeout(cluster, SETTLE_MS, 'the audit completes', audited)
     if (!isMirrored && stepRandom(seed, ELECTIONS_STEP).next() < 0.4 && !without.has(ELECTIONS_STEP)) {
       await runWithTimeout(cluster, ELECTIONS_MS, 'the lock of a dead client is released', repeatElections())
-    } else if (!isMirrored && !without.has(WEEKEND_STEP)) {
+    }
+    if (!isMirrored && !without.has(WEEKEND_STEP)) {
       const weekend = { cluster, host, random: stepRandom(seed, WEEKEND_STEP), isBuiltInAge: !isSetAtRunTime }
       const spent = feature.fixture.close().then(() => spendLongWeekend(weekend))
       await runWithTimeout(cluster, WEEKEND_MS, 'the long weekend ends', spent)

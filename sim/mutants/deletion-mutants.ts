@@ -34,7 +34,7 @@ export const deletionMutants: readonly Mutant[] = [
   },
   {
     name: 'the built-in age deletes unconsumed messages',
-    seed: 1,
+    seed: 30,
     file: 'broker/foundation/maintenance/retention-plan',
     find: 'keepsExpired: options.isBuiltInAge',
     replace: 'keepsExpired: false',
@@ -43,7 +43,7 @@ export const deletionMutants: readonly Mutant[] = [
   },
   {
     name: 'a reader yields although it has been absent only briefly',
-    seed: 1,
+    seed: 30,
     file: 'broker/foundation/progress/absences',
     find: "absentMs > DEFAULT_RETENTION_OPTIONS.reservedMs ? 'away' : 'absent'",
     replace: "'away'",

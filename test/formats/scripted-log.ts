@@ -130,8 +130,22 @@ class Log {
 
 export function scriptedLog(): Buffer[] {
   const log = new Log()
-  for (const part of [frames, metadata, access, pops, lite, jms, mqtt, storage, moves, mirrors, cluster, broadcasting])
+  for (const part of [
+    frames,
+    metadata,
+    access,
+    pops,
+    lite,
+    jms,
+    mqtt,
+    storage,
+    moves,
+    mirrors,
+    cluster,
+    broadcasting,
+  ]) {
     part(log)
+  }
   return log.frames
 }
 

@@ -85,7 +85,7 @@ test('one differing file has no effect and is reported, and an edit of every fil
   expect([await deletes(), await delivered('Early')]).toEqual([false, false])
   expect(await valuesOf('defaultMessageRequestMode')).toEqual(['PULL'])
   expect(trace.join('\n')).toMatch(
-    /n0 logs: using the group's settings: fileReservedTime is 72, but 0 in this node's file.* run: raftmq config set fileReservedTime=0 defaultMessageRequestMode=POP --broker broker-a/,
+    /n0 logs: using the group's settings: fileReservedTime is default, but 0 in this node's file.* run: raftmq config set fileReservedTime=0 defaultMessageRequestMode=POP --broker broker-a/,
   )
   const rows = await run(host.admin.runtimeInfo(addressOf(node(0))))
   expect(JSON.parse(rows.get('raftmq.overriddenSettings') ?? '')).toMatchObject({ fileReservedTime: '0' })

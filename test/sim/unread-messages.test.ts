@@ -24,6 +24,12 @@ const WEEKEND_HOURS = 88
 const BIG = 'x'.repeat(20_000)
 const down = { topic: 'Orders', group: 'down' }
 
+const publish = (topic: string): MqttAction => ({
+  kind: 'publish',
+  packetId: 1,
+  message: { topic, payload: Buffer.from(BIG), qos: 1, retain: false },
+})
+
 async function groupWith(properties: Record<string, string | number> = {}, nodes = 1) {
   const group = await idleGroup({ nodes }, (cluster) => {
     cluster.propertiesOf = () => properties
@@ -52,23 +58,23 @@ async function groupWith(properties: Record<string, string | number> = {}, nodes
     report,
     findings: async () => [...retention({ retention: [{ broker: BROKER, report: await report() }] })],
     /** Gives a group a backlog. */
-    async leave(reader: typeof down, count: number, body = BIG): Promise<void> {
+    async leave(this: void, reader: typeof down, count: number, body = BIG): Promise<void> {
       await sendMany(reader.topic, count, body)
       await run(commit(driver, reader, 0))
     },
     /** Moves everything that was sent so far out of the active segment. */
     seal: () => sendMany(BENCH_TOPIC, 5),
     pass: (hours = WEEKEND_HOURS) => runWithTimeout(cluster, hours * 2_000, 'hours', passHours(cluster, host, hours)),
-    async deleteExpired(): Promise<void> {
+    async deleteExpired(this: void): Promise<void> {
       operator.deleteExpired()
       await wait(3_000)
     },
-    async fill(ratio: number): Promise<void> {
+    async fill(this: void, ratio: number): Promise<void> {
       setUsage(ratio)
       await wait(14_000)
     },
     stored: async (topic: string) => (await run(pullAll(driver, { topic, group: 'TOOLS_CONSUMER' }))).size,
-    async elect(): Promise<void> {
+    async elect(this: void): Promise<void> {
       const leader = present(cluster.leader, 'a leader')
       cluster.kill(leader)
       await wait(1_500)
@@ -250,11 +256,6 @@ describe('when the space is needed', () => {
       const subscription = { filter, qos: 1, noLocal: false, retainAsPublished: false, id: 0 } as const
       await connected(filter, [{ kind: 'subscribe', subscription }])
     }
-    const publish = (topic: string): MqttAction => ({
-      kind: 'publish',
-      packetId: 1,
-      message: { topic, payload: Buffer.from(BIG), qos: 1, retain: false },
-    })
     await connected('sensor', [...Array<string>(12).fill('gone'), ...Array<string>(4).fill('back')].map(publish))
     await seal()
     await pass(44)

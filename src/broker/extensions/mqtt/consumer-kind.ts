@@ -38,8 +38,9 @@ export function mqttConsumers({ mqttTable }: MqttConsumersDeps): ConsumerKind {
       for (const session of mqttTable.sessions.values()) {
         if (mustBeReplicated) lowest = Math.min(lowest, firstOfSession(session))
         // The stored cursor of a connected session trails its deliveries, so it does not count as a backlog.
-        else if (session.owner === undefined && session.subscriptions.size > 0)
+        else if (session.owner === undefined && session.subscriptions.size > 0) {
           lowest = Math.min(lowest, session.cursor)
+        }
       }
       for (const share of mqttTable.shares.values()) lowest = Math.min(lowest, firstOfShare(share))
       return lowest

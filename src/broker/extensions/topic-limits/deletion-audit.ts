@@ -38,8 +38,9 @@ export class DeletionAudit implements Lifecycle {
     if (!leadership.isReady) return
     for (const [topic, group, messages] of unconsumed.toSorted((a, b) => b[2] - a[2])) {
       const known = this.#named.get(`${topic}@${group}`)
-      if (known !== undefined || this.#named.size < NAMED_MAX)
+      if (known !== undefined || this.#named.size < NAMED_MAX) {
         this.#named.set(`${topic}@${group}`, (known ?? 0) + messages)
+      }
       this.#messages += messages
     }
     this.#alarm.fireBy(Math.max(clock.monotonicMs(), this.#nextMs))

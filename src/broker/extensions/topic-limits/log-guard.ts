@@ -100,8 +100,9 @@ export class LogGuard {
         const queue = carried.get(`${topic}@${queueId}`)
         for (const part of outside(queue, inRange)) spans.push(part)
         const unfiltered = queue?.holds.filter(({ filter }) => filter === undefined) ?? []
-        for (const part of yielding.size > 0 ? outside(queue && new HeldQueue(queue, unfiltered), inRange) : [])
+        for (const part of yielding.size > 0 ? outside(queue && new HeldQueue(queue, unfiltered), inRange) : []) {
           yielded.push(part)
+        }
         await spend(READ_UNITS)
       }
       const yields = ([, group]: Unconsumed[number]): boolean => yielding.has(readerKey({ topic, group }))

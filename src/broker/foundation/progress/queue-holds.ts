@@ -40,6 +40,9 @@ export interface HoldQuery {
 
 export const firstOf = ({ from, earlier = [] }: Hold): number => earlier.reduce((a, b) => Math.min(a, b), from)
 
+/** The members of a group that are away have a hold, and so a filter, of their own. */
+const isSame = (a: Hold, b: Hold): boolean => a.group === b.group && (a.absence === 'away') === (b.absence === 'away')
+
 /** The union of the holds of one queue. A *candidate* is a message that is held unless a filter leaves it out. */
 export class HeldQueue {
   readonly topic: string
@@ -89,9 +92,6 @@ export class HeldQueue {
    */
   covers(later: HeldQueue, end: number): boolean {
     if (later.from < Math.min(this.from, end)) return false
-    // The members of a group that are away have a hold, and so a filter, of their own.
-    const isSame = (a: Hold, b: Hold): boolean =>
-      a.group === b.group && (a.absence === 'away') === (b.absence === 'away')
     const isKnown = (hold: Hold): boolean =>
       hold.from >= Math.min(this.from, end) || this.#filtered.some((own) => isSame(own, hold) && own.from <= hold.from)
     return later.#filtered.every(isKnown) && later.earlierIn(0, end).every((one) => this.nextCandidate(one) === one)

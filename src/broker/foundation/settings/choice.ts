@@ -43,10 +43,11 @@ export interface Choice {
 export const textsOf = (files: readonly FileSetting[]): string[] =>
   [...new Set(files.map(({ value, isDefault }) => (isDefault ? '' : value)))].sort()
 
+const isBuiltIn = (value: string): number => Number(value === BUILT_IN_AGE)
+
 function safest(key: string, values: readonly string[]): string | undefined {
   const rank = RANKS[key]
   // The built-in age keeps more than the same hours would if they were chosen.
-  const isBuiltIn = (value: string): number => Number(value === BUILT_IN_AGE)
   return rank && values.toSorted((a, b) => rank(b) - rank(a) || isBuiltIn(b) - isBuiltIn(a))[0]
 }
 

@@ -68,6 +68,8 @@ const POSITIONS_PER_COMMAND = 2_000
 
 /** A client id such as `10.0.0.1@4711#lq3x@billing` changes with the process. The rest stays across a restart. */
 const withoutProcess = (clientId: string): string => clientId.replace(/@\d+#[^@]*/, '')
+const nameOf = ({ topic, clientId }: MemberOfTopic): string => `${topic}@${withoutProcess(clientId)}`
+
 const markOf = (positions: Positions): number => sumOf(positions, ([, queueOffset]) => queueOffset)
 
 export class BroadcastMembers implements Lifecycle {
@@ -239,7 +241,6 @@ export class BroadcastMembers implements Lifecycle {
     const { broadcastTable } = this.#deps
     const [first] = arrivals
     if (first === undefined) return []
-    const nameOf = ({ topic, clientId }: MemberOfTopic): string => `${topic}@${withoutProcess(clientId)}`
     const departed = new Map<string, { readonly member: MemberOfTopic; readonly mark: number }[]>()
     const arrived = new Set(arrivals.map(({ clientId }) => clientId))
     for (const member of broadcastTable.ofGroup(first.group)) {

@@ -101,7 +101,9 @@ test('the documented commands set, show and purge', async () => {
     return outputs
   }
   const [, , shown, listed] = await run('Limits per topic')
-  expect(shown).toContain('broker-a: 0 B; retention: 3d (default), backlog of 1000000 messages of billing, shipping')
+  expect(shown).toContain(
+    'broker-a: 0 B; retention: 3d (once consumed), backlog of 1000000 messages of billing, shipping',
+  )
   expect(listed).toMatch(/Clicks +broker-a +0 +0 B +– +6h \(discard\), 11 GB \(discard\)/)
   const clicks = new Topic(groups, 'Clicks')
   for (const body of ['a', 'b', 'c']) await clicks.send(body)
@@ -119,7 +121,7 @@ test('the documented commands set, show and purge', async () => {
   const fields = { topic: 'Clicks', group: 'readers', cause: 'purge', messages: 2 }
   expect(groups.logged).toContainEqual({ broker: A, message: 'deleted messages that were not consumed', fields })
   await succeeds(groups, 'topic set Clicks --max-age none --max-bytes none')
-  expect(await succeeds(groups, 'topic show Clicks')).toContain('retention: 3d (default)\n')
+  expect(await succeeds(groups, 'topic show Clicks')).toContain('retention: 3d (once consumed)\n')
 })
 
 test('a purge holds for every way of reading, through a restart, a restore and a recreation', async () => {
