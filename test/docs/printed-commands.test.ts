@@ -1,6 +1,7 @@
 /** Every command that RaftMQ prints, in an error, a log, a report, the console or an alert, must run as printed. */
 import { type Command, CommanderError } from 'commander'
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest'
+import { inFileSyntax } from '../../src/broker/foundation/config/built-in-age.ts'
 import { brokerOptionTable } from '../../src/broker/foundation/config/options-table.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import type { OptionTable } from '../../src/lib/options.ts'
@@ -63,7 +64,8 @@ function settingProblem(setting: string): string | undefined {
   const [key = '', value = ''] = setting.split('=')
   if (PLACEHOLDER.test(key)) return undefined
   if (table[key]?.isLive !== true) return `${key} cannot be set at run time`
-  return PLACEHOLDER.test(value) || table[key].fromText(value) !== undefined ? undefined : `${setting} is invalid`
+  const isValid = PLACEHOLDER.test(value) || table[key].fromText(inFileSyntax(key, value)) !== undefined
+  return isValid ? undefined : `${setting} is invalid`
 }
 
 /** The checks that the parser does not make: those of the action before it acts, and those of a broker. */
