@@ -22,7 +22,7 @@ const MiB = 2 ** 20
 let servers: GrpcCluster
 
 beforeAll(async () => {
-  servers = await grpcCluster({ nodes: 3, amqp: true })
+  servers = await grpcCluster({ nodes: 3, amqp: true, mqtt: true })
 })
 
 afterAll(() => servers.close())
@@ -201,6 +201,17 @@ test('a remoting client that knows only zlib gets no other compression, and a ne
   expect(old.map(({ body, sysFlag }) => [checked(body, 900_000), sysFlag])).toEqual(numbers(12).map((at) => [at, 0]))
   const newer = await pullAll(topic, 0, Version.V4_9_4)
   expect(newer.slice(0, 3).map(({ sysFlag }) => sysFlag)).toEqual(compressionTypes.map(compressionSysFlag))
+})
+
+test('a body that MQTT subscribers could not be given is refused', async () => {
+  await until('the topic exists', async () => (await new Admin(servers.connection).topics()).includes('MQTT'))
+  const send = async (body: Buffer): Promise<number> => {
+    const header = sendHeader('MQTT', { sysFlag: 1, properties: 'MQTT_TOPIC\u0001a\u0002' })
+    return (await sendRaw(address(), RequestCode.SEND_MESSAGE, header, body)).code
+  }
+  expect(await send(deflateSync(bodyOf(0, 4 * MiB)))).toBe(ResponseCode.SUCCESS)
+  expect(await send(deflateSync(bodyOf(0, 4 * MiB + 1)))).toBe(ResponseCode.MESSAGE_ILLEGAL)
+  expect(await send(Buffer.from('not zlib'))).toBe(ResponseCode.MESSAGE_ILLEGAL)
 })
 
 const contentOf = ({ body }: { readonly body: unknown }): Buffer =>

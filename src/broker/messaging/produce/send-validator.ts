@@ -355,7 +355,8 @@ export class SendValidator {
   #prepareSingle(request: SendRequest, head: RecordHead, topic: TopicConfig): PreparedSend {
     const { options, uniqueId, scheduledMessages } = this.#deps
     if (request.body.length > options.maxMessageSize) throw this.#illegalMessage()
-    if (head.topic === MQTT_TOPIC) checkZlibSize(request)
+    // MQTT has no dead letters, so a body that its subscribers cannot be given would be lost.
+    if (head.topic === MQTT_TOPIC) this.#decompressed(request, 'the body')
     let properties = request.properties ?? ''
     if (properties.length > 0 && properties.charCodeAt(properties.length - 1) !== 2) properties += '\u0002'
     const isMqtt = (head.sysFlag & SysFlag.fromMqtt) !== 0
@@ -584,14 +585,14 @@ export class SendValidator {
   }
 
   /** The leader reads every message of a compressed batch, so that compression exempts it from no rule. */
-  #decompressed(request: SendRequest): SendRequest {
+  #decompressed(request: SendRequest, what = 'the batch'): SendRequest {
     const { body, sysFlag = 0 } = request
     if ((sysFlag & SysFlag.compressed) === 0) return request
     checkZlibSize(request)
     try {
       return { ...request, body: decompressBody(body, sysFlag, this.#deps.options.maxMessageSize) }
     } catch (error) {
-      throw brokerError('BROKER_MESSAGE_ILLEGAL', `the batch cannot be decoded: ${errorMessage(error)}`)
+      throw brokerError('BROKER_MESSAGE_ILLEGAL', `${what} cannot be decoded: ${errorMessage(error)}`)
     }
   }
 
