@@ -183,7 +183,7 @@ const expanding: readonly Series[] = [
   })),
 ]
 
-/** Bodies of 84 KB that expand to 32 MiB with zstd, and that gzip cannot compress. `receiveExpanding` reads them. */
+/** Bodies of 84 KB that expand to 16 MiB, the most that a consumer is given. `receiveExpanding` reads them. */
 export const expandingBodies: Series = {
   name: 'content: expanding bodies for a gRPC consumer',
   user: shop,
@@ -191,7 +191,7 @@ export const expandingBodies: Series = {
   count: EXPANDING_MESSAGES,
   mustSucceed: true,
   request: same(() => {
-    const body = compressBody(Buffer.alloc(32 << 20, randomBytes(80_000)), 'zstd')
+    const body = compressBody(Buffer.alloc(16 << 20, randomBytes(80_000)), 'zstd')
     return send(EXPANDING_TOPIC, body, { sysFlag: compressionSysFlag('zstd') })
   }),
 }

@@ -11,9 +11,12 @@ import { checkout, javaSources } from '../paths.ts'
 import { goEnvironment, goProgram } from './go-client.ts'
 import { installedNpmClient } from './npm-client.ts'
 import { pythonProgram } from './python-client.ts'
+import { rustProgram } from './rust-client.ts'
 
 export const SDKS = ['java', 'node', 'go', 'python'] as const
 export type Sdk = (typeof SDKS)[number]
+/** The Rust SDK has no push consumer, so its `consume` runs a simple one. Nor can it `resync`. */
+export type AnySdk = Sdk | 'rust'
 
 /**
  * - `produce` starts the producer, with a checker that commits. It declares only this topic.
@@ -25,7 +28,7 @@ export type Sdk = (typeof SDKS)[number]
 type Command = 'produce' | 'send' | 'commit' | 'abandon' | 'resync'
 
 /** Installs and compiles what the SDK needs, which takes the network. Returns what starts its program. */
-export async function prepareSdk(sdk: Sdk): Promise<(endpoint: string) => ChildProcess> {
+export async function prepareSdk(sdk: AnySdk): Promise<(endpoint: string) => ChildProcess> {
   if (sdk === 'java') {
     const classPath = await programClassPath('grpc-5.2', join(javaSources, 'GrpcDriver.java'))
     return (endpoint) => startJava({ classPath, main: 'GrpcDriver', arguments: [endpoint] })
@@ -37,6 +40,10 @@ export async function prepareSdk(sdk: Sdk): Promise<(endpoint: string) => ChildP
   if (sdk === 'go') {
     const program = await goProgram('go-grpc')
     return (endpoint) => spawn(program, [endpoint, '', '0', 'driver'], { env: goEnvironment() })
+  }
+  if (sdk === 'rust') {
+    const program = await rustProgram()
+    return (endpoint) => spawn(program, [endpoint])
   }
   const { python, script, env } = await pythonProgram('driver.py')
   return (endpoint) => spawn(python, [script, endpoint], { env })
@@ -52,7 +59,7 @@ export class SdkDriver {
   #stderr = ''
   #exit: string | undefined
 
-  static async start(sdk: Sdk, endpoint: string): Promise<SdkDriver> {
+  static async start(sdk: AnySdk, endpoint: string): Promise<SdkDriver> {
     return new SdkDriver((await prepareSdk(sdk))(endpoint))
   }
 

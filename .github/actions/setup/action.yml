@@ -1,5 +1,5 @@
 name: Set up the toolchains
-description: Node.js, plus the JDK, Go and micromamba that the interop tests, Toxiproxy, actionlint and SeaweedFS need.
+description: Node.js, plus the JDK, Go, Rust and micromamba that the interop tests, Toxiproxy, actionlint and SeaweedFS need.
 inputs:
   node-version:
     description: The Node.js version.
@@ -21,4 +21,5 @@ runs:
       with:
         go-version: stable
         cache-dependency-path: test/interop/go/go.sum
+    - uses: dtolnay/rust-toolchain@stable
     - uses: mamba-org/setup-micromamba@v2

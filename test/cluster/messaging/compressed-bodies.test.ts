@@ -205,10 +205,8 @@ test('a remoting client that knows only zlib gets no other compression, and a ne
 
 test('a body that MQTT subscribers could not be given is refused', async () => {
   await until('the topic exists', async () => (await new Admin(servers.connection).topics()).includes('MQTT'))
-  const send = async (body: Buffer): Promise<number> => {
-    const header = sendHeader('MQTT', { sysFlag: 1, properties: 'MQTT_TOPIC\u0001a\u0002' })
-    return (await sendRaw(address(), RequestCode.SEND_MESSAGE, header, body)).code
-  }
+  const header = sendHeader('MQTT', { sysFlag: 1, properties: 'MQTT_TOPIC\u0001a\u0002' })
+  const send = async (body: Buffer) => (await sendRaw(address(), RequestCode.SEND_MESSAGE, header, body)).code
   expect(await send(deflateSync(bodyOf(0, 4 * MiB)))).toBe(ResponseCode.SUCCESS)
   expect(await send(deflateSync(bodyOf(0, 4 * MiB + 1)))).toBe(ResponseCode.MESSAGE_ILLEGAL)
   expect(await send(Buffer.from('not zlib'))).toBe(ResponseCode.MESSAGE_ILLEGAL)

@@ -1,9 +1,11 @@
 // Exercises RocketMQ's Go client: uses every send mode, consumes the messages and prints a JSON report on one line.
-// Arguments: name server, topic, group, messages per kind.
+// Arguments: name server, topic, group, messages per kind. With "bodies" as a fifth, it only reads that many bodies from
+// TOPIC-backlog, and prints their SHA-256.
 package main
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -65,6 +67,10 @@ func main() {
 		topic:    os.Args[2],
 		group:    os.Args[3],
 		count:    count,
+	}
+	if len(os.Args) > 5 {
+		w.bodies()
+		return
 	}
 	w.report.Ordered = make([][]string, shards)
 	w.produce()
@@ -205,6 +211,19 @@ func (w *world) listen(kind, tags string, take listener, options ...consumer.Opt
 		return result, nil
 	}))
 	must(c.Start())
+}
+
+func (w *world) bodies() {
+	digests := make(chan [32]byte)
+	w.listen("backlog", "*", func(message *primitive.MessageExt) consumer.ConsumeResult {
+		digests <- sha256.Sum256(message.Body)
+		return consumer.ConsumeSuccess
+	})
+	for seen := map[[32]byte]bool{}; len(seen) < w.count; {
+		digest := <-digests
+		seen[digest] = true
+		fmt.Printf("%x\n", digest)
+	}
 }
 
 func (w *world) consume() {

@@ -1,5 +1,8 @@
 package interop;
 
+import java.math.BigInteger;
+import java.security.MessageDigest;
+import java.security.NoSuchAlgorithmException;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
@@ -20,18 +23,23 @@ import org.apache.rocketmq.common.message.MessageExt;
 /**
  * Uses only the API that all clients since 3.2 have, with their default channel. Arguments: the name server and an existing
  * topic. It prints "sent KIND STATUS", "received BODY RECONSUME_TIMES", "ordered BODY" and "found BODY", and exits once
- * every expected message has arrived.
+ * every expected message has arrived. With a count as the third argument, it only reads that many bodies, and prints
+ * "digest SHA256" for each.
  */
 public class OldClient {
   static final int ORDERED_COUNT = 5;
   /** sync twice, async, one-way and delayed, plus the ordered messages. */
-  static final CountDownLatch expected = new CountDownLatch(5 + ORDERED_COUNT);
+  static CountDownLatch expected = new CountDownLatch(5 + ORDERED_COUNT);
   static final Set<String> seen = ConcurrentHashMap.newKeySet();
 
   public static void main(String[] args) {
     try {
-      send(args[0], args[1]);
-      consume(args[0], args[1]);
+      if (args.length > 2) {
+        digests(args[0], args[1], Integer.parseInt(args[2]));
+      } else {
+        send(args[0], args[1]);
+        consume(args[0], args[1]);
+      }
       System.exit(expected.await(120, TimeUnit.SECONDS) ? 0 : 2);
     } catch (Throwable error) {
       error.printStackTrace();
@@ -90,6 +98,22 @@ public class OldClient {
       return ConsumeOrderlyStatus.SUCCESS;
     });
     orderly.start();
+  }
+
+  static void digests(String namesrv, String topic, int count) throws Exception {
+    expected = new CountDownLatch(count);
+    DefaultMQPushConsumer consumer = consumer(namesrv, topic, "all");
+    consumer.subscribe(topic, "*");
+    consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+      try {
+        byte[] digest = MessageDigest.getInstance("SHA-256").digest(messages.get(0).getBody());
+        print(String.format("digest %064x", new BigInteger(1, digest)));
+        return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+      } catch (NoSuchAlgorithmException error) {
+        throw new IllegalStateException(error);
+      }
+    });
+    consumer.start();
   }
 
   static DefaultMQPushConsumer consumer(String namesrv, String topic, String tag) throws Exception {

@@ -1,11 +1,13 @@
 // Runs beside an installed ali-ons: node ali-ons.cjs NAMESRV TOPIC GROUP COUNT; prints one JSON line.
+// With `bodies` as a fifth argument, it only reads COUNT bodies, and prints their SHA-256.
 'use strict'
 
+const { hash } = require('node:crypto')
 const { createRequire } = require('node:module')
 const path = require('node:path')
 
 const { Producer, Consumer, Message } = createRequire(path.join(process.cwd(), 'index.js'))('ali-ons')
-const [nameSrv, topic, group, count] = process.argv.slice(2)
+const [nameSrv, topic, group, count, mode] = process.argv.slice(2)
 const quiet = { debug() {}, info() {}, warn() {}, error: (...args) => console.error(...args) }
 const common = { nameSrv, httpclient: {}, logger: quiet, accessKeyId: 'none', accessKeySecret: 'none' }
 
@@ -40,7 +42,20 @@ async function main() {
   await producer.close()
 }
 
-main().then(
+async function bodies() {
+  const digests = new Set()
+  const consumer = new Consumer({ ...common, consumerGroup: group, consumeFromWhere: 'CONSUME_FROM_FIRST_OFFSET' })
+  consumer.on('error', (error) => console.error(error))
+  await new Promise((resolve) => {
+    consumer.subscribe(topic, '*', async ({ body }) => {
+      if (digests.add(hash('sha256', body)).size >= Number(count)) resolve()
+    })
+  })
+  console.log(JSON.stringify([...digests]))
+}
+
+const run = mode === 'bodies' ? bodies : main
+run().then(
   () => process.exit(0),
   (error) => {
     console.error(error)

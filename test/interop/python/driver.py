@@ -11,10 +11,13 @@ from rocketmq.v5.client.connection import RpcClient
 
 CONFIG = ClientConfiguration(sys.argv[1], Credentials())
 producer = None
+# Writes of more than a pipe's buffer would interleave.
+output = threading.Lock()
 
 
 def emit(*words):
-    os.write(1, (" ".join(map(str, words)).replace("\n", " ") + "\n").encode())
+    with output:
+        print(" ".join(map(str, words)).replace("\n", " "), flush=True)
 
 
 class Checker(TransactionChecker):

@@ -10,13 +10,15 @@ import { javaSources } from '../../../testkit/paths.ts'
 import { goSkipReason, runGoClient } from '../../../testkit/sdks/go-client.ts'
 import { startProxy } from '../support/proxy.ts'
 import { pythonSkipReason, runPythonClient } from '../../../testkit/sdks/python-client.ts'
+import { rustSkipReason } from '../../../testkit/sdks/rust-client.ts'
+import { SdkDriver } from '../../../testkit/sdks/sdk-driver.ts'
 import { leaderAddress } from '../support/raftmq.ts'
-import type { Context, Scenario } from '../support/scenario.ts'
+import { type Context, type Scenario, until } from '../support/scenario.ts'
 import { createTopic } from '../support/topics.ts'
 
 const COUNT = 30
 
-const [noGo, noPython] = await Promise.all([goSkipReason(), pythonSkipReason()])
+const [noGo, noPython, noRust] = await Promise.all([goSkipReason(), pythonSkipReason(), rustSkipReason()])
 
 type Check = (context: Context, endpoint: string) => Promise<void>
 
@@ -99,6 +101,37 @@ const node: Check = async (context, endpoint) => {
   assert.deepEqual([...simple].sort(), odd.toSorted())
 }
 
+const rust: Check = async (context, endpoints) => {
+  const fifo = context.name('rust-fifo')
+  const transactional = context.name('rust-transaction')
+  await createTopic(context, fifo, '+message.type=FIFO')
+  await createTopic(context, transactional, '+message.type=TRANSACTION')
+  const ordered = JSON.stringify({ groupName: fifo, consumeMessageOrderly: true })
+  assert.equal((await sendRaw(await leaderAddress(context.target.namesrv), 200, {}, ordered)).code, 0)
+  // This SDK separates endpoints with commas.
+  const driver = await SdkDriver.start('rust', endpoints.replaceAll(';', ','))
+  try {
+    await driver.run('produce', transactional)
+    const steps = numbered('key step')
+    for (const step of steps) await driver.run('send', fifo, step)
+    await driver.run('commit', transactional, 'committed')
+    await driver.run('abandon', transactional, 'forgotten')
+    const received = new Set<string>()
+    const settled = new Set<string>()
+    await driver.consume(fifo, 0, (body) => received.add(body))
+    await driver.consume(transactional, 0, (body) => settled.add(body))
+    await until(
+      'every message',
+      () => received.size >= COUNT && settled.size >= 2,
+      () => [...received, ...settled],
+    )
+    assert.deepEqual([...received], steps)
+    assert.deepEqual([...settled].sort(), ['committed', 'forgotten'])
+  } finally {
+    driver.kill()
+  }
+}
+
 function native(name: string, check: Check, missing?: string): Scenario {
   return {
     name,
@@ -118,6 +151,7 @@ export const grpcSdks: readonly Scenario[] = [
     noGo,
   ),
   native(`Python gRPC SDK: ${FEATURES}, recall`, application(runPythonClient), noPython),
+  { ...native('Rust gRPC SDK: simple, ordered, transactions with check-back', rust, noRust), timeoutMs: 600_000 },
   // This SDK cannot use a list of endpoints.
   native('Node.js gRPC SDK: produce, push with a retry, simple with a tag', (context, list) =>
     node(context, list.split(';').at(-1) ?? ''),

@@ -8,17 +8,21 @@ import { runAndRead } from '../support/printed.ts'
 import type { Context, Scenario } from '../support/scenario.ts'
 import { createTopic } from '../support/topics.ts'
 
-export async function checkOldClient(context: Context, release: Release): Promise<void> {
-  const topic = context.name(release.replace('.', '-'))
-  await createTopic(context, topic)
+export async function runOldClient({ target }: Context, release: Release, ...rest: string[]) {
   const text = readFileSync(join(javaSources, 'OldClient.java'), 'utf8')
   const source = join(cacheDirectory(`source-${release}`), 'OldClient.java')
   writeFileSync(source, release === 'client-3.2' ? text.replaceAll('org.apache.', 'com.alibaba.') : text)
-  const printed = await runAndRead({
+  return runAndRead({
     classPath: await programClassPath(release, source),
     main: 'interop.OldClient',
-    arguments: [context.target.namesrv, topic],
+    arguments: [target.namesrv, ...rest],
   })
+}
+
+export async function checkOldClient(context: Context, release: Release): Promise<void> {
+  const topic = context.name(release.replace('.', '-'))
+  await createTopic(context, topic)
+  const printed = await runOldClient(context, release, topic)
   assert.deepEqual(
     [...new Set(printed('sent'))],
     ['sync', 'async', 'delayed', 'ordered'].map((kind) => `${kind} SEND_OK`),
