@@ -188,6 +188,11 @@ export const RaftmqCode = {
   CHANGE_MEMBERS: 700_012,
   JOIN_MASTER: 700_013,
   SEND_TO_MANY_QUEUES: 700_021,
+  /** Both serve groups whose members subscribe differently. */
+  GET_GROUP_SHARES: 700_022,
+  PASS_QUEUE: 700_023,
+  /** Answered with a large body, to show that large packets arrive. */
+  PROBE_PATH: 700_024,
   OPEN_BACKUP: 700_051,
   READ_BACKUP: 700_052,
   CLOSE_BACKUP: 700_053,

@@ -37,3 +37,6 @@ export const defaultConnectionLimits: ConnectionLimits = {
 
 /** Timeout granularity: timeouts may fire this much late. */
 export const SWEEP_MS = 100
+
+/** The body of PROBE_PATH and of its response. It does not fit into one packet, even a jumbo frame. */
+export const PATH_PROBE_BODY: Buffer = Buffer.alloc(12 * 1024)

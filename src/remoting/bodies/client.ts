@@ -49,6 +49,7 @@ const ConsumerData = objectOf({
   consumeType: withDefault(ConsumeType, 'CONSUME_PASSIVELY'),
   groupName: required(text),
   messageModel: withDefault(MessageModel, 'CLUSTERING'),
+  raftmqRevision: optional(integer),
   subscriptionDataSet: withDefault(listOf(SubscriptionData), []),
   unitMode: withDefault(flag, false),
 })
@@ -76,6 +77,16 @@ export type CheckClientRequestBody = Of<typeof CheckClientRequestBody>
 /** Response body of GET_CONSUMER_LIST_BY_GROUP. */
 export const GetConsumerListByGroupResponseBody = defineBody({ consumerIdList: withDefault(listOf(text), []) })
 export type GetConsumerListByGroupResponseBody = Of<typeof GetConsumerListByGroupResponseBody>
+
+/** Response body of GET_GROUP_SHARES. */
+export const GroupSharesBody = defineBody({
+  members: required(listOf(objectOf({ clientIds: required(listOf(text)), topics: required(listOf(text)) }))),
+  otherFilters: required(listOf(objectOf({ id: required(text), topic: required(text) }))),
+  passedQueues: required(
+    listOf(objectOf({ clientId: required(text), queueId: required(integer), topic: required(text) })),
+  ),
+})
+export type GroupSharesBody = Of<typeof GroupSharesBody>
 
 /** `language` is the name of a LanguageCode. */
 const ClientConnection = objectOf({

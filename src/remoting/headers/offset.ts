@@ -17,6 +17,10 @@ export const UpdateConsumerOffsetRequestHeader = defineHeader({
   topic: required(name),
   queueId: required(int32),
   commitOffset: required(integer),
+  /** A RaftMQ extension: commit only if the group has no offset. */
+  raftmqInitial: optional(flag),
+  /** A RaftMQ extension: respond once the leader has the offset, before it is replicated. */
+  raftmqBestEffort: optional(flag),
 })
 export type UpdateConsumerOffsetRequestHeader = HeaderOf<typeof UpdateConsumerOffsetRequestHeader.fields>
 
@@ -26,6 +30,8 @@ export const SearchOffsetRequestHeader = defineHeader({
   queueId: required(int32),
   timestamp: required(integer),
   boundaryType: optional(name),
+  /** A RaftMQ extension: replaces `timestamp` with the time this long ago on the broker's clock. */
+  raftmqAgeMs: optional(integer),
 })
 export type SearchOffsetRequestHeader = HeaderOf<typeof SearchOffsetRequestHeader.fields>
 

@@ -18,6 +18,9 @@ export const PopMessageRequestHeader = defineHeader({
   attemptId: optional(text),
   /** RaftMQ extension: replaces `maxMsgNums` in an unordered pop, and may exceed RocketMQ's limit. */
   raftmqMaxMsgNums: optional(int32),
+  /** RaftMQ extensions for groups whose members subscribe differently. */
+  raftmqClientId: optional(name),
+  raftmqOtherFilters: optional(text),
 })
 export type PopMessageRequestHeader = HeaderOf<typeof PopMessageRequestHeader.fields>
 

@@ -1,5 +1,5 @@
 /** Headers for pulls. */
-import { flag, int32, integer, name, optional, required } from '../../net/shape.ts'
+import { flag, int32, integer, name, optional, required, text } from '../../net/shape.ts'
 import { defineHeader, type HeaderOf } from '../header.ts'
 
 /** PULL_MESSAGE and LITE_PULL_MESSAGE. */
@@ -20,6 +20,9 @@ export const PullMessageRequestHeader = defineHeader({
   proxyFrowardClientId: optional(name),
   /** A RaftMQ extension: the response may contain batch records. */
   raftmqBatches: optional(flag),
+  /** RaftMQ extensions for groups whose members subscribe differently. */
+  raftmqClientId: optional(name),
+  raftmqOtherFilters: optional(text),
 })
 export type PullMessageRequestHeader = HeaderOf<typeof PullMessageRequestHeader.fields>
 
@@ -33,5 +36,19 @@ export const PullMessageResponseHeader = defineHeader({
   topicSysFlag: optional(int32),
   groupSysFlag: optional(int32),
   forbiddenType: optional(int32),
+  /** RaftMQ extensions: the next message is for another member, which is named if it is registered. */
+  raftmqStopped: optional(flag),
+  raftmqWantedBy: optional(name),
 })
 export type PullMessageResponseHeader = HeaderOf<typeof PullMessageResponseHeader.fields>
+
+/** GET_GROUP_SHARES. */
+export const GroupSharesRequestHeader = defineHeader({ consumerGroup: required(name), clientId: required(name) })
+
+/** PASS_QUEUE. `clientId` is the member that gets the queue. */
+export const PassQueueRequestHeader = defineHeader({
+  consumerGroup: required(name),
+  topic: required(name),
+  queueId: required(int32),
+  clientId: required(name),
+})

@@ -112,6 +112,24 @@ export type PartResult = Guarded<typeof PartResult>
 export const MessageFilter = shape({ type: maybe(field.keyword), expression: maybe(field.longText) })
 export type MessageFilter = Guarded<typeof MessageFilter>
 
+/** A reader that stops before the messages that only other members of its group want (`consume/member-read.ts`). */
+export const ReadingMember = shape({
+  clientId: field.clientId,
+  /** The ids in `GroupShares.otherFilters` that it has seen lately, separated by spaces. */
+  otherFilters: maybe(field.shortText),
+})
+export type ReadingMember = Guarded<typeof ReadingMember>
+
+/** How members with different subscriptions divide the queues of one broker group. Empty if they subscribe alike. */
+export const GroupShares = shape({
+  members: arrayOf(shape({ clientIds: arrayOf(isString), topics: arrayOf(isString) })),
+  /** The filters that may match messages which the asking member does not want. */
+  otherFilters: arrayOf(shape({ topic: isString, id: isString })),
+  /** These override the group's allocation strategy. */
+  passedQueues: arrayOf(shape({ topic: isString, queueId: isInteger, clientId: isString })),
+})
+export type GroupShares = Guarded<typeof GroupShares>
+
 export const PullRequest = shape({
   group: field.name,
   topic: field.name,
@@ -131,6 +149,7 @@ export const PullRequest = shape({
   clientFiltersTags: maybe(isBoolean),
   /** The client can read batch records (`message/batch-record.ts`), so they need not be unpacked. */
   acceptsBatches: maybe(isBoolean),
+  member: maybe(ReadingMember),
 })
 export type PullRequest = Guarded<typeof PullRequest>
 
@@ -156,6 +175,8 @@ export const PullResult = shape({
   suggestedBrokerId: isInteger,
   topicSysFlag: isInteger,
   groupSysFlag: isInteger,
+  /** The pull has stopped before a message for this member. Empty if that member is not registered. */
+  wantedBy: maybe(isString),
 })
 export type PullResult = Guarded<typeof PullResult>
 
@@ -195,6 +216,7 @@ export const PopRequest = shape({
   /** Identifies retries of one ordered pop, which return the same messages. */
   attemptId: maybe(field.shortText),
   holder: maybe(PopRecipient),
+  member: maybe(ReadingMember),
   filter: maybe(MessageFilter),
   /** If the messages of the pop are larger than this, it takes none and reports their size in `neededBytes`. */
   roomBytes: maybe(isInteger),
@@ -258,6 +280,8 @@ export const ConsumerInfo = shape({
   consumeFromWhere: maybe(field.keyword),
   subscriptionDataSet: arrayOf(SubscriptionInfo, field.ROWS_MAX),
   unitMode: isBoolean,
+  /** Set by a member that can pass a queue to another. It grows whenever the member's subscriptions change. */
+  raftmqRevision: maybe(isInteger),
 })
 export type ConsumerInfo = Guarded<typeof ConsumerInfo>
 

@@ -115,7 +115,8 @@ export class ClientSessions {
     })
     if (!leadership.isReady) return undefined
     const members = heartbeat.consumers.map((consumer) => clients.membersDigest(consumer.groupName))
-    return { memberDigests: members, mismatchedTopics: mismatched }
+    const isShared = heartbeat.consumers.every(({ groupName }) => clients.filtersOf(groupName, false) !== undefined)
+    return { memberDigests: members, mismatchedTopics: isShared ? [] : mismatched }
   }
 
   /** Calls `listener` when a consumer unregisters on this node. */

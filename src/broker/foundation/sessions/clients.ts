@@ -11,6 +11,7 @@ import type { Heartbeat, ConsumerInfo } from '../api/shapes.ts'
 import type { Budget } from '../limits/ledger.ts'
 import { ownerOf } from '../limits/owner.ts'
 import { GroupMembers } from './group-members.ts'
+import { MemberFilters } from './member-filters.ts'
 import { SetMap } from '../../../lib/set-map.ts'
 import { Producers } from './producers.ts'
 import { type Subscription, subscriptionBytes, subscriptionOf } from './subscription.ts'
@@ -62,6 +63,7 @@ interface Group {
   /** The consumer data as received, kept for reporting to a new leader. */
   data: ConsumerInfo
   readonly members: GroupMembers
+  readonly filters: MemberFilters
   /** A hash of each member's last subscriptions, and the number of members that have each hash. */
   readonly hashes: { readonly byMember: Map<string, number>; readonly counts: Map<number, number> }
   owner: string
@@ -97,7 +99,7 @@ export class Clients {
     this.#liveness.start()
   }
 
-  /** Calls `listener` whenever the members or subscribed topics of a consumer group change. */
+  /** Calls `listener` whenever the members of a consumer group, their subscriptions or their shares change. */
   onGroupChanged(listener: (group: string) => void): void {
     this.#changeListeners.push(listener)
   }
@@ -123,14 +125,31 @@ export class Clients {
     return (this.#consumers.get(group)?.hashes.counts.size ?? 0) > 1
   }
 
+  /**
+   * Each member's subscriptions. Undefined unless every member can pass queues, because all must compute the same
+   * assignment. With `ifMixed`, also undefined if they subscribe alike, which takes constant time.
+   */
+  filtersOf(name: string, ifMixed = true): MemberFilters | undefined {
+    const group = this.#consumers.get(name)
+    if (group === undefined || (ifMixed && !group.filters.isMixed)) return undefined
+    return group.filters.size === group.members.clientIds().length ? group.filters : undefined
+  }
+
+  /** See `MemberFilters.pass`. */
+  passQueue(group: string, passed: Parameters<MemberFilters['pass']>[0]): void {
+    this.filtersOf(group)?.pass(passed)
+    this.#emitGroupChanged(group)
+  }
+
   /** The sorted, distinct client ids of the group's live consumers. */
   clientIds(group: string): readonly string[] {
     return this.#consumers.get(group)?.members.clientIds() ?? []
   }
 
-  /** Changes whenever `clientIds` does. */
-  membersDigest(group: string): string {
-    return this.#consumers.get(group)?.members.digest ?? ''
+  /** Changes whenever `clientIds` or the members' shares do. */
+  membersDigest(name: string): string {
+    const group = this.#consumers.get(name)
+    return group === undefined ? '' : group.members.digest + group.filters.digest
   }
 
   /** One member per live consumer of the group, preferring a local connection. */
@@ -245,7 +264,9 @@ export class Clients {
       }
     }
     for (const group of this.#consumers.values()) {
-      for (const member of group.members) if (isLocal(member)) reportOf(member).consumers.push(group.data)
+      for (const [key, member] of group.members.entries()) {
+        if (isLocal(member)) reportOf(member).consumers.push(group.filters.dataOf(key, group.data))
+      }
     }
     return [...reports.values()].map(({ member, producerGroups, consumers }) => ({
       kind: 'heartbeat',
@@ -278,6 +299,7 @@ export class Clients {
       const group = this.#consumers.get(data.groupName)
       bytes += joining(data.groupName, group?.members.get(key))
       if (group !== undefined && withoutSubscriptions) continue
+      bytes += (group?.filters ?? new MemberFilters(data.groupName, this.#deps.budget)).growth(data)
       const needed = groupBytes(data, group)
       if (needed > (group?.bytes ?? 0)) bytes += needed - (group?.owner === member.owner ? group.bytes : 0)
     }
@@ -309,6 +331,7 @@ export class Clients {
         subscriptions,
         data,
         members: new GroupMembers(),
+        filters: new MemberFilters(data.groupName, this.#deps.budget),
         hashes: { byMember: new Map(), counts: new Map() },
         owner: member.owner,
         bytes: 0,
@@ -333,6 +356,7 @@ export class Clients {
       group.subscriptions = subscriptions
       group.data = data
       setHash(group, key, subscriptionsHash(data))
+      isChanged = group.filters.set(key, member, data) || isChanged
     }
     if (isChanged) this.#emitGroupChanged(data.groupName)
   }
@@ -358,6 +382,7 @@ export class Clients {
       this.#groupsByConnection.delete(key, name)
       this.#account(name, group.members.get(key), -1)
       setHash(group, key, undefined)
+      isChanged = group.filters.delete(key) || isChanged
       isChanged = group.members.delete(key) || isChanged
     }
     if (group.members.size === 0) {

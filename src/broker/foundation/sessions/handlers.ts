@@ -1,5 +1,6 @@
 /** Client registration and group membership (RocketMQ ClientManageProcessor, ConsumerManageProcessor). */
 import { brokerError } from '../common/errors.ts'
+import { ownerOf } from '../limits/owner.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { ClientSessions } from './client-sessions.ts'
 import type { Clients } from './clients.ts'
@@ -14,7 +15,7 @@ import {
 
 export interface SessionHandlersDeps {
   readonly sessions: Pick<ClientSessions, 'heartbeat' | 'unregister'>
-  readonly clients: Pick<Clients, 'clientIds'>
+  readonly clients: Pick<Clients, 'clientIds' | 'filtersOf' | 'passQueue'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
   readonly options: { readonly enablePropertyFilter: boolean }
 }
@@ -47,5 +48,12 @@ export function sessionHandlers({ sessions, clients, leadership, options }: Sess
       if (ids.length === 0) throw brokerError('BROKER_REJECTED', `no consumer for this group, ${group}`)
       return ids
     },
+
+    async getGroupShares({ group, clientId }) {
+      await leadership.readBarrier()
+      return clients.filtersOf(group)?.sharesOf(clientId) ?? { members: [], otherFilters: [], passedQueues: [] }
+    },
+
+    passQueue: ({ group, ...passed }, context) => clients.passQueue(group, { ...passed, owner: ownerOf(context) }),
   } satisfies Partial<SessionHandlers>
 }

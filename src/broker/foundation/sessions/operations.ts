@@ -3,7 +3,16 @@ import * as field from '../api/fields.ts'
 import { maybe, shape } from '../../../lib/guards.ts'
 import { defineOperations, type Handlers, operation } from '../api/operation.ts'
 import { forAnyUser, onGroup, onNamed, onSomeTopic, onTopic } from '../api/permissions.ts'
-import { Heartbeat, MessageFilter, noFields, none, ofGroup, strings } from '../api/shapes.ts'
+import {
+  GroupShares,
+  groupQueueFields,
+  Heartbeat,
+  MessageFilter,
+  noFields,
+  none,
+  ofGroup,
+  strings,
+} from '../api/shapes.ts'
 
 export const sessionOperations = defineOperations({
   /** Registers the session's client in its groups. Only the leader returns a result. */
@@ -52,6 +61,20 @@ export const sessionOperations = defineOperations({
     runsOn: 'leader',
     staleReads: 'isolatedSlave',
     permissions: onNamed('Sub', 'Get'),
+  }),
+  getGroupShares: operation({
+    request: shape({ group: field.name, clientId: field.clientId }),
+    result: GroupShares,
+    runsOn: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: ({ group }) => onGroup(group, 'Sub'),
+  }),
+  /** Gives a queue to the member that wants its next message. The caller has committed up to that message. */
+  passQueue: operation({
+    request: shape({ ...groupQueueFields, clientId: field.clientId }),
+    result: none,
+    runsOn: 'leader',
+    permissions: onNamed('Sub'),
   }),
 })
 

@@ -1,6 +1,6 @@
 /**
- * Detects group members that subscribe to different topics or use different filters. Queue assignment assumes identical
- * subscriptions, so messages that one member filters out are skipped for the whole group.
+ * Detects group members that subscribe to different topics or use different filters. Stock clients assume identical
+ * subscriptions, so in a group that has one, the messages that a member filters out are skipped for all.
  */
 import { isRetryTopic } from '../../../message/topic-name.ts'
 import type { Heartbeat, SubscriptionInfo } from '../api/shapes.ts'

@@ -23,7 +23,7 @@ export interface AssignmentDeps {
   readonly topicQueues: Pick<TopicQueues, 'of'>
   readonly queueLocations: Pick<QueueLocations, 'staticConfigOf'>
   readonly brokerGroups: Pick<BrokerGroups, 'namesIn'>
-  readonly clients: Pick<Clients, 'clientIds'>
+  readonly clients: Pick<Clients, 'clientIds' | 'filtersOf'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
   readonly options: {
@@ -111,13 +111,15 @@ export function assignmentHandlers(deps: AssignmentDeps) {
   ): readonly QueueRef[] | undefined {
     if (queues.length === 0) return undefined
     if (messageModel === 'BROADCASTING' || !options.serverLoadBalancerEnable) return queues
-    const ids = clients.clientIds(group)
+    const mixed = clients.filtersOf(group)
+    const ids = mixed?.subscribersOf(topic) ?? clients.clientIds(group)
     const strategy = Object.hasOwn(STRATEGIES, strategyName) ? STRATEGIES[strategyName] : undefined
     if (ids.length === 0 || strategy === undefined) return undefined
     const index = ids.indexOf(clientId)
     const share = (at: number): QueueRef[] => (at < 0 ? [] : strategy(queues, ids, at % ids.length))
     if (mode === 'PULL') return share(index)
-    if (popShareQueueNum <= 0 || popShareQueueNum >= ids.length - 1) {
+    // Among members that subscribe differently, any of them may be the only one that wants a queue's next message.
+    if (mixed !== undefined || popShareQueueNum <= 0 || popShareQueueNum >= ids.length - 1) {
       // Every client reads all queues, with one pop per broker.
       return [...new Set(queues.map(({ brokerName }) => brokerName))].map((brokerName) => ({
         topic,

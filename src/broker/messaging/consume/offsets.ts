@@ -2,6 +2,7 @@
  * Consumer offsets and queue positions (RocketMQ ConsumerManageProcessor, AdminBrokerProcessor). Reads are linearizable
  * and cover committed messages only, so a consumer can safely start at any offset that they return.
  */
+import type { Clock } from '../../../lib/clock.ts'
 import { isLightQueue } from '../../../message/logical-queues.ts'
 import { retryTopic } from '../../../message/topic-name.ts'
 import type { MessageStore } from '../../../store/index.ts'
@@ -37,6 +38,7 @@ export interface OffsetHandlersDeps {
   readonly positions: Pick<ConsumerPositions, 'starting' | 'isStaleCommit' | 'recovery'>
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
+  readonly clock: Pick<Clock, 'nowMs'>
   readonly store: Pick<MessageStore, 'isRecentQueue' | 'queueBounds' | 'queueOffsetByTime' | 'earliestTime'>
 }
 
@@ -88,7 +90,7 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       return { consumers, next: remaining.length > page.length ? page.at(-1) : undefined }
     },
 
-    commitOffset({ group, topic, queueId, queueOffset, isBestEffort }, context, done) {
+    commitOffset({ group, topic, queueId, queueOffset, isBestEffort, isInitial }, context, done) {
       if (!groups.has(group)) throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} not exist!`)
       if (!topics.has(topic) && !isLightQueue(topic)) {
         throw brokerError('BROKER_TOPIC_NOT_EXIST', `Topic ${topic} not exist!`)
@@ -103,6 +105,12 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       }
       const offset = { topic, group, queueId, queueOffset, owner: ownerOf(context) }
       const commit = (): void => {
+        if (
+          isInitial === true &&
+          (commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)) !== undefined
+        ) {
+          return done(undefined, { wasReset: true })
+        }
         const end = boundsOf(topic, queueId).max
         deps.truncatedQueues.observe({ topic, queueId, consumedQueueOffset: queueOffset, end })
         if (deps.positions.isStaleCommit(offset, context.session)) return done(undefined, { wasReset: true })
@@ -127,9 +135,10 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       return DEFERRED
     },
 
-    async searchOffset({ topic, queueId, timestampMs, boundary }, context) {
+    async searchOffset({ topic, queueId, timestampMs, ageMs, boundary }, context) {
+      const atMs = ageMs === undefined ? timestampMs : deps.clock.nowMs() - ageMs
       await leadership.readBarrier()
-      const queueOffset = await store.queueOffsetByTime(topic, queueId, timestampMs, boundary)
+      const queueOffset = await store.queueOffsetByTime(topic, queueId, atMs, boundary)
       deps.positions.recovery.answering({ topic, queueId }, queueOffset, context)
       return queueOffset
     },

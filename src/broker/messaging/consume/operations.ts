@@ -98,14 +98,25 @@ export const consumeOperations = defineOperations({
    * With `isBestEffort` it completes before the offset is replicated. `wasReset`: ignored because of an offset reset.
    */
   commitOffset: operation({
-    request: shape({ ...groupQueueFields, queueOffset: isInteger, isBestEffort: maybe(isBoolean) }),
+    request: shape({
+      ...groupQueueFields,
+      queueOffset: isInteger,
+      isBestEffort: maybe(isBoolean),
+      /** Where a new group starts. It is ignored if the group has an offset, which another member may just have set. */
+      isInitial: maybe(isBoolean),
+    }),
     result: shape({ wasReset: isBoolean }),
     runsOn: 'leader',
     permissions: onNamed('Sub', 'Update'),
   }),
-  /** The queue offset of the first (`lower`) or last (`upper`) message stored at `timestampMs`. */
+  /** The queue offset of the first (`lower`) or last (`upper`) message stored at `timestampMs`, or `ageMs` ago. */
   searchOffset: operation({
-    request: shape({ ...queueFields, timestampMs: isInteger, boundary: literal('lower', 'upper') }),
+    request: shape({
+      ...queueFields,
+      timestampMs: isInteger,
+      ageMs: maybe(isInteger),
+      boundary: literal('lower', 'upper'),
+    }),
     result: isInteger,
     runsOn: 'leader',
     staleReads: 'isolatedSlave',

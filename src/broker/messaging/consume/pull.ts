@@ -44,6 +44,7 @@ import type { ConsumerPositions } from './consumer-positions.ts'
 import type { Deliveries } from './deliveries.ts'
 import { FilterCache } from './filter-cache.ts'
 import type { GroupReader } from '../script-filters/group-reader.ts'
+import { MEMBER_READ_MESSAGES_MAX, type MemberRead, memberRead, type StoppedRead } from './member-read.ts'
 import type { OffsetCommits } from './offset-commits.ts'
 import type { ConsumeHandlers } from './operations.ts'
 import type { PullOffsets } from './pull-offsets.ts'
@@ -57,7 +58,7 @@ export interface PullDeps {
   readonly groups: SubscriptionGroups
   readonly autoCreate: AutoCreate
   readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
-  readonly clients: Pick<Clients, 'subscription' | 'consumerGroup'>
+  readonly clients: Pick<Clients, 'subscription' | 'consumerGroup' | 'filtersOf'>
   readonly store: Pick<MessageStore, 'endOffset' | 'queueBounds' | 'localMin'>
   readonly polls: LongPolls
   readonly pullOffsets: Pick<PullOffsets, 'record' | 'recordMember' | 'lastMaxQueueOffset'>
@@ -101,6 +102,7 @@ interface Pull {
   /** A filter that needs the record: SQL92, or the owner of a retry. */
   readonly accept: ((record: Buffer) => boolean) | undefined
   readonly acceptUnits: StorePull['acceptUnits']
+  readonly shared: MemberRead | undefined
   /** Where the next read starts. Messages that did not match are not read again. */
   readonly queueOffset: number
   /** The pull was parked before, so messages that do not match its filter do not end its wait. */
@@ -248,7 +250,8 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
       }
       return complete(pull, emptyResult('tooSmall', resetTo, min, max), OFFSET_RESET)
     }
-    const maxCount = Math.max(1, Math.min(countFor(request), options.maxTransferCountOnMessageInMemory))
+    const wanted = pull.shared === undefined ? countFor(request) : Math.min(request.maxCount, MEMBER_READ_MESSAGES_MAX)
+    const maxCount = Math.max(1, Math.min(wanted, options.maxTransferCountOnMessageInMemory))
     const grant = deps.deliveryThrottle.grant(request.group, maxCount)
     if (grant?.messages === 0 && (store.queueBounds(topic, queueId)?.max ?? 0) > pull.queueOffset) return throttle(pull)
     // Reads that wait for a script filter stay small, and do not use up the large reads of other groups.
@@ -266,12 +269,13 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
       tagsCodes,
       accept,
       acceptUnits: pull.acceptUnits,
-      keepsBatches: request.acceptsBatches === true && !isFiltered && grant === undefined,
+      keepsBatches: request.acceptsBatches === true && !isFiltered && grant === undefined && pull.shared === undefined,
       lease: pull.lease,
       owner: ownerOf(pull.context),
     }
     const startedMs = deps.stats.started()
-    const result = deps.reader.pull(request.group, read)
+    const all = deps.reader.pull(request.group, read)
+    const result = pull.shared === undefined ? all : pull.shared.stop(all)
     if (!(result instanceof Promise)) {
       deps.stats.finished('read', startedMs)
       grant?.settle(result)
@@ -346,7 +350,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     return deps.commits.pending(topic, group, queueId) ?? deps.offsets.get(topic, group, queueId)
   }
 
-  function finish(pull: Pull, result: StoreResult, mayPark: boolean): void {
+  function finish(pull: Pull, result: StoppedRead, mayPark: boolean): void {
     const { topic, queueId, group } = pull.request
     if (READS.has(result.status)) recordRead(pull, result)
     if (result.status !== 'overflowBadly' && clients.consumerGroup(group)?.messageModel === 'BROADCASTING') {
@@ -389,7 +393,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     deps.deliveries.record(request, reader, { from, next, slices, committed, owner: ownerOf(context) })
   }
 
-  function complete(pull: Pull, result: StoreResult, status: Status): void {
+  function complete(pull: Pull, result: StoppedRead, status: Status): void {
     const { topic, group, queueId } = pull.request
     const isLagging = status === LAGGING
     const nextQueueOffset = isLagging ? pull.queueOffset : result.nextQueueOffset
@@ -407,6 +411,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
       suggestedBrokerId: suggestBroker(pull, result),
       topicSysFlag: pull.topic.topicSysFlag,
       groupSysFlag: pull.group.groupSysFlag,
+      wantedBy: result.wantedBy,
     })
   }
 
@@ -479,7 +484,8 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     if (!groups.has(request.group)) {
       Promise.resolve(deps.autoCreate.group(request.group, ownerOf(context))).catch(() => undefined)
     }
-    const accept = ownRetries(groups, request, filter?.accepts)
+    const shared = request.member && memberRead(clients, request, { member: request.member, subscription })
+    const accept = ownRetries(groups, request, shared?.accept ?? filter?.accepts)
     const deadlineMs =
       waitMs === undefined
         ? undefined
@@ -491,9 +497,10 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
       topic,
       group,
       subscription,
-      tagsCodes,
+      tagsCodes: shared === undefined ? tagsCodes : undefined,
       accept,
-      acceptUnits: filter?.units,
+      acceptUnits: shared?.acceptUnits ?? filter?.units,
+      shared,
       queueOffset,
       isResumed: false,
       deadlineMs,

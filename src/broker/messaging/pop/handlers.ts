@@ -28,12 +28,14 @@ import type { SubscriptionGroups } from '../../foundation/metadata/subscription-
 import { consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
 import type { DeliveryThrottle } from '../../foundation/quotas/delivery-throttle.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Clients } from '../../foundation/sessions/clients.ts'
 import { type Subscription, parseSubscription } from '../../foundation/sessions/subscription.ts'
 import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { checkPopAccess } from './access.ts'
 import { checkInvisibleTime } from './ack.ts'
 import { LatestAttempts } from './attempts.ts'
 import { checkpointKey, type PopCheckpoints } from './checkpoints.ts'
+import { MemberPop, STOPPED_WAIT_MS } from './member-pop.ts'
 import type { PopHandlers } from './operations.ts'
 import type { PopQueue } from './pop-queue.ts'
 import { type PopRequest as Selection, type PopResult as Popped, type Pops, retryTopicsOf } from './pops.ts'
@@ -47,6 +49,7 @@ export interface PopHandlersDeps {
   readonly autoCreate: AutoCreate
   readonly offsets: ConsumerOffsets
   readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
+  readonly clients: Pick<Clients, 'filtersOf'>
   readonly pops: Pops
   readonly prefetch: Prefetch
   readonly checkpoints: Pick<PopCheckpoints, 'get'>
@@ -121,6 +124,7 @@ export function popHandlers(deps: PopHandlersDeps) {
         tagsCodes,
         accept: filter?.accepts,
         acceptUnits: filter?.units,
+        member: request.member && new MemberPop(deps.clients, request, { member: request.member, subscription }),
         // A pop that another group has passed on gets no recipient, because the gateway reports its recipients only to
         // the group that it has called.
         holder: context.principal.isPassedOn === true ? undefined : request.holder,
@@ -254,6 +258,7 @@ export function popHandlers(deps: PopHandlersDeps) {
       (result) => {
         release?.()
         grant?.settle(result)
+        selection.member?.wakeOthers(polls)
         if (result.count > 0) return deliver(pop, result)
         result.lease.end()
         if (result.neededBytes !== undefined) {
@@ -365,7 +370,9 @@ export function popHandlers(deps: PopHandlersDeps) {
   }
 
   function parkOrComplete(pop: PendingPop, mayWait: boolean, hasMore: boolean): void {
-    const { selection, deadlineMs } = pop
+    const { selection } = pop
+    const stoppedMs = selection.member?.hasStopped === true ? clock.monotonicMs() + STOPPED_WAIT_MS : Infinity
+    const deadlineMs = Math.min(pop.deadlineMs, stoppedMs)
     const shouldWait = mayWait && deadlineMs > clock.monotonicMs()
     const isParked =
       shouldWait &&
@@ -451,6 +458,10 @@ function unfiltered(
 }
 
 function awaitedQueues(selection: Selection) {
-  const { topic, group, queueId } = selection
-  return { topics: [topic, ...retryTopicsOf(selection)], group, queueId }
+  const { topic, group, queueId, member } = selection
+  return {
+    topics: [topic, ...retryTopicsOf(selection), ...(member === undefined ? [] : [member.event])],
+    group,
+    queueId,
+  }
 }

@@ -17,6 +17,7 @@ import type { MessageStore, PullRequest } from '../../../store/index.ts'
 import type { PopRecipient, PoppedQueue } from '../../foundation/api/shapes.ts'
 import type { GroupReader } from '../script-filters/group-reader.ts'
 import type { Deliveries, Reader } from '../consume/deliveries.ts'
+import { MEMBER_READ_MESSAGES_MAX } from '../consume/member-read.ts'
 import type { Recoveries } from '../consume/recoveries.ts'
 import type { OffsetInheritance } from '../consume/offset-inheritance.ts'
 import { ownRetries } from '../consume/retry-topics.ts'
@@ -28,6 +29,7 @@ import { consumableTopic, type Topics } from '../../foundation/metadata/topics.t
 import type { Claims } from '../../foundation/replication/claims.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
 import { checkpointKey, type PopCheckpoints, popChanges } from './checkpoints.ts'
+import type { MemberPop } from './member-pop.ts'
 import { orderChanges } from './ordered-pops.ts'
 import { hasCompressedRecord, plainResponse } from './plain-response.ts'
 import { type IsPopClosed, type PopQueue, queueKey } from './pop-queue.ts'
@@ -95,6 +97,7 @@ export interface PopRequest {
   readonly tagsCodes: ReadonlySet<number> | undefined
   readonly accept: ((record: Buffer) => boolean) | undefined
   readonly acceptUnits?: PullRequest['acceptUnits']
+  readonly member?: MemberPop | undefined
 }
 
 export interface PopResult {
@@ -261,6 +264,9 @@ export class Pops {
     for (const queue of this.#queues(request, byPriority)) {
       if (byPriority && this.#isContended(queue)) return false
       if (this.#remaining(queue) === 0 || this.#deps.claims.has(queueKey(queue))) continue
+      if (request.member?.waitsAt(queue, this.#deps.offsets.get(queue.topic, queue.group, queue.queueId)) === true) {
+        continue
+      }
       if (!this.#isFull(queue) && !this.#isBlocked(queue, request)) return true
     }
     return false
@@ -459,23 +465,26 @@ export class Pops {
     let at = from ?? (await this.#initialOffset(queue, request))
     const first = at
     if (!hasRoom(capacity)) return { queue, from, first, next: at, offsets: [], slices: [], bytes: 0 }
-    const isMainTopic = topic === request.topic
+    const shared = request.member?.readOf(queue)
+    const isFiltered = topic === request.topic && shared === undefined
     for (let tries = 0; ; tries++) {
       const pull: PullRequest = {
         topic,
         queueId,
         queueOffset: at,
-        maxCount: Math.min(capacity.count, CHECKPOINT_MESSAGES_MAX),
+        maxCount: Math.min(capacity.count, shared === undefined ? CHECKPOINT_MESSAGES_MAX : MEMBER_READ_MESSAGES_MAX),
         // A limit of 1 byte still makes progress, because the store always returns at least one message.
         maxBytes: responses.isBackedUp ? 1 : Math.min(capacity.bytes, options.maxTransferBytesOnMessageInMemory),
-        ...(isMainTopic && request.tagsCodes !== undefined ? { tagsCodes: request.tagsCodes } : {}),
-        accept: ownRetries(this.#deps.groups, queue, isMainTopic ? request.accept : undefined),
-        acceptUnits: request.acceptUnits,
+        ...(isFiltered && request.tagsCodes !== undefined ? { tagsCodes: request.tagsCodes } : {}),
+        accept: ownRetries(this.#deps.groups, queue, isFiltered ? request.accept : shared?.accept),
+        acceptUnits: shared?.acceptUnits ?? request.acceptUnits,
         lease,
         owner: request.owner,
       }
-      const read = reader.pull(group, pull)
+      const all = reader.pull(group, pull)
+      const read = shared?.stop(all) ?? all
       const result = read instanceof Promise ? await read : read
+      const isStopped = request.member?.record(queue, result) === true
       const { status, nextQueueOffset: next, maxQueueOffset: max, slices, bytes } = result
       if (status === 'found') {
         return { queue, from, first, ...withinCheckpoint({ next, offsets: offsetsOf(slices), slices, bytes }) }
@@ -483,6 +492,7 @@ export class Pops {
       const canContinue = status === 'noMatched' || status === 'removing' || status === 'tooSmall'
       if (
         canContinue &&
+        !isStopped &&
         next < max &&
         tries < READ_RETRIES_MAX &&
         (status !== 'noMatched' || !reader.hasFilter(group))

@@ -185,7 +185,11 @@ export class GroupReader {
 
 const queueOffsetOf = (record: Buffer | undefined): number | undefined => record && recordQueueOffset(record, 0)
 
-function withRecords(read: PullResult, records: readonly Buffer[], nextQueueOffset = read.nextQueueOffset): PullResult {
+export function withRecords(
+  read: PullResult,
+  records: readonly Buffer[],
+  nextQueueOffset = read.nextQueueOffset,
+): PullResult {
   return {
     ...read,
     status: records.length > 0 ? 'found' : 'noMatched',

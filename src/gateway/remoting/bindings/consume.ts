@@ -1,12 +1,13 @@
 /** Pulls, offsets, locks, assignment and heartbeats. */
 import type { RequestOf } from '../../../broker/foundation/api/operation.ts'
-import type { PullResult, Heartbeat } from '../../../broker/foundation/api/shapes.ts'
+import type { PullResult, Heartbeat, ReadingMember } from '../../../broker/foundation/api/shapes.ts'
 import { consumeOperations } from '../../../broker/messaging/consume/operations.ts'
 import { produceOperations } from '../../../broker/messaging/produce/operations.ts'
 import { sessionOperations } from '../../../broker/foundation/sessions/operations.ts'
 import { CLASS_FILTER, isTagExpression } from '../../../broker/foundation/sessions/subscription.ts'
 import { LanguageCode } from '../../../domain/client-versions.ts'
 import {
+  GroupSharesBody,
   HeartbeatData,
   GetConsumerListByGroupResponseBody,
   CheckClientRequestBody,
@@ -19,7 +20,7 @@ import {
   SetMessageRequestModeRequestBody,
   MessageRequestModeSerializeWrapper,
 } from '../../../remoting/bodies/queue.ts'
-import { ResponseCode, PullFlag, RequestCode } from '../../../remoting/codes.ts'
+import { ResponseCode, PullFlag, RaftmqCode, RequestCode } from '../../../remoting/codes.ts'
 import { EXTRA_POP_QUEUE_IDS } from '../../../message/pop-limits.ts'
 import { EmptyHeader } from '../../../remoting/header.ts'
 import { UnregisterClientRequestHeader, GetConsumerListByGroupRequestHeader } from '../../../remoting/headers/client.ts'
@@ -31,8 +32,13 @@ import {
   GetMinOffsetRequestHeader,
   GetEarliestMsgStoretimeRequestHeader,
 } from '../../../remoting/headers/offset.ts'
-import { PullMessageRequestHeader } from '../../../remoting/headers/pull.ts'
+import {
+  GroupSharesRequestHeader,
+  PassQueueRequestHeader,
+  PullMessageRequestHeader,
+} from '../../../remoting/headers/pull.ts'
 import { ConsumerSendMsgBackRequestHeader } from '../../../remoting/headers/send.ts'
+import { PATH_PROBE_BODY } from '../../../remoting/limits.ts'
 import type { Reply } from '../../../remoting/route.ts'
 import { type Binding, bind, type RequestFrame, withBody, withHeader, SUCCESS } from './binding.ts'
 import { decompressedPull } from './zlib-clients.ts'
@@ -69,6 +75,7 @@ const pull = (code: number): Binding =>
       filter: filterOf(header),
       subscriptionVersion: header.subVersion,
       acceptsBatches: header.raftmqBatches,
+      member: readingMemberOf(header),
       // Java clients check the tags again themselves, so their pull can be served even if the broker's subscription is
       // older. That is common: they raise its version on every rebalance, and may not report it until the next
       // heartbeat 30 s later.
@@ -88,10 +95,17 @@ const encodePull = (result: PullResult): Reply => ({
     maxOffset: result.maxQueueOffset,
     topicSysFlag: result.topicSysFlag,
     groupSysFlag: result.groupSysFlag,
+    raftmqStopped: result.wantedBy === undefined ? undefined : true,
+    raftmqWantedBy: result.wantedBy || undefined,
   },
   body: result.outcome === 'found' ? result.slices : undefined,
   lease: result.lease,
 })
+export const readingMemberOf = ({
+  raftmqClientId: clientId,
+  raftmqOtherFilters: otherFilters,
+}: Pick<PullMessageRequestHeader, 'raftmqClientId' | 'raftmqOtherFilters'>): ReadingMember | undefined =>
+  clientId === undefined ? undefined : { clientId, otherFilters }
 
 function decodeLocks(_header: unknown, { body }: RequestFrame): RequestOf<typeof consumeOperations.lockQueues> {
   const { consumerGroup, clientId, mqSet } = LockBatchRequestBody.decode(body)
@@ -183,22 +197,24 @@ export const consumeBindings: readonly Binding[] = [
     code: RequestCode.UPDATE_CONSUMER_OFFSET,
     header: UpdateConsumerOffsetRequestHeader,
     invalidHeaderCode: ResponseCode.INVALID_PARAMETER,
-    decode: ({ consumerGroup: group, topic, queueId, commitOffset }, { oneway }) => ({
+    decode: ({ consumerGroup: group, topic, queueId, commitOffset, raftmqInitial, raftmqBestEffort }, { oneway }) => ({
       group,
       topic,
       queueId,
       queueOffset: commitOffset,
-      isBestEffort: oneway,
+      isBestEffort: oneway || raftmqBestEffort === true,
+      isInitial: raftmqInitial,
     }),
     encode: ({ wasReset }) => (wasReset ? { ...SUCCESS, remark: 'Offset has been previously reset' } : SUCCESS),
   }),
   bind(consumeOperations.searchOffset, {
     code: RequestCode.SEARCH_OFFSET_BY_TIMESTAMP,
     header: SearchOffsetRequestHeader,
-    decode: ({ topic, queueId, timestamp, boundaryType }) => ({
+    decode: ({ topic, queueId, timestamp, boundaryType, raftmqAgeMs }) => ({
       topic,
       queueId,
       timestampMs: timestamp,
+      ageMs: raftmqAgeMs,
       boundary: boundaryType?.toUpperCase() === 'UPPER' ? ('upper' as const) : ('lower' as const),
     }),
     encode: (offset) => withHeader({ offset }),
@@ -302,5 +318,22 @@ export const consumeBindings: readonly Binding[] = [
     header: GetConsumerListByGroupRequestHeader,
     decode: ({ consumerGroup }) => ({ group: consumerGroup }),
     encode: encodeConsumerIds,
+  }),
+  bind(sessionOperations.getGroupShares, {
+    code: RaftmqCode.GET_GROUP_SHARES,
+    header: GroupSharesRequestHeader,
+    decode: ({ consumerGroup, clientId }) => ({ group: consumerGroup, clientId }),
+    encode: (shares) => withBody(GroupSharesBody.encode(shares)),
+  }),
+  bind(sessionOperations.passQueue, {
+    code: RaftmqCode.PASS_QUEUE,
+    header: PassQueueRequestHeader,
+    decode: ({ consumerGroup, topic, queueId, clientId }) => ({ group: consumerGroup, topic, queueId, clientId }),
+  }),
+  bind(sessionOperations.ping, {
+    code: RaftmqCode.PROBE_PATH,
+    header: EmptyHeader,
+    decode: () => ({}),
+    encode: () => withBody(PATH_PROBE_BODY),
   }),
 ]

@@ -28,6 +28,7 @@ import {
 } from '../../../remoting/headers/pop.ts'
 import type { Reply } from '../../../remoting/route.ts'
 import { type RequestFrame, type Binding, bind, unlessField, withHeader } from './binding.ts'
+import { readingMemberOf } from './consume.ts'
 
 /** The reviveQid that marks an ordered pop (RocketMQ KeyBuilder.POP_ORDER_REVIVE_QUEUE). */
 export const ORDER_REVIVE_QID = 999
@@ -144,6 +145,7 @@ export const popBindings: readonly Binding[] = [
       initMode: header.initMode === 1 ? ('max' as const) : ('min' as const),
       ordered: header.order,
       attemptId: header.attemptId,
+      member: readingMemberOf(header),
       filter: { type: header.expType, expression: header.exp },
     }),
     encode: encodePop,
