@@ -33,7 +33,7 @@ const layers: Readonly<Record<string, readonly string[]>> = {
   gateway: [...engine, 'old-formats', 'remoting', 'broker'],
   server: [...engine, 'remoting', 'broker', 'gateway'],
   namesrv: [...base, 'remoting'],
-  client: [...base, 'remoting'],
+  client: [...base, 'filter', 'remoting'],
   nestjs: ['lib', 'domain', 'message', 'client'],
   'http-api': [...base, 'filter', 'remoting', 'client', 'broker'],
   process: application,
@@ -302,7 +302,9 @@ describe('src', () => {
   })
 
   test('keeps the client compatible with webpack, which cannot resolve createRequire or a computed import', () => {
-    const bundled = sources.filter((path) => [...base, 'remoting', 'client'].includes(moduleOf(path)))
+    const bundled = sources.filter(
+      (path) => [...base, 'remoting', 'client'].includes(moduleOf(path)) || /^src\/filter\/[^/]+$/.test(path),
+    )
     const unsupported = /import \{[^}]*\bcreateRequire\b|\bimport\((?!'|\/\* webpackIgnore: true \*\/)/
     expect(bundled.filter((path) => unsupported.test(read(path)))).toEqual([])
   })

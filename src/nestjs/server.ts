@@ -155,8 +155,7 @@ export class RaftmqServer extends Server<RaftmqEvents, RaftmqStatus> implements 
   async #dispatch(group: Group, replier: Producer, message: ReceivedMessage, delivery: MessageContext): Promise<void> {
     const { topic, tag = '' } = message
     const matching = group.handlersByTopic.get(topic)?.filter(({ tags }) => tags?.includes(tag) ?? true) ?? []
-    // A retried message may be meant for a handler that was removed, or that only other members have. Fail rather than
-    // drop it.
+    // The retry of a dead letter names a topic that may have no handler. Fail rather than drop it.
     if (matching.length === 0) {
       throw clientErrors.create('CLIENT_STATE', `no handler for topic ${topic} and tag "${tag}"`)
     }

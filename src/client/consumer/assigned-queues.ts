@@ -59,12 +59,12 @@ export class AssignedQueues {
   }
 
   /** Revokes queues that are no longer assigned and starts new ones in the background. */
-  async assign(topic: string, { queues, isShared }: Assignment): Promise<void> {
+  async assign(topic: string, { queues, isShared, passed }: Assignment): Promise<void> {
     const assigned = new Set(queues.map(queueKey))
     this.#assigned.set(topic, assigned)
     const revoked = this.feeds.filter(({ queue }) => queue.topic === topic && !assigned.has(queueKey(queue)))
     const added = queues.filter((queue) => !this.#isKnown(queueKey(queue)))
-    for (const queue of added) void this.#start(queue, isShared)
+    for (const queue of added) void this.#start(queue, isShared && passed?.has(queueKey(queue)) !== true)
     await Promise.all(revoked.map((feed) => this.revoke(feed)))
     if ((revoked.length > 0 || added.length > 0) && channels.rebalance.hasSubscribers) {
       const event: RebalanceEvent = { group: this.#deps.group, topic, queues }
@@ -89,6 +89,20 @@ export class AssignedQueues {
     const { locks } = this.#deps
     if (locks === undefined) await this.#deps.commitRevoked(feed)
     else void this.#finishRevoke(feed, locks)
+  }
+
+  /** Gives up a queue whose messages are all committed. It is not started again until `announce` has ended. */
+  async pass(feed: QueueFeed, announce: () => Promise<void>): Promise<void> {
+    const key = queueKey(feed.queue)
+    feed.drop()
+    this.#feeds.delete(key)
+    this.#revoking.set(key, feed)
+    try {
+      await this.#deps.locks?.release([feed.queue])
+      await announce()
+    } finally {
+      this.#revoking.delete(key)
+    }
   }
 
   /** Revokes a queue whose lock was lost, so its offset is not committed. Returns its feed, if any. */

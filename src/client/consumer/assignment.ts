@@ -5,7 +5,8 @@
 import { consumerIds, type InvokeOptions } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { noRoute } from '../core/errors.ts'
-import type { MessageQueue } from '../core/message-queue.ts'
+import type { GroupShares } from '../core/group-shares.ts'
+import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import { consumedQueues, type TopicRoute } from '../core/topic-route.ts'
 import { allocateQueuesBy } from './allocate-queues.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
@@ -17,10 +18,21 @@ export interface Assignment {
   readonly popped?: readonly MessageQueue[]
   /** Whether other consumers share the topic, in which case a queue may have had another owner. */
   readonly isShared: boolean
+  /** The keys of the queues that another member has passed to this one, after its last commit. */
+  readonly passed?: ReadonlySet<string>
 }
 
 /** Member lists cached for one rebalance round, by broker name. Undefined marks a broker that did not respond. */
-export type MemberLists = Map<string, readonly string[] | undefined>
+type MemberLists = Map<string, readonly string[] | undefined>
+
+export type Shares = Pick<GroupShares, 'isMixed' | 'subscribersOf' | 'holderOf'>
+
+/** What the topics of one rebalance round share. */
+export interface Round {
+  readonly memberLists: MemberLists
+  /** Updates the shares once. Call it after fetching the members, so that the shares are not older. */
+  shares(): Promise<Shares>
+}
 
 /**
  * Returns this consumer's queues for `topic`, or undefined to keep the current assignment because it cannot be computed
@@ -31,14 +43,15 @@ export async function assignmentOf(
   core: ClientCore,
   options: ResolvedGroupOptions,
   topic: string,
-  memberLists: MemberLists,
+  round: Round,
 ): Promise<Assignment | undefined> {
   const { log, group, namespace, model, allocate } = options
   const route = await core.routes.find(topic)
   if (route === undefined) throw noRoute(topic)
   if (model === 'broadcast') return { queues: consumedQueues(route), isShared: false }
-  const clientIds = await clientIdsOf(core, options, route, memberLists)
-  if (clientIds === undefined) return undefined
+  const members = await clientIdsOf(core, options, route, round.memberLists)
+  if (members === undefined) return undefined
+  const clientIds = (await round.shares()).subscribersOf(topic) ?? members
   if (!clientIds.includes(core.clientId)) {
     // This consumer is not registered with the broker. Keep the current queues rather than stop consuming.
     log.debug({ topic, group }, 'consumer is missing from the member list; resending heartbeats')
@@ -48,7 +61,16 @@ export async function assignmentOf(
   // Custom strategies see topic names without the namespace prefix.
   const unprefixed = consumedQueues(route).map((queue) => namespace.unwrapQueue(queue))
   const queues = allocateQueuesBy(allocate)({ clientId: core.clientId, queues: unprefixed, clientIds })
-  return { queues: queues.map((queue) => namespace.wrapQueue(queue)), isShared: clientIds.length > 1 }
+  return { queues: queues.map((queue) => namespace.wrapQueue(queue)), isShared: members.length > 1 }
+}
+
+/** A queue that was passed to a member stays with it, whatever the strategy says. */
+export function withPassedQueues(core: ClientCore, shares: Shares, topic: string, assignment: Assignment): Assignment {
+  const route = core.routes.get(topic)
+  if (!shares.isMixed || route === undefined) return assignment
+  const passed = consumedQueues(route).filter((queue) => shares.holderOf(queue) === core.clientId)
+  const kept = assignment.queues.filter((queue) => shares.holderOf(queue) === undefined)
+  return { ...assignment, queues: [...kept, ...passed], passed: new Set(passed.map(queueKey)) }
 }
 
 /**

@@ -21,6 +21,7 @@ export function consumerHeartbeat(
   clientId: string,
   subscriptions: readonly SubscriptionData[],
   { group, model, from, consumeType }: Member,
+  raftmqRevision: number | undefined,
 ): HeartbeatData {
   const consumer: ConsumerData = {
     groupName: group,
@@ -29,6 +30,7 @@ export function consumerHeartbeat(
     consumeFromWhere: from instanceof Date ? fromWhere.timestamp : fromWhere[from],
     subscriptionDataSet: subscriptions,
     unitMode: false,
+    raftmqRevision,
   }
   return { clientID: clientId, producerDataSet: [], consumerDataSet: [consumer] }
 }

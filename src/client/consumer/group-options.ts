@@ -59,8 +59,8 @@ export interface GroupOptions extends NamespacedOptions {
   /** Long-polling timeout: how long a broker may hold an empty pull, in milliseconds. Default 30,000. */
   readonly suspendTimeoutMs?: number | undefined
   /**
-   * Broadcast mode only: path of the local offset file. Members that share a working directory need separate files, or
-   * they overwrite each other's offsets. Default `.raftmq/<group>.offsets.json`.
+   * Broadcast mode only: path of the local offset file. Members may share it, but one that restarts then continues
+   * where the slowest stopped member did. Default `.raftmq/<group>.offsets.json`.
    */
   readonly offsetFile?: string | undefined
   /** Whether to publish message traces to RMQ_SYS_TRACE_TOPIC. Default false. */

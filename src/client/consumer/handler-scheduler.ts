@@ -14,6 +14,7 @@ import { channels, type ReceiveEvent } from '../core/diagnostics.ts'
 import { clientErrors } from '../core/errors.ts'
 import type { Delivery, Feed } from '../core/feed.ts'
 import { Idle } from '../core/idle.ts'
+import { compareQueues, type MessageQueue } from '../core/message-queue.ts'
 import type { Namespace } from '../core/namespace.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import { sharedController } from '../core/signals.ts'
@@ -48,8 +49,12 @@ type Handler = MessageHandler | { readonly maxMessages: number; readonly call: (
 
 const OVERDUE_CHECK_MS = 1_000
 const QUIET_CHECK_MS = 10
-/** Messages that a worker handles before yielding to other feeds. */
+/**
+ * A worker's turn on one feed ends after this many messages or this time, so queues with slow handlers alternate after
+ * every message.
+ */
 const WORKER_QUANTUM = 64
+const WORKER_QUANTUM_MS = 1
 /**
  * The time for which new workers may be started before yielding to the event loop. The limit is a time because a fixed
  * number of messages per turn would starve the consumer whenever other work makes the turns long.
@@ -176,6 +181,13 @@ export class HandlerScheduler {
     this.#pendingNext = undefined
   }
 
+  /** Whether a handler has yet to return for a message of the queue, even if its result will be ignored. */
+  isHandling(queue: MessageQueue): boolean {
+    return this.#running
+      .all()
+      .some(({ delivery, isDone }) => !isDone && compareQueues(delivery.feed.queue, queue) === 0)
+  }
+
   /** Aborts the signals of the handlers that are processing messages of `feed`. */
   abortHandlers(feed: Feed, cause: Error): void {
     for (const { delivery, context } of this.#running.all()) if (delivery.feed === feed) context.abort(cause)
@@ -264,14 +276,15 @@ export class HandlerScheduler {
 
   /**
    * Runs one worker on a feed until the feed is empty, the quantum is used up or a handler returns a promise.
-   * `alreadyHandled` is the part of the quantum already used. The worker begins with `admitted`, if there is one.
+   * `alreadyHandled` and `turnEndMs` continue a quantum. The worker begins with `admitted`, if there is one.
    */
-  #work(feed: Feed, handler: Handler, alreadyHandled = 0, admitted?: Delivery): void {
+  #work(feed: Feed, handler: Handler, alreadyHandled = 0, turnEndMs?: number, admitted?: Delivery): void {
     // Keeps `AsyncLocalStorage.enterWith` in an async handler from leaking into the next one. Synchronous handlers
     // share a resource, because one per message costs 10% of throughput.
     const resource = new AsyncResource('RaftmqMessages')
     let startMs = this.#deps.clock.monotonicMs()
-    for (let handled = alreadyHandled; handled < WORKER_QUANTUM && !this.#isStopped; ) {
+    const endMs = turnEndMs ?? startMs + WORKER_QUANTUM_MS
+    for (let handled = alreadyHandled; handled < WORKER_QUANTUM && startMs < endMs && !this.#isStopped; ) {
       const isAdmitted = admitted !== undefined && handled === 0
       const first = isAdmitted ? admitted : feed.canTake && !this.#isExclusive ? feed.take() : undefined
       if (first === undefined) break
@@ -299,10 +312,12 @@ export class HandlerScheduler {
         const used = handled
         result.then(
           () => {
-            if (!running.isAbandoned && this.#succeeded(running)) this.#work(feed, handler, used)
+            if (running.isAbandoned) running.isDone = true
+            else if (this.#succeeded(running)) this.#work(feed, handler, used, endMs)
           },
           (error: unknown) => {
-            if (!running.isAbandoned) this.#failed(running, error)
+            if (running.isAbandoned) running.isDone = true
+            else this.#failed(running, error)
           },
         )
         if (!this.#ordered) this.#pump()
@@ -323,7 +338,7 @@ export class HandlerScheduler {
     }
     this.#admissions = this.#admissions.then(async () => {
       const isAdmitted = (await this.#deps.counts?.admit(delivery, whenAlone)) ?? true
-      if (isAdmitted) this.#work(delivery.feed, handler, 0, delivery)
+      if (isAdmitted) this.#work(delivery.feed, handler, 0, undefined, delivery)
       else this.#releaseWorker(delivery.feed)
       if (!this.#isExclusive) return
       await this.#whenQuiet()

@@ -6,14 +6,17 @@ import { isRetryTopic } from '../../message/topic-name.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
 import { checkFilters } from '../core/filter-check.ts'
+import type { SendBack } from '../core/feed.ts'
+import { GroupShares } from '../core/group-shares.ts'
 import { Idle } from '../core/idle.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
+import { settledWithin } from '../core/signals.ts'
 import { subscriptionOf, type SubscriptionData } from '../core/subscription.ts'
 import type { ConsumerRates } from '../core/topic-rates.ts'
 import { leaderOf } from '../core/topic-route.ts'
 import type { PoppedFeeds } from '../pop/popped-feeds.ts'
 import { AssignedQueues } from './assigned-queues.ts'
-import type { Assignment, MemberLists } from './assignment.ts'
+import { type Assignment, type Round, withPassedQueues } from './assignment.ts'
 import type { DeliveryCounts } from './delivery-counts.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
 import { InitialOffset } from './initial-offset.ts'
@@ -34,11 +37,14 @@ export interface MembershipDeps {
   readonly hooks: MembershipHooks
   readonly rates: ConsumerRates
   readonly counts: DeliveryCounts
+  readonly sendBack: SendBack
 }
 
 export interface MembershipHooks {
   /** Returns this consumer's queues for a topic, or undefined to keep the current assignment. */
-  allocate(topic: string, memberLists: MemberLists): Promise<Assignment | undefined>
+  allocate(topic: string, round: Round): Promise<Assignment | undefined>
+  /** Whether the application chooses the queues, regardless of other members. Default false. */
+  choosesQueues?(): boolean
   /** Called when a feed may have messages available. */
   onMessages(feed: QueueFeed): void
   /** Whether the application has assigned the queue. Undefined if the group assigns the queues. */
@@ -51,17 +57,11 @@ export interface MembershipHooks {
 
 const FINAL_COMMIT_MS = 3_000
 
-function settledWithin(clock: Clock, timeoutMs: number, work: Promise<void>): Promise<void> {
-  return new Promise((resolve) => {
-    const timer = clock.after(timeoutMs, resolve)
-    void work.finally(() => timer.cancel()).then(resolve)
-  })
-}
-
 export class Membership {
+  readonly shares: GroupShares
+  readonly initialOffsets: InitialOffset
   readonly #deps: MembershipDeps
   readonly #subscriptions = new Map<string, SubscriptionData>()
-  readonly #initialOffsets: InitialOffset
   readonly #commits: OffsetCommits
   readonly #locks: QueueLocks | undefined
   readonly #assigned: AssignedQueues
@@ -78,8 +78,16 @@ export class Membership {
   constructor(deps: MembershipDeps) {
     this.#deps = deps
     const { core, options, offsets, hooks } = deps
-    const { clock, log, group, from, requestTimeoutMs: timeoutMs } = options
-    this.#initialOffsets = new InitialOffset({ core, group, from, timeoutMs })
+    const { clock, log, group, from, model, requestTimeoutMs: timeoutMs } = options
+    this.initialOffsets = new InitialOffset({ core, offsets, group, from, model, timeoutMs })
+    this.shares = new GroupShares({
+      core,
+      group,
+      subscriptions: () => this.subscriptions,
+      isEnabled: () => model === 'cluster' && hooks.choosesQueues?.() !== true,
+      onWanted: (topic) => this.#wanted(topic),
+      onChange: () => this.#rebalancer.soon(),
+    })
     this.#commits = new OffsetCommits({ clock, store: offsets, log })
     const locked = {
       onLost: (queue: MessageQueue) => this.#lockLost(queue),
@@ -108,7 +116,11 @@ export class Membership {
         },
       },
       topics: () => [...this.#subscriptions.keys()],
-      allocate: (topic, memberLists) => hooks.allocate(topic, memberLists),
+      shares: this.shares,
+      allocate: async (topic, round) => {
+        const assignment = await hooks.allocate(topic, round)
+        return assignment && withPassedQueues(core, await round.shares(), topic, assignment)
+      },
     })
   }
 
@@ -133,11 +145,14 @@ export class Membership {
   /** Adds a subscription or replaces its filter. */
   subscribe(subscription: SubscriptionData): void {
     this.#subscriptions.set(subscription.topic, subscription)
+    this.shares.subscriptionsChanged()
     if (this.#isOpen) void this.#subscribed(subscription.topic)
   }
 
   unsubscribe(topic: string): void {
-    if (!this.#subscriptions.delete(topic) || !this.#isOpen) return
+    if (!this.#subscriptions.delete(topic)) return
+    this.shares.subscriptionsChanged()
+    if (!this.#isOpen) return
     this.#deps.core.heartbeatAll()
     this.#rebalancer.soon()
   }
@@ -159,6 +174,7 @@ export class Membership {
     // Register first, or the rebalance would not find this consumer in the member list.
     await this.#register()
     await checkFilters(core, options.group, this.subscriptions)
+    await Promise.all([...this.#subscriptions.keys()].map((topic) => this.#commitIfNew(topic)))
     this.#rebalancer.open()
   }
 
@@ -173,7 +189,7 @@ export class Membership {
   }
 
   /** Commits offsets, releases locks and unregisters. Never rejects; a failed commit is logged. */
-  async leave(): Promise<void> {
+  async leave(isHandling: (queue: MessageQueue) => boolean = () => false): Promise<void> {
     const { core, options, counts } = this.#deps
     // Withdraw the open deliveries before unregistering. The broker would otherwise count them as failed.
     const withdrawn = settledWithin(options.clock, FINAL_COMMIT_MS, counts.close())
@@ -185,9 +201,10 @@ export class Membership {
       const error = failure === undefined ? undefined : errorMessage(failure)
       if (error !== undefined) options.log.warn({ error }, 'failed to commit final offsets')
     }
-    await withdrawn
+    await Promise.all([withdrawn, this.#deps.offsets.close?.()])
     this.#renewal?.cancel()
-    await this.#locks?.releaseAll()
+    // A handler that has outlasted `closeTimeoutMs` may still be running, so its queue waits for the lease to expire.
+    await this.#locks?.releaseAll(isHandling)
     await core.unregisterAll({ consumerGroup: options.group })
   }
 
@@ -314,10 +331,10 @@ export class Membership {
 
   /**
    * Periodic rebalance, since notifications can be lost. Skipped if membership digests are current, except with
-   * server-side rebalancing, where mode changes are not announced.
+   * server-side rebalancing, where mode changes are not announced, and while members pass queues to each other.
    */
   #rebalancePeriodically(): void {
-    if (this.#deps.popped !== undefined) this.#rebalancer.soon()
+    if (this.#deps.popped !== undefined || this.shares.isMixed) this.#rebalancer.soon()
     else if (!this.#versions.isCurrent(this.#deps.core.routes.brokers().map(leaderOf))) this.#rebalancer.soon()
   }
 
@@ -325,14 +342,19 @@ export class Membership {
   async #register(): Promise<void> {
     const { core } = this.#deps
     const topics = [...this.#subscriptions.keys()]
-    await Promise.all(topics.map((topic) => this.#initialOffsets.recordSubscription(topic)))
+    await Promise.all(topics.map((topic) => this.initialOffsets.recordSubscription(topic)))
     const addresses = new Set(core.routes.brokers().flatMap((group) => [...group.addresses.values()]))
     await Promise.all([...addresses].map((address) => core.heartbeatTo(address)))
   }
 
+  async #commitIfNew(topic: string): Promise<void> {
+    if (this.#deps.hooks.choosesQueues?.() !== true) await this.initialOffsets.commitIfNew(topic)
+  }
+
   async #subscribed(topic: string): Promise<void> {
-    await this.#initialOffsets.recordSubscription(topic)
+    await this.initialOffsets.recordSubscription(topic)
     this.#deps.core.heartbeatAll()
+    await this.#commitIfNew(topic)
     // A feed's filter is fixed, so restart the topic's feeds.
     const filtered = this.feeds.filter((feed) => feed.queue.topic === topic)
     await Promise.all(filtered.map((feed) => this.#assigned.revoke(feed)))
@@ -351,7 +373,8 @@ export class Membership {
   async #newFeed(queue: MessageQueue): Promise<QueueFeed | undefined> {
     const { core, options, offsets, hooks } = this.#deps
     const stored = await offsets.read(queue, core.closing)
-    const startOffset = this.#seeks.get(queueKey(queue))?.queueOffset ?? stored ?? (await this.#initialOffset(queue))
+    const startOffset =
+      this.#seeks.get(queueKey(queue))?.queueOffset ?? stored ?? (await this.initialOffsets.startOf(queue))
     const subscription = this.#subscriptions.get(queue.topic)
     if (subscription === undefined) return undefined
     const feed = new QueueFeed({
@@ -362,7 +385,10 @@ export class Membership {
       isPaused: (target) => hooks.isPaused?.(target) ?? false,
       rates: this.#deps.rates.of(queue.topic),
       counts: this.#deps.counts,
+      shares: this.shares,
+      sendBack: this.#deps.sendBack,
       onMessages: (from) => hooks.onMessages(from),
+      onStopped: (from, wantedBy) => this.#pass(from, wantedBy),
     })
     this.#commits.track(feed, stored)
     return feed
@@ -377,19 +403,25 @@ export class Membership {
     this.#seeksApplied.check()
   }
 
-  /**
-   * Returns the initial offset. With `from: 'last'` it is committed immediately: if this member crashed before its
-   * first commit, its successor would start at a later end of the queue and skip messages.
-   */
-  async #initialOffset(queue: MessageQueue): Promise<number> {
-    const { core, options, offsets } = this.#deps
-    const queueOffset = await this.#initialOffsets.resolve(queue)
-    if (options.from === 'last') {
-      await offsets.commit([{ queue, queueOffset }], core.closing).catch((error: unknown) => {
-        options.log.debug({ queue, error: errorMessage(error) }, 'failed to commit the initial offset')
-      })
+  /** Commits up to a message that only another member wants, and gives that member the queue. */
+  async #pass(feed: QueueFeed, clientId: string | undefined): Promise<void> {
+    if (clientId === undefined) return this.#rebalancer.soon()
+    const { messages, queue } = feed
+    const failure = await this.#commits.commitToPass(feed)
+    const isCommitted = failure === undefined && feed.uncommitted === undefined && !feed.isCommitWithheld
+    if (!isCommitted || feed.isDropped || feed.messages !== messages) return
+    try {
+      await this.#assigned.pass(feed, () => this.shares.pass(queue, clientId))
+      this.#rebalancer.soon()
+    } catch (error) {
+      this.#deps.options.log.debug({ queue, error: errorMessage(error) }, 'failed to pass a queue to another member')
+      this.#rebalancer.later()
     }
-    return queueOffset
+  }
+
+  /** A member that has just joined may want messages that this one has skipped since its last commit. */
+  #wanted(topic: string): void {
+    for (const feed of this.feeds) if (feed.queue.topic === topic) feed.doubtSkipped()
   }
 
   #offer(queue: MessageQueue): void {

@@ -5,6 +5,7 @@
 import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
+import type { CommitKind } from '../core/broker-client.ts'
 import { FailureReporter } from '../core/failure-reporter.ts'
 import { sharedController, withoutListenerLimit } from '../core/signals.ts'
 import type { OffsetStore } from './offset-store.ts'
@@ -75,6 +76,11 @@ export class OffsetCommits {
     return (await Promise.all(results)).find((failure) => failure !== undefined)
   }
 
+  /** Commits the offset of a queue that is about to be passed to another member. */
+  commitToPass(feed: QueueFeed): Promise<Error | undefined> {
+    return this.#commitAt(feed.queue.brokerName, () => [feed], undefined, 'passing')
+  }
+
   /**
    * Commits the offset of a revoked queue, batched with the other revoked queues of its broker group, so that an
    * unavailable broker costs one timeout rather than one per queue.
@@ -99,9 +105,10 @@ export class OffsetCommits {
     brokerName: string,
     feeds: () => readonly QueueFeed[],
     signal: AbortSignal | undefined,
+    kind?: CommitKind,
   ): Promise<Error | undefined> {
     const before = this.#last.get(brokerName) ?? Promise.resolve()
-    const result = before.then(() => this.#commitVerified(brokerName, feeds(), signal))
+    const result = before.then(() => this.#commitVerified(brokerName, feeds(), signal, kind))
     this.#last.set(brokerName, result)
     const failure = await result
     if (this.#last.get(brokerName) === result) this.#last.delete(brokerName)
@@ -116,6 +123,7 @@ export class OffsetCommits {
     brokerName: string,
     feeds: readonly QueueFeed[],
     signal: AbortSignal | undefined,
+    kind: CommitKind | undefined,
   ): Promise<Error | undefined> {
     for (;;) {
       const connected = this.#connected.signal
@@ -123,20 +131,32 @@ export class OffsetCommits {
         brokerName,
         feeds,
         signal === undefined ? connected : withoutListenerLimit(AbortSignal.any([signal, connected])),
+        kind,
       )
       if (failure === undefined || !connected.aborted || signal?.aborted === true) return failure
     }
   }
 
-  async #commitNow(brokerName: string, feeds: readonly QueueFeed[], signal: AbortSignal): Promise<Error | undefined> {
+  async #commitNow(
+    brokerName: string,
+    feeds: readonly QueueFeed[],
+    signal: AbortSignal,
+    kind: CommitKind | undefined,
+  ): Promise<Error | undefined> {
     try {
       const verified = await Promise.all(feeds.map((feed) => this.#verify(feed, signal)))
+      await Promise.all(feeds.flatMap((feed) => feed.checkSkipped(signal) ?? []))
       const due = feeds.flatMap((feed, at) => {
         if (verified[at] !== true) return []
         const queueOffset = feed.uncommitted
         return queueOffset === undefined ? [] : [{ feed, messages: feed.messages, queue: feed.queue, queueOffset }]
       })
-      const offsets = due.map(({ feed, queue, queueOffset }) => ({ queue, queueOffset, storedMs: feed.lastStoredMs }))
+      const offsets = due.map(({ feed, queue, queueOffset }) => ({
+        queue,
+        queueOffset,
+        storedMs: feed.lastStoredMs,
+        kind,
+      }))
       const ignored = new Set(offsets.length > 0 ? ((await this.#deps.store.commit(offsets, signal)) ?? []) : [])
       // Also cleared if nothing was due: the queues that failed earlier have been reassigned.
       this.#failures.delete(brokerName)

@@ -20,8 +20,8 @@ export class PollBuffer {
   #takenMs = 0
   #inFlight: QueueDelivery[] = []
   #waiting: (() => void) | undefined
-  /** Rotates the first feed of each `take` for fairness. */
-  #rotation = 0
+  /** The index of the feed after the one that was taken from last, so that queues take turns. */
+  #next = 0
 
   constructor({ feeds, observed, clock }: PollBufferDeps) {
     this.#feeds = feeds
@@ -32,7 +32,7 @@ export class PollBuffer {
   /** Takes up to `max` buffered messages, in order within each queue. A counted delivery is taken alone. */
   take(max: number): QueueDelivery[] {
     const feeds = this.#feeds()
-    const first = this.#rotation++
+    const first = this.#next
     const taken: QueueDelivery[] = []
     for (let n = 0; n < feeds.length && taken.length < max; n++) {
       const feed = feeds[(first + n) % feeds.length]
@@ -40,6 +40,7 @@ export class PollBuffer {
         if (feed?.canTake !== true || (feed.isNextCounted && taken.length > 0)) break
         const delivery = feed.take()
         if (delivery === undefined) break
+        this.#next = (first + n + 1) % feeds.length
         if (delivery.isCounted) return [delivery]
         taken.push(delivery)
       }

@@ -6,6 +6,8 @@ import { brokerRequestRoutes } from '../core/broker-request-handlers.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { noRoute } from '../core/errors.ts'
 import { FailureReporter } from '../core/failure-reporter.ts'
+import { GroupShares } from '../core/group-shares.ts'
+import { settledWithin } from '../core/signals.ts'
 import { subscriptionOf, type SubscriptionData } from '../core/subscription.ts'
 import { ConsumerRates } from '../core/topic-rates.ts'
 import { consumedQueues } from '../core/topic-route.ts'
@@ -13,11 +15,16 @@ import { PopCapacity } from '../pop/popped-feed.ts'
 import { PoppedFeeds } from '../pop/popped-feeds.ts'
 import { consumerHeartbeat } from './consumer-heartbeat.ts'
 import { DeliveringConsumer } from './delivering-consumer.ts'
+import { InitialOffset } from './initial-offset.ts'
+import { clusterOffsetStore } from './offset-store.ts'
 import type { ResolvedPopOptions } from './pop-options.ts'
+import { sendBackVia } from './send-back.ts'
 
 const POP = 'CONSUME_POP'
 /** Interval between route lookups for topics that do not exist yet. */
 const TOPIC_LOOKUP_MS = 1_000
+/** A slow broker must not delay the start for long. */
+const REGISTRATION_MS = 1_000
 
 /**
  * What distinguishes one kind of consumer.
@@ -39,11 +46,14 @@ export abstract class PoppingConsumer extends DeliveringConsumer {
   readonly #mode: PoppingMode
   readonly #feeds: PoppedFeeds
   readonly #failures: FailureReporter
+  readonly #shares: GroupShares
+  readonly #initialOffsets: InitialOffset
   #topicLookup: Timer | undefined
+  #isRegistered = false
 
   /** @internal */
   protected constructor(options: ResolvedPopOptions, subscriptions: Map<string, SubscriptionData>, mode: PoppingMode) {
-    const { clock, concurrency } = options
+    const { clock, concurrency, group, model, requestTimeoutMs: timeoutMs } = options
     const rates = new ConsumerRates(clock)
     const core = new ClientCore({
       options,
@@ -51,7 +61,12 @@ export abstract class PoppingConsumer extends DeliveringConsumer {
       heartbeatsFollowers: true,
       subscriptions: () => subscriptions.values(),
       heartbeatData: (clientId) =>
-        consumerHeartbeat(clientId, [...subscriptions.values()], { ...options, consumeType: POP }),
+        consumerHeartbeat(
+          clientId,
+          [...subscriptions.values()],
+          { ...options, consumeType: POP },
+          this.#shares.revision,
+        ),
       routes: [
         ...(mode.routes ?? []),
         ...brokerRequestRoutes({
@@ -71,8 +86,17 @@ export abstract class PoppingConsumer extends DeliveringConsumer {
     this.#subscriptions = subscriptions
     this.#mode = mode
     this.#failures = new FailureReporter(options, 'failed to look up a topic route')
+    const isEnabled = (): boolean => options.isLite !== true
+    this.#shares = new GroupShares({ core, group, subscriptions: () => [...subscriptions.values()], isEnabled })
+    // A lite group has no position in the queues of its topic.
+    const from = options.isLite === true ? 'first' : options.from
+    const offsets = clusterOffsetStore(core, group, timeoutMs)
+    this.#initialOffsets = new InitialOffset({ core, offsets, group, from, model, timeoutMs })
     this.#feeds = new PoppedFeeds({
       core,
+      shares: () => this.#shares,
+      sendBack: sendBackVia(core, options),
+      beforePop: (queue) => this.#initialOffsets.commitBeforePop(queue),
       options: { ...options, isFromFirst: options.from === 'first' },
       capacity: new PopCapacity(concurrency),
       rates,
@@ -107,12 +131,32 @@ export abstract class PoppingConsumer extends DeliveringConsumer {
     this.core.start()
     await this.observed.start()
     this.core.routes.onChange(oncePerTurn(clock, () => this.#assignFeeds()))
-    await Promise.allSettled([...this.#subscriptions.keys()].map((topic) => this.core.routes.refresh(topic)))
+    const topics = [...this.#subscriptions.keys()]
+    await Promise.all(topics.map((topic) => this.#initialOffsets.recordSubscription(topic)))
     await this.#mode.start()
+    await this.#register()
+    await Promise.all(topics.map((topic) => this.#initialOffsets.commitIfNew(topic)))
     // The consumer may have been closed during the awaits above.
     if (this.state !== 'started') return
+    this.#isRegistered = true
     this.#assignFeeds()
-    this.#topicLookup = this.#options.clock.every(TOPIC_LOOKUP_MS, () => this.#lookUpMissingTopics())
+    this.#topicLookup = clock.every(TOPIC_LOOKUP_MS, () => {
+      this.#lookUpMissingTopics()
+      // Messages would wait for good for a member whose departure went unnoticed.
+      if (this.#shares.isMixed) void this.#shares.update()
+    })
+  }
+
+  /** From now on, the other members leave this one's messages to it. */
+  async #register(): Promise<void> {
+    const { core } = this
+    const leaders = core.routes.brokers().flatMap(({ brokerName }) => core.routes.leader(brokerName) ?? [])
+    const registered = Promise.all(leaders.map((address) => core.heartbeatOnce(address)))
+    await settledWithin(
+      this.#options.clock,
+      REGISTRATION_MS,
+      registered.then(() => this.#shares.update()),
+    )
   }
 
   /** @internal */
@@ -143,7 +187,7 @@ export abstract class PoppingConsumer extends DeliveringConsumer {
   /** A notification from an unexpected address implies a new leader, so refresh the routes. */
   #onGroupChanged(address: string): void {
     const { routes } = this.core
-    if (routes.isLeader(address)) return
+    if (routes.isLeader(address)) return void this.#shares.update()
     for (const topic of this.#subscriptions.keys()) routes.refresh(topic).catch(() => undefined)
   }
 
@@ -166,7 +210,7 @@ export abstract class PoppingConsumer extends DeliveringConsumer {
    * delay the others.
    */
   #assignFeeds(): void {
-    if (this.state !== 'started') return
+    if (this.state !== 'started' || !this.#isRegistered) return
     this.#feeds.leaderChanged()
     for (const [topic, subscription] of this.#subscriptions) {
       const route = this.core.routes.get(topic)

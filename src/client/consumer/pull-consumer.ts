@@ -16,13 +16,14 @@ import { ConsumerRates } from '../core/topic-rates.ts'
 import { consumedQueues } from '../core/topic-route.ts'
 import { checkArgument, checkQueue, checkQueues, INT32_MAX, parseOptions } from '../core/validation.ts'
 import { ObservedHandling } from './observed-handling.ts'
-import { assignmentOf, type Assignment, type MemberLists } from './assignment.ts'
+import { assignmentOf, type Assignment, type Round } from './assignment.ts'
 import { consumerHeartbeat } from './consumer-heartbeat.ts'
 import { consumerRequests } from './consumer-requests.ts'
 import { DeliveryCounts } from './delivery-counts.ts'
 import { FailureHandling } from './failure-handling.ts'
 import { Membership } from './membership.ts'
-import { offsetStoreOf, type OffsetStore } from './offset-store.ts'
+import type { OffsetStore } from './offset-store.ts'
+import { offsetStoreOf } from './offset-stores.ts'
 import { PollBuffer } from './poll-buffer.ts'
 import {
   pollSchema,
@@ -87,7 +88,12 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
       heartbeatsFollowers: true,
       subscriptions: () => this.#membership.subscriptions,
       heartbeatData: (clientId) =>
-        consumerHeartbeat(clientId, this.#membership.subscriptions, { ...this.#options, consumeType: PULL }),
+        consumerHeartbeat(
+          clientId,
+          this.#membership.subscriptions,
+          { ...this.#options, consumeType: PULL },
+          this.#membership.shares.revision,
+        ),
       onConnectionLost: () => this.#membership.connectionLost(),
       onHeartbeat: (address, { members }) => this.#membership.onHeartbeat(address, members),
       routes: consumerRequests({
@@ -114,13 +120,15 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
     this.#failures = new FailureHandling({ ...this.#options, ordered: true, sendBack, counts })
     this.#membership = new Membership({
       counts,
+      sendBack,
       core,
       options: this.#options,
       offsets: this.#offsets,
       rates,
       isLocking: false,
       hooks: {
-        allocate: (topic, memberLists) => this.#allocate(topic, memberLists),
+        allocate: (topic, round) => this.#allocate(topic, round),
+        choosesQueues: () => this.#assigned !== undefined,
         isAssigned: (queue) => this.#assigned?.some((one) => compareQueues(one, queue) === 0),
         onMessages: () => this.#polled.wake(),
         onLost: () => undefined,
@@ -388,6 +396,7 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
     this.#membership.stop()
     this.#polled.wake()
     if (wasStarted) await Promise.all([this.#membership.leave(), this.#observed.close()])
+    else await this.#offsets.close?.()
     this.#core.close()
   }
 
@@ -471,8 +480,8 @@ export class PullConsumer extends MonitoredClient implements AsyncIterable<Recei
     return queueOffset
   }
 
-  async #allocate(topic: string, memberLists: MemberLists): Promise<Assignment | undefined> {
-    if (this.#assigned === undefined) return assignmentOf(this.#core, this.#options, topic, memberLists)
+  async #allocate(topic: string, round: Round): Promise<Assignment | undefined> {
+    if (this.#assigned === undefined) return assignmentOf(this.#core, this.#options, topic, round)
     return { queues: this.#assigned.filter((queue) => queue.topic === topic), isShared: false }
   }
 

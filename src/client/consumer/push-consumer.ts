@@ -18,7 +18,7 @@ import { consumerRequests } from './consumer-requests.ts'
 import { DeliveryCounts } from './delivery-counts.ts'
 import { sendBackVia } from './send-back.ts'
 import { Membership } from './membership.ts'
-import { offsetStoreOf } from './offset-store.ts'
+import { offsetStoreOf } from './offset-stores.ts'
 import { SubscriptionMismatch } from './subscription-mismatch.ts'
 
 const PUSH = 'CONSUME_PASSIVELY'
@@ -58,7 +58,12 @@ export class PushConsumer extends DeliveringConsumer {
       heartbeatsFollowers: true,
       subscriptions: () => this.#membership.subscriptions,
       heartbeatData: (clientId) =>
-        consumerHeartbeat(clientId, this.#membership.subscriptions, { ...resolved, consumeType: PUSH }),
+        consumerHeartbeat(
+          clientId,
+          this.#membership.subscriptions,
+          { ...resolved, consumeType: PUSH },
+          this.#membership.shares.revision,
+        ),
       onConnectionLost: () => this.#membership.connectionLost(),
       onHeartbeat: (address, status) => {
         this.#membership.onHeartbeat(address, status.members)
@@ -73,10 +78,11 @@ export class PushConsumer extends DeliveringConsumer {
         handleDirectly: (message) => this.scheduler.handleDirectly(message),
       }),
     })
+    const sendBack = sendBackVia(core, resolved)
     const counts = new DeliveryCounts({
       core,
       options: resolved,
-      sendBack: sendBackVia(core, resolved),
+      sendBack,
       commit: () => this.#membership.commit(),
     })
     super(core, resolved, counts)
@@ -84,6 +90,7 @@ export class PushConsumer extends DeliveringConsumer {
     this.#popped = clientRebalance ? undefined : this.#poppedFeeds(core, rates)
     this.#membership = new Membership({
       counts,
+      sendBack,
       core,
       options: resolved,
       offsets: offsetStoreOf(core, resolved),
@@ -91,8 +98,8 @@ export class PushConsumer extends DeliveringConsumer {
       isLocking: ordered && model === 'cluster',
       popped: this.#popped,
       hooks: {
-        allocate: (topic, memberLists) =>
-          clientRebalance ? assignmentOf(core, resolved, topic, memberLists) : brokerAssignment(core, resolved, topic),
+        allocate: (topic, round) =>
+          clientRebalance ? assignmentOf(core, resolved, topic, round) : brokerAssignment(core, resolved, topic),
         onMessages: (feed) => this.scheduler.offer(feed),
         isPaused: () => this.isPaused,
         onLost: (feed, reason) => this.scheduler.abortHandlers(feed, reason),
@@ -111,8 +118,7 @@ export class PushConsumer extends DeliveringConsumer {
   }
 
   /**
-   * Subscribes to a topic or replaces its filter, before or after starting. All members of a group should have the same
-   * subscriptions. `filter` defaults to all messages.
+   * Subscribes to a topic or replaces its filter, before or after starting. `filter` defaults to all messages.
    * @throws `CLIENT_OPTION` (invalid filter), `CLIENT_MESSAGE_ILLEGAL` (invalid topic name), `CLIENT_CLOSED`
    */
   subscribe(topic: string, filter: Filter = '*'): this {
@@ -183,7 +189,10 @@ export class PushConsumer extends DeliveringConsumer {
   /** @internal */
   protected async leave(wasStarted: boolean): Promise<void> {
     await this.#popped?.whenSettled()
-    await Promise.all([wasStarted ? this.#membership.leave() : undefined, this.observed.close()])
+    await Promise.all([
+      wasStarted ? this.#membership.leave((queue) => this.scheduler.isHandling(queue)) : undefined,
+      this.observed.close(),
+    ])
   }
 
   #poppedFeeds(core: ClientCore, rates: ConsumerRates): PoppedFeeds {
@@ -192,6 +201,9 @@ export class PushConsumer extends DeliveringConsumer {
       core,
       options: { ...this.#options, isFromFirst: from === 'first', pollMs, popBatch: POP_MESSAGES_MAX },
       capacity: new PopCapacity(concurrency),
+      shares: () => this.#membership.shares,
+      sendBack: sendBackVia(core, this.#options),
+      beforePop: (queue) => this.#membership.initialOffsets.commitBeforePop(queue),
       rates,
       isPaused: () => this.isPaused,
       onMessages: (feed) => this.scheduler.offer(feed),

@@ -1,11 +1,13 @@
 /** The pull loop and message buffer of one assigned queue. Pulling pauses while the buffer is full. */
+import { holdsRetries } from '../../filter/subscribed-messages.ts'
 import { sleep } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
-import { pull, type PullResponse } from '../core/broker-client.ts'
+import { pull, type PullRequest, type PullResponse } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
 import { FailureReporter } from '../core/failure-reporter.ts'
 import type { Delivery, Feed, SendBack } from '../core/feed.ts'
+import type { GroupShares } from '../core/group-shares.ts'
 import { Idle } from '../core/idle.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 import { pulledMessages, type ReceivedMessage } from '../core/received-message.ts'
@@ -30,8 +32,15 @@ export interface QueueFeedDeps {
   isPaused(queue: MessageQueue): boolean
   readonly rates: TopicRates
   readonly counts?: Pick<DeliveryCounts, 'start' | 'endStart' | 'end' | 'settled'>
+  readonly shares: Pick<GroupShares, 'readerOf' | 'wants'>
+  readonly sendBack: SendBack
   /** Called when messages are available. */
   onMessages(feed: QueueFeed): void
+  /**
+   * Called when the next message is for another member. If `wantedBy` names it, every earlier message is consumed.
+   * Never rejects.
+   */
+  onStopped(feed: QueueFeed, wantedBy: string | undefined): Promise<void>
 }
 
 /** Added to the long-polling timeout to give the request timeout. */
@@ -51,6 +60,12 @@ export class QueueFeed implements Feed {
   #messages: ProcessQueue<ReceivedMessage>
   /** The last offset known to be committed. */
   #committed: number | undefined = undefined
+  /**
+   * The feed is responsible for the queue offsets from `start`. The last that it delivers and skips end at the others.
+   */
+  #read: { readonly start: number; deliveredTo: number; skippedTo: number }
+  /** The end of the skipped messages that must be checked before the next commit. */
+  #doubtedTo = 0
   #isDropped = false
   /** Aborts the current pull. */
   #pulling = new AbortController()
@@ -91,6 +106,7 @@ export class QueueFeed implements Feed {
     this.queue = at.queue
     this.#pullSize = new PullSize(options)
     this.#messages = this.#newMessages(at.startOffset)
+    this.#read = { start: at.startOffset, deliveredTo: 0, skippedTo: 0 }
     this.rates = deps.rates
     this.#failures = new FailureReporter(deps.core.queueFailures, `failed to pull from ${at.queue.brokerName}`)
     this.lastPullMs = options.clock.monotonicMs()
@@ -147,6 +163,20 @@ export class QueueFeed implements Feed {
   markCommitted(queueOffset: number): void {
     this.#committed = queueOffset
     this.#deps.counts?.endStart(this, queueOffset)
+    if (this.#messages.size === 0) this.#wakePull?.()
+  }
+
+  /** Makes the next commit check whether another member wants any of the uncommitted messages that were skipped. */
+  doubtSkipped(): void {
+    this.#doubtedTo = this.#read.skippedTo
+    // The pull in progress does not name that member's filter, so it would not wait if the member were restarted.
+    this.#restartPull()
+  }
+
+  /** Moves back to the first such message. Undefined if there is no doubt. Rejects with the errors of a pull. */
+  checkSkipped(signal: AbortSignal): Promise<void> | undefined {
+    const from = this.#committed ?? this.#read.start
+    return from < this.#doubtedTo ? this.#readAgain(from, signal) : undefined
   }
 
   /** Counts the further deliveries of a message that has failed. */
@@ -187,6 +217,8 @@ export class QueueFeed implements Feed {
   /** Discards the buffer and restarts at `queueOffset`. In-flight messages no longer affect the offset. */
   reset(queueOffset: number): void {
     this.#messages = this.#newMessages(queueOffset)
+    this.#read = { start: queueOffset, deliveredTo: queueOffset, skippedTo: 0 }
+    this.#doubtedTo = 0
     this.#releaseCounts.clear()
     this.stopCounting()
     this.#deps.counts?.endStart(this)
@@ -289,28 +321,77 @@ export class QueueFeed implements Feed {
   }
 
   async #pullOnce(): Promise<void> {
-    const { core, options, at } = this.#deps
+    const { core, options } = this.#deps
     const brokerName = core.routes.groupOf(this.queue)
     const address = core.routes.reader(brokerName)
     if (address === undefined) throw clientErrors.create('CLIENT_NO_LEADER', `${brokerName} has no leader`)
     this.#address = address
     const source = this.#messages
-    const { group, suspendTimeoutMs } = options
-    const request = {
-      group,
-      queue: this.queue,
-      queueOffset: source.pulledTo,
-      maxMessages: this.#pullSize.messages,
-      maxBytes: this.#pullSize.bytes,
-      suspendTimeoutMs,
-      subscription: at.subscription,
-    }
+    const { suspendTimeoutMs } = options
+    const request = this.#requestAt(source.pulledTo, suspendTimeoutMs)
     this.lastPullMs = options.clock.monotonicMs()
     const timeoutMs = suspendTimeoutMs + PULL_GRACE_MS
     const response = await pull(core.invoke, address, request, { timeoutMs, signal: this.#pulling.signal })
     if (this.#isDropped || source !== this.#messages) return
     this.#failures.reset()
     await this.#onPullResponse(response)
+    if (response.isStopped) await this.#stopped(source, response.wantedBy)
+  }
+
+  #requestAt(queueOffset: number, suspendTimeoutMs: number): PullRequest {
+    const { core, options, at, shares } = this.#deps
+    const { queue } = this
+    return {
+      group: options.group,
+      queue,
+      queueOffset,
+      maxMessages: this.#pullSize.messages,
+      maxBytes: this.#pullSize.bytes,
+      suspendTimeoutMs,
+      subscription: at.subscription,
+      member: shares.readerOf(queue.topic, core.routes.groupOf(queue)),
+    }
+  }
+
+  /** The next message is for another member, which can start only at the group's offset. */
+  async #stopped(messages: ProcessQueue<ReceivedMessage>, wantedBy: string | undefined): Promise<void> {
+    const { options } = this.#deps
+    const isCurrent = (): boolean => !this.#isDropped && messages === this.#messages
+    const isConsumed = (): boolean =>
+      messages.size === 0 && (options.commitsAutomatically || (this.#committed ?? 0) >= this.#read.deliveredTo)
+    if (this.#isOfferDeferred) this.#offer()
+    this.#isOfferDeferred = false
+    if (wantedBy !== undefined) while (isCurrent() && !isConsumed()) await this.#waitForWake()
+    if (isCurrent()) await this.#deps.onStopped(this, wantedBy)
+    if (isCurrent()) await this.#pause(REJECTED_PAUSE_MS)
+  }
+
+  async #readAgain(from: number, signal: AbortSignal): Promise<void> {
+    const { core, options } = this.#deps
+    const messages = this.#messages
+    const limits = { timeoutMs: options.requestTimeoutMs, signal, isRead: true }
+    for (let at = from; at < this.#doubtedTo; ) {
+      const request = this.#requestAt(at, 0)
+      const read = await core.callLeader(this.queue, (address, one) => pull(core.invoke, address, request, one), limits)
+      if (messages !== this.#messages) return
+      if (read.status === 'offsetMoved' && at >= read.minOffset) return this.override(read.nextOffset)
+      if (read.isStopped && read.nextOffset < this.#doubtedTo) {
+        return this.reset(Math.min(read.nextOffset, messages.commitOffset))
+      }
+      if (read.nextOffset <= at) break
+      at = read.nextOffset
+    }
+    this.#doubtedTo = 0
+  }
+
+  /**
+   * A retry that no live member has subscribed to counts as a failure, so it returns later or ends as a dead letter.
+   */
+  async #withoutUnwanted(retries: readonly ReceivedMessage[]): Promise<ReceivedMessage[]> {
+    const { shares, sendBack } = this.#deps
+    const unwanted = new Set(retries.filter((message) => !shares.wants(this.queue.topic, message)))
+    await Promise.all(Array.from(unwanted, (message) => sendBack(message, 0)))
+    return retries.filter((message) => !unwanted.has(message))
   }
 
   async #onPullResponse(response: PullResponse): Promise<void> {
@@ -322,18 +403,24 @@ export class QueueFeed implements Feed {
     const nextOffset = Math.max(response.nextOffset, messages.pulledTo)
     if (response.status !== 'found') {
       const hasAdvanced = nextOffset > messages.pulledTo
+      if (hasAdvanced) this.#read.skippedTo = nextOffset
       messages.append([], nextOffset)
       // RocketMQ slaves do not long-poll, so back off to avoid a busy loop while the master is down.
-      if (response.status === 'noneMatched' && !hasAdvanced) await this.#pause(REJECTED_PAUSE_MS)
+      if (response.status === 'noneMatched' && !hasAdvanced && !response.isStopped) await this.#pause(REJECTED_PAUSE_MS)
       return
     }
     const from = { brokerName: this.queue.brokerName, namespace: options.namespace }
     const all = pulledMessages(response.body, from, options.checkCrc)
-    const matching = all.filter(
+    let matching = all.filter(
       (message) =>
         message.queueOffset >= messages.pulledTo &&
         (subscription.tagsSet.length === 0 || matchesTag(subscription, message.tag)),
     )
+    if (matching.length < nextOffset - messages.pulledTo) this.#read.skippedTo = nextOffset
+    if (holdsRetries(this.queue.topic, options.group)) {
+      matching = await this.#withoutUnwanted(matching)
+      if (this.#isDropped || messages !== this.#messages) return
+    }
     const [first] = matching
     if (first !== undefined && !this.#hasPulledMessages) {
       this.#hasPulledMessages = true
@@ -351,6 +438,7 @@ export class QueueFeed implements Feed {
     messages.append(matching, Math.max(nextOffset, last === undefined ? 0 : last.queueOffset + 1))
     this.rates.pulled(matching.length, { startMs: this.lastPullMs, nowMs: options.clock.monotonicMs() })
     if (matching.length === 0) return
+    this.#read.deliveredTo = (matching.at(-1)?.queueOffset ?? 0) + 1
     if (messages.pulledTo < response.maxOffset) this.#isOfferDeferred = true
     else this.#offer()
   }

@@ -50,6 +50,8 @@ export class QueueLocks {
   readonly #deps: QueueLocksDeps
   readonly #clock: Clock
   readonly #locks = new Map<string, Lock>()
+  /** Lost locks that the broker has granted again. They are released once their handlers have finished. */
+  readonly #lost = new Map<string, Lock>()
   /** Lock requests in flight. */
   readonly #acquiring = new Set<Promise<unknown>>()
   #isRenewing = false
@@ -91,15 +93,17 @@ export class QueueLocks {
 
   /** Releases locks. Never rejects; if the request fails, the lease expires instead. */
   async release(queues: readonly MessageQueue[]): Promise<void> {
-    const held = queues.flatMap((queue) => this.#locks.get(queueKey(queue)) ?? [])
-    for (const { queue } of held) this.#locks.delete(queueKey(queue))
+    const held = queues.flatMap((queue) => this.#locks.get(queueKey(queue)) ?? this.#lost.get(queueKey(queue)) ?? [])
+    for (const { queue } of held) for (const locks of [this.#locks, this.#lost]) locks.delete(queueKey(queue))
     await Promise.all([...this.#byBroker(held)].map((locks) => this.#unlock(locks.map(({ queue }) => queue))))
   }
 
   /** Waits for pending acquisitions first; a lock granted afterwards would block its queue for a full lease. */
-  async releaseAll(): Promise<void> {
+  async releaseAll(isKept: (queue: MessageQueue) => boolean = () => false): Promise<void> {
     await Promise.allSettled(this.#acquiring)
-    await this.release([...this.#locks.values()].map(({ queue }) => queue))
+    await this.release(
+      [...this.#locks.values(), ...this.#lost.values()].flatMap(({ queue }) => (isKept(queue) ? [] : queue)),
+    )
   }
 
   /** Renews immediately after a suspend, which also delays the renewal timer. */
@@ -139,7 +143,7 @@ export class QueueLocks {
         if (hadLapsed) this.#deps.onRegained(lock.queue)
         continue
       }
-      if (held.has(key)) void this.#unlock([lock.queue])
+      if (held.has(key)) this.#lost.set(key, lock)
       this.#locks.delete(key)
       this.#deps.onLost(lock.queue)
     }

@@ -3,17 +3,19 @@ import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
 import { FailureReporter } from '../core/failure-reporter.ts'
+import type { GroupShares } from '../core/group-shares.ts'
 import type { AssignedQueues } from './assigned-queues.ts'
-import type { Assignment, MemberLists } from './assignment.ts'
+import type { Assignment, Round, Shares } from './assignment.ts'
 
 export interface RebalancerDeps {
   readonly clock: Clock
   readonly log: Log
   readonly assigned: Pick<AssignedQueues, 'assign' | 'keepTopics'>
+  readonly shares: Shares & Pick<GroupShares, 'update'>
   /** The currently subscribed topics. */
   topics(): readonly string[]
   /** Returns this consumer's queues for a topic, or undefined to keep the current assignment. */
-  allocate(topic: string, memberLists: MemberLists): Promise<Assignment | undefined>
+  allocate(topic: string, round: Round): Promise<Assignment | undefined>
 }
 
 /** Delay before retrying an incomplete round. */
@@ -63,10 +65,11 @@ export class Rebalancer {
     this.#isRunning = true
     while (this.#isRequested && this.#isOpen()) {
       this.#isRequested = false
-      const memberLists: MemberLists = new Map()
+      let updated: Promise<Shares> | undefined
+      const round: Round = { memberLists: new Map(), shares: () => (updated ??= this.#updateShares()) }
       const rounds: Promise<boolean>[] = []
       for (const topic of this.#deps.topics()) {
-        const allocation = this.#deps.allocate(topic, memberLists)
+        const allocation = this.#deps.allocate(topic, round)
         // Apply assignments concurrently: committing a revoked queue is slow if its broker is down.
         rounds.push(this.#round(topic, allocation))
         await allocation.catch(() => undefined)
@@ -77,6 +80,12 @@ export class Rebalancer {
       if (!isBalanced) this.later()
     }
     this.#isRunning = false
+  }
+
+  async #updateShares(): Promise<Shares> {
+    const { shares } = this.#deps
+    if (!(await shares.update())) this.later()
+    return shares
   }
 
   /** Returns false if the topic must be retried. */

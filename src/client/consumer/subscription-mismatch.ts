@@ -7,8 +7,8 @@ export interface SubscriptionMismatchDeps {
 }
 
 /**
- * Warns once per topic if members of the group have different subscriptions. RaftMQ leaders report mismatches in
- * heartbeat responses; stock brokers do not.
+ * Warns once per topic if members of the group have different subscriptions, and one of them cannot pass queues, as a
+ * stock client cannot. RaftMQ leaders report that in heartbeat responses; stock brokers do not.
  */
 export class SubscriptionMismatch {
   readonly #deps: SubscriptionMismatchDeps
@@ -26,6 +26,9 @@ export class SubscriptionMismatch {
     for (const topic of unreported) this.#reported.add(topic)
     const reason = 'group members have different subscriptions to these topics, so some messages are never consumed'
     const fields = { topics: unreported.map((topic) => namespace.unwrap(topic)) }
-    log.warn(fields, `${reason}. Unless a rollout is in progress, use a separate group for each service`)
+    log.warn(
+      fields,
+      `${reason}. Give the members that use another client the same subscriptions, or a group of their own`,
+    )
   }
 }

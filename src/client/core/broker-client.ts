@@ -41,6 +41,8 @@ export interface ConsumerData {
   readonly consumeFromWhere: 'CONSUME_FROM_LAST_OFFSET' | 'CONSUME_FROM_FIRST_OFFSET' | 'CONSUME_FROM_TIMESTAMP'
   readonly subscriptionDataSet: readonly SubscriptionData[]
   readonly unitMode: false
+  /** See `GroupShares.revision`. */
+  readonly raftmqRevision?: number | undefined
 }
 
 export type PullStatus = 'found' | 'nothingNew' | 'noneMatched' | 'offsetMoved'
@@ -52,7 +54,20 @@ export interface PullResponse {
   readonly maxOffset: number
   /** Concatenated CommitLog records. */
   readonly body: Buffer
+  /** Whether the message at `nextOffset` is for another member, and for which if that member is registered. */
+  readonly isStopped: boolean
+  readonly wantedBy: string | undefined
 }
+
+/** Makes a RaftMQ broker stop before the messages that only other members want (`group-shares.ts`). */
+export interface ReadingMember {
+  readonly clientId: string
+  /** The broker stops before every message that this member skips, unless it knows all of these filters. */
+  readonly otherFilters: readonly string[]
+}
+
+export const otherFiltersOf = (member: ReadingMember | undefined): string | undefined =>
+  member?.otherFilters.join(' ') || undefined
 
 export interface PullRequest {
   readonly group: string
@@ -63,6 +78,7 @@ export interface PullRequest {
   readonly maxBytes?: number
   readonly suspendTimeoutMs: number
   readonly subscription: SubscriptionData
+  readonly member?: ReadingMember | undefined
 }
 
 const pullStatuses: ReadonlyMap<number, PullStatus> = new Map([
@@ -165,6 +181,12 @@ export async function queryOffset(
   return offsetOf(succeeded(response))
 }
 
+/**
+ * `initial`: where a new group starts; ignored if the queue has an offset. `passing`: for the member that gets the
+ * queue next, which need not wait until the offset is replicated. Stock brokers treat both like any other commit.
+ */
+export type CommitKind = 'initial' | 'passing'
+
 /** RocketMQ's remark for a commit that is ignored because an offset reset is pending. */
 const RESET_REMARK = 'Offset has been previously reset'
 
@@ -175,7 +197,12 @@ const RESET_REMARK = 'Offset has been previously reset'
 export async function updateOffset(
   invoke: Invoke,
   address: string,
-  { group, queue, queueOffset }: GroupQueue & { readonly queueOffset: number },
+  {
+    group,
+    queue,
+    queueOffset,
+    kind,
+  }: GroupQueue & { readonly queueOffset: number; readonly kind?: CommitKind | undefined },
   options?: InvokeOptions,
 ): Promise<boolean> {
   const header = {
@@ -183,6 +210,8 @@ export async function updateOffset(
     topic: queue.topic,
     queueId: queue.queueId,
     commitOffset: queueOffset,
+    raftmqInitial: kind === 'initial' || undefined,
+    raftmqBestEffort: kind === 'passing' || undefined,
     bname: queue.brokerName,
   }
   const response = succeeded(await invoke(address, { code: RequestCode.UPDATE_CONSUMER_OFFSET, header }, options))
@@ -223,14 +252,27 @@ export async function minOffset(
   return offsetOf(succeeded(await invoke(address, { code: RequestCode.GET_MIN_OFFSET, header }, options)))
 }
 
-/** Returns the queue offset of the first message stored at or after `timestampMs`. */
+/**
+ * Returns the queue offset of the first message stored at or after `timestampMs`. With `ageMs`, a RaftMQ broker takes
+ * the time that long ago on its own clock instead.
+ */
 export async function searchOffset(
   invoke: Invoke,
   address: string,
-  { queue, timestampMs }: { readonly queue: MessageQueue; readonly timestampMs: number },
+  {
+    queue,
+    timestampMs,
+    ageMs,
+  }: { readonly queue: MessageQueue; readonly timestampMs: number; readonly ageMs?: number | undefined },
   options?: InvokeOptions,
 ): Promise<number> {
-  const header = { topic: queue.topic, queueId: queue.queueId, timestamp: timestampMs, bname: queue.brokerName }
+  const header = {
+    topic: queue.topic,
+    queueId: queue.queueId,
+    timestamp: timestampMs,
+    raftmqAgeMs: ageMs,
+    bname: queue.brokerName,
+  }
   return offsetOf(succeeded(await invoke(address, { code: RequestCode.SEARCH_OFFSET_BY_TIMESTAMP, header }, options)))
 }
 
@@ -259,6 +301,8 @@ export async function pull(
     // Ask for whole batches, unless this process has met one whose compression codec it lacks. The broker then unpacks
     // them.
     raftmqBatches: !hasMissedCodec(),
+    raftmqClientId: request.member?.clientId,
+    raftmqOtherFilters: otherFiltersOf(request.member),
   }
   const response = await invoke(address, { code: RequestCode.PULL_MESSAGE, header }, options)
   const status = pullStatuses.get(response.code)
@@ -270,6 +314,8 @@ export async function pull(
     minOffset: offsets.minOffset,
     maxOffset: offsets.maxOffset,
     body: response.body,
+    isStopped: offsets.raftmqStopped === true,
+    wantedBy: offsets.raftmqWantedBy,
   }
 }
 

@@ -165,6 +165,7 @@ export class ClientCore {
       clock,
       routes: this.routes,
       newClient: () => new RemotingClient(remotingDeps),
+      onReturn: (leader) => abandonIfSilent(this.remoting, leader),
     })
     this.routes.onChange((route) => this.#routeChanged(route))
     this.#refresher = new RouteRefresher({ routes: this.routes, log })

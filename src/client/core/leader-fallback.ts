@@ -6,7 +6,8 @@ import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import type { RemotingClient } from '../../remoting/client.ts'
-import { LeaderWatchCode, RaftmqCode, ResponseCode } from '../../remoting/codes.ts'
+import { RaftmqCode, ResponseCode } from '../../remoting/codes.ts'
+import { PATH_PROBE_BODY } from '../../remoting/limits.ts'
 import type { RouteCache } from './route-cache.ts'
 import { type BrokerGroup, leaderOf } from './topic-route.ts'
 
@@ -15,10 +16,15 @@ export interface LeaderFallbackDeps {
   readonly routes: Pick<RouteCache, 'brokers' | 'broker' | 'leader' | 'useFollower'>
   /** Probes need new connections: on an existing one they could wait behind large requests. */
   readonly newClient: () => RemotingClient
+  /** Called before the client returns to a leader, whose connection may still be stuck behind a lost packet. */
+  readonly onReturn: (leader: string) => void
 }
 
-/** Brokers reject this request without doing any work. Any response will do. */
-const PING = { code: LeaderWatchCode.WATCH_LEADERS }
+/**
+ * Any response will do. The request and a RaftMQ broker's response are large, because a path with a wrong MTU still
+ * carries small packets.
+ */
+const PING = { code: RaftmqCode.PROBE_PATH, body: PATH_PROBE_BODY }
 /** An empty send, which only a RaftMQ leader answers. A follower checks the sender's permissions and forwards it. */
 const EMPTY_SEND = {
   code: RaftmqCode.SEND_TO_MANY_QUEUES,
@@ -62,7 +68,10 @@ export class LeaderFallback {
     const client = this.#deps.newClient()
     this.#clients.add(client)
     const forwards = async (address: string): Promise<string> => {
-      const { code } = await client.invoke(address, EMPTY_SEND, PROBE_TIMEOUT_MS)
+      const [{ code }] = await Promise.all([
+        client.invoke(address, EMPTY_SEND, PROBE_TIMEOUT_MS),
+        client.invoke(address, PING, PROBE_TIMEOUT_MS),
+      ])
       if (!FORWARDING_CODES.has(code)) throw new Error(`${address} does not forward requests`)
       return address
     }
@@ -102,6 +111,7 @@ export class LeaderFallback {
     const isClosed = !this.#timers.delete(brokerName)
     if (isClosed) return
     const isUsed = follower !== undefined && unchanged() !== undefined
+    if (!isUsed && leader !== undefined && routes.leader(brokerName) !== leader) this.#deps.onReturn(leader)
     routes.useFollower(brokerName, isUsed ? follower : undefined)
     if (isUsed) this.#schedule(brokerName, RECHECK_MS)
   }

@@ -1,4 +1,5 @@
 /** Disables Node's listener leak warning for signals that legitimately have one listener per queue or send. */
+import type { Clock } from '../../lib/clock.ts'
 import { setMaxListeners } from 'node:events'
 
 export function withoutListenerLimit(signal: AbortSignal): AbortSignal {
@@ -15,4 +16,12 @@ export function sharedController(): AbortController {
   const controller = new AbortController()
   withoutListenerLimit(controller.signal)
   return controller
+}
+
+/** Stops waiting for `work`, which must not reject, after `timeoutMs`. */
+export function settledWithin(clock: Clock, timeoutMs: number, work: Promise<unknown>): Promise<void> {
+  return new Promise((resolve) => {
+    const timer = clock.after(timeoutMs, resolve)
+    void work.finally(() => timer.cancel()).then(() => resolve())
+  })
 }

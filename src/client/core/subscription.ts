@@ -1,4 +1,5 @@
 /** Message filters and their wire representation (RocketMQ FilterAPI, SubscriptionData). */
+import { tagsOf } from '../../filter/subscribed-messages.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
 import { clientErrors } from './errors.ts'
 
@@ -84,17 +85,4 @@ export function subscriptionOf(topic: string, filter: Filter, subVersion: number
 export function matchesTag(subscription: SubscriptionData, tag: string | undefined): boolean {
   if (subscription.tagsSet.length === 0) return true
   return tag !== undefined && subscription.tagsSet.includes(tag)
-}
-
-function tagsOf(filter: string): string[] {
-  const trimmed = filter.trim()
-  if (trimmed === '' || trimmed === '*') return []
-  return [
-    ...new Set(
-      trimmed
-        .split('||')
-        .map((tag) => tag.trim())
-        .filter((tag) => tag !== ''),
-    ),
-  ]
 }

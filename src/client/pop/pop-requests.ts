@@ -6,7 +6,14 @@ import { CHECKPOINT_MESSAGES_MAX, STOCK_POP_MESSAGES_MAX } from '../../message/p
 import { popRetryTopic, retryFlag } from '../../message/pop-retries.ts'
 import { PropertyName } from '../../message/properties.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
-import { rejection, succeeded, type Invoke, type InvokeOptions } from '../core/broker-client.ts'
+import {
+  otherFiltersOf,
+  rejection,
+  succeeded,
+  type Invoke,
+  type InvokeOptions,
+  type ReadingMember,
+} from '../core/broker-client.ts'
 import type { Namespace } from '../core/namespace.ts'
 import { receivedMessages, type ReceivedMessage } from '../core/received-message.ts'
 import type { SubscriptionData } from '../core/subscription.ts'
@@ -25,6 +32,7 @@ export interface PopRequest {
   readonly ordered: boolean
   readonly bornMs: number
   readonly namespace?: Namespace
+  readonly member?: ReadingMember | undefined
 }
 
 /** A popped message and its receipt handle. */
@@ -75,6 +83,8 @@ export async function pop(
     expType: subscription.expressionType,
     exp: subscription.subString,
     order: request.ordered,
+    raftmqClientId: request.member?.clientId,
+    raftmqOtherFilters: otherFiltersOf(request.member),
     bname: request.brokerName,
   }
   const response = await invoke(address, { code: RequestCode.POP_MESSAGE, header }, options)

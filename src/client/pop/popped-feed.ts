@@ -7,10 +7,12 @@ import { nextTurn, sleep, type Clock } from '../../lib/clock.ts'
 import { deferred } from '../../lib/deferred.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
+import type { ReadingMember } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors, shouldReroute } from '../core/errors.ts'
 import { FailureReporter } from '../core/failure-reporter.ts'
 import type { Delivery, Feed, SendBack } from '../core/feed.ts'
+import type { GroupShares } from '../core/group-shares.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 import type { Namespace } from '../core/namespace.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
@@ -47,6 +49,10 @@ export interface PoppedFeedDeps {
   readonly subscription: SubscriptionData
   /** Whether the application has paused consumption. */
   readonly isPaused: () => boolean
+  readonly sendBack: SendBack
+  shares(): Pick<GroupShares, 'readerOf' | 'wants'>
+  /** Sets the group's initial offsets. It is called until it succeeds. */
+  beforePop(queue: MessageQueue): Promise<void>
   /** Called when messages are available. */
   onMessages(feed: PoppedFeed): void
 }
@@ -73,6 +79,13 @@ const RELEASE_INVISIBLE_MS = 100
  */
 const LARGE_POP_MESSAGES = 1_024
 const CONCURRENT_POPS_MAX = 4
+/**
+ * A pop commits past what it skips at once. For this long a new member skips nothing, so that others which start with
+ * it can register their filters.
+ */
+const JOINING_MS = 2_000
+/** The id of a filter that no member has. */
+const UNKNOWN_FILTER = '?'
 
 export class PoppedFeed implements Feed {
   readonly queue: MessageQueue
@@ -85,6 +98,10 @@ export class PoppedFeed implements Feed {
   readonly #acks = new Map<Checkpoint, Popped[]>()
   #inFlight = 0
   #isDropped = false
+  #hasOffsets = false
+  /** This client's monotonic time minus the broker's pop time, for a response that is not held up. */
+  #clockOffsetMs = Number.POSITIVE_INFINITY
+  readonly #createdMs: number
   #running: Promise<unknown> | undefined
   /** Number of messages that the pops in progress have asked for. */
   #requested = 0
@@ -108,6 +125,7 @@ export class PoppedFeed implements Feed {
     this.#failures = new FailureReporter(deps.core.queueFailures, `failed to pop from ${deps.queue.brokerName}`)
     this.lastPopMs = deps.options.clock.monotonicMs()
     this.lastConsumeMs = this.lastPopMs
+    this.#createdMs = this.lastPopMs
   }
 
   get isDropped(): boolean {
@@ -253,10 +271,21 @@ export class PoppedFeed implements Feed {
     const attemptId = attempt.id
     // Brokers reject pops from unregistered groups.
     await core.heartbeatOnce(address)
+    if (!this.#hasOffsets) await this.#deps.beforePop(this.queue)
+    this.#hasOffsets = true
+    if (this.#isDropped) return 0
     const { group, namespace, invisibleMs, pollMs, isFromFirst, ordered, clock, requestTimeoutMs } = options
     const startMs = clock.monotonicMs()
     this.lastPopMs = startMs
-    const target = { group, namespace, topic, brokerName, queueId, subscription }
+    const target = {
+      group,
+      namespace,
+      topic,
+      brokerName,
+      queueId,
+      subscription,
+      member: this.#readerAt(brokerName, startMs),
+    }
     const request = { maxMessages, invisibleMs, pollMs, ordered, isFromFirst, bornMs: clock.nowMs(), ...target }
     const limits = { timeoutMs: pollMs + requestTimeoutMs, signal: core.closing }
     let popped = await (options.isLite === true
@@ -276,21 +305,55 @@ export class PoppedFeed implements Feed {
     return popped.length
   }
 
+  #readerAt(brokerName: string, nowMs: number): ReadingMember | undefined {
+    const member = this.#deps.shares().readerOf(this.queue.topic, brokerName)
+    const isJoining = nowMs - this.#createdMs < JOINING_MS && this.subscription.subString !== '*'
+    return member !== undefined && isJoining ? { ...member, otherFilters: [UNKNOWN_FILTER] } : member
+  }
+
+  /**
+   * A retry that no live member has subscribed to counts as a failure. In ordered mode it would block its queue, so it
+   * becomes a dead letter at once.
+   */
+  async #refuse(delivery: PoppedDelivery): Promise<void> {
+    this.#inFlight += 1
+    try {
+      await delivery.sendBack(this.#deps.sendBack, this.options.ordered ? TO_DEAD_LETTERS : 0)
+      delivery.settle()
+    } catch {
+      this.settle(delivery, false)
+    }
+  }
+
   #arrived(all: readonly Popped[], startMs: number): void {
     const { capacity } = this.#deps
+    const shares = this.#deps.shares()
     capacity.take(all.length)
     const nowMs = this.options.clock.monotonicMs()
     if (all.length > 0) this.rates.pulled(all.length, { startMs, nowMs })
-    const untilMs = nowMs + this.options.invisibleMs
+    const untilMs = nowMs + this.options.invisibleMs - this.#transitMs(all, startMs, nowMs)
     for (const popped of all) {
       const { message } = popped
       // Acknowledge messages that matched only through a tag hash collision.
       const matches = message.storedTopic !== this.queue.topic || matchesTag(this.subscription, message.tag)
-      if (matches) this.#waiting.push(new PoppedDelivery(this, popped, untilMs))
-      else this.#track(this.#acknowledge(popped))
+      if (!matches) this.#track(this.#acknowledge(popped))
+      else if (shares.wants(popped.topic, message)) this.#waiting.push(new PoppedDelivery(this, popped, untilMs))
+      else this.#track(this.#refuse(new PoppedDelivery(this, popped, untilMs)), () => 0)
     }
     if (this.#isDropped) this.#releaseAll()
     else if (this.#waiting.length > 0) this.#deps.onMessages(this)
+  }
+
+  /**
+   * How long a response was held up after the pop, as by a paused proxy. Its messages become visible that much sooner,
+   * which matters where a second consumer would break their order. The pop lies between the request and the response,
+   * so each response narrows down the offset between the clocks.
+   */
+  #transitMs(all: readonly Popped[], startMs: number, nowMs: number): number {
+    const popTimeMs = all[0]?.popTimeMs
+    if (popTimeMs === undefined || !(this.options.ordered || this.options.isLite === true)) return 0
+    this.#clockOffsetMs = Math.max(startMs - popTimeMs, Math.min(this.#clockOffsetMs, nowMs - popTimeMs))
+    return nowMs - popTimeMs - this.#clockOffsetMs
   }
 
   /** Discards buffered messages whose visibility timeout has expired; the broker redelivers them. */

@@ -115,7 +115,10 @@ test('revoking an ordered queue leaves no abort listener', async () => {
     isOwned: () => true,
     isPaused: () => true,
     rates: new TopicRates(),
+    shares: { readerOf: () => undefined, wants: () => true },
+    sendBack: () => Promise.resolve(),
     onMessages: () => undefined,
+    onStopped: () => Promise.resolve(),
   })
   const handedOver = deferred<void>()
   const locks = new QueueLocks({

@@ -1,11 +1,12 @@
 import { expect, test } from 'vitest'
-import { assignmentOf, type MemberLists } from '../../../src/client/consumer/assignment.ts'
+import { assignmentOf } from '../../../src/client/consumer/assignment.ts'
 import { resolveConsumerOptions } from '../../../src/client/consumer/consumer-options.ts'
 import { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
 import { ClientCore } from '../../../src/client/core/client-core.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
+import { uniformRound } from '../../support/rebalance-round.ts'
 import { until } from '../../support/until.ts'
 
 test('fetches the member list once per rebalance for all topics', async () => {
@@ -38,9 +39,9 @@ test('queries an unresponsive broker only once per rebalance', async () => {
   fake.fault = ({ code }) => (code === RequestCode.GET_CONSUMER_LIST_BY_GROUP ? 'silence' : undefined)
   const options = resolveConsumerOptions({ namesrv: fake.namesrv, group: 'G', requestTimeoutMs: 200 })
   const core = opened(new ClientCore({ options }))
-  const memberLists: MemberLists = new Map()
-  await expect(assignmentOf(core, options, 'T', memberLists)).rejects.toMatchObject({ code: 'CLIENT_TIMEOUT' })
+  const round = uniformRound()
+  await expect(assignmentOf(core, options, 'T', round)).rejects.toMatchObject({ code: 'CLIENT_TIMEOUT' })
   fake.requests.length = 0
-  for (const topic of ['U', 'V']) expect(await assignmentOf(core, options, topic, memberLists)).toBeUndefined()
+  for (const topic of ['U', 'V']) expect(await assignmentOf(core, options, topic, round)).toBeUndefined()
   expect(fake.requests).toEqual([])
 })

@@ -34,6 +34,27 @@ function orderedConsumer(fake: FakeCluster, options: Partial<PushConsumerOptions
 }
 
 describe('ordered consumption', () => {
+  test.each([
+    ['keeps', 'ignores', false],
+    ['releases', 'obeys', true],
+  ])('close %s the lock of a handler that %s its signal', async (_verb, _how, obeys) => {
+    const fake = await clusterWith('a')
+    const unlocked: string[] = []
+    fake.fault = ({ code, body }) => {
+      if (code === RequestCode.UNLOCK_BATCH_MQ) unlocked.push(body.toString())
+      return undefined
+    }
+    const consumer = orderedConsumer(fake)
+    const started = deferred<void>()
+    await consumer.run((_message, { signal }) => {
+      started.resolve()
+      return new Promise((resolve) => obeys && signal.addEventListener('abort', resolve))
+    })
+    await started.promise
+    await consumer.close()
+    expect(unlocked.some((body) => body.includes('"topic":"T"'))).toBe(obeys)
+  })
+
   test('handles a queue sequentially while holding its lock', async () => {
     const fake = await clusterWith('a', 'b', 'c', 'd')
     const handled: string[] = []

@@ -80,7 +80,9 @@ test('treats a lock as lost after the lease expires, even if the broker grants i
   await locks.acquire(queue)
   clock.advance(60_000)
   await locks.renew()
-  expect([locks.isHeld(queue), lost, broker.unlocked]).toEqual([false, [queue], [queue]])
+  expect([locks.isHeld(queue), lost, broker.unlocked]).toEqual([false, [queue], []])
+  await locks.release([queue])
+  expect(broker.unlocked).toEqual([queue])
 })
 
 test('detects expiry by wall clock after a machine suspend', async () => {

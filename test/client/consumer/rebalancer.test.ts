@@ -18,6 +18,12 @@ test('a slow assignment of one topic does not block other topics', async () => {
       },
       keepTopics: () => Promise.resolve(),
     },
+    shares: {
+      update: () => Promise.resolve(true),
+      isMixed: false,
+      subscribersOf: () => undefined,
+      holderOf: () => undefined,
+    },
     topics: () => ['T', 'U', 'V'],
     allocate: () => Promise.resolve({ queues: [], isShared: false }),
   })

@@ -9,6 +9,7 @@ import { TransactionProducer } from '../../../src/client/producer/transaction-pr
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import type { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
+import { uniformRound } from '../../support/rebalance-round.ts'
 import { clusterWithTopic, isSend, producerOf } from '../../support/sending.ts'
 import { type SharedNamesrv, sharedNamesrv } from '../../support/shared-namesrv.ts'
 import { until } from '../../support/until.ts'
@@ -88,7 +89,7 @@ test('fetches the member list from another broker group after a timeout', async 
   }
   const options = resolveConsumerOptions({ namesrv, group: 'G', requestTimeoutMs: 200 })
   const core = opened(new ClientCore({ options }))
-  expect((await assignmentOf(core, options, 'T', new Map()))?.queues).toHaveLength(2)
+  expect((await assignmentOf(core, options, 'T', uniformRound()))?.queues).toHaveLength(2)
 })
 
 test('a transaction does not wait for an unrelated unresponsive broker group', async () => {
