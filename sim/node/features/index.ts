@@ -6,6 +6,7 @@ import { lightQueues } from '../../../testkit/workloads/light-queues.ts'
 import { lite } from '../../../testkit/workloads/lite.ts'
 import { messageStatuses } from '../../../testkit/workloads/message-status.ts'
 import { priorities } from '../../../testkit/workloads/priorities.ts'
+import { subscriptions } from '../../../testkit/workloads/subscriptions.ts'
 import { stepRandom } from '../../runtime/steps.ts'
 import { RESERVED_HOURS } from '../node-options.ts'
 import { OverloadWorkload } from './overload.ts'
@@ -39,6 +40,7 @@ const COMPACTION = 39_375
 const LITE = 40_690
 const PRIORITIES = 51_061
 const LIGHT_QUEUES = 51_220
+const SUBSCRIPTIONS = 51_300
 
 /** The step number of each workload that the simulator shares with the chaos suite. */
 const sharedSteps: Readonly<Record<WorkloadName, number>> = {
@@ -73,6 +75,7 @@ const features: Readonly<Record<number, FeatureFactory>> = {
   [LITE]: (deps) => sharedWorkload(lite, deps),
   [PRIORITIES]: (deps) => sharedWorkload(priorities, deps),
   [LIGHT_QUEUES]: (deps) => sharedWorkload(lightQueues, deps),
+  [SUBSCRIPTIONS]: (deps) => sharedWorkload(subscriptions, deps),
   [UPGRADE]: (deps) => new UpgradeWorkload(deps),
   [RESENDS]: (deps) => new RecallWorkload(deps, { resends: true }),
   [MESSAGE_STATUS]: (deps) => sharedWorkload(messageStatuses, deps),
@@ -99,6 +102,7 @@ const probabilities: Readonly<Record<number, number>> = {
   [LITE]: 0.05,
   [PRIORITIES]: 0.05,
   [LIGHT_QUEUES]: 0.05,
+  [SUBSCRIPTIONS]: 0.05,
 }
 
 export function drawFeatures(seed: number, without: ReadonlySet<number>): readonly FeatureFactory[] {
