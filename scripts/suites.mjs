@@ -34,7 +34,7 @@ export const GATE = {
     'test/store/recovery/truncate-and-crash.',
     'test/store/recovery/corrupt-tail.',
     'test/gateway/contract/',
-    'test/cluster/foundation/replication/replication.',
+    ...under('test/cluster/foundation/replication', 'replication.', 'pauses.'),
     // One test of each extension.
     ...under('test/cluster/extensions', 'carry/carry.', 'compaction/compaction.', 'drain/drain.', 'lite/lite-groups.'),
     ...under('test/cluster/extensions', 'logical-queues/logical-queues.', 'mirror/mirror.', 'state-moves/placement.'),
@@ -273,6 +273,8 @@ export const CAMPAIGNS = {
       'async-flush': chaos('--family kill --family power --flush async --rounds 20'),
       'async-replication': chaos('--family kill --family network --replication async --rounds 10'),
       async: chaos('--family kill --family power --flush async --replication async --rounds 10'),
+      features: chaos('--scenario lag-of-everything --scenario flush-window-of-everything --rounds 20'),
+      'async-features': chaos('--family kill --family power --flush async --replication async --features --rounds 5'),
       java: chaos('--family kill --family network --workload java --rounds 10'),
       'java-from-follower': chaos('--scenario kill-leader --workload java-from-follower --rounds 20'),
     },

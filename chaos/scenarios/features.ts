@@ -5,9 +5,8 @@
 import { everyFeature } from '../features/index.ts'
 import type { Scenario } from '../scenario.ts'
 import { runEndurance } from '../endurance/run.ts'
-import { kill, killLeader, killTwoLeaders } from './processes.ts'
+import { kill, killLaggingLeader, killLeader, killTwoLeaders } from './processes.ts'
 
-/** The features' invariants require a mode without loss. */
 const mode = { flush: 'sync', replication: 'sync' } as const
 
 const killAllOrLeader: Scenario['fault'] = (context) =>
@@ -178,6 +177,32 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killTwoLeaders,
     holdMs: 500,
     recoverWithinMs: 30_000,
+  },
+  {
+    name: 'lag-of-everything',
+    family: 'features',
+    number: '39',
+    hypothesis:
+      'With async replication and lagging followers, a leader kill breaks the promise of no feature beyond the declared loss.',
+    features: everyFeature,
+    mode: { flush: 'sync', replication: 'async' },
+    usesProxies: true,
+    fault: killLaggingLeader,
+    holdMs: 1_500,
+    recoverWithinMs: 90_000,
+  },
+  {
+    name: 'flush-window-of-everything',
+    family: 'features',
+    number: '39',
+    hypothesis:
+      'With async flush, a power failure of all nodes breaks the promise of no feature beyond the declared loss.',
+    features: everyFeature,
+    mode: { flush: 'async', replication: 'sync' },
+    discardUnsynced: true,
+    fault: (context) => kill(context, context.cluster.nodes),
+    holdMs: 300,
+    recoverWithinMs: 90_000,
   },
   {
     name: 'everything',

@@ -36,7 +36,7 @@ export const scenarios: readonly Scenario[] = [
   ...resourceScenarios,
 ]
 
-/** The smoke run of CI: one or two quick scenarios per family. */
+/** The smoke run of CI: a few quick scenarios per family. */
 export const smoke: readonly string[] = [
   'kill-leader',
   'pause-leader-5s',
@@ -49,6 +49,8 @@ export const smoke: readonly string[] = [
   'partition-leader',
   'full-tmpfs',
   'kill-two-leaders-of-everything',
+  'lag-of-everything',
+  'flush-window-of-everything',
   'everything',
   'consumers-without-quorum',
   'upgrade-and-roll-back',

@@ -41,6 +41,17 @@ test('the smoke run covers every family', () => {
   expect(run).toHaveLength(smoke.length)
 })
 
+test('the smoke run has all features meet a fault that loses messages, in each async mode', () => {
+  const run = scenarios.filter(
+    ({ name, features }) => smoke.includes(name) && everyFeature.every((one) => features?.includes(one)),
+  )
+  expect(run.map(({ mode }) => `${mode?.flush} × ${mode?.replication}`)).toEqual([
+    'sync × sync',
+    'sync × async',
+    'async × sync',
+  ])
+})
+
 test('all features run in every scenario that can satisfy their invariants', () => {
   const without = scenarios.filter((scenario) => withFeatures(scenario).features !== everyFeature)
   expect(without.map(({ name }) => name).sort()).toEqual([
