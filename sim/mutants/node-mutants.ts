@@ -157,6 +157,15 @@ export const nodeMutants: readonly Mutant[] = [
     reference: "Kafka, RocketMQ: leader-only acknowledgements are silently lost with the leader's disk",
   },
   {
+    name: 'frames between peers have no checksum',
+    seed: 97,
+    file: 'broker/foundation/peers/peer-socket',
+    find: 'hasAcceptedChecks = !isTlsSocket(socket)',
+    replace: 'hasAcceptedChecks = false',
+    scope: 'node',
+    reference: 'Amazon S3, July 2008: one flipped bit in a message between servers',
+  },
+  {
     name: 'replication ignores the in-flight byte limit',
     seed: 4,
     file: 'raft/replication/inflights',

@@ -1,13 +1,15 @@
 /** Checked frames between a remoting client and a server, through a relay that damages them. */
 import { once } from 'node:events'
 import { createServer } from 'node:net'
-import { expect, test } from 'vitest'
+import { PassThrough } from 'node:stream'
+import { expect, test, vi } from 'vitest'
 import { systemClock } from '../../src/lib/clock.ts'
 import { errorCode } from '../../src/lib/errors.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { DamagedFrames } from '../../src/net/frame-checksum.ts'
 import { FrameSplitter } from '../../src/net/frame.ts'
 import { Listeners } from '../../src/net/listeners.ts'
+import { nodeSockets, type Sockets } from '../../src/net/sockets.ts'
 import { checksumOffers, isChecksumOffer } from '../../src/remoting/checksum-offer.ts'
 import { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode, SerializeType } from '../../src/remoting/codes.ts'
@@ -128,4 +130,20 @@ test('sends unchecked frames to a server that has no others and ignores unknown 
   const request = { code: ECHO, body: Buffer.from('amount=100') }
   const { body } = await checkingClient().client.invoke(`127.0.0.1:${port}`, request, 30_000)
   expect(body.toString()).toBe('amount=100')
+})
+
+test('offers no checksums over TLS', async () => {
+  const socket = Object.assign(new PassThrough(), { encrypted: true, setNoDelay() {}, localAddress: '', localPort: 0 })
+  const sockets: Sockets = {
+    ...nodeSockets,
+    connect(_endpoint, connected) {
+      queueMicrotask(connected)
+      return Object.assign(socket, { remoteAddress: '', remotePort: 0 })
+    },
+  }
+  const checksums = { serverAt: () => 'broker' as const, damagedFrames: new DamagedFrames(deps) }
+  const write = vi.spyOn(socket, 'write')
+  const connection = await opened(new RemotingClient({ ...deps, sockets, checksums })).connect('127.0.0.1:1')
+  connection.close()
+  expect(write).not.toHaveBeenCalled()
 })

@@ -1,6 +1,9 @@
 /** No damage to one byte of a peer frame goes unnoticed. */
+import { connect } from 'node:net'
 import { describe, expect, test } from 'vitest'
 import { helloOf } from '../../../../src/broker/foundation/peers/peer-handshake.ts'
+import { PEER_SOCKET_LIMITS } from '../../../../src/broker/foundation/peers/peer-limits.ts'
+import { type PeerSocket, streamPeerNetwork } from '../../../../src/broker/foundation/peers/peer-socket.ts'
 import {
   encodePeerFrame,
   type PeerFrame,
@@ -8,8 +11,13 @@ import {
   PeerFrameSplitter,
 } from '../../../../src/broker/foundation/peers/peer-wire.ts'
 import { encodeFixed } from '../../../../src/broker/foundation/peers/raft-layout.ts'
+import { systemClock } from '../../../../src/lib/clock.ts'
 import { errorCode } from '../../../../src/lib/errors.ts'
+import { silentLog } from '../../../../src/lib/log.ts'
+import { Listeners } from '../../../../src/net/listeners.ts'
+import { nodeSockets, type Sockets } from '../../../../src/net/sockets.ts'
 import { damagedCopies } from '../../../support/damage.ts'
+import { opened } from '../../../support/open.ts'
 
 const header = { from: 'n0', to: 'n1', term: 7 }
 const append = encodeFixed({
@@ -88,6 +96,9 @@ test('the checksum of an append covers everything but its log frames, which have
   }
 })
 
+const welcome = (peer: PeerSocket): void =>
+  peer.listen({ frame: () => peer.send(PeerFrameKind.welcome, null, []), closed() {} })
+
 describe('a hello', () => {
   const names = { group: 'g', brokerName: 'g', brokerClusterName: 'c', clusterId: 'cluster', incarnation: 'x' }
   const rest = { id: 'n0', peerAddress: 'host:1', featureLevel: 4, maxUnflushedBytes: 1, nowMs: 1 }
@@ -97,6 +108,26 @@ describe('a hello', () => {
 
   test.each([4, 5])('of a node that supports level %i is read', (level) => {
     expect(read(newSplitter(), encode(level))).toMatchObject([{ meta: helloAt(level) }])
+  })
+
+  test.each([
+    { supportedLevel: 5, isTls: false, isChecked: true },
+    { supportedLevel: 5, isTls: true, isChecked: false },
+    { supportedLevel: 4, isTls: false, isChecked: false },
+  ])('with $supportedLevel as its level and TLS $isTls gets checked frames: $isChecked', async (row) => {
+    const deps = { clock: systemClock, log: silentLog }
+    const tls = row.isTls ? { encrypted: true } : {}
+    const sockets: Sockets = {
+      ...nodeSockets,
+      listen: (listen) => nodeSockets.listen({ ...listen, accept: (one) => listen.accept(Object.assign(one, tls)) }),
+    }
+    const network = streamPeerNetwork({ ...deps, sockets, listeners: new Listeners(deps), limits: PEER_SOCKET_LIMITS })
+    const { port } = opened(await network.listen('127.0.0.1', 0, welcome))
+    const socket = connect(port, '127.0.0.1')
+    const response = new Promise<Buffer>((resolve) => socket.once('data', resolve))
+    socket.write(encode(row.supportedLevel))
+    const expected = Buffer.concat(encodePeerFrame(PeerFrameKind.welcome, null, [], row.isChecked))
+    expect(await response.finally(() => socket.destroy())).toEqual(expected)
   })
 
   test('is not read as a hello if any byte has changed', () => {
