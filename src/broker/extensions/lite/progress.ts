@@ -191,7 +191,7 @@ export class LiteProgress {
       return { state: 'inFlight', attempt: isFirst ? row.failures + 1 : undefined, nextAtMs }
     }
     if (isFirst && failuresOf(row) > 0) return { state: 'retrying', attempt: failuresOf(row) + 1 }
-    const passed: MessageState = { state: 'unknown', reason: 'passed' }
+    const passed: MessageState = { state: 'committed', reason: 'passed' }
     const next = isWildcard(groups.get(group)) ? row?.next : liteKeys.offsetOf(queue, key)
     if (next !== undefined) return queueOffset < next ? passed : { state: 'waiting', ahead: queueOffset - next }
     if (!isWildcard(groups.get(group))) return { state: 'waiting', reason: 'noOffset' }
