@@ -133,6 +133,7 @@ function encodeRaft(message: Message): Buffer {
 
 const context = { principal: { username: root.accessKey }, session: new ForwardedSession('127.0.0.1', 1) }
 const position = { topic: 'Plain', group: 'resumed', queueId: 0, queueOffset: 1 }
+const puller = { remoteHost: '127.0.0.1', remotePort: 1, owner: '', topicsVersion: 0 }
 const heartbeat = {
   clientId: 'client',
   language: 0,
@@ -192,7 +193,7 @@ const serviceRequests: readonly (readonly [method: string, meta?: unknown, ...pa
     },
   ],
   ['logStart'],
-  ['pulls.resetTarget', { ...position, from: { remoteHost: '127.0.0.1', remotePort: 1, owner: '', topicsVersion: 0 } }],
+  ['pulls.resetTarget', { ...position, from: puller }],
   ['quotas.delivered', [['resumed', 1, 100]]],
   ['settings'],
   ['supportedLevel'],
@@ -384,7 +385,14 @@ function outlineOf(frame: Buffer): object {
   return { kind, id, error, type: typeof meta, fields, outcome }
 }
 
+/** The archive of level 4 lacks a field of this request that 0.4.0 always sends. */
+function completed(request: Buffer): Buffer {
+  const { kind, meta: head } = decode(request)
+  if (!isObject(head) || head['method'] !== 'pulls.resetTarget' || !isObject(head['meta'])) return request
+  return encode(kind, { ...head, meta: { from: puller, ...head['meta'] } })
+}
+
 export async function verifyPeerServices(node: Node, { handshake, requests, responses }: PeerFixtures): Promise<void> {
-  const current = await exchange(node, present(handshake[0], 'a hello'), requests)
+  const current = await exchange(node, present(handshake[0], 'a hello'), requests.map(completed))
   expect(current.responses.map(outlineOf)).toMatchObject(responses.map(outlineOf))
 }

@@ -79,7 +79,7 @@ export async function takeOver(
     await callBroker(deps, [brokerName, popOperations.changeInvisibility], context, request)
     return true
   } catch (error) {
-    if (errorCode(error) === 'BROKER_NO_MESSAGE' || errorCode(error) === 'BROKER_UNSUPPORTED') return false
+    if (errorCode(error) === 'BROKER_NO_MESSAGE') return false
     throw error
   }
 }

@@ -118,7 +118,6 @@ export const liteOperations = defineOperations({
       /** Only waits until a pop would return something. The next pop reports `unsubscribed` again. */
       onlyWaits: maybe(isBoolean),
     }),
-    addedFields: ['onlyWaits'],
     result: LitePopResult,
     runsOn: 'leader',
     isUnsafeToRetry: true,

@@ -148,8 +148,6 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
         if (checkpoint !== undefined) await renewals.renew(checkpoint, offset, renewal)
         const renewed = find()
         if (renewed === undefined) return unchanged
-        // The receipt of the renewed checkpoint is returned, because a leader of release 0.2.0 would not find that
-        // checkpoint by the original receipt.
         return {
           receipt: { start: renewed.start, popTimeMs: renewed.popTimeMs, ordered: false },
           invisibleMs: renewed.invisibleMs,

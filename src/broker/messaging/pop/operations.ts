@@ -107,7 +107,6 @@ export const popOperations = defineOperations({
        */
       isTakeover: maybe(isBoolean),
     }),
-    addedFields: ['isTakeover'],
     result: shape({ receipt: Receipt, /** Counted from the receipt's `popTimeMs`. */ invisibleMs: isInteger }),
     runsOn: 'leader',
     permissions: toConsume,
