@@ -62,7 +62,7 @@ interface Taken {
 
 const TABLE = 'popCheckpoints'
 /** A loaded checkpoint that expired this long ago comes from a backup or a long outage, and waits no longer. */
-const STALE_MS = 86_400_000
+const STALE_MS = 3_600_000
 
 /** `key.length` counts the topic and group names, which a row holds in its fields as well as in its key. */
 const checkpointBytes = (key: string, messages: number): number => 480 + key.length + 32 * messages
