@@ -5,6 +5,7 @@ import { adminUnsupported } from './admin-unsupported.ts'
 import { adminTable } from './admin-table.ts'
 import { administer } from './administer.ts'
 import { batchQueues } from './batch-queues.ts'
+import { bodies } from './bodies.ts'
 import { compaction } from './compaction.ts'
 import { configFiles } from './config-files.ts'
 import { consume } from './consume.ts'
@@ -85,6 +86,7 @@ export const concurrent: readonly Scenario[] = [
   ...spring,
   ...configFiles,
   ...grpcSdks,
+  ...bodies,
   ...lite,
   ...remotingProxy,
   ...staticTopics,
