@@ -50,6 +50,14 @@ const SERVER = ['src/server/', 'src/process/', 'src/local-cluster/', 'src/index.
 const DEPLOYMENT = ['test/deploy/engines/', 'src/server/', 'src/tools/faults/', 'bin/', 'conf/']
 const MACHINES = [...DEPLOYMENT, 'src/tools/init/', ...under('deploy', 'systemd/', 'haproxy/')]
 
+/** The parts of `src` whose mutants the suite `mutants` runs. */
+const MUTATED = [
+  'gateway/',
+  'client/',
+  'broker/foundation/forwarding/',
+  ...under('broker/messaging/consume', 'consumer-positions', 'recovery-guard'),
+]
+
 const deploy = (name, covers) => ({
   steps: { tests: `npm test -- deploy ${name}` },
   covers: [`test/deploy/${name}.deploy.ts`, ...covers],
@@ -148,6 +156,10 @@ export const SUITES = {
       mutants: 'npm run sim -- mutants --scope core',
     },
     covers: ['sim/', ...BROKER, 'src/client/', 'src/tools/history/'],
+  },
+  mutants: {
+    steps: { mutants: `npm run sim -- mutants --files ${MUTATED.join()}` },
+    covers: ['sim/mutants', ...under('src', ...MUTATED), ...under('test', 'gateway/', 'client/')],
   },
   console: {
     steps: { tests: 'npm test -- console' },

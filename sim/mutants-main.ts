@@ -1,5 +1,6 @@
 /**
- * `npm run sim -- mutants`: checks that the simulator detects every mutant of the compiled code within its seed limit.
+ * `npm run sim -- mutants`: checks that every mutant is detected, by the simulator within its seed limit or by the test
+ * that it names.
  */
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
@@ -11,18 +12,26 @@ import { argument, harnessCommand, readFlags } from '../testkit/command-line.ts'
 import { runCampaign } from './campaign.ts'
 import type { Failure } from './chunk.ts'
 import { applyEdit, applyMutant, editsOf } from './mutants/apply-mutant.ts'
-import type { Mutant } from './mutants/mutant.ts'
+import type { Mutant, SimulatedMutant } from './mutants/mutant.ts'
+import { checkPassing, runTestOf } from './mutants/named-tests.ts'
 import { mutants, seedsMax } from './mutants/table.ts'
 
-type Flags = { readonly only?: string; readonly scope?: string; readonly survey?: number; readonly writeSeeds?: true }
+type Flags = {
+  readonly only?: string
+  readonly files?: string
+  readonly scope?: string
+  readonly survey?: number
+  readonly writeSeeds?: true
+}
 
 const command = harnessCommand(
   'sim mutants',
-  'Each mutant first runs with the seed in its definition. If that seed no longer detects it, seeds are tried in order, which can take minutes.',
+  'A mutant runs the test that it names, or the seed in its definition. If that seed no longer detects it, seeds are tried in order, which can take minutes.',
 )
   .option('--only <text>', 'run only mutants whose name contains the text')
+  .option('--files <a,b>', 'run only mutants of the files whose paths in src start with one of these')
   .option(
-    '--scope <core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation|liveness|space|backup|slaves>',
+    '--scope <core|node|cluster|mirror|tier|limits|mqtt|deletion|starvation|liveness|space|backup|slaves|test>',
     'run only mutants of this scope',
   )
   .option('--survey <n>', 'run this many seeds per mutant and report how many detect it', argument(integer(1)))
@@ -48,7 +57,9 @@ const CHUNK_SEEDS = {
 
 interface MutantResult {
   readonly mutant: Mutant
-  readonly failures: readonly Failure[]
+  readonly isDetected: boolean
+  /** The first seed that detected it. */
+  readonly seed?: number | undefined
 }
 
 async function main(args: readonly string[]): Promise<number> {
@@ -57,13 +68,18 @@ async function main(args: readonly string[]): Promise<number> {
     console.log(command.helpInformation())
     return 0
   }
-  const { only = '', scope = '', survey } = flags
-  const chosen = mutants.filter((mutant) => mutant.name.includes(only) && mutant.scope.startsWith(scope))
-  if (chosen.length === 0) throw new TypeError('no mutant matches --only and --scope')
+  const { only = '', files = '', scope = '', survey } = flags
+  const chosen = mutants
+    .filter((mutant) => mutant.name.includes(only) && mutant.scope.startsWith(scope))
+    .filter(({ file }) => files.split(',').some((prefix) => file.startsWith(prefix)))
+  if (chosen.length === 0) throw new TypeError('no mutant matches --only, --files and --scope')
   checkCompiledText()
+  await checkPassing(chosen.flatMap((mutant) => (mutant.scope === 'test' ? mutant.test : [])))
   const results = await inParallel(chosen, (mutant) => detect(mutant, survey))
-  const caught = results.flatMap(({ mutant, failures: [first] }) => (first === undefined ? [] : { mutant, ...first }))
-  const moved = caught.filter(({ mutant, seed }) => seed !== mutant.seed)
+  const caught = results.filter(({ isDetected }) => isDetected)
+  const moved = caught.flatMap(({ mutant, seed }) =>
+    mutant.scope === 'test' || seed === undefined || seed === mutant.seed ? [] : { mutant, seed },
+  )
   if (flags.writeSeeds === true) for (const { mutant, seed } of moved) writeSeed(mutant, seed)
   else if (survey === undefined && moved.length > 0) {
     console.log(
@@ -74,7 +90,7 @@ async function main(args: readonly string[]): Promise<number> {
   return caught.length === results.length ? 0 : 1
 }
 
-/** CI runs only the mutants of the core, so every run checks that all of them still match the compiled code. */
+/** CI runs only some of the mutants, so every run checks that all of them still match the compiled code. */
 function checkCompiledText(): void {
   for (const mutant of mutants) {
     for (const edit of editsOf(mutant)) {
@@ -83,8 +99,15 @@ function checkCompiledText(): void {
   }
 }
 
-/** Runs seeds until one detects the mutant, or exactly `survey` seeds. */
 async function detect(mutant: Mutant, survey: number | undefined): Promise<MutantResult> {
+  if (mutant.scope !== 'test') return simulate(mutant, survey)
+  const { isDetected, outcome } = await runTestOf(mutant)
+  console.log(`${mutant.name}: ${isDetected ? '' : `SURVIVED, expected "${mutant.test.failure}": `}${outcome}`)
+  return { mutant, isDetected }
+}
+
+/** Runs seeds until one detects the mutant, or exactly `survey` seeds. */
+async function simulate(mutant: SimulatedMutant, survey: number | undefined): Promise<MutantResult> {
   // Inside node_modules, so that the copy can resolve packages.
   const directory = join(root, 'node_modules/.cache/raftmq', `mutant-${mutants.indexOf(mutant)}-${process.pid}`)
   const failures: Failure[] = []
@@ -115,7 +138,7 @@ async function detect(mutant: Mutant, survey: number | undefined): Promise<Mutan
   const [first] = failures
   const outcome = first === undefined ? `SURVIVED ${seeds} seeds` : `seed ${first.seed}: ${first.rule}`
   console.log(`${mutant.name}: ${outcome}${survey === undefined ? '' : ` (${failures.length} of ${seeds} seeds)`}`)
-  return { mutant, failures }
+  return { mutant, isDetected: first !== undefined, seed: first?.seed }
 }
 
 function writeSeed({ name }: Mutant, seed: number): void {

@@ -70,6 +70,7 @@ jobs:
           - packages
           - simulation
           - seeds
+          - mutants
           - console
           - cost
           - timing

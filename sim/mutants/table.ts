@@ -1,10 +1,14 @@
 import type { Scope } from '../scopes.ts'
+import { clientMutants } from './client-mutants.ts'
 import { clusterMutants } from './cluster-mutants.ts'
 import { coreMutants } from './core-mutants.ts'
 import { deletionMutants } from './deletion-mutants.ts'
+import { forwardingMutants } from './forwarding-mutants.ts'
+import { gatewayMutants } from './gateway-mutants.ts'
 import { limitsMutants } from './limits-mutants.ts'
 import type { Mutant } from './mutant.ts'
 import { nodeMutants } from './node-mutants.ts'
+import { positionMutants } from './position-mutants.ts'
 import { recoveryMutants } from './recovery-mutants.ts'
 import { starvationMutants } from './starvation-mutants.ts'
 import { livenessMutants } from './liveness-mutants.ts'
@@ -22,6 +26,10 @@ export const mutants: readonly Mutant[] = [
   ...livenessMutants,
   ...spaceMutants,
   ...recoveryMutants,
+  ...gatewayMutants,
+  ...clientMutants,
+  ...forwardingMutants,
+  ...positionMutants,
 ]
 
 /** The number of seeds within which a mutant must be detected. */

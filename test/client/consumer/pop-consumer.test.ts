@@ -77,6 +77,31 @@ test('rate-limits empty pops when pollMs is 0', async () => {
   expect(fourth - first).toBeGreaterThan(200)
 })
 
+test('schedules the retry of a failed message, and does not acknowledge it', async () => {
+  const fake = opened(await FakeCluster.start())
+  fake.createTopic('T')
+  fake.put('T', 0, 'x')
+  const { POP_MESSAGE, CHANGE_MESSAGE_INVISIBLETIME, ACK_MESSAGE, BATCH_ACK_MESSAGE } = RequestCode
+  const header = { popTime: 1, invisibleTime: 60_000, reviveQid: 0, startOffsetInfo: '0 0 0', msgOffsetInfo: '0 0 0' }
+  const settlements: string[] = []
+  let pops = 0
+  fake.fault = ({ code, fields }) => {
+    if (code === POP_MESSAGE) {
+      if (fields.get('topic') !== 'T' || ++pops > 1) return 'silence'
+      return { code: 0, header, body: fake.topics.get('T')?.queues[0] }
+    }
+    if (code === CHANGE_MESSAGE_INVISIBLETIME) settlements.push('retry')
+    else if (code === ACK_MESSAGE || code === BATCH_ACK_MESSAGE) settlements.push('ack')
+    else return undefined
+    return { code: 0, header }
+  }
+  const consumer = opened(new PopConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100 }))
+  await consumer.subscribe('T').run(() => Promise.reject(new Error('not now')))
+  await until('the message is settled', () => settlements.length > 0)
+  await consumer.close()
+  expect(settlements).toEqual(['retry'])
+})
+
 test('acknowledges with the new receipt after a pending extend()', async () => {
   const fake = opened(await FakeCluster.start())
   fake.createTopic('T')

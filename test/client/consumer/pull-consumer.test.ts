@@ -149,7 +149,7 @@ describe('polled messages', () => {
   })
 
   test('are redelivered if the loop exits while processing them', async () => {
-    const consumer = pullConsumer(await clusterWith(3)).subscribe('T')
+    const consumer = pullConsumer(await clusterWith(4)).subscribe('T')
     const seen: string[] = []
     for await (const message of consumer) if (seen.push(message.body.toString()) === 2) break
     for await (const message of consumer) if (seen.push(message.body.toString()) === 4) break

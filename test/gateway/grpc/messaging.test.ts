@@ -46,7 +46,7 @@ describe('SendMessage', () => {
     for (let at = 0; at < 32; at++) await client.send(message(normal, `${at}`, { messageId: `ID${at}` }))
     const messages = await receiveAll(client, [normal, uniqueName('group')], 32)
     expect(new Set(messages.map(({ systemProperties: { storeHost, queueId } }) => storeHost + queueId)).size).toBe(8)
-    for (const offset of [0, 1, 2]) {
+    for (const offset of [0, 1, 2, 3, 4, 5]) {
       const { reply } = await servers.connect(offset % 2).send(message(fifo, 'x', { messageGroup: 'key' }))
       expect(reply.entries.map((entry) => toNumber(entry.offset))).toEqual([offset])
     }

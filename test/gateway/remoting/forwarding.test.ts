@@ -402,8 +402,11 @@ describe('a node that resumes after a process pause', () => {
   test('drops an offset commit if leadership was lost during the pause', () => {
     const { clock, leadership, read, handled } = resumed()
     read(UPDATE_CONSUMER_OFFSET, { oneway: true })
+    const replies = read(UPDATE_CONSUMER_OFFSET)
     leadership.isReady = false
     clock.advance(250)
+    // A commit that was forwarded instead would wait for the next leader.
+    expect(replies).toEqual([14])
     leadership.isReady = true
     read(UPDATE_CONSUMER_OFFSET, { oneway: true })
     expect(handled).toEqual([UPDATE_CONSUMER_OFFSET])

@@ -67,6 +67,17 @@ test.each(['reset', 'recreate'] as const)('a member that lags behind its group c
   expect([await group.pull(3), (await group.commit(3)).remark]).toEqual([1, IGNORED])
 })
 
+test.each(['reset', 'recreate'] as const)('a reader cannot skip after the next %s', async (how) => {
+  const group = await consumed()
+  const reader = new FakeOrigin('10.0.0.7')
+  await group[how]()
+  expect(await group.pull(0, reader)).toBe('served')
+  group.harness.offsets.move(QUEUE, 4)
+  await group[how]()
+  await group.takeOver()
+  expect(await group.pull(4, reader)).toBe(1)
+})
+
 /** A Java pull consumer has followed a redirect. The new queue has `count` messages. Returns a function to commit. */
 async function redirected(count: number, how: 'recreate' | 'reset' = 'recreate') {
   const { harness, send, pull, reset } = await consumed()

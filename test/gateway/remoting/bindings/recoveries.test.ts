@@ -80,6 +80,15 @@ test('another member stays guarded for an hour after its group has committed', a
   expect([await pull(6), await commit(7)]).toEqual([6, true])
 })
 
+test('a reader cannot pull ahead after the next recovery', async () => {
+  const { harness, pull, connect, send } = await recovered(2)
+  const reader = connect()
+  expect(await pull(2, reader)).toBe(2)
+  await harness.recover()
+  await send(5)
+  expect(await pull(10, reader)).toBe('moved to 2')
+})
+
 test('a reader cannot commit its stale position before it has read that far', async () => {
   const { pull, commit, connect } = await recovered(2)
   const origin = connect()
