@@ -43,7 +43,7 @@ export const GATE = {
   ],
 }
 
-const BROKER = ['src/raft/', 'src/store/', 'src/broker/', 'src/domain/', 'src/message/', 'src/lib/']
+const BROKER = under('src', 'raft/', 'store/', 'broker/', 'old-formats/', 'domain/', 'message/', 'lib/')
 const PROTOCOLS = ['src/gateway/', 'src/remoting/', 'src/net/', 'src/namesrv/']
 const SERVER = ['src/server/', 'src/process/', 'src/local-cluster/', 'src/index.ts']
 /** What every engine of test/deploy runs. */
