@@ -78,7 +78,7 @@ export async function consumerGroup(nodes = 1, configure?: (cluster: Cluster) =>
     return { bodies: own, close }
   }
 
-  async function arrive(expected: readonly string[], withinMs = 15_000): Promise<void> {
+  async function expectArrived(expected: readonly string[], withinMs = 15_000): Promise<void> {
     const missing = (): string[] => {
       const received = new Set(bodies)
       return expected.filter((body) => !received.has(body))
@@ -87,7 +87,7 @@ export async function consumerGroup(nodes = 1, configure?: (cluster: Cluster) =>
     expect(missing()).toEqual([])
   }
 
-  return { ...harness, cluster, options, producer, bodies, send, sendFrom, join, arrive }
+  return { ...harness, cluster, options, producer, bodies, send, sendFrom, join, expectArrived }
 }
 
 async function iterate(consumer: PullConsumer, handle: (message: ReceivedMessage) => unknown): Promise<void> {

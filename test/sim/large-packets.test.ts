@@ -15,7 +15,7 @@ async function group() {
   /** By flow: what waits behind a dropped packet. */
   const stalled = new Map<string, Parameters<typeof transmit>[]>()
   const path = { drops: [] as readonly ('requests' | 'responses')[] }
-  vi.spyOn(network, 'transmit').mockImplementation((socket, arrive, bytes = 0) => {
+  vi.spyOn(network, 'transmit').mockImplementation((socket, expectArrived, bytes = 0) => {
     const { from, to } = socket.link
     const isRequest = from === CLIENT_HOST && to === leader.host
     const isResponse = from === leader.host && to === CLIENT_HOST
@@ -23,8 +23,8 @@ async function group() {
       bytes > MTU && (isRequest || isResponse) && path.drops.includes(isRequest ? 'requests' : 'responses')
     if (isDropped && !stalled.has(socket.flow)) stalled.set(socket.flow, [])
     const waiting = stalled.get(socket.flow)
-    if (waiting === undefined) transmit(socket, arrive, bytes)
-    else waiting.push([socket, arrive, bytes])
+    if (waiting === undefined) transmit(socket, expectArrived, bytes)
+    else waiting.push([socket, expectArrived, bytes])
   })
   function retransmit(): void {
     for (const chunk of [...stalled.values()].flat()) transmit(...chunk)
@@ -69,16 +69,16 @@ test.each([true, false])(
 
 describe.each(KINDS)('%s', (kind) => {
   test('consumes through a follower while only large responses are dropped, and returns', async () => {
-    const { path, cutFollowers, sendLarge, wait, join, arrive } = await group()
+    const { path, cutFollowers, sendLarge, wait, join, expectArrived } = await group()
     await join(kind)
     await wait(2_000)
     path.drops = ['responses']
     await sendLarge(0)
     // A message whose pop response was lost returns after its visibility timeout.
-    await arrive([large(0)], kind.endsWith('pop') ? 75_000 : 40_000)
+    await expectArrived([large(0)], kind.endsWith('pop') ? 75_000 : 40_000)
     for (let n = 1; n < 15; n++) {
       await sendLarge(n)
-      await arrive([large(n)], 500)
+      await expectArrived([large(n)], 500)
       await wait(1_000)
     }
     path.drops = []
@@ -86,7 +86,7 @@ describe.each(KINDS)('%s', (kind) => {
     await wait(kind.endsWith('pop') ? 22_000 : 7_000)
     cutFollowers()
     await sendLarge(15)
-    await arrive([large(15)], 500)
+    await expectArrived([large(15)], 500)
   })
 })
 

@@ -20,12 +20,12 @@ describe.each(KINDS)('%s', (kind) => {
     ['the tags are disjoint', 'paid', 'refunded'],
     ['the filters are SQL', sql("TAGS = 'paid'"), sql("TAGS IN ('refunded')")],
   ])('each message arrives once, at a member that wants it, if %s', async (_, ...filters) => {
-    const { join, send, arrive, wait, bodies } = await consumerGroup()
+    const { join, send, expectArrived, wait, bodies } = await consumerGroup()
     const members = []
     for (const filter of filters) members.push({ filter, ...(await join(kind, { filters: { [TOPIC]: filter } })) })
     await wait(3_000)
     const sent = wanted(await send(['paid', 'refunded', 'other'], 200))
-    await arrive(sent, 40_000)
+    await expectArrived(sent, 40_000)
     await wait(6_000)
     expect(bodies.toSorted()).toEqual(sent.toSorted())
     for (const { filter, bodies: own } of members) {
@@ -35,27 +35,27 @@ describe.each(KINDS)('%s', (kind) => {
   })
 
   test('a topic that only one member has is consumed in full', async () => {
-    const { join, send, arrive } = await consumerGroup()
+    const { join, send, expectArrived } = await consumerGroup()
     const old = await join(kind)
     await join(kind, { filters: { [TOPIC]: '*', bills: '*' } })
-    await arrive([...(await send(['bill'], 40, 'bills')), ...(await send(['paid'], 40))])
+    await expectArrived([...(await send(['bill'], 40, 'bills')), ...(await send(['paid'], 40))])
     expect(tagsIn(old.bodies)).not.toContain('bill')
   })
 
   test('a member that joins a moment later gets its part of the backlog', async () => {
-    const { join, send, arrive, wait } = await consumerGroup()
+    const { join, send, expectArrived, wait } = await consumerGroup()
     const sent = await send(['paid', 'refunded'], 200)
     await join(kind, only('paid'))
     await wait(1_000)
     await join(kind, only('paid || refunded'))
-    await arrive(sent)
+    await expectArrived(sent)
   })
 
   test.each([
     ['an election', 3],
     ['a restart of the only node', 1],
   ])('nothing is skipped after %s', async (_, nodes) => {
-    const { cluster, join, send, arrive, wait, host, bodies } = await consumerGroup(nodes)
+    const { cluster, join, send, expectArrived, wait, host, bodies } = await consumerGroup(nodes)
     await join(kind, only('paid'))
     await join(kind, { ...only('refunded'), handle: () => host.sleep(20), concurrency: 1 })
     await wait(3_000)
@@ -66,11 +66,11 @@ describe.each(KINDS)('%s', (kind) => {
     cluster.kill(leader)
     await wait(nodes === 1 ? 5_000 : 100)
     cluster.boot(leader)
-    await arrive(sent, 90_000)
+    await expectArrived(sent, 90_000)
   })
 
   test('messages wait for a member that is replaced, but not for one that has gone', async () => {
-    const { join, send, arrive, wait } = await consumerGroup()
+    const { join, send, expectArrived, wait } = await consumerGroup()
     const narrow = await join(kind, only('paid'))
     await wait(20_000)
     const wide = await join(kind, only('paid || refunded'))
@@ -79,10 +79,10 @@ describe.each(KINDS)('%s', (kind) => {
     const sent = await send(['refunded', 'paid'], 20)
     await wait(7_000)
     const replacement = await join(kind, only('paid || refunded'))
-    await arrive(sent)
+    await expectArrived(sent)
     await replacement.close()
     const later = await send(['refunded', 'paid'], 20)
-    await arrive(later.filter((body) => body.startsWith('paid')))
+    await expectArrived(later.filter((body) => body.startsWith('paid')))
     expect(tagsIn(narrow.bodies)).toEqual(['paid'])
   })
 })
@@ -107,10 +107,10 @@ describe.each(['push', 'pop'] as const)('retries of %s consumers', (kind) => {
   })
 
   test('end as dead letters if no member subscribes to their message any more', async () => {
-    const { join, send, arrive, wait, host, started, bodies, options, run } = await consumerGroup()
+    const { join, send, expectArrived, wait, host, started, bodies, options, run } = await consumerGroup()
     const wide = await join(kind, { ...only('refunded'), handle: failingOnce })
     const sent = await send(['refunded'], 1)
-    await arrive(sent)
+    await expectArrived(sent)
     await wait(1_000)
     await wide.close()
     await join(kind, { ...only('paid'), maxReconsumeTimes: 1 })
@@ -123,7 +123,7 @@ describe.each(['push', 'pop'] as const)('retries of %s consumers', (kind) => {
 })
 
 test('a member that commits by hand passes a queue only after its commit', async () => {
-  const { join, send, arrive, wait, started, options, run } = await consumerGroup()
+  const { join, send, expectArrived, wait, started, options, run } = await consumerGroup()
   const manual = new PullConsumer({ ...options(), group: 'g', from: 'first', autoCommit: false })
   await started(manual.subscribe(TOPIC, 'paid'))
   const other = await join('pull', only('refunded'))
@@ -135,5 +135,5 @@ test('a member that commits by hand passes a queue only after its commit', async
   await run(manual.poll({ timeoutMs: 6_000 }))
   expect(other.bodies).toEqual([])
   await run(manual.commit())
-  await arrive(refunds, 2_000)
+  await expectArrived(refunds, 2_000)
 })

@@ -8,28 +8,28 @@ import { consumerGroup, KINDS, TOPIC } from './consumer-group.ts'
 
 describe.each(KINDS)('%s', (kind) => {
   test('gets no old message, and every new one', async () => {
-    const { join, send, arrive, wait, bodies } = await consumerGroup()
+    const { join, send, expectArrived, wait, bodies } = await consumerGroup()
     await send(['old'], 1_000)
     await join(kind, { from: 'last' })
     const sent = await send(['new'], 20)
     await join(kind, { from: 'last' })
-    await arrive(sent)
+    await expectArrived(sent)
     await wait(3_000)
     expect(bodies.filter((body) => body.startsWith('old'))).toEqual([])
   })
 
   test('keeps its start if its only member stops at once', async () => {
-    const { join, send, arrive, bodies } = await consumerGroup()
+    const { join, send, expectArrived, bodies } = await consumerGroup()
     await send(['old'], 20)
     await (await join(kind, { from: 'last' })).close()
     const sent = await send(['new'], 20)
     await join(kind, { from: 'last' })
-    await arrive(sent)
+    await expectArrived(sent)
     expect(bodies.toSorted()).toEqual(sent.toSorted())
   })
 
   test.each(['broker', 'name servers'])('keeps its start if it cannot reach the %s at first', async (unreachable) => {
-    const { cluster, join, send, arrive, wait, bodies, sendFrom } = await consumerGroup()
+    const { cluster, join, send, expectArrived, wait, bodies, sendFrom } = await consumerGroup()
     await send(['old'], 20)
     await wait(1_000)
     const hosts = unreachable === 'broker' ? [present(cluster.leader, 'a leader').host] : NAMESRV_HOSTS
@@ -38,7 +38,7 @@ describe.each(KINDS)('%s', (kind) => {
     const sent = await sendFrom('10.0.2.9', 'new')
     await wait(3_000)
     cluster.network.partitions.heal()
-    await arrive(sent, 40_000)
+    await expectArrived(sent, 40_000)
     expect(bodies).toEqual(sent)
   })
 

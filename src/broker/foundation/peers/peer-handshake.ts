@@ -1,4 +1,5 @@
 /** The peer handshake messages, and the rules for rejecting a peer. Pure functions. */
+import { MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import { isCount, isNumber, isObject, isString, literal, maybe, struct } from '../../../lib/guards.ts'
 import { isNodeId } from '../../../raft/protocol/message-guards.ts'
 import { PEER_FORMAT_VERSION } from './peer-wire.ts'
@@ -142,6 +143,12 @@ const reasons: readonly Reason[] = [
   [
     (own, hello) => own.clusterId !== undefined && hello.clusterId !== undefined && own.clusterId !== hello.clusterId,
     (own, hello) => `cluster mismatch: got ${hello.clusterId ?? '?'}, expected ${own.clusterId ?? '?'}`,
+  ],
+  [
+    (_, hello) => hello.supportedLevel < MINIMUM_LEVEL,
+    (own, hello) =>
+      `the build of ${hello.from} supports only level ${hello.supportedLevel}, and is too old for a rolling upgrade to that of ` +
+      `${own.id}: return ${own.id} to its previous build, or upgrade all nodes while they are stopped`,
   ],
   [(own, hello) => hello.supportedLevel < own.featureLevel, (own, hello) => outdated(hello.from, hello, own)],
   [(own, hello) => own.supportedLevel < hello.featureLevel, (own, hello) => outdated(own.id, own, hello)],

@@ -12,8 +12,8 @@ const identity = {
   peerAddress: undefined,
   brokerName: 'g',
   brokerClusterName: 'c',
-  featureLevel: 3,
-  supportedLevel: 3,
+  featureLevel: 4,
+  supportedLevel: 4,
   maxUnflushedBytes: 1,
 }
 

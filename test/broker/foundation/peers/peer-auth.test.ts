@@ -27,8 +27,8 @@ const identityOf = (id: string): Identity => ({
   peerAddress: undefined,
   brokerName: 'broker-a',
   brokerClusterName: 'DefaultCluster',
-  featureLevel: 1,
-  supportedLevel: 1,
+  featureLevel: 4,
+  supportedLevel: 4,
   maxUnflushedBytes: 1,
   nowMs: 0,
 })
@@ -101,7 +101,7 @@ describe('an attacker connecting to a node', () => {
       expect(frames.at(-1)).toMatchObject({ kind: PeerFrameKind.rejection, payload: empty })
       expect(frames.at(-1)?.meta).toMatchObject({ reason: expect.stringMatching(/^authentication failed/) })
     }
-    expect([events, a.supportedLevelOf('n1'), b.isReachable('n0')]).toEqual([[], 1, true])
+    expect([events, a.supportedLevelOf('n1'), b.isReachable('n0')]).toEqual([[], 4, true])
     expect(fixture.log.texts).toEqual(['a connection to the peer port failed authentication'])
   })
 

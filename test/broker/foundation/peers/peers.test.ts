@@ -45,8 +45,8 @@ function node(
     peerAddress: `${listen.host}:${listen.port}`,
     brokerName: 'broker-a',
     brokerClusterName: 'DefaultCluster',
-    featureLevel: 1,
-    supportedLevel: 1,
+    featureLevel: 4,
+    supportedLevel: 4,
     maxUnflushedBytes: more.maxUnflushedBytes ?? 1,
   }
   const known = more.known ?? addresses
@@ -302,8 +302,8 @@ describe('Peers', () => {
         peerAddress: 'a:1',
         brokerName: 'broker-a',
         brokerClusterName: 'DefaultCluster',
-        featureLevel: 1,
-        supportedLevel: 1,
+        featureLevel: 4,
+        supportedLevel: 4,
         maxUnflushedBytes: 1,
         nowMs: 0,
       }
@@ -334,8 +334,8 @@ describe('Peers', () => {
       peerAddress: 'a:1',
       brokerName: 'broker-a',
       brokerClusterName: 'DefaultCluster',
-      featureLevel: 1,
-      supportedLevel: 1,
+      featureLevel: 4,
+      supportedLevel: 4,
       maxUnflushedBytes: 1,
       nowMs: 0,
     }
@@ -504,8 +504,8 @@ describe('the peer handshake', () => {
     peerAddress: 'a:1',
     brokerName: 'broker-a',
     brokerClusterName: 'DefaultCluster',
-    featureLevel: 1,
-    supportedLevel: 1,
+    featureLevel: 4,
+    supportedLevel: 4,
     maxUnflushedBytes: 1,
     nowMs: 0,
   }
@@ -515,14 +515,22 @@ describe('the peer handshake', () => {
   test.each([
     ['another group', { ...hello, group: 'h' }],
     ['another cluster', { ...hello, clusterId: 'c2' }],
-    ['a feature level that this build does not support', { ...hello, featureLevel: 2, supportedLevel: 2 }],
-    ['a build below the feature level of the group', { ...hello, supportedLevel: 0 }],
+    ['a feature level that this build does not support', { ...hello, featureLevel: 5, supportedLevel: 5 }],
+    ['a build below the minimum level', { ...hello, featureLevel: 3, supportedLevel: 3 }],
     ['another format', { ...hello, formatVersion: 99 }],
     ['an unknown node without a cluster id', { ...hello, from: 'n7', clusterId: undefined }],
     ['a removed node', { ...hello, from: 'n8' }],
     ['a hello addressed to another node', { ...hello, to: 'n1' }],
   ])('rejects %s', (_, other) => {
     expect(rejectionOf(own, other, members)).toMatchObject({ isRemoved: other.from === 'n8' })
+  })
+
+  test('tells a build below the level of the group to upgrade, and one below the minimum how', () => {
+    const finalized = { ...own, featureLevel: 5, supportedLevel: 5 }
+    expect(rejectionOf(finalized, hello, members)?.reason).toMatch(/level 5, .* only level 4: upgrade n1$/)
+    expect(rejectionOf(own, { ...hello, supportedLevel: 3 }, members)?.reason).toMatch(
+      /return n0 to its previous build/,
+    )
   })
 
   test('accepts nodes of its cluster, members without a cluster id, and any node if it has no cluster id itself', () => {
