@@ -96,13 +96,15 @@ export class MetadataInit {
   }
 
   #levelCommands(): Command[] {
-    const { tables, commonLevel, isSupported } = this.#deps
+    const { tables, commonLevel, isSupported, log } = this.#deps
     // A new group has no earlier build to return to, so it starts at the highest level that all members support.
     if (!tables.featureLevel.isInitialized) return [featureLevelCommands.initialize(commonLevel())]
     // No member needs to be asked, because the handshake refuses those that do not support the minimum. A leader with
     // unsupported data is about to stop, and must leave the group at a level that the earlier release still opens.
-    const isDue = tables.featureLevel.current < MINIMUM_LEVEL && isSupported()
-    return isDue ? [featureLevelCommands.finalize(MINIMUM_LEVEL)] : []
+    const { current } = tables.featureLevel
+    if (current >= MINIMUM_LEVEL || !isSupported()) return []
+    log.info({ from: current, to: MINIMUM_LEVEL }, 'raising the feature level to the lowest that this release writes')
+    return [featureLevelCommands.finalize(MINIMUM_LEVEL)]
   }
 
   #finish(): void {

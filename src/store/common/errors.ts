@@ -27,7 +27,7 @@ export const storeErrors = defineErrors({
     retriable: false,
   },
   STORE_NEWER_FORMAT: {
-    doc: 'The data directory was written by a newer version whose upgrade was finalized. It is left unchanged. Run that version.',
+    doc: 'The data directory has an unknown format, usually that of a newer version whose upgrade was finalized. It is left unchanged. Run the version that wrote it.',
     retriable: false,
   },
   STORE_SLOTS_CORRUPT: {

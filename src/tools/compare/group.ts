@@ -9,7 +9,7 @@ import type { Fault, Setup } from './setups.ts'
 
 export const comparedGroupErrors = defineErrors({
   COMPARE_REFUSED: {
-    doc: 'The running group cannot be compared: its feature level is too low, it is too small for a failover, or a disk is nearly full.',
+    doc: 'The running group cannot be compared: it is too small for a failover, or a disk is nearly full.',
     retriable: false,
   },
   COMPARE_MODE_ENDED: {
