@@ -327,7 +327,9 @@ describe('probe', () => {
 describe('clean', () => {
   test('runs each kind of cleanup and rejects invalid arguments', async () => {
     const trace = { command: 'clean', brokers: ['broker-a'] }
-    expect((await run('clean', 'log', '--yes')).notes).toBe('broker-a: expired CommitLog segments deleted\n')
+    expect((await run('clean', 'log', '--yes')).notes).toBe(
+      'broker-a: expired CommitLog segments deleted, except those with messages that must be kept\n',
+    )
     expect(await json('clean', 'queues', '--broker', 'broker-a', '--yes')).toEqual({ ...trace, target: 'queues' })
     expect(await json('clean', 'topics', '--yes')).toEqual({ ...trace, target: 'topics' })
     expect((await run('clean', 'all', '--yes')).error).toContain("'all' is invalid")

@@ -243,7 +243,7 @@ test('abandoned sessions leave room for clean ones, and expire when the limit is
     return returnCode === 0
   }
   const forever = { clientId: 'first', properties: { sessionExpiryInterval: 2 ** 32 - 1 } }
-  expect((await clients.open().connect(forever)).properties?.sessionExpiryInterval).toBe(7 * 86_400)
+  expect((await clients.open().connect(forever)).properties?.sessionExpiryInterval).toBeUndefined()
   let count = 0
   while (await abandon(`device-${count}`)) count++
   expect(count).toBeGreaterThan(20)

@@ -1,4 +1,6 @@
 /** The rules of MQTT sessions (MQTT 5 §3.1, §4.1, §4.3): what each request adds to a log entry. */
+import type { GroupSettings } from '../../foundation/settings/group-settings.ts'
+import { SESSION_AGE_KEY } from '../../foundation/config/built-in-age.ts'
 import { assert } from '../../../lib/assert.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
@@ -50,7 +52,8 @@ export interface SessionRulesDeps {
   readonly authorizer: Pick<Authorizer, 'isEnforced' | 'require' | 'restrictedTopics' | 'scopeOf'>
   readonly identity: Pick<BrokerIdentity, 'storeHost'>
   readonly writePath: Pick<WritePath, 'validator' | 'throttle'>
-  readonly owners: Pick<RowOwners, 'headroomRefusal'>
+  readonly owners: Pick<RowOwners, 'headroomRefusal' | 'isCrowded'>
+  readonly groupSettings: Pick<GroupSettings, 'isBuiltIn'>
   readonly warnings: Pick<RateLimitedLogger, 'warn'>
   readonly uniqueId: () => string
   readonly clock: Clock
@@ -125,7 +128,7 @@ export class SessionRules {
 
   /** Throws `BROKER_LIMIT_EXCEEDED` if the owner has no room for the session. */
   connect(entry: Entry, request: RequestOf<typeof mqttOperations.mqttConnect>, context: RequestContext): void {
-    const { table, authorizer, options } = this.#deps
+    const { table, authorizer } = this.#deps
     const { gateway, token, packetBytesMax = 2 ** 32 } = request
     if (table.sessionOf(request) !== undefined) return
     const username = authorizer.scopeOf(context)
@@ -159,7 +162,7 @@ export class SessionRules {
     const revoked = isResumed
       ? [...previous.subscriptions.keys()].filter((filter) => !this.maySubscribe(context, filter))
       : []
-    const expirySeconds = Math.min(request.expirySeconds, options.mqttMaxSessionExpirySeconds)
+    const expirySeconds = Math.min(request.expirySeconds, this.#chosenLimitSeconds)
     entry.changes.push([
       'attach',
       clientId,
@@ -215,11 +218,10 @@ export class SessionRules {
   }
 
   disconnect(entry: Entry, request: RequestOf<typeof mqttOperations.mqttDisconnect>): void {
-    const { table, options } = this.#deps
-    const session = table.sessionOf(request)
+    const session = this.#deps.table.sessionOf(request)
     if (session === undefined) return
     const { clientId, will } = session
-    const requested = Math.min(request.expirySeconds ?? session.expirySeconds, options.mqttMaxSessionExpirySeconds)
+    const requested = Math.min(request.expirySeconds ?? session.expirySeconds, this.#chosenLimitSeconds)
     const expirySeconds = session.expirySeconds === 0 ? 0 : requested
     if (request.discardsWill === true) entry.changes.push(['dropWill', clientId])
     else if (expirySeconds === 0 || will?.delaySeconds === 0) this.#publishWill(entry, session)
@@ -244,11 +246,20 @@ export class SessionRules {
 
   /**
    * When a disconnected session expires. If `mqttMaxSessionExpirySeconds` was lowered, older sessions get the new limit
-   * too.
+   * too. The built-in limit ends a session only if its owner needs the room.
    */
-  expiresAtMs({ expirySeconds, detachedAtMs }: Session): number {
-    const seconds = Math.min(expirySeconds, this.#deps.options.mqttMaxSessionExpirySeconds)
+  expiresAtMs({ clientId, expirySeconds, detachedAtMs }: Session): number {
+    const { options, owners, clock } = this.#deps
+    const seconds = Math.min(expirySeconds, this.#chosenLimitSeconds)
+    const limitAtMs = detachedAtMs + 1_000 * options.mqttMaxSessionExpirySeconds
+    const isOverdue = seconds > options.mqttMaxSessionExpirySeconds && clock.nowMs() >= limitAtMs
+    if (isOverdue && owners.isCrowded('mqttSessions', clientId)) return limitAtMs
     return seconds === NEVER ? Infinity : detachedAtMs + 1_000 * seconds
+  }
+
+  get #chosenLimitSeconds(): number {
+    const { groupSettings, options } = this.#deps
+    return groupSettings.isBuiltIn(SESSION_AGE_KEY) ? NEVER : options.mqttMaxSessionExpirySeconds
   }
 
   #hasExpired(session: Session): boolean {

@@ -45,6 +45,6 @@ export const mqttOptions = {
     default: 7 * 86_400,
     scope: 'replicated',
     isLive: true,
-    doc: 'Longest time for which the session of a disconnected MQTT client is kept; by default 7 days. A lower value also applies to existing sessions. 4294967295 means forever.',
+    doc: 'Longest time for which the session of a disconnected MQTT client is kept. While it is not set, a session ends after 7 days only if its user is running out of `mqttMaxSessionBytes`. A lower value also applies to existing sessions. 4294967295 means forever.',
   }),
 } as const

@@ -119,6 +119,12 @@ export class Budget {
     return bytes <= 0 ? undefined : this.refusal(owner, bytes + headroom)
   }
 
+  /** Whether `owner` is close to a `headroomRefusal`, so that state which it has abandoned should make room. */
+  isCrowded(owner: string): boolean {
+    const margin = heldBy(this.#accounts.get(owner)) / 3 + heldBy(this.#total) / 16
+    return !this.fits(owner, margin) || this.#spec.parent?.isCrowded(owner) === true
+  }
+
   /** Like `refusal`, for state that is dropped instead of refused. It counts nothing and ignores the parent. */
   fits(owner: string, bytes: number): boolean {
     return heldBy(this.#accounts.get(owner)) + bytes <= this.#maxBytesOf(owner, false)

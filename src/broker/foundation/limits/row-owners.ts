@@ -212,6 +212,11 @@ export class RowOwners implements ReplicatedTable {
     return { release }
   }
 
+  /** See `Budget.isCrowded`. It concerns the owner of the row. */
+  isCrowded(budget: string, key: string): boolean {
+    return this.#meter(budget).budget.isCrowded(this.ownerOf(budget, key))
+  }
+
   /** See `Budget.headroomRefusal`. */
   headroomRefusal(budget: string, owner: string, bytes: number): Error | undefined {
     return this.#meter(budget).budget.headroomRefusal(owner, bytes)

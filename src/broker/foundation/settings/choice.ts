@@ -3,7 +3,7 @@
  * make a group keep fewer messages, because an operator's edit cannot be distinguished from the fresh files of nodes
  * that were restored or replaced.
  */
-import { AGE_KEY, BUILT_IN_AGE, inFileSyntax } from '../config/built-in-age.ts'
+import { AGE_KEY, BUILT_IN_AGE, inFileSyntax, SESSION_AGE_KEY } from '../config/built-in-age.ts'
 import type { FileSetting } from '../config/live-configuration.ts'
 import type { BrokerOptions } from '../config/options.ts'
 import { afterSurvey, type FileSurvey, type SettingRow } from '../metadata/settings-table.ts'
@@ -19,7 +19,7 @@ const RANKS: Readonly<Record<string, (value: string) => number>> = {
   minLiteTTl: Number,
   liteTtlCheckInterval: Number,
   liteSubscriptionCheckTimeoutMills: Number,
-  mqttMaxSessionExpirySeconds: Number,
+  mqttMaxSessionExpirySeconds: (value) => Number(inFileSyntax(SESSION_AGE_KEY, value)),
   transactionTimeOut: Number,
   transactionCheckInterval: Number,
   transactionCheckMax: Number,
@@ -47,7 +47,7 @@ const isBuiltIn = (value: string): number => Number(value === BUILT_IN_AGE)
 
 function safest(key: string, values: readonly string[]): string | undefined {
   const rank = RANKS[key]
-  // The built-in age keeps more than the same hours would if they were chosen.
+  // The built-in age keeps more than the same number would if it were chosen.
   return rank && values.toSorted((a, b) => rank(b) - rank(a) || isBuiltIn(b) - isBuiltIn(a))[0]
 }
 

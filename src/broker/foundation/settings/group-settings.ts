@@ -49,7 +49,7 @@ export class GroupSettings implements Lifecycle {
   #seen = { version: -1, voters: '' }
   #surveys: readonly FileSurvey[] = []
   #isKnown = false
-  #hasBuiltInAge = true
+  #builtInKeys: readonly string[] = []
   #overridden: Readonly<Record<string, string>> = {}
   #warning = ''
   #drifts = new Map<string, { readonly differs: string; readonly warnAtMs: number }>()
@@ -83,7 +83,12 @@ export class GroupSettings implements Lifecycle {
 
   /** Whether nobody has chosen `fileReservedTime`. */
   get hasBuiltInAge(): boolean {
-    return this.#hasBuiltInAge
+    return this.isBuiltIn(AGE_KEY)
+  }
+
+  /** Whether nobody has chosen the age that is the value of `key`. */
+  isBuiltIn(key: string): boolean {
+    return this.#builtInKeys.includes(key)
   }
 
   /** The values of this node's file that are not in effect. */
@@ -146,7 +151,7 @@ export class GroupSettings implements Lifecycle {
       return { ...evidence, ...choose(evidence) }
     })
     configuration.adopt(new Map(choices.map(({ key, value }) => [key, inFileSyntax(key, value)])))
-    this.#hasBuiltInAge = choices.some(({ key, value }) => key === AGE_KEY && value === BUILT_IN_AGE)
+    this.#builtInKeys = choices.flatMap(({ key, value }) => (value === BUILT_IN_AGE ? key : []))
     this.#isKnown = answers.length > voters.length / 2 || choices.every(({ row }) => row !== undefined)
     const overridden = choices.filter(({ own, value }) => own.value !== value)
     this.#overridden = Object.fromEntries(overridden.map(({ key, own }) => [key, own.value]))

@@ -43,7 +43,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         }
         if (!(await confirm(io, flags, { command: 'clean', preview }))) return
         const brokers = await clean(connection, target, { broker, cluster })
-        await reportChange(io, flags, `${brokers.join(', ')}: ${descriptions[target]} deleted`, {
+        const except = target === 'log' ? ', except those with messages that must be kept' : ''
+        await reportChange(io, flags, `${brokers.join(', ')}: ${descriptions[target]} deleted${except}`, {
           command: 'clean',
           target,
           brokers,

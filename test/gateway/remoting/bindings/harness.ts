@@ -239,7 +239,7 @@ export function createHarness(
     services: () => ({
       retention: { rejectsSends: false },
       backups: {},
-      groupSettings: { isReplicated: false, fileChanged() {} },
+      groupSettings: { isBuiltIn: () => false, fileChanged() {} },
       group: { changeMode: () => Promise.resolve() },
     }),
     handlers: () => ({
