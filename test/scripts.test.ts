@@ -161,7 +161,7 @@ describe('a change', () => {
   test('of a helper affects the suites whose tests import it, also indirectly', () => {
     const affected = affectedBy('test/support/tolerate-stalls.ts')
     expect(affected).toEqual(expect.arrayContaining(['cluster', 'messaging', 'cli']))
-    expect(affected).not.toContain('seeds')
+    expect(affected).not.toContain('abuse')
   })
 
   test.each([

@@ -118,7 +118,7 @@ groups:
         for: 5m
         annotations:
           summary: The disk of {{ $labels.node_id }} {{ $labels.node }} is {{ $value | humanizePercentage }} full
-          description: Add space or lower fileReservedTime. On a full disk, sends are rejected.
+          description: Add space, or lower fileReservedTime, which then deletes unconsumed messages too. On a full disk, sends are rejected.
           runbook_url: docs/operations/runbook.md#raftmqdiskspacelow
       - alert: RaftmqDiskFillingUp
         expr: min by (cluster, node_id) (raftmq_disk_full_in_seconds) < 86400

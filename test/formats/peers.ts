@@ -347,6 +347,11 @@ export async function writePeerFixtures(
   }
 }
 
+/** An archive has a sample of all that its release accepts. 0.4.0 accepts these, but never sends them. */
+const NEVER_SENT: Readonly<Record<string, RegExp>> = { mqttUpdate: /"kind":"advance"/, readFencedPending: /"copied":/ }
+const isSent = ({ name, request }: PeerFixtures['calls'][number]): boolean =>
+  NEVER_SENT[name]?.test(JSON.stringify(request)) !== true
+
 export function verifyPeerFrames({ handshake, raft, calls, outcomes }: PeerFixtures): void {
   const proofs = proofsOf(handshake[0], handshake[1])
   const proof = decode(handshake[2])
@@ -361,7 +366,7 @@ export function verifyPeerFrames({ handshake, raft, calls, outcomes }: PeerFixtu
     expect([isMessage(decoded), decoded]).toEqual([true, message])
     expect(encodeRaft(message), message.type).toEqual(frame)
   }
-  for (const { name, bytes, request } of calls) {
+  for (const { name, bytes, request } of calls.filter(isSent)) {
     expect(
       decodeCall(bytes, (one) => allOperations.get(one)),
       name,

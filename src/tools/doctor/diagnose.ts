@@ -440,7 +440,7 @@ function* fsyncLatency(observation: Observation): Iterable<Finding> {
 }
 
 function* diskSpace(observation: Observation): Iterable<Finding> {
-  const fix = 'Add space or lower fileReservedTime.'
+  const fix = 'Add space, or lower fileReservedTime, which then deletes unconsumed messages too.'
   for (const node of responding(observation)) {
     const percent = Math.floor(Number(node.runtime?.get('commitLogDiskRatio')) * 100)
     const limit = Number(setting(node, 'diskSpaceCleanForciblyRatio') || Number.NaN)
