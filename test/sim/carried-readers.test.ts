@@ -268,7 +268,7 @@ test('a static queue moves with its gaps and its popped messages', async () => {
   await run(host.admin.moveQueue(staticTopic, 0, other).then(() => operator.waitForMoves()))
   const target = requestsTo(cluster, other)
   expect(await target.pullAll(staticTopic)).toEqual(HELD)
-  await source.wait(25_000)
+  await source.wait(35_000)
   expect((await target.consume(staticTopic, [])).toSorted()).toEqual(HELD.toSorted())
 })
 

@@ -38,6 +38,6 @@ export async function twoGroups(onLine: (line: string) => void = () => {}) {
     other,
     request: senderTo(host.invoke, address()),
     commit: (group: string, queueOffset: number) => updateOffset(host.invoke, address(), { group, queue, queueOffset }),
-    offsetOf: (group: string) => queryOffset(host.invoke, address(), { group, queue }),
+    offsetOf: (group: string, isStart = false) => queryOffset(host.invoke, address(), { group, queue, isStart }),
   }
 }

@@ -62,7 +62,7 @@ interface Taken {
 
 const TABLE = 'popCheckpoints'
 /** A loaded checkpoint that expired this long ago comes from a backup or a long outage, and waits no longer. */
-const STALE_MS = 3_600_000
+const STALE_MS = 86_400_000
 
 /** `key.length` counts the topic and group names, which a row holds in its fields as well as in its key. */
 const checkpointBytes = (key: string, messages: number): number => 480 + key.length + 32 * messages
@@ -432,7 +432,8 @@ function rowOf(
   durationMs = invisibleMs,
 ): Row {
   const remainingMs = popTimeMs + invisibleMs - clock.nowMs()
-  const heldMs = remainingMs < -STALE_MS ? 0 : Math.min(durationMs, Math.max(RECOUNTED_MAX_MS, remainingMs))
+  const isRecounted = durationMs <= RECOUNTED_MAX_MS && remainingMs > -STALE_MS
+  const heldMs = isRecounted ? durationMs : Math.min(durationMs, remainingMs)
   return {
     topic: queue.topic,
     group: queue.group,

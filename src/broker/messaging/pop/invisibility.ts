@@ -34,8 +34,8 @@ export function newVisibility(deps: VisibilityDeps, popTimeMs: number, invisible
 }
 
 /**
- * Where a loaded row does not tell the duration, or where an early redelivery breaks no order, a node counts this much
- * again and trusts the wall clock for the rest.
+ * Where a loaded row does not tell the duration, or where an early redelivery breaks no order, a node counts at most
+ * this much again, and otherwise trusts the wall clock.
  */
 export const RECOUNTED_MAX_MS = 300_000
 
