@@ -70,7 +70,10 @@ export const maintenanceFeature = defineFeature({
     const lost = new LostEntries({ ...deps, log: state.log, logger })
     listen(new CorruptionRepair({ ...deps, log: state.log, lost, logger }))
     const diskForecast = new DiskForecast({ ...deps, retention, heldMessages })
-    return { retention, diskForecast, backups: listen(new Backups({ ...deps, openBackup: state.openBackup })) }
+    // A backup that began during a deletion would start with the segments that are about to go.
+    const openBackup: typeof state.openBackup = (...args) =>
+      retention.whenDeleted().then(() => state.openBackup(...args))
+    return { retention, diskForecast, backups: listen(new Backups({ ...deps, openBackup })) }
   },
   handlers: ({ retention, backups }) => ({
     deleteExpiredSegments: () => retention.decide(true),

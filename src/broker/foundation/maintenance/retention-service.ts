@@ -313,6 +313,11 @@ export class RetentionService {
     }
   }
 
+  /** Resolves when this node has finished the deletions that it has begun. */
+  whenDeleted(): Promise<void> {
+    return this.#mover.whenIdle()
+  }
+
   /** Whether the age is the built-in one, which deletes only consumed messages. */
   get hasBuiltInAge(): boolean {
     return this.#deps.options().isBuiltInAge
