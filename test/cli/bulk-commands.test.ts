@@ -144,14 +144,28 @@ test('dlq resend commits once for many letters, and sends them all again after a
   expect(await json('dlq', 'resend', '-g', 'bulk')).toMatchObject({ count: 100 })
 })
 
+// Letters 1 and 64 are the first of those that are sent together, and letters with one key are each sent alone.
+test.each([
+  ['second', 1, {}],
+  ['later', 64, {}],
+  ['ordered', 99, { __SHARDINGKEY: 'k' }],
+])('after a reset to the %s step, a resend skips no letter', async (group, queueOffset, extra) => {
+  const { connection, producer, letters } = await withLetters(group, extra)
+  const resend = () => letters.resend((message) => producer.send(message), { concurrent: true })
+  expect(await resend()).toBe(100)
+  const queue = { topic: `%DLQ%${group}`, brokerName: 'broker-a', queueId: 0 }
+  await new GroupOffsets(connection).commit('raftmq_dlq', { queue, queueOffset })
+  expect(await resend()).toBe(100 - queueOffset)
+})
+
 test.each([
   ['retried', {}, false],
   ['popped', { '1ST_POP_TIME': '1' }, false],
   ['published', {}, true],
 ])('a resend of %s letters that is interrupted twice loses and repeats none', async (group, extra, toTopic) => {
   const { producer, letters, copies } = await withLetters(group, extra)
-  // The send of letter 40 is stored although it fails, and those of 20, 63 and 70 are not.
-  const failing = new Set(['20', '40', '63', '70'])
+  // The send of letter 40 is stored although it fails, and those of 20, 62 and 70 are not.
+  const failing = new Set(['20', '40', '62', '70'])
   let running = 0
   let mostRunning = 0
   const send = async (message: OutgoingMessage): Promise<void> => {

@@ -41,6 +41,19 @@ interface Step<One> {
   readonly mark: string | undefined
 }
 
+const closingMarkOf = (first: Letter): string => `${markOf(first.message)}/closing`
+
+/**
+ * The last letter follows the commit of the others. Its copy therefore tells a step to which the progress has been reset,
+ * and which must be sent again, from one that was interrupted.
+ */
+function stepsOf<One extends Letter>(first: One, letters: readonly One[], stored: ReadonlySet<One>): Step<One>[] {
+  return [
+    { letters: letters.slice(0, -1), stored, mark: markOf(first.message) },
+    { letters: letters.slice(-1), stored, mark: closingMarkOf(first) },
+  ].filter((step) => step.letters.length > 0)
+}
+
 /** Letters with the same value go to the same topic. */
 const destinationOf = ({ topic, message }: Letter): string =>
   `${topic} ${message.property(PropertyName.FIRST_POP_TIME) !== undefined}`
@@ -67,18 +80,23 @@ export class ResendSteps {
     const rest = [...batch]
     if (!this.#resumedQueues.has(queue)) {
       this.#resumedQueues.add(queue)
-      const mark = markOf(batch[0].message)
-      const stored = new Set(await this.#copies.among(batch, mark))
-      const letters = rest.splice(0, rest.findLastIndex((letter) => stored.has(letter)) + 1)
-      if (letters.length > 0) yield { letters, stored, mark }
+      const stored = await this.#interrupted(batch)
+      const lastStored = rest.findLastIndex((letter) => stored.has(letter))
+      if (lastStored >= 0) yield* stepsOf(batch[0], rest.splice(0, lastStored + 2), stored)
     }
     for (let first = rest[0]; first !== undefined; first = rest[0]) {
       const end = rest.findIndex((letter) => !this.#searchable.has(destinationOf(letter)))
-      if (end === 0) yield* this.#alone(first)
-      else yield { letters: rest.slice(0, end < 0 ? undefined : end), stored: new Set(), mark: markOf(first.message) }
-      rest.splice(0, end < 0 ? rest.length : Math.max(1, end))
+      const letters = rest.splice(0, end < 0 ? rest.length : Math.max(1, end))
+      yield* end === 0 ? this.#alone(first) : stepsOf(first, letters, new Set())
     }
     return undefined
+  }
+
+  /** The letters that an interrupted step has stored. */
+  async #interrupted<One extends Letter>(batch: readonly [One, ...One[]]): Promise<ReadonlySet<One>> {
+    const stored = await this.#copies.among(batch, markOf(batch[0].message))
+    const wasCommitted = stored.length > 0 && (await this.#copies.among(batch, closingMarkOf(batch[0]))).length > 0
+    return new Set(wasCommitted ? [] : stored)
   }
 
   async *#alone<One extends Letter>(letter: One): AsyncGenerator<Step<One>, undefined> {
@@ -87,8 +105,7 @@ export class ResendSteps {
     this.#sentAlone.set(destination, count)
     // A failed search is repeated ever more rarely: a new topic gets its route late, and RocketMQ its index.
     const searches = this.#isConcurrent && Number.isInteger(Math.log2(count))
-    // With a mark of its own, this letter does not look interrupted after the progress has been reset to it.
-    const mark = searches ? `${markOf(letter.message)}/alone` : undefined
+    const mark = searches ? closingMarkOf(letter) : undefined
     yield { letters: [letter], stored: new Set(), mark }
     if (mark === undefined) return undefined
     if ((await this.#copies.among([letter], mark)).length > 0) this.#searchable.add(destination)
