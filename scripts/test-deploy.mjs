@@ -23,7 +23,11 @@ const SUITES = {
   scaling: 'systemd',
 }
 /** The POMs in test/interop/java that a suite, or every suite of an engine, needs. */
-const JAVA_CLIENTS = { systemd: ['client-5.5', 'grpc-5.2'], 'rocketmq-image': ['testcontainers-1.21'] }
+const JAVA_CLIENTS = {
+  systemd: ['client-5.5', 'grpc-5.2'],
+  'helm-upgrade': ['client-5.5'],
+  'rocketmq-image': ['testcontainers-1.21'],
+}
 const ENGINES = ['docker', 'kubernetes', 'systemd']
 
 export async function testDeploy(args) {

@@ -16,7 +16,7 @@ import { type ClusterAccess, TopicFollower } from '../../src/tools/load/topic-fo
 import { KeyOrderChecker } from '../../testkit/checkers/key-order.ts'
 import { stop } from '../../testkit/java/jvm.ts'
 import { startKeyedLoad } from '../../testkit/java/keyed-load.ts'
-import { eventually } from './tools.ts'
+import { eventually, run } from './tools.ts'
 
 export const CLIENTS = ['own', 'java', 'grpc'] as const
 export type Client = (typeof CLIENTS)[number]
@@ -29,6 +29,8 @@ export interface ApplicationOptions {
   readonly grpcEndpoint: string
   /** Replaces the 30 s between the route refreshes of the stock Java client. */
   readonly pollNamesrvMs?: number
+  /** Between two sends of a key. */
+  readonly pauseMs?: number
   /** Receives the logs. */
   readonly directory: string
 }
@@ -40,6 +42,8 @@ interface Running {
 
 const KEYS = 8
 const PAUSE_MS = 300
+/** A node of 0.4.0 redirects only the clients that send within 100 ms of its stop (docs/operations/upgrades.md). */
+export const UPGRADE_PAUSE_MS = 50
 /**
  * Longer than a queue lock and the invisible time of a gRPC push consumer, either of which a fault can leave behind.
  */
@@ -79,9 +83,17 @@ export class Application {
     expect(this.#violations).toEqual([])
   }
 
-  /** The number of sends that have failed since the last summary. */
-  get failedSends(): number {
-    return this.#events.slice(this.#summarized).filter(({ type }) => type === 'indeterminate').length
+  /**
+   * Prints the summary, and requires that none of its sends has failed. The Java client retries no send to a chosen queue,
+   * so this notices every request that a restart drops or refuses.
+   */
+  async expectNoFailedSends(title: string): Promise<void> {
+    const { client, directory } = this.#options
+    await this.progress()
+    const failed = this.#events.slice(this.#summarized).filter(({ type }) => type === 'indeterminate').length
+    console.log(`${title}: ${this.takeSummary()}`)
+    const errors = failed === 0 ? '' : await run('tail', ['-n', '20', join(directory, `${client}.log`)])
+    expect(failed, `${title}: failed sends of the client ${client}\n${errors}`).toBe(0)
   }
 
   /** Describes the sends since the last call. The pause is the longest one of any key. */
@@ -180,7 +192,7 @@ async function readAll(access: ClusterAccess, topic: string): Promise<readonly E
 const idOf = ([key, sequence]: readonly string[]): MessageId => ({ producer: Number(key), sequence: Number(sequence) })
 
 async function startOwn(
-  { topic, access, directory }: ApplicationOptions,
+  { topic, access, directory, pauseMs = PAUSE_MS }: ApplicationOptions,
   report: (line: string) => void,
 ): Promise<Running> {
   const log = (text: string): void =>
@@ -205,7 +217,7 @@ async function startOwn(
         report(`indeterminate ${body}`)
         log(`${body}: ${errorMessage(error)}`)
       }
-      await sleep(clock, PAUSE_MS)
+      await sleep(clock, pauseMs)
     }
   }
   const sending = Promise.all(Array.from({ length: KEYS }, (_, key) => sendAll(key))).then(() => report('stopped'))
@@ -220,8 +232,8 @@ async function startOwn(
 }
 
 async function startStock(options: ApplicationOptions, onLine: (line: string) => void): Promise<Running> {
-  const { client, topic, access, grpcEndpoint, pollNamesrvMs, directory } = options
-  const load = { topic, username: access.accessKey, password: access.secretKey, keys: KEYS, pauseMs: PAUSE_MS }
+  const { client, topic, access, grpcEndpoint, pollNamesrvMs, directory, pauseMs = PAUSE_MS } = options
+  const load = { topic, username: access.accessKey, password: access.secretKey, keys: KEYS, pauseMs }
   const output = { dir: directory, name: client, onLine }
   const child = await (client === 'grpc'
     ? startKeyedLoad('GrpcLoad', { address: grpcEndpoint, ...load }, output)

@@ -3,9 +3,10 @@
  * again and finalizes (docs/operations/containers.md). The sandbox provides the image `raftmq:previous`.
  */
 import { join } from 'node:path'
-import { afterAll, expect, test } from 'vitest'
+import { afterAll, expect, onTestFinished, test } from 'vitest'
 import { LATEST_LEVEL, MINIMUM_LEVEL } from '../../src/domain/feature-levels.ts'
-import { commandsOf } from '../docs/pages.ts'
+import { blocksOf, commandsOf } from '../docs/pages.ts'
+import { Application, type ApplicationOptions, UPGRADE_PAUSE_MS } from './applications.ts'
 import { connect, describeRelease, DOMAIN, podOf, pods, WAIT, waitUntilReady } from './kubernetes.ts'
 import type { Load } from './load.ts'
 import { stopAtFirstFailure } from './steps.ts'
@@ -23,6 +24,7 @@ const VALUES = [
 ]
 
 let load: Load
+let access: ApplicationOptions['access']
 let environment: Record<string, string>
 
 const oldRaftmq = (args: readonly string[]): Promise<string> =>
@@ -36,15 +38,24 @@ async function componentsWith(image: 'previous' | 'new'): Promise<string[]> {
 }
 
 /** Follows the guide. `meanwhile` runs when the StatefulSets have begun to update. */
-async function upgrade(meanwhile?: () => Promise<void>): Promise<void> {
+async function upgrade({
+  meanwhile,
+  beforeResume,
+}: Partial<Record<'meanwhile' | 'beforeResume', () => Promise<void>>> = {}): Promise<void> {
   for (const line of commandsOf('containers.md', 'Upgrade the release')) {
     if (line.includes('resume')) {
+      await beforeResume?.()
       expect(await componentsWith('previous')).toEqual(['console', 'proxy'])
       await eventually(() => load.sendThrough(`raftmq-proxy.${DOMAIN}:8080`))
     }
     await shell(line)
     if (line.startsWith('helm')) await meanwhile?.()
   }
+}
+
+async function runForEachGroup(block: string): Promise<void> {
+  const lines = block.replaceAll(/^raftmq /gm, 'node dist/cli/main.js ')
+  for (const group of GROUPS) await shell(lines.replaceAll('broker-a', group), environment)
 }
 
 /** Sends SIGKILL once the group runs both releases. Deleting the pod would let the leader hand over. */
@@ -97,13 +108,13 @@ afterAll(() => load?.close())
 test('the chart of the previous release installs its image', async () => {
   await shell('kubectl label namespace default pod-security.kubernetes.io/enforce=restricted')
   await shell(`helm install raftmq ${PREVIOUS}/deploy/helm/raftmq ${WAIT} --set '${VALUES.join()}'`)
-  ;({ load, environment } = await connect())
+  ;({ load, access, environment } = await connect())
   await load.start(1)
   await check('previous release', PREVIOUS_LEVEL, PREVIOUS_LEVEL)
 })
 
 test('an upgrade replaces the proxies last, and keeps the secrets, the values and the feature level', async () => {
-  await upgrade(killLeaderOfMixedGroup)
+  await upgrade({ meanwhile: killLeaderOfMixedGroup })
   await check('upgrade', PREVIOUS_LEVEL, LATEST_LEVEL)
 })
 
@@ -112,8 +123,25 @@ test('helm rollback returns to the previous release', async () => {
   await check('rollback', PREVIOUS_LEVEL, PREVIOUS_LEVEL)
 })
 
-test('the second upgrade is finalized', async () => {
-  await upgrade()
+test('the second upgrade fails no send of a stock client, and is finalized', async () => {
+  await oldRaftmq(['topic', 'create', 'stock', '--queues', '4', '--broker', 'broker-a'])
+  const java = new Application({
+    client: 'java',
+    topic: 'stock',
+    access,
+    grpcEndpoint: '',
+    directory: sandbox('LOGS'),
+    pauseMs: UPGRADE_PAUSE_MS,
+  })
+  onTestFinished(() => java.close())
+  await java.start()
+  await java.expectNoFailedSends('Helm, previous release')
+  const [hold = '', release = ''] = blocksOf('containers.md', 'Replace a leader of 0.4.0')
+  await runForEachGroup(hold)
+  await upgrade({ beforeResume: () => runForEachGroup(release) })
+  await java.expectNoFailedSends('Helm, second upgrade')
+  console.log(`Helm, second upgrade: ${await java.verify(access)}`)
+  await java.close()
   await check('second upgrade', PREVIOUS_LEVEL, LATEST_LEVEL)
   for (const group of GROUPS) {
     await eventually(() => raftmq(['upgrade', 'finalize', '--broker', group, '--yes'], environment))

@@ -1,6 +1,7 @@
 /** The release `raftmq` of the chart, for the suites that run on Kubernetes. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import type { ApplicationOptions } from './applications.ts'
 import { Load } from './load.ts'
 import { eventually, sandbox, shell } from './tools.ts'
 
@@ -28,13 +29,19 @@ export const describeRelease = (): Promise<string> =>
   shell(`kubectl get pods,pvc; kubectl get events --field-selector type=Warning | tail -n 20
     kubectl logs -l app.kubernetes.io/instance=raftmq --prefix --tail=15`)
 
-/** Reads the secrets of the installed release. Returns a load that has not started, and the variables of the CLI. */
-export async function connect(): Promise<{ load: Load; environment: Record<string, string> }> {
+/** Reads the secrets of the installed release. Returns a load that has not started, its credentials, and the variables of the CLI. */
+export async function connect(): Promise<{
+  load: Load
+  access: ApplicationOptions['access']
+  environment: Record<string, string>
+}> {
   const ca = await secret('raftmq-tls', 'ca.crt')
   writeFileSync(CA_FILE, ca)
   const secretKey = await secret('raftmq-auth', 'admin-password')
+  const access = { namesrv: NAMESRV_ADDR, accessKey: 'admin', secretKey, tls: { ca } }
   return {
-    load: new Load({ namesrv: NAMESRV_ADDR, accessKey: 'admin', secretKey, tls: { ca } }),
+    load: new Load(access),
+    access,
     environment: { NAMESRV_ADDR, RAFTMQ_ACCESS_KEY: 'admin', RAFTMQ_SECRET_KEY: secretKey, RAFTMQ_TLS_CA: CA_FILE },
   }
 }

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
 import { commandsOf } from '../docs/pages.ts'
-import { Application } from './applications.ts'
+import { Application, UPGRADE_PAUSE_MS } from './applications.ts'
 import { Load } from './load.ts'
 import { addVirtualIp, administrator, config, deploy, initialize, journals, Machine, VIRTUAL_IP } from './machines.ts'
 import { injectOtherFaults, stopAtFirstFailure, verifyFaults } from './steps.ts'
@@ -28,14 +28,7 @@ async function levels(): Promise<string[]> {
   return nodes.map((node: Record<string, number>) => `${node['featureLevel']} of ${node['supportedFeatureLevel']}`)
 }
 
-/** The Java client retries no send to a chosen queue, so this notices every request that a restart drops or refuses. */
-async function checkJava(title: string): Promise<void> {
-  await java.progress()
-  const { failedSends } = java
-  console.log(`systemd, ${title}: ${java.takeSummary()}`)
-  const errors = failedSends === 0 ? '' : await shell(`tail -n 20 ${sandbox('LOGS')}/java.log`)
-  expect(failedSends, `${title}: failed sends of the Java client\n${errors}`).toBe(0)
-}
+const checkJava = (title: string): Promise<void> => java.expectNoFailedSends(`systemd, ${title}`)
 
 beforeAll(async () => {
   environment = await initialize(HOSTS, { stableAddress: '', release: sandbox('PREVIOUS') })
@@ -47,7 +40,14 @@ beforeAll(async () => {
     cp ${process.execPath} ${name}/bin && tar -c ${name} | gzip -1 >${name}.tar.gz && sha256sum *.gz >SHASUMS256.txt`)
   const access = administrator(environment)
   load = new Load(access)
-  java = new Application({ client: 'java', topic: 'stock', access, grpcEndpoint: '', directory: sandbox('LOGS') })
+  java = new Application({
+    client: 'java',
+    topic: 'stock',
+    access,
+    grpcEndpoint: '',
+    directory: sandbox('LOGS'),
+    pauseMs: UPGRADE_PAUSE_MS,
+  })
 })
 stopAtFirstFailure(() => journals(machines))
 afterAll(() => Promise.all([load.close(), java.close()]))
