@@ -1,6 +1,7 @@
 # Docker and Compose, without a registry.
 
 image=raftmq:$(node -p 'require("./package.json").version')
+base_image=$(sed -n 's/^ARG BASE_IMAGE=//p' deploy/Dockerfile)
 
 start_docker() {
   # BuildKit needs the buildx plugin, and asks a registry about base images.
@@ -19,7 +20,7 @@ import_base_image() {
   # The Node.js of conda-forge looks for the configuration of OpenSSL where it was downloaded.
   tar -c -C "$DEPLOY_BASE" . "${npm_cache[@]}" |
     docker import -c 'ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin npm_config_cache=/npm-cache npm_config_offline=true' \
-      -c "ENV OPENSSL_CONF=/dev/null npm_config_registry=$(npm config get registry)" - "$(sed -n 's/^ARG BASE_IMAGE=//p' deploy/Dockerfile)" >/dev/null
+      -c "ENV OPENSSL_CONF=/dev/null npm_config_registry=$(npm config get registry)" - "$base_image" >/dev/null
 }
 
 import_compose_images() {
@@ -42,9 +43,9 @@ build_image() {
 }
 
 # image_from_dist CHECKOUT NAME: the last stage of its Dockerfile, with its built files instead of those of the first stage. The
-# dependencies are those of this checkout.
+# base image and the dependencies are those of this checkout.
 image_from_dist() {
   sed -e '/ AS build$/,/^$/d' -e 's|--from=build /opt/raftmq/||' -e 's|/opt/raftmq/LICENSE|LICENSE|' "$1/deploy/Dockerfile" >/run/Dockerfile
   tar -c --mode=a+rX --exclude=dist/packages -C "$1" package.json LICENSE dist bin conf -C "$DEPLOY_NPM" node_modules -C /run Dockerfile |
-    docker build --quiet -t "$2" - >/dev/null
+    docker build --quiet --build-arg "BASE_IMAGE=$base_image" -t "$2" - >/dev/null
 }
