@@ -12,7 +12,7 @@ import { runWithTimeout } from '../node/recovery-phase.ts'
 import { reportOf } from '../node/scope/run-seed.ts'
 import type { SeedReport, SeedRequest } from '../seed-run.ts'
 
-export type RecoveryRunOptions = Pick<RecoveryLoadOptions, 'onAcknowledged' | 'mayBeLost'>
+export type RecoveryRunOptions = Pick<RecoveryLoadOptions, 'onAcknowledged' | 'mayBeLost' | 'isRevived'>
 
 /** Longer than a node keeps the backup of a client that has vanished. */
 const TIMEOUT_MS = 90_000

@@ -55,7 +55,7 @@ const everyFault = {
 } as const
 const NO_POWER_LOSS = { powerLoss: NEVER, powerLossAll: NEVER, crashDuringWrite: NEVER }
 
-const copyOn = ({ writes }: Machine, id: string, { offsetMessageId }: SendResult) =>
+const copyOn = ({ writes }: Machine, id: string, { offsetMessageId }: Pick<SendResult, 'offsetMessageId'>) =>
   writes.copyOf(id, decodeOffsetMessageId(offsetMessageId).offset)
 
 /** Longer than an election takes, and than the flush window. */
@@ -107,6 +107,7 @@ export function runSlavesSeed(request: SeedRequest): Promise<SeedReport> {
   }
 
   let lostUntilMs = Infinity
+  let recoveredEndOffset = 0
   const mayHaveLostCommitted = (): boolean => flush === 'async' && cluster.lostPower.has(master.id)
   const run = new RecoveryRun(cluster, request, {
     onAcknowledged: checkCopies,
@@ -114,6 +115,10 @@ export function runSlavesSeed(request: SeedRequest): Promise<SeedReport> {
       mayHaveLostCommitted() &&
       cluster.scheduler.nowMs < lostUntilMs &&
       copyOn(master, id, result).durableMs === Infinity,
+    // The master replicates while it writes, so a slave can have what a killed master never wrote.
+    isRevived: (id, received) =>
+      decodeOffsetMessageId(received.offsetMessageId).offset < recoveredEndOffset &&
+      copyOn(master, id, received).withinBoundsMs === Infinity,
   })
   const { load, host, operator, driver } = run
   const harness = { cluster, operator, slaves }
@@ -203,6 +208,7 @@ export function runSlavesSeed(request: SeedRequest): Promise<SeedReport> {
     }
     opened.sort(({ recovery: a }, { recovery: b }) => b.end.term - a.end.term || b.end.index - a.end.index)
     const { slave, recovery } = present(opened[0], 'a slave')
+    recoveredEndOffset = recovery.end.offset
     await recovery.forceSingleNode()
     await recovery.close()
     cluster.kill(slave)

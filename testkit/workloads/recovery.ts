@@ -25,6 +25,8 @@ export interface RecoveryLoadOptions {
   readonly onAcknowledged?: (id: string, result: SendResult) => void
   /** Whether a fault may have lost a message, however long ago it was acknowledged. */
   readonly mayBeLost?: (id: string, result: SendResult) => boolean
+  /** Whether only a recovery has committed this record, whose position a later leader may have given to another. */
+  readonly isRevived?: (id: string, received: ReceivedMessage) => boolean
 }
 
 /** What a group must have. Times are those of `Driver.nowMs`. */
@@ -289,7 +291,12 @@ export class RecoveryLoad {
         throw new Violation('offset', `the offset of ${group} is ${found}, but must be from ${range}`)
       }
       if (oldest >= 0) required++
-      offsets.commits = found === undefined ? [] : [{ queueOffset: found, sentMs: 0, acknowledgedMs: 0 }]
+      // A commit with an unknown outcome may still be on its way.
+      const unknown = allowed.filter(({ acknowledgedMs }) => acknowledgedMs === Infinity)
+      offsets.commits = [
+        ...(found === undefined ? [] : [{ queueOffset: found, sentMs: 0, acknowledgedMs: 0 }]),
+        ...unknown,
+      ]
     }
     return required
   }
@@ -302,7 +309,8 @@ export class RecoveryLoad {
       ({ id, acknowledged, dueMs, transaction }, received) => {
         const position = `${received.queueId}/${received.queueOffset}`
         // A timer or a transaction gets its position later.
-        const result = dueMs === undefined && transaction === undefined ? acknowledged?.result : undefined
+        const isPlaced = dueMs === undefined && transaction === undefined
+        const result = isPlaced && !this.#isRevived(id, received) ? acknowledged?.result : undefined
         const known = positions.get(id) ?? (result && `${result.queue.queueId}/${result.queueOffset}`) ?? position
         if (known !== position) throw new Violation('position', `${id} is at ${position}, but also was at ${known}`)
         positions.set(id, position)
@@ -326,11 +334,17 @@ export class RecoveryLoad {
         }
         const position = `${received.queueId}/${received.queueOffset}`
         const holder = this.#holders.get(position) ?? id
-        if (holder !== id) throw new Violation('position', `${position} has held both ${holder} and ${id}`)
+        if (holder !== id && !this.#isRevived(id, received)) {
+          throw new Violation('position', `${position} has held both ${holder} and ${id}`)
+        }
         this.#holders.set(position, id)
         onMessage(message, received)
       }),
     )
+  }
+
+  #isRevived(id: string, received: ReceivedMessage): boolean {
+    return this.#options.isRevived?.(id, received) === true
   }
 
   async #expectAll(
