@@ -55,7 +55,7 @@ export function parseResults(text: string): readonly Result[] {
 const isResult = (value: unknown): value is Result =>
   typeof value === 'object' && value !== null && 'metrics' in value && 'environment' in value
 
-/** Identical clusters have differed by 13%, so smaller changes are treated as noise. */
+/** Even identical clusters differ by more than a tenth, so smaller changes are treated as noise. */
 const REGRESSION_FACTOR = 1.25
 
 /** A throughput or CPU cost has regressed if every new sample is 1.25 times slower than the old median. */

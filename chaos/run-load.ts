@@ -9,7 +9,7 @@ import { readTopic } from '../src/tools/load/read-topic.ts'
 import { BODY_BYTES } from '../src/tools/load/recorded-load.ts'
 import { Workload } from '../src/tools/load/workload.ts'
 import { retryPatiently } from './retry.ts'
-import { Deliveries, LIVE_GROUP, type Traffic, type WorkloadName } from './traffic.ts'
+import { DeliveryTracker, LIVE_GROUP, type Traffic, type WorkloadName } from './traffic.ts'
 import { workloads } from './workloads.ts'
 
 export interface RunLoadRequest {
@@ -36,7 +36,7 @@ export class RunLoad {
   readonly #traffic: Traffic
   readonly #history: HistoryWriter
   readonly #record: LoadRecord
-  readonly #deliveries = new Deliveries()
+  readonly #deliveries = new DeliveryTracker()
   readonly #admin: Admin
   /** The queues in which the group has had an offset. */
   readonly #committedQueues = new Set<string>()

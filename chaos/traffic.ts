@@ -18,7 +18,7 @@ export interface TrafficRequest {
   /** The caller closes it. */
   readonly history: HistoryWriter
   readonly record: LoadRecord
-  readonly deliveries: Deliveries
+  readonly deliveries: DeliveryTracker
 }
 
 export interface Traffic {
@@ -32,7 +32,7 @@ export interface Traffic {
 export const LIVE_GROUP = 'chaos_live'
 
 /** Tracks the distinct queue positions delivered to the live consumer, and the longest gap between deliveries. */
-export class Deliveries {
+export class DeliveryTracker {
   readonly #positions = new Map<string, Set<number>>()
   readonly #gap = new GapMeter()
   #count = 0
