@@ -183,7 +183,8 @@ describe('in one node', () => {
       ])
     }
     await app.send(...bodies(12))
-    await app.consume(() => {})
+    // The consumer finds the new read queues with its next route refresh.
+    await app.consume(() => {}, { routeRefreshMs: 200 })
     const advice = await app.shown('lag 6\nstate: unreadable queues')
     expect(advice).toContain('cannot read 6 messages of halves on broker-a: they are in the queues 2 to 3')
     expect(await app.doctor()).toMatchObject([{ fix: expect.stringContaining('--read-queues 4') }])
