@@ -13,7 +13,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'queueOffset counters are kept from an earlier leadership',
-    seed: 3,
+    seed: 7,
     file: 'server/node-core',
     find: 'this.counters.clear()',
     replace: 'void 0',
@@ -40,7 +40,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'consumers are not guarded after a loss of committed entries',
-    seed: 23,
+    seed: 4,
     file: 'broker/messaging/consume/recoveries',
     find: '!replica.status().electedUncleanly',
     replace: 'true',
@@ -114,7 +114,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'saved lost messages are not reported',
-    seed: 15,
+    seed: 25,
     file: 'broker/foundation/group/loss-report',
     find: 'if (value.term === 0 || term <= value.term ||',
     replace: 'if (value.term >= 0 ||',
@@ -133,7 +133,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'loss reports are not synced in async flush',
-    seed: 35,
+    seed: 3,
     file: 'broker/foundation/replication/flush-changes',
     find: 'return isEarlyAckCommand(command) ||',
     replace: 'return',
@@ -158,7 +158,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'frames between peers have no checksum',
-    seed: 97,
+    seed: 9,
     file: 'broker/foundation/peers/peer-socket',
     find: 'hasAcceptedChecks = !isTlsSocket(socket)',
     replace: 'hasAcceptedChecks = false',
@@ -212,7 +212,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'in-flight proposal bytes are unbounded',
-    seed: 214,
+    seed: 15,
     file: 'broker/foundation/replication/proposal-admission',
     find: '!shares.fits(owner, bytes, options.maxInFlightBytes)',
     replace: 'bytes < 0',
@@ -294,22 +294,13 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'timers are skipped after a forward clock jump',
-    seed: 5,
+    seed: 18,
     file: 'broker/messaging/schedule/timer-schedule',
     find: 'const due = await timers.due(earliestNowMs(clock), LIST_TIMERS)',
     replace:
       'const due = (await timers.due(earliestNowMs(clock), LIST_TIMERS)).filter((timer) => timer.dueMs > clock.nowMs() - 600_000)',
     scope: 'node',
     reference: 'timer wheels: skipped slots are never read',
-  },
-  {
-    name: 'consumers keep their offsets when a topic is recreated',
-    seed: 20,
-    file: 'broker/messaging/consume/pull',
-    find: 'if (resetTo !== undefined) {',
-    replace: 'if (resetTo !== undefined && resetTo > 0) {',
-    scope: 'node',
-    reference: 'RocketMQ: the first messages of a recreated topic are skipped',
   },
   {
     name: 'queues of a recreated topic continue at their old offsets',
@@ -322,7 +313,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: "sends are accepted after their topic's deletion is proposed",
-    seed: 35,
+    seed: 36,
     file: 'broker/foundation/replication/exclusive-changes',
     find: 'if (closing !== undefined)',
     replace: 'if (closing === null)',

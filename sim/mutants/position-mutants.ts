@@ -16,6 +16,15 @@ export const positionMutants: readonly Mutant[] = [
     reference: 'positions.md: each connection must read from where it was told',
   },
   {
+    name: 'a consumer is not redirected to offset 0',
+    file: 'broker/messaging/consume/pull',
+    find: 'if (resetTo !== undefined) {',
+    replace: 'if (resetTo !== undefined && resetTo > 0) {',
+    scope: 'test',
+    test: { file: FENCES, title: 'a consumer is sent back to offset 0', failure: "expected 'served'" },
+    reference: 'RocketMQ: the first messages of a recreated topic are skipped',
+  },
+  {
     name: 'a reset fences no position ahead of the new offset',
     file: 'broker/messaging/consume/consumer-positions',
     find: 'if (first <= last)',

@@ -65,6 +65,12 @@ async function consumed({ groups = 1, queues = 1 } = {}) {
   }
 }
 
+test.each(['reset', 'recreate'] as const)('a consumer is sent back to offset 0 after a %s', async (how) => {
+  const group = await consumed()
+  await group[how]()
+  expect(await group.pull(3)).toBe(0)
+})
+
 test.each(['reset', 'recreate'] as const)('a member that lags behind its group cannot skip after a %s', async (how) => {
   const group = await consumed()
   await group[how]()
