@@ -205,8 +205,8 @@ export class TierWorkload {
         throw fail(`returned ${body.toString().slice(0, 10)} at ${queueOffset}`)
       }
     }
-    // A recreated topic continues at the end of the deleted one. The minimum of a queue that entered the tier before its
-    // first message stays 0, in the gap before that message.
+    // A recreated topic continues at the end of the deleted one. The minimum of a queue that entered the tier before
+    // its first message stays 0, in the gap before that message.
     const first = response.minOffset > 0 ? response.minOffset : (found[0]?.queueOffset ?? 0)
     const isRecreated = queue.topic === RECREATED && this.#recreations > 0
     const start = isRecreated ? Math.min(first, ...queue.keys.keys()) : queue.floor

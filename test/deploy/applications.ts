@@ -84,8 +84,8 @@ export class Application {
   }
 
   /**
-   * Prints the summary, and requires that none of its sends has failed. The Java client retries no send to a chosen queue,
-   * so this notices every request that a restart drops or refuses.
+   * Prints the summary, and requires that none of its sends has failed. The Java client retries no send to a chosen
+   * queue, so this notices every request that a restart drops or refuses.
    */
   async expectNoFailedSends(title: string): Promise<void> {
     const { client, directory } = this.#options

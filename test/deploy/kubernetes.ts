@@ -29,7 +29,7 @@ export const describeRelease = (): Promise<string> =>
   shell(`kubectl get pods,pvc; kubectl get events --field-selector type=Warning | tail -n 20
     kubectl logs -l app.kubernetes.io/instance=raftmq --prefix --tail=15`)
 
-/** Reads the secrets of the installed release. Returns a load that has not started, its credentials, and the variables of the CLI. */
+/** Reads the release's secrets. Returns a load that has not started, its credentials, and the variables of the CLI. */
 export async function connect(): Promise<{
   load: Load
   access: ApplicationOptions['access']

@@ -44,8 +44,8 @@ interface Step<One> {
 const closingMarkOf = (first: Letter): string => `${markOf(first.message)}/closing`
 
 /**
- * The last letter follows the commit of the others. Its copy therefore tells a step to which the progress has been reset,
- * and which must be sent again, from one that was interrupted.
+ * The last letter follows the commit of the others. Its copy therefore tells a step to which the progress has been
+ * reset, and which must be sent again, from one that was interrupted.
  */
 function stepsOf<One extends Letter>(first: One, letters: readonly One[], stored: ReadonlySet<One>): Step<One>[] {
   return [
