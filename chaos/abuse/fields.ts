@@ -41,7 +41,12 @@ const GROUP_SETTINGS: ReadonlySet<OperationName> = new Set<OperationName>([
 ])
 
 /** They leave out the rows that the user may not view, so what counts is their result. */
-const FILTERED_OPERATIONS: ReadonlySet<OperationName> = new Set<OperationName>(['summarizeGroups', 'summarizeTopics'])
+const FILTERED_ROWS: Partial<Record<OperationName, (result: unknown) => unknown>> = {
+  summarizeGroups: (result) => result,
+  summarizeTopics: (result) => result,
+  // A count of omitted groups would reveal them too.
+  diagnoseGroups: (result) => isObject(result) && result['omitted'] === 0 && result['groups'],
+}
 
 export interface Expectation {
   /** What the requests refer to. */
@@ -65,11 +70,11 @@ export async function tryEveryField(caller: Caller, { subject, maySucceed }: Exp
     const isAllowed = (request: unknown): boolean =>
       (maySucceed !== 'nothing' && OPEN_OPERATIONS.has(operation)) ||
       (maySucceed === 'own' && (isHarmless || !pack(request).includes(HONEST_NAME)))
-    const revealsNothing = (outcome: unknown): boolean =>
-      FILTERED_OPERATIONS.has(operation) &&
-      Array.isArray(outcome) &&
-      ((maySucceed !== 'nothing' && outcome.length === 0) ||
-        (maySucceed === 'own' && !pack(outcome).includes(HONEST_NAME)))
+    const revealsNothing = (outcome: unknown): boolean => {
+      const rows = FILTERED_ROWS[operation]?.(outcome)
+      if (!Array.isArray(rows) || maySucceed === 'nothing') return false
+      return rows.length === 0 || (maySucceed === 'own' && !pack(rows).includes(HONEST_NAME))
+    }
     const valid = { label: 'unchanged', isAboveBound: false, value: validValue(description, subject) }
     for (const variants of [[valid], variantsOf(description, subject)]) {
       for (const { label, isAboveBound, value } of variants) {

@@ -61,7 +61,7 @@ const numbers: Readonly<Record<string, number>> = {
 
 function textOf(field: string, max: number, { topic, group, key, padTo }: Subject): string {
   if (/^(topic|topicName|topics)$/.test(field)) return topic
-  if (/^(group|groupName|fromGroup|consumerGroup|excludedGroups)$/.test(field)) return group
+  if (/^(groups?|groupName|fromGroup|consumerGroup|excludedGroups)$/.test(field)) return group
   if (field === 'sendId') return `${key}:0:0`
   // The shortest identifier that JMS accepts has 16 characters.
   return words[field] ?? `${key}-`.padEnd(Math.min(max, Math.max(16, padTo)), 'x')
