@@ -26,7 +26,7 @@ export const clientMutants: readonly Mutant[] = [
   },
   {
     name: 'the producer retries a send under a new id',
-    seed: 1,
+    seed: 2,
     file: 'client/producer/sender',
     find: 'if (send.hadUnknownOutcome && send.ids?.isRecognized === true && send.done !== undefined)',
     replace: 'if (send.hadUnknownOutcome && send.ids?.isRecognized === true) return releaseId(send)\nif (false)',

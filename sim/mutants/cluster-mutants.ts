@@ -40,7 +40,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'a group relies on what another group has not flushed',
-    seed: 1,
+    seed: 6,
     file: 'broker/foundation/cluster/flush-barrier',
     find: 'replica.flushCommitted()',
     replace: 'true',
@@ -50,7 +50,7 @@ export const clusterMutants: readonly Mutant[] = [
   },
   {
     name: 'the source of a move deletes a queue whose copy is not flushed',
-    seed: 31,
+    seed: 12,
     file: 'broker/extensions/static-topics/operations',
     find: "flushes: 'both'",
     replace: "flushes: 'caller'",

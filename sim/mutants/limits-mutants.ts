@@ -40,7 +40,7 @@ export const limitsMutants: readonly Mutant[] = [
   },
   {
     name: "retention deletes compaction's survivors",
-    seed: 2,
+    seed: 4,
     file: 'broker/extensions/compaction/feature',
     find: 'deps.logHolds.addRewritten(keeper)',
     replace: '',
