@@ -48,7 +48,7 @@ export async function startJavaServer(
       .map((pair) => `${pair.join('=')}\n`)
       .join(''),
   )
-  const heap = [`-Xms${heapMegabytes}m`, `-Xmx${heapMegabytes}m`, '-XX:+UseG1GC', '-XX:-UseBiasedLocking']
+  const heap = [`-Xms${heapMegabytes}m`, `-Xmx${heapMegabytes}m`, '-XX:+UseG1GC']
   const jvm = [...heap, ...OPENS, QUIET_SLF4J, `-Duser.home=${home}`, '-cp', await classPath(release)]
   const args = [...jvm, main, ...(server.args?.(file) ?? ['-c', file])]
   const child = children.start('java', args, {
