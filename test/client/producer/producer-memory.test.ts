@@ -27,8 +27,11 @@ test.each(['send', 'sendCallback'] as const)('%s does not retain the messages of
     else producer.sendCallback({ topic: 'T', body }, ignore)
     return new WeakRef(body)
   })
-  await collectGarbage()
-  expect(input.filter((body) => body.deref() !== undefined)).toEqual([])
+  // V8 itself can hold an object through one collection, such as for a compilation in the background.
+  await until('the bodies are collected', async () => {
+    await collectGarbage()
+    return input.every((body) => body.deref() === undefined)
+  })
   expect(producer.inFlight).toBe(4)
 })
 
