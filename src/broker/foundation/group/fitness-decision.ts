@@ -133,7 +133,9 @@ function linkFault(silent: readonly ObservedMember[]): Fault {
 function lagFault({ fault: previous, isRecovering }: Decision, now: Observation): Fault {
   const detail = `it is ${seconds(now.groupLagMs)} behind the group`
   const isLinkSlow = now.leader === null || (leaderOf(now)?.delayMs ?? 0) >= now.limitMs / 2
-  if (previous?.cause === 'peer-network' && isLinkSlow) return { cause: 'peer-network', detail }
+  // Over a lossy link, this node finds the leader for moments only. One that has just started has yet to find it.
+  const hasLostLeader = now.leader === null && now.isGroupLagKnown
+  if (hasLostLeader || (previous?.cause === 'peer-network' && isLinkSlow)) return { cause: 'peer-network', detail }
   if (isRecovering) return { cause: 'catching-up', detail }
   if (now.isStarved || now.applyLagMs >= CAUGHT_UP_MS) return { cause: 'apply-lag', detail }
   return { cause: now.writeLagMs >= CAUGHT_UP_MS ? 'disk-slow' : 'peer-network', detail }

@@ -238,3 +238,22 @@ describe('a handover', () => {
     expect([backoffAfter(299_000), backoffAfter(300_000)]).toEqual([4_000, 0])
   })
 })
+
+describe('a follower that is behind', () => {
+  const behind = { role: 'follower', leader: 'n1', groupLagMs: 6_000 } as const
+  const causeAfter = (...changes: Partial<Observation>[]) =>
+    decisionsOf(changes.map((change) => ({ ...well, ...behind, ...change }))).at(-1)?.fault?.cause
+  const cutOff = { leader: null, leaderlessMs: 2 * LIMIT_MS }
+  const justLost = { leader: null, leaderlessMs: CHECK_PERIOD_MS }
+
+  test('is catching up after a restart, and once its link has returned', () => {
+    expect([causeAfter({ ...justLost, isGroupLagKnown: false }), causeAfter(cutOff, {})]).toEqual([
+      'catching-up',
+      'catching-up',
+    ])
+  })
+
+  test('has a network fault if it loses the leader again before it has caught up', () => {
+    expect(causeAfter(cutOff, {}, justLost)).toBe('peer-network')
+  })
+})
