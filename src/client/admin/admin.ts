@@ -52,6 +52,7 @@ import { define, readableGroups, withLeaders } from './base/change-clusters.ts'
 import { defaultGroupConfig, defineGroup } from './consumer-groups/group-settings.ts'
 import { type DrainOptions, Drains, type DrainStatus, type Remainder, type RemoveOptions } from './brokers/drain.ts'
 import { clusterHealth, leaderlessIn } from './cluster-health.ts'
+import { listingsOf, registeredIn } from './listings.ts'
 import type { ClusterHealth } from './health-report.ts'
 import { OrderedTopics } from './topics/ordered-topics.ts'
 import type { QuotaLimitChanges } from '../../domain/quota.ts'
@@ -191,10 +192,14 @@ export class Admin {
     return clusterHealth(this.#connection, leaderlessIn(await this.nodes().catch(() => [])))
   }
 
-  /** Lists every registered node with its runtime information. Unreachable nodes are included with `error` set. */
+  /**
+   * Lists the nodes that any name server knows, with their runtime information. Unreachable nodes are included with
+   * `error` set.
+   */
   async nodes(): Promise<BrokerNode[]> {
-    const groups = await this.brokers()
-    const members = groups.flatMap(({ brokerName, cluster, addresses }) =>
+    // Unlike the listings, `brokers` rejects if no name server responds.
+    const [groups, listings] = await Promise.all([this.brokers(), listingsOf(this.#connection)])
+    const members = registeredIn([{ groups }, ...listings]).flatMap(({ brokerName, cluster, addresses }) =>
       [...addresses].map(([brokerId, address]) => ({ brokerName, cluster, brokerId, address })),
     )
     const nodes = await Promise.all(

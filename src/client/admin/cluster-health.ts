@@ -5,30 +5,25 @@ import { sleep, withKeepAlive } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { arrayOf, isBoolean, isCount, isString, shape } from '../../lib/guards.ts'
 import { ResponseCode } from '../../remoting/codes.ts'
-import { clusterInfoRequest, succeeded } from '../core/broker-client.ts'
-import { noNamesrv, responseCodeOf } from '../core/errors.ts'
+import { responseCodeOf } from '../core/errors.ts'
 import { compareText } from '../core/message-queue.ts'
-import { type BrokerGroup, leaderOf, parseBrokerGroups } from '../core/topic-route.ts'
+import { type BrokerGroup, leaderOf } from '../core/topic-route.ts'
 import type { BrokerNode } from './broker-node.ts'
 import { askAnyNode, type ClusterDescription, clustersOf, type NodeView, viewOf } from './base/cluster.ts'
 import type { AdminConnection } from './base/connection.ts'
 import { problemsOf } from './health-problems.ts'
 import { unreachableLeaderOf } from './leader-reach.ts'
+import { listingAt, listingsOf, registeredIn } from './listings.ts'
 import { LEADER_ID } from '../../domain/rocketmq-constants.ts'
-import type { GroupHealth, NameServerHealth, ClusterHealth } from './health-report.ts'
+import type { GroupHealth, ClusterHealth } from './health-report.ts'
 
 const NodeHealth = shape({
   nameServers: arrayOf(shape({ address: isString, isReachable: isBoolean })),
   topics: arrayOf(shape({ brokerName: isString, names: arrayOf(isString), count: isCount })),
 })
 
-const NAMESRV_TIMEOUT_MS = 2_000
 /** A change normally reaches all groups within milliseconds. */
 const PROPAGATION_MS = 1_000
-
-interface Listing extends NameServerHealth {
-  readonly groups: readonly BrokerGroup[]
-}
 
 /** A registered group, and what it has answered. */
 interface Answer {
@@ -42,7 +37,7 @@ export async function clusterHealth(
   connection: AdminConnection,
   leaderless: readonly string[] = [],
 ): Promise<ClusterHealth> {
-  const listings = await Promise.all(connection.options.namesrv.map((address) => listingAt(connection, address)))
+  const listings = await listingsOf(connection)
   const answers = await Promise.all(registeredIn(listings).map((group) => ask(connection, group)))
   const clusters = clustersOf(answers.flatMap(({ view }) => view ?? []))
   const stale = await staleGroups(connection, clusters, answers)
@@ -102,26 +97,6 @@ export function leaderlessIn(nodes: readonly BrokerNode[]): string[] {
 }
 
 const canonical = (address: string): string => address.replace(/^localhost:/, '127.0.0.1:')
-
-async function listingAt(connection: AdminConnection, address: string): Promise<Listing> {
-  const timeoutMs = Math.min(connection.options.requestTimeoutMs, NAMESRV_TIMEOUT_MS)
-  try {
-    const { body } = succeeded(await connection.invoke(address, clusterInfoRequest, { timeoutMs }))
-    return { address, error: undefined, groups: parseBrokerGroups(body) }
-  } catch (error) {
-    return { address, error: noNamesrv([address], error).message, groups: [] }
-  }
-}
-
-const rank = (group: BrokerGroup): number => group.addresses.size + (leaderOf(group) === undefined ? 0 : 1_000)
-
-/** A name server that has just started lists only some nodes, so the fullest listing of each group counts. */
-function registeredIn(listings: readonly Listing[]): BrokerGroup[] {
-  const all = listings.flatMap(({ groups }) => groups).sort((a, b) => rank(a) - rank(b))
-  return [
-    ...new Map(all.filter(({ addresses }) => addresses.size > 0).map((group) => [group.brokerName, group])).values(),
-  ]
-}
 
 function ask(connection: AdminConnection, group: BrokerGroup): Promise<Answer> {
   return viewOf(connection, group).then(

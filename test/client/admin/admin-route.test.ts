@@ -43,3 +43,16 @@ test('reports neither a change as done nor a definition as missing while no brok
   expect(await admin.deleteTopic('orders').catch(errorCode)).toBe('CLIENT_NO_LEADER')
   expect(await new GroupSettings(connection).create('billing').catch(errorCode)).toBe('CLIENT_NO_LEADER')
 })
+
+test('lists the nodes on both sides of a partition, whichever name server answers first', async () => {
+  const cutOff = opened(await FakeCluster.start({ nodes: 2 }))
+  cutOff.leader = undefined
+  const majority = opened(await FakeCluster.start({ nodes: 2 }))
+  const admin = opened(new Admin({ namesrv: [cutOff.namesrv, majority.namesrv, '127.0.0.1:1'] }))
+  // Both list a node with brokerId 1, and the listing with a leader counts.
+  const expected = [...majority.nodes, cutOff.nodes[1]].map((node) => node?.address)
+  expect((await admin.nodes()).map(({ address }) => address)).toEqual(expected)
+  await expect(opened(new Admin({ namesrv: '127.0.0.1:1' })).nodes()).rejects.toMatchObject({
+    code: 'CLIENT_NO_NAMESRV',
+  })
+})
