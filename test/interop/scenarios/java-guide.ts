@@ -94,7 +94,7 @@ async function runProject(isSecured: boolean): Promise<void> {
     const output = await runCommands(command, home, {
       ...variables,
       NAMESRV_ADDR: cluster.namesrv,
-      GRPC_ENDPOINTS: cluster.grpc,
+      ROCKETMQ_ENDPOINTS: cluster.grpc,
       // The programs log below their home directory, and Maven must still find its repository.
       JAVA_TOOL_OPTIONS: [variables['JAVA_TOOL_OPTIONS'] ?? '', ...SHORT_LIVED, `-Duser.home='${home}'`].join(' '),
       MAVEN_OPTS: `-Duser.home=${userInfo().homedir} ${process.env['MAVEN_OPTS'] ?? ''}`,

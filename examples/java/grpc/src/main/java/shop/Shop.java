@@ -16,7 +16,7 @@ public class Shop {
   public static void main(String[] args) throws Exception {
     Map<String, String> env = System.getenv();
     ClientConfigurationBuilder builder = ClientConfiguration.newBuilder()
-        .setEndpoints(env.getOrDefault("GRPC_ENDPOINTS", "127.0.0.1:8084"))
+        .setEndpoints(env.getOrDefault("ROCKETMQ_ENDPOINTS", "127.0.0.1:8084"))
         .enableSsl(Boolean.getBoolean("tls.enable"));
     if (env.containsKey("SHOP_USER")) {
       String password = Objects.requireNonNull(env.get("SHOP_PASSWORD"), "SHOP_PASSWORD is not set");
