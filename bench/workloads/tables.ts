@@ -141,6 +141,12 @@ const COMPARED = [
     en: `4 ms syncs, ${senders} senders`,
     zh: `4 ms 刷盘，${senders} 个发送线程`,
   })),
+  {
+    layout: delaysTitle({ syncMs: 4, roundTripMs: 2 }),
+    row: withSenders({ title: 'Plain' }, 16),
+    en: '4 ms syncs, 2 ms round trips, 16 senders',
+    zh: '4 ms 刷盘，2 ms 往返，16 个发送线程',
+  },
 ]
 
 const README_TEXTS = {
