@@ -85,7 +85,7 @@ test('npm start runs a cluster that delivers a message and serves the console', 
   cluster = start(platformHas.signals ? `exec ${command}` : command)
   await cluster.waitForOutput('Cluster ready')
   await run(readme('Quick start', 'npx raftmq produce'))
-  expect(await run(`${readme('Quick start', 'npx raftmq consume')} --count 1`)).toBe('hello\n')
+  expect(await run(readme('Quick start', 'npx raftmq consume'))).toBe('hello\n')
   allowFetch()
   expect(await (await fetch(`http://127.0.0.1:${port + 1}`)).text()).toContain('/assets/')
   await run(`node examples/batch.mjs ${namesrv}`)
