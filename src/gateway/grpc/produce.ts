@@ -234,8 +234,9 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
     const [first] = messages
     const { brokerName, queueId } = selectQueue(route, first)
     const isBatch = messages.length > 1
-    const { principal, session, deadlineMs, protocolRequest, exchange } = context
-    const sending = { principal, session, deadlineMs, protocolRequest, exchange, isUnordered: first.orderKey === '' }
+    const { principal, session, deadlineMs, arrival, protocolRequest, exchange } = context
+    const isUnordered = first.orderKey === ''
+    const sending = { principal, session, deadlineMs, arrival, protocolRequest, exchange, isUnordered }
     const result = await callBroker(deps, [brokerName, produceOperations.send], sending, {
       topic,
       queueId,

@@ -45,7 +45,7 @@ function pausable() {
 
 /** A group of three and a proxy. `executed` lists the changes of clients, which have no effect once it is `armed`. */
 async function start() {
-  const state = { isArmed: false, executed: new Set<string>() }
+  const state = { isArmed: false, executed: new Set<string>(), unstamped: new Set<string>() }
   const recorder = defineFeature({
     directory: 'extensions/recorder',
     interceptors: () =>
@@ -53,6 +53,7 @@ async function start() {
         intercept(operation, (next) => (request, context, done) => {
           if (!state.isArmed || context.protocolRequest === undefined) return next(request, context, done)
           state.executed.add(operation.name)
+          if (context.arrival === undefined) state.unstamped.add(operation.name)
           throw brokerError('BROKER_REJECTED', 'recorded')
         }),
       ),
@@ -128,6 +129,7 @@ async function start() {
       const missing = served.filter(({ name }) => !state.executed.has(name)).map(({ name }) => name)
       expect(missing, `not executed on time through ${driver.name}`).toEqual([])
     }, 20_000)
+    expect([...state.unstamped], `without their arrival through ${driver.name}`).toEqual([])
   }
 
   /** Checks that none of the changes that expire in one of these ways has been executed. */
