@@ -71,7 +71,7 @@ test('times consecutive synchronous handlers individually', async () => {
   onTestFinished(() => channels.consumed.unsubscribe(record))
   const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first', clock }))
   await consumer.subscribe('T').run(({ queueOffset }) => {
-    if (queueOffset === 0) aheadMs += 2_000
+    if (queueOffset === 0) aheadMs += 2_100
   })
   await until('all messages', () => seconds.length === 3)
   expect(seconds).toEqual([2, 0, 0])

@@ -23,7 +23,7 @@ test('signs with rotated credentials, and keeps the previous ones if the provide
   for (const next of [undefined, { accessKey: 'second', secretKey: 'other' }, undefined]) {
     await producer.send({ topic: 'T', body: 'x' })
     input = next
-    clockOffsetMs += 1_000
+    clockOffsetMs += 1_500
   }
   expect(users).toEqual(['first', 'first', 'second'])
   expect(log.texts).toEqual(['failed to refresh credentials; using the previous ones'])
