@@ -116,7 +116,7 @@ function watchGarbageCollection(record: (work: Work) => void): void {
  */
 function watchStore(record: (work: Work) => void): (nowMs: number) => void {
   const running = new Map<StoreActivity, number>()
-  const channel = tracingChannel<unknown, StoreActivity>('raftmq:store')
+  const channel = tracingChannel<StoreActivity>('raftmq:store')
   channel.subscribe({
     start: (context) => void running.set(context, machineMs()),
     asyncStart(context) {

@@ -2,7 +2,7 @@
  * Makes property tests reproducible: the same commit gets the same inputs. `PROPERTY_SEED` selects another seed, and
  * `PROPERTY_SEED=random`, which the nightly run sets, a new one for each test.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 const { PROPERTY_SEED = '1' } = process.env
 if (!/^(?:random|-?\d+)$/.test(PROPERTY_SEED)) {

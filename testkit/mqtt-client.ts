@@ -38,7 +38,7 @@ export class RawMqttClient {
       this.#packets.push(packet)
       this.#wake()
     })
-    this.socket.on('data', (chunk) => parser.parse(chunk)).on('error', () => undefined)
+    this.socket.on('data', (chunk: Buffer) => parser.parse(chunk)).on('error', () => undefined)
     this.closed = new Promise((resolve) => this.socket.once('close', () => resolve()))
     void this.closed.then(() => this.#wake())
   }

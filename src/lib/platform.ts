@@ -2,12 +2,11 @@
  * The differences between Linux, macOS and Windows. No other module asks which of them it runs on; the rules in
  * `scripts/lint-rules.mjs` enforce that.
  */
-import { execFile, execFileSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import fs from 'node:fs'
 import { uptime } from 'node:os'
 import { env, kill, platform } from 'node:process'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { promisify } from 'node:util'
 import { systemClock } from './clock.ts'
 import { commandWord } from './command-word.ts'
 import { errorCode } from './errors.ts'
@@ -41,28 +40,6 @@ export function readProcFile(name: string): string | undefined {
 
 /** A path in a form that can be compared with another. Windows accepts both separators, even within one path. */
 export const withSlashes = (path: string): string => (isWindows ? path.replaceAll('\\', '/') : path)
-
-const PAGE_BYTES = 4_096
-const fragmentSizes = new Map<string, Promise<number>>()
-
-/**
- * The unit of the block counts that `statfs` has returned for `path`. On Linux that is `f_frsize`, which Node.js
- * reports only from libuv 1.52. `bsize` is the best size of a transfer, which on a bind mount of Docker Desktop is 256
- * times as large.
- */
-export async function blockBytes(path: string, stats: fs.StatsFs & { readonly frsize?: number }): Promise<number> {
-  const { bsize, frsize } = stats
-  if (frsize !== undefined || platform !== 'linux' || bsize <= PAGE_BYTES) return frsize || bsize
-  const key = `${stats.type} ${bsize} ${path}`
-  const bytes =
-    fragmentSizes.get(key) ??
-    promisify(execFile)('stat', ['-f', '-c', '%S', '--', path], { timeout: PROGRAM_TIMEOUT_MS }).then(
-      ({ stdout }) => Number(stdout) || bsize,
-      () => bsize,
-    )
-  fragmentSizes.set(key, bytes)
-  return bytes
-}
 
 /** Makes the creations, renames and removals in a directory durable. Rejects with the system's error. */
 export async function fsyncDirectory(path: string): Promise<void> {

@@ -28,7 +28,7 @@ export function supervisorChannel(
   return {
     send: notifySupervisor,
     close() {
-      if (process.connected) process.disconnect()
+      if (process.connected) process.disconnect?.()
     },
   }
 }

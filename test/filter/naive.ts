@@ -2,7 +2,7 @@
  * A naive reference implementation of RocketMQ's evaluation. Every operand is evaluated, `throw` is a value, and AND
  * and OR follow their truth tables.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 type Truth = boolean | null | 'throw'
 type Operand =

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { tokenize } from '../../src/filter/lexer.ts'
 import { EXPRESSION_DEPTH_MAX, EXPRESSION_LENGTH_MAX, parseFilter } from '../../src/filter/parser.ts'
@@ -176,8 +176,8 @@ describe('syntax errors', () => {
 })
 
 describe('property tests', () => {
-  test('agrees with the reference evaluator', () => {
-    fc.assert(
+  test('agrees with the reference evaluator', async () => {
+    await fc.assert(
       fc.property(treeOf(), propertiesOf(), (tree: Tree, properties) => {
         expect(matches(toSql(tree), properties)).toBe(naive(tree, properties) === true)
       }),
@@ -185,7 +185,7 @@ describe('property tests', () => {
     )
   })
 
-  test('never crashes on arbitrary input', () => {
+  test('never crashes on arbitrary input', async () => {
     const piece = fc.constantFrom(
       'a',
       '1',
@@ -204,8 +204,8 @@ describe('property tests', () => {
       '/*',
       '.',
     )
-    fc.assert(fc.property(fc.array(piece, { maxLength: 30 }), (pieces) => errorOf(pieces.join('')).length > 0))
-    fc.assert(fc.property(fc.string(), (text) => errorOf(text).length > 0))
+    await fc.assert(fc.property(fc.array(piece, { maxLength: 30 }), (pieces) => errorOf(pieces.join('')).length > 0))
+    await fc.assert(fc.property(fc.string(), (text) => errorOf(text).length > 0))
   })
 })
 

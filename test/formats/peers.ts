@@ -258,7 +258,7 @@ async function exchange({ peerPort }: Node, hello: Buffer, requests: readonly Bu
   const splitter = new PeerFrameSplitter(1 << 20)
   const received = new Array<Buffer>()
   socket.on('error', () => undefined)
-  socket.on('data', (chunk) =>
+  socket.on('data', (chunk: Buffer) =>
     received.push(...splitter.push(chunk).map(({ kind, meta, payload }) => encode(kind, meta, payload))),
   )
   const ask = (frame: Buffer): Promise<Buffer> => {

@@ -1,11 +1,11 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { pack, unpack } from 'msgpackr'
 import { expect, test } from 'vitest'
 import { unpackBounded } from '../../src/lib/bounded-msgpack.ts'
 
-test('decodes plain data like msgpackr', () => {
+test('decodes plain data like msgpackr', async () => {
   const plain = fc.anything()
-  fc.assert(
+  await fc.assert(
     fc.property(plain, (value) => {
       expect(unpackBounded(pack(value))).toEqual(unpack(pack(value)))
     }),

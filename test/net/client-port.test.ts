@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../src/lib/clock.ts'
 import { readOptions } from '../../src/lib/options.ts'
@@ -127,7 +127,7 @@ describe('a PROXY header', () => {
     expect(parseProxyHeader(Buffer.from(input)).kind).toBe('invalid')
   })
 
-  test('survives mutation, and its result does not depend on how much has arrived', () => {
+  test('survives mutation, and its result does not depend on how much has arrived', async () => {
     const seeds = [
       V1,
       V2,
@@ -145,6 +145,6 @@ describe('a PROXY header', () => {
       expect(whole.kind).not.toBe('incomplete')
       if (part.kind !== 'incomplete') expect(part).toEqual(whole)
     })
-    fc.assert(property, { seed: 1, numRuns: 5_000 })
+    await fc.assert(property, { seed: 1, numRuns: 5_000 })
   })
 })

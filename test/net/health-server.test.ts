@@ -1,5 +1,5 @@
 import { connect } from 'node:net'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Listeners } from '../../src/net/listeners.ts'
 import { systemClock } from '../../src/lib/clock.ts'
@@ -38,7 +38,7 @@ test('answers health checks despite garbage and idle connections', async () => {
       .on('error', () => undefined)
       .resume()
   }
-  for (const bytes of fc.sample(fc.uint8Array({ maxLength: 6_000, size: 'max' }), { seed: 1, numRuns: 50 })) {
+  for (const bytes of await fc.sample(fc.uint8Array({ maxLength: 6_000, size: 'max' }), { seed: 1, numRuns: 50 })) {
     expect(['', '400']).toContain(await statusOf(Buffer.concat([bytes, Buffer.from('\r\n\r\n')])))
   }
   const paths = ['/up', '/up?x', '/down', '/other']

@@ -1,5 +1,5 @@
 /** Sends replicas messages that no correct peer would. None may stop, and the group must still elect and commit. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { isMessage } from '../../src/raft/protocol/message-guards.ts'
 import { maxAcceptedTerm } from '../../src/raft/core/message-validation.ts'
@@ -134,7 +134,7 @@ const mistyped = fc.tuple(anyMessage, fc.nat(), junk).map(([message, at, value])
 
 test('arbitrary messages stop no replica and do not prevent elections', async () => {
   const messages = fc.array(fc.oneof(anyMessage, inSession, mistyped), { minLength: 1, maxLength: 12 })
-  const property = fc.asyncProperty(messages, async (all) => {
+  const property = fc.property(messages, async (all) => {
     const group = await bootstrappedGroup()
     const lines: string[] = []
     for (const message of all) lines.push(...(await inject(group, message)))

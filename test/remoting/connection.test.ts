@@ -128,7 +128,7 @@ describe('a request', () => {
     const { server } = await start()
     const sizes: number[] = []
     const raw = await rawSocket(server)
-    raw.on('data', (chunk) => sizes.push(chunk.length))
+    raw.on('data', (chunk: Buffer) => sizes.push(chunk.length))
     raw.write(Buffer.concat(Array.from({ length: 100 }, (_, i) => echoFrame('a'.repeat(20), i))))
     const each = echoFrame('', 0).length
     await untilPasses(() => expect(sizes.reduce((sum, size) => sum + size, 0)).toBeGreaterThan(90 * each))
@@ -139,7 +139,7 @@ describe('a request', () => {
     const { server, handled, accepted } = await start()
     const socket = await rawSocket(server)
     const received: Buffer[] = []
-    socket.on('data', (chunk) => received.push(chunk))
+    socket.on('data', (chunk: Buffer) => received.push(chunk))
     socket.write(Buffer.concat([echoFrame('one way', 1, 2), echoFrame('both ways', 2)]))
     await untilPasses(() => expect(received.length).toBeGreaterThan(0))
     expect(handled).toEqual(['one way', 'both ways'])

@@ -122,7 +122,7 @@ test('sends unchecked frames to a server that has no others and ignores unknown 
       return true
     }
     const splitter = new FrameSplitter({ maxBytes: 1 << 20, onFrame })
-    socket.on('data', (chunk) => splitter.push(chunk)).on('error', () => undefined)
+    socket.on('data', (chunk: Buffer) => splitter.push(chunk)).on('error', () => undefined)
   })
   opened({ close: () => void server.close() })
   const port = await freePorts(1)

@@ -46,7 +46,7 @@ export async function readBody(incoming: IncomingMessage, maxBytes: number): Pro
   throw consoleError('CONSOLE_BAD_REQUEST', 'the request body must be a JSON object')
 }
 
-type Texts = Readonly<Record<string, string>>
+type Texts = Readonly<Record<string, string | undefined>>
 
 export function parseInput(route: Route, parts: { path: Texts; query: Texts; body: object }): Record<string, unknown> {
   const inPath = Object.fromEntries(
@@ -69,8 +69,8 @@ export function parseInput(route: Route, parts: { path: Texts; query: Texts; bod
 }
 
 /** Leaves invalid text unchanged, for the schema to reject. */
-function fromText(type: unknown, text: string): unknown {
-  if (type === 'integer' && /^-?\d+$/.test(text)) return Number(text)
+function fromText(type: unknown, text: string | undefined): unknown {
+  if (type === 'integer' && /^-?\d+$/.test(text ?? '')) return Number(text)
   return type === 'boolean' && (text === 'true' || text === 'false') ? text === 'true' : text
 }
 

@@ -1,14 +1,12 @@
 /** Tries a node's certificate in a handshake with itself, which applies every rule of OpenSSL, as its peers will. */
-import { Duplex, PassThrough } from 'node:stream'
+import { duplexPair } from 'node:stream'
 import { connect, createServer, type SecureContextOptions } from 'node:tls'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { nodeCheck } from './checks.ts'
 
 /** Resolves with the reason, such as `INVALID_PURPOSE`, if two nodes with these files cannot connect. Never rejects. */
 export function ownHandshakeError(files: SecureContextOptions): Promise<string | undefined> {
-  const up = new PassThrough()
-  const down = new PassThrough()
-  const ends = [Duplex.from({ readable: up, writable: down }), Duplex.from({ readable: down, writable: up })] as const
+  const ends = duplexPair()
   return new Promise<string | undefined>((resolve) => {
     const failed = (error: Error): void => resolve(errorCode(error) ?? errorMessage(error))
     for (const end of ends) end.on('error', failed)

@@ -9,7 +9,7 @@ export interface StoreActivity {
   readonly activity: 'logWrite' | 'rollover' | 'checkpoint' | 'tables' | 'segmentIndex' | 'retention' | 'reserve'
 }
 
-export const storeActivities = tracingChannel<unknown, StoreActivity>('raftmq:store')
+export const storeActivities = tracingChannel<StoreActivity>('raftmq:store')
 
 export function traced<Result>(activity: StoreActivity['activity'], work: () => Promise<Result>): Promise<Result> {
   return storeActivities.start.hasSubscribers ? storeActivities.tracePromise(work, { activity }) : work()

@@ -8,7 +8,7 @@ import { inBackground } from './background-io.ts'
 import type { FileSystem, OpenFile, OpenMode } from './file-system.ts'
 import { lockDirectory } from './directory-lock.ts'
 import { SmallWrites } from './small-writes.ts'
-import { fsyncDirectory, platformHas, rename, blockBytes } from '../../lib/platform.ts'
+import { fsyncDirectory, platformHas, rename } from '../../lib/platform.ts'
 
 const FLAGS: Readonly<Record<OpenMode, number>> = {
   read: fs.constants.O_RDONLY,
@@ -304,10 +304,9 @@ export const nodeFileSystem: FileSystem = {
   removeDirectory: (path) => fs.promises.rm(path, { recursive: true, force: true }),
   fsyncDirectory: (path) => unlessMissing(fsyncDirectory(path)),
   async space(path) {
-    const stats = await fs.promises.statfs(path)
-    const { blocks, bfree, bavail } = stats
-    const bytes = await blockBytes(path, stats)
+    // The counts are in `frsize`. `bsize` is the best size of a transfer, 256 times as large on Docker Desktop.
+    const { blocks, bfree, bavail, frsize } = await fs.promises.statfs(path)
     // Reserved blocks count as neither used nor available, as in df and RocketMQ.
-    return { totalBytes: (blocks - bfree + bavail) * bytes, freeBytes: bavail * bytes }
+    return { totalBytes: (blocks - bfree + bavail) * frsize, freeBytes: bavail * frsize }
   },
 }

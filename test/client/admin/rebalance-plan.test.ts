@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { planRebalance, type QueueMove, type StaticTopic } from '../../../src/client/admin/topics/static-topics.ts'
 
@@ -13,9 +13,9 @@ const after = (topics: readonly StaticTopic[], moves: readonly QueueMove[]): str
     ),
   )
 
-test('a plan balances each topic and the total, leaves inactive groups empty, and needs no second plan', () => {
+test('a plan balances each topic and the total, leaves inactive groups empty, and needs no second plan', async () => {
   const layouts = fc.array(fc.array(fc.constantFrom(...groups), { minLength: 1, maxLength: 12 }), { maxLength: 8 })
-  fc.assert(
+  await fc.assert(
     fc.property(layouts, fc.subarray(groups, { minLength: 1 }), (homes, active) => {
       const planned = after(topicsOf(homes), planRebalance(topicsOf(homes), active))
       for (const names of [...planned, planned.flat()]) {

@@ -3,7 +3,7 @@ import { get } from 'node:https'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { Producer } from '../../../src/client/index.ts'
 import { type ChaosController, ChaosState } from '../../../src/http-api/api/chaos.ts'
@@ -173,7 +173,10 @@ describe('with a cluster that has no authentication', () => {
       const required = names.filter((name) => !route.input.shape[name].safeParse(undefined).success)
       const base = required.map((name) => [name, valid[name] ?? 't'] as const)
       const field = fc.tuple(fc.constantFrom('__proto__', ...names), fc.constantFrom(...hostile))
-      for (const changes of fc.sample(fc.array(field, { maxLength: 2 }), { seed: 39, numRuns: 4 * names.length + 1 })) {
+      for (const changes of await fc.sample(fc.array(field, { maxLength: 2 }), {
+        seed: 39,
+        numRuns: 4 * names.length + 1,
+      })) {
         const fields = new Map<string, unknown>([...base, ...changes])
         let path = API_BASE + route.path.replace(/:(\w+)/g, (_, name) => encodeURIComponent(String(fields.get(name))))
         for (const name of pathFields(route)) fields.delete(name)
@@ -191,7 +194,7 @@ describe('with a cluster that has no authentication', () => {
   test('survives corrupted HTTP', async () => {
     const request = `POST ${API_BASE}/topics/t/ack?a=%ff HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n`
     const edits = fc.array(fc.tuple(fc.nat(request.length - 1), fc.nat(255)), { maxLength: 3 })
-    for (const [changes, cut] of fc.sample(fc.tuple(edits, fc.nat(12)), { seed: 39, numRuns: 300 })) {
+    for (const [changes, cut] of await fc.sample(fc.tuple(edits, fc.nat(12)), { seed: 39, numRuns: 300 })) {
       const bytes = Buffer.from(request)
       for (const [at, byte] of changes) bytes[at] = byte
       const socket = connect(Number(new URL(web.url).port), '127.0.0.1').on('error', () => undefined)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { connect } from 'node:net'
 import { expect, test } from 'vitest'
 import { ForwardedSession, type SignedCredentials } from '../../../src/broker/foundation/api/context.ts'
@@ -50,7 +50,8 @@ function relayed(name: string, request: unknown): Buffer {
   return Buffer.concat(encodeCall({ ...operations.ping, name }, context, request, { timeoutMs: 0, sessionId: 1 }))
 }
 
-const sample = <T>(arbitrary: fc.Arbitrary<T>, numRuns: number): T[] => fc.sample(arbitrary, { seed: 38, numRuns })
+const sample = <T>(arbitrary: fc.Arbitrary<T>, numRuns: number): Promise<T[]> =>
+  fc.sample(arbitrary, { seed: 38, numRuns })
 
 function signed({ accessKey: username, secretKey }: Credentials): SignedCredentials {
   const content = Buffer.from('20260101T000000Z')
@@ -168,7 +169,7 @@ test('fuzzing: the proxy and the relay respond to arbitrary requests and survive
   const client = opened(new RemotingClient(local))
   const bytes = fc.uint8Array({ maxLength: 200 }).map((array) => Buffer.from(array))
 
-  for (const noise of sample(bytes, 50)) {
+  for (const noise of await sample(bytes, 50)) {
     const length = Buffer.from([0, 0, 0, noise.length])
     const socket = connect(proxy.remotingPort, '127.0.0.1').end(
       noise.length % 2 === 0 ? noise : Buffer.concat([length, noise]),
@@ -190,7 +191,7 @@ test('fuzzing: the proxy and the relay respond to arbitrary requests and survive
   const fields = fc.record(Object.fromEntries(names.split(' ').map((name) => [name, value])))
   const groups = fc.constantFrom('broker-a', 'broker-a', '', '__proto__')
   const header = fc.tuple(fields, groups).map(([others, bname]) => ({ ...others, bname, n: bname }))
-  const requests = sample(
+  const requests = await sample(
     fc.record({ code: fc.constantFrom(...Object.values(RequestCode)), header, body: bytes }),
     1_500,
   )
@@ -207,7 +208,7 @@ test('fuzzing: the proxy and the relay respond to arbitrary requests and survive
     bytes,
     call.map(({ operation, request }) => relayed(operation, request)),
   )
-  const frames = sample(
+  const frames = await sample(
     fc.record({ code: fc.constantFrom(RelayCode.CALL, RelayCode.CALL, RelayCode.CLOSE), body }),
     1_000,
   )

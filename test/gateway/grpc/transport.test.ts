@@ -172,7 +172,7 @@ test('closes a connection that does not answer pings, and later one without call
   const [headers] = headerBlocks({ ':method': 'POST', ':path': methodNamed('Telemetry').path, ...GRPC })
   const opening = [http2Frame(Frame.HEADERS, Frame.END_HEADERS, 1, headers), http2Frame(Frame.DATA, 0, 1, EMPTY)]
   let hasResponse = false
-  mute.on('data', (chunk) => {
+  mute.on('data', (chunk: Buffer) => {
     hasResponse ||= chunk.includes(http2Frame(Frame.DATA, 0, 1, EMPTY))
   })
   mute.write(Buffer.concat([HTTP2_PREFACE, ...opening]))

@@ -4,7 +4,7 @@ import { usedRatio } from '../../../src/store/fs/file-system.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 
 test('excludes reserved blocks from disk usage, as df does', async () => {
-  const stats = { type: 0, bsize: 4_096, blocks: 1_000, bfree: 900, bavail: 300, files: 0, ffree: 0 }
+  const stats = { type: 0, bsize: 4_096, frsize: 4_096, blocks: 1_000, bfree: 900, bavail: 300, files: 0, ffree: 0 }
   const statfs = vi.spyOn(fs.promises, 'statfs').mockResolvedValue(stats)
   onTestFinished(() => statfs.mockRestore())
   const space = await nodeFileSystem.space('anywhere')
@@ -12,22 +12,18 @@ test('excludes reserved blocks from disk usage, as df does', async () => {
   expect(usedRatio(space)).toBe(0.25)
 })
 
-test.runIf(process.platform === 'linux').each([{}, { frsize: fs.statfsSync('.').bsize }])(
-  'counts blocks in fragments if the transfer size is larger, as on a bind mount of Docker Desktop (%j)',
-  async (reported) => {
-    const { bsize } = fs.statfsSync('.')
-    const stats = {
-      type: 0,
-      bsize: 256 * bsize,
-      blocks: 1_000,
-      bfree: 300,
-      bavail: 300,
-      files: 0,
-      ffree: 0,
-      ...reported,
-    }
-    const statfs = vi.spyOn(fs.promises, 'statfs').mockResolvedValue(stats)
-    onTestFinished(() => statfs.mockRestore())
-    expect(await nodeFileSystem.space('.')).toEqual({ totalBytes: 1_000 * bsize, freeBytes: 300 * bsize })
-  },
-)
+test('counts blocks in fragments if the transfer size is larger, as on a bind mount of Docker Desktop', async () => {
+  const stats = {
+    type: 0,
+    bsize: 256 * 4_096,
+    frsize: 4_096,
+    blocks: 1_000,
+    bfree: 300,
+    bavail: 300,
+    files: 0,
+    ffree: 0,
+  }
+  const statfs = vi.spyOn(fs.promises, 'statfs').mockResolvedValue(stats)
+  onTestFinished(() => statfs.mockRestore())
+  expect(await nodeFileSystem.space('.')).toEqual({ totalBytes: 1_000 * 4_096, freeBytes: 300 * 4_096 })
+})

@@ -159,9 +159,12 @@ describe('the timer index', () => {
     await level.close()
   })
 
-  test.prop([fc.array(step, { minLength: 20, maxLength: 60, size: 'max' }), fc.infiniteStream(fc.nat(5))], {
-    numRuns: 60,
-  })('recovers every pending timer by a replay, wherever a checkpoint is interrupted', async (steps, choices) => {
+  test.prop(
+    [fc.array(step, { minLength: 20, maxLength: 60, size: 'max' }), fc.iterator(fc.nat(5), { minLength: Infinity })],
+    {
+      numRuns: 60,
+    },
+  )('recovers every pending timer by a replay, wherever a checkpoint is interrupted', async (steps, choices) => {
     const directory = temporaryDirectory()
     let failsIndex = false
     const open: OpenDatabase = async (path) => {
@@ -184,7 +187,7 @@ describe('the timer index', () => {
         continue
       }
       // The index row fails, or the checkpoint record, or nothing. The node then goes on or crashes.
-      const choice = choices.next().value
+      const choice = choices.next().value ?? 0
       failsIndex = choice % 3 === 0
       await index
         .capture(entry, ...formOf(at))()

@@ -1,5 +1,5 @@
 /** Reads a report as a user does, and checks its text against its tables. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { recommend } from '../../../src/tools/compare/recommendation.ts'
 import type { Comparison } from '../../../src/tools/compare/results.ts'
@@ -74,6 +74,6 @@ function expectAgreement(comparison: Comparison): void {
   }
 }
 
-test('every figure of the advice follows from the tables, and every gain in them is in the advice', () => {
-  expect(() => fc.assert(fc.property(comparisons, expectAgreement), { seed: 1, numRuns: 500 })).not.toThrow()
+test('every figure of the advice follows from the tables, and every gain in them is in the advice', async () => {
+  await fc.assert(fc.property(comparisons, expectAgreement), { seed: 1, numRuns: 500 })
 })

@@ -7,7 +7,7 @@
  * `TENANT_RUNS` sets the number of cases, and `PROPERTY_SEED` the seed.
  */
 import { inspect, isDeepStrictEqual } from 'node:util'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { aclCommands } from '../../../../src/broker/foundation/auth/acls.ts'
 import { userCommands } from '../../../../src/broker/foundation/auth/users.ts'
@@ -379,14 +379,14 @@ test.each(WORKFLOWS)('the victim succeeds with %s', async (workflow) => {
 
 test("a tenant cannot change the other's history", { timeout: TIMEOUT_MS }, async () => {
   await fc.assert(
-    fc.asyncProperty(cases, (one) => check(one, 'history')),
+    fc.property(cases, (one) => check(one, 'history')),
     { numRuns: RUNS },
   )
 })
 
 test('a tenant reads nothing outside its ACL', { timeout: TIMEOUT_MS }, async () => {
   await fc.assert(
-    fc.asyncProperty(cases, (one) => check(one, 'leaks')),
+    fc.property(cases, (one) => check(one, 'leaks')),
     { numRuns: Math.ceil(RUNS / 2) },
   )
 })

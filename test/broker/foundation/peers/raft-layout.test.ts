@@ -37,9 +37,9 @@ describe('the fixed layout of Raft messages', () => {
     expect(bytes && decodeFixed(bytes, 'n0', 'n1')).toEqual(message)
   })
 
-  test('is not used for other messages or for an append with a membership', () => {
+  test('is not used for other messages or for an append with a membership', async () => {
     const membership = { voters: ['n0'], outgoing: [], learners: [] }
-    const [sample] = fc.sample(append, 1)
+    const [sample] = await fc.sample(append, { numRuns: 1 })
     if (sample === undefined) throw new Error('the sample is empty')
     expect(encodeFixed({ ...sample, memberships: [{ index: 1, membership }] })).toBeUndefined()
     expect(encodeFixed({ type: 'stale', from: 'n0', to: 'n1', term: 1 })).toBeUndefined()

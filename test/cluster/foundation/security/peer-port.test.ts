@@ -40,7 +40,7 @@ class Intruder {
   constructor(port: number) {
     const splitter = new PeerFrameSplitter(1 << 20)
     this.socket = connect(port, '127.0.0.1').on('error', () => undefined)
-    this.socket.on('data', (chunk) => this.frames.push(...splitter.push(chunk)))
+    this.socket.on('data', (chunk: Buffer) => this.frames.push(...splitter.push(chunk)))
     onTestFinished(() => void this.socket.destroy())
   }
 
