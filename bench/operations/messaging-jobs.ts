@@ -1,6 +1,5 @@
 /** The jobs of producers and consumers. Each handles `size` messages, queues or keys. */
 import * as c from '../../src/client/index.ts'
-import { deferred } from '../../src/lib/deferred.ts'
 import { type Fixtures, given, type Job, LITE, range, timed, WIDE } from './fixtures.ts'
 
 const MESSAGE = { topic: 'topic0', body: 'x' }
@@ -51,7 +50,7 @@ async function liteConsumer(f: Fixtures): Promise<c.LiteConsumer> {
 
 /** Resolves when `start` has reported `size` messages. */
 async function counting(f: Fixtures, start: (count: (messages: number) => void) => Promise<void>): Promise<void> {
-  const all = deferred<void>()
+  const all = Promise.withResolvers<void>()
   let left = f.size
   await start((messages) => {
     left -= messages

@@ -2,7 +2,6 @@
  * The connections of one run. They read only the start of each frame, so that nearly all measured time is the servers'.
  */
 import { connect, type Socket } from 'node:net'
-import { deferred, type Deferred } from '../../src/lib/deferred.ts'
 import type { Random } from '../../src/lib/prng.ts'
 import type { Gene } from './genes.ts'
 import type { Generator } from './grammars.ts'
@@ -107,7 +106,7 @@ const LENGTH_BYTES = 8
 /** A connection of a protocol whose frames begin with their length. */
 export abstract class Wire implements Closable {
   readonly #socket: Socket
-  readonly #waiting = new Map<string, Deferred<string>>()
+  readonly #waiting = new Map<string, PromiseWithResolvers<string>>()
   #unread: Buffer = Buffer.alloc(0)
   #skippedBytes = 0
 
@@ -133,7 +132,7 @@ export abstract class Wire implements Closable {
   /** Resolves with the outcome that `settle` is called with for `key`. */
   expect(key: string): Promise<string> {
     if (this.isClosed) return Promise.resolve(CLOSED)
-    const waiter = this.#waiting.get(key) ?? deferred<string>()
+    const waiter = this.#waiting.get(key) ?? Promise.withResolvers<string>()
     this.#waiting.set(key, waiter)
     return waiter.promise
   }

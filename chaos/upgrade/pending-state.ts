@@ -19,7 +19,6 @@ import type {
 } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
-import { deferred } from '../../src/lib/deferred.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { HOST } from '../../src/local-cluster/cluster-plan.ts'
 import { decodeOffsetMessageId } from '../../src/message/message-id.ts'
@@ -221,7 +220,7 @@ const pops: Kind = async (clients) => {
   await clients.create()
   await clients.send(...bodies.map((body) => ({ body })))
   const consumer = clients.popConsumer()
-  const phase = deferred<void>()
+  const phase = Promise.withResolvers<void>()
   const received: string[] = []
   let state: 'new' | 'failed' | 'holding' | 'consuming' = 'new'
   clients.cleanups.push(

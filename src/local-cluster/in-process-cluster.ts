@@ -9,7 +9,6 @@ import { inspect } from 'node:util'
 import { Admin } from '../client/admin/admin.ts'
 import { brokerKeys, readBrokerOptions, type BrokerConfiguration } from '../broker/foundation/config/options.ts'
 import { systemClock } from '../lib/clock.ts'
-import { deferred } from '../lib/deferred.ts'
 import { knownKeys, shapeError } from '../lib/known-keys.ts'
 import { silentLog } from '../lib/log.ts'
 import { systemRandom } from '../lib/prng.ts'
@@ -203,7 +202,7 @@ class InProcessCluster implements Cluster {
     const { readyTimeoutMs = READY_TIMEOUT_MS } = this.#options
     await this.#faults.settled()
     const faults = this.#faults.list()
-    const readiness = deferred<void>()
+    const readiness = Promise.withResolvers<void>()
     const check = (): void => {
       if (this.#closing !== undefined) {
         readiness.reject(clusterErrors.create('CLUSTER_NOT_READY', 'the cluster was closed'))

@@ -4,7 +4,6 @@
  */
 import type { Mode } from '../broker/foundation/config/mode.ts'
 import { type Clock, sleep, type Timer } from '../lib/clock.ts'
-import { deferred } from '../lib/deferred.ts'
 import type { NodePlan } from './cluster-plan.ts'
 import type { ProcessFaults } from './process-faults.ts'
 import { leaderAmong, notReady, type NodeState, servesWith } from './readiness.ts'
@@ -64,7 +63,7 @@ export class NamedFaults implements FaultController {
     const { clock, faults } = this.#deps
     const { fault, durationMs } = request
     const { broker, plans, leader } = this.select(request)
-    const healed = deferred<void>()
+    const healed = Promise.withResolvers<void>()
     const nodes = plans.map(({ id }) => id)
     const injecting = faults.inject(plans, EFFECTS[fault].action, exposure ?? this.#exposureOf(request, leader))
     const restore = async (): Promise<void> => {

@@ -7,7 +7,6 @@ import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { assert, present } from '../lib/assert.ts'
-import { deferred } from '../lib/deferred.ts'
 import { readFromChild, type ToChild } from '../process/child-channel.ts'
 import { nodeProcessOptions } from '../process/node-environment.ts'
 import type { BrokerStatus } from '../server/running-broker.ts'
@@ -105,7 +104,7 @@ export class NodeProcess implements Backend {
   start(run: LaunchOptions = {}): void {
     const { onStatus, onRemoved, onExit } = this.#options
     const child = this.#fork(run)
-    const exit = deferred<void>()
+    const exit = Promise.withResolvers<void>()
     this.#child = child
     this.#exit = exit.promise
     let failure: string | undefined
@@ -140,7 +139,7 @@ export class NodeProcess implements Backend {
   async setFaults(faults: NodeFaults): Promise<void> {
     assert(this.#hasAgent, 'injecting faults requires a faulty disk or initial faults')
     const child = present(this.#child, 'faults can only be injected into a running node')
-    const applied = deferred<void>()
+    const applied = Promise.withResolvers<void>()
     const onMessage = (raw: unknown): void => {
       if (!isFaultsMessage(raw)) return
       child.off('message', onMessage)

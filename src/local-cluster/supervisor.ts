@@ -2,7 +2,6 @@
 import type { BrokerStatus } from '../server/running-broker.ts'
 import { present } from '../lib/assert.ts'
 import type { Clock } from '../lib/clock.ts'
-import { deferred } from '../lib/deferred.ts'
 import { defineErrors } from '../lib/errors.ts'
 import { countCrash, restartDelayMs } from '../process/restart-backoff.ts'
 import { describeError } from '../process/user-errors.ts'
@@ -70,7 +69,7 @@ interface Child {
 
 export function supervise(deps: SupervisorDeps): Supervisor {
   const { clock, print: printLine } = deps
-  const ready = deferred<void>()
+  const ready = Promise.withResolvers<void>()
   // Avoids an unhandled rejection before the caller awaits the promise.
   ready.promise.catch(() => undefined)
   let isReady = false

@@ -1,6 +1,5 @@
 /** Runs a proxy in this process, which is the whole proxy, one of its workers, or a worker of a broker node. */
 import { systemClock } from '../lib/clock.ts'
-import { deferred } from '../lib/deferred.ts'
 import { errorMessage } from '../lib/errors.ts'
 import { childLog, type Log } from '../lib/log.ts'
 import { watchEventLoop } from '../net/metrics/event-loop-delay.ts'
@@ -55,8 +54,8 @@ async function serverOf(start: WorkerStart, log: Log, otherWorkers: OtherWorkers
 /** Serves as a worker of a `WorkerPool` until it is stopped, and then exits the process. */
 export async function runProxyWorker(): Promise<void> {
   const signal = stopSignal({ ignoreInterrupt: true })
-  const started = deferred<WorkerStart>()
-  const stopped = deferred<number | undefined>()
+  const started = Promise.withResolvers<WorkerStart>()
+  const stopped = Promise.withResolvers<number | undefined>()
   const otherWorkers = new WorkerQuotas(send)
   let proxy: Served | undefined
   let scrape = (): void => send({ type: 'metrics', text: '' })

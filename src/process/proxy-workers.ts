@@ -1,7 +1,6 @@
 /** The primary process of a proxy with several workers. It serves the metrics port for them. */
 import cluster from 'node:cluster'
 import { availableParallelism } from 'node:os'
-import { type Deferred, deferred } from '../lib/deferred.ts'
 import type { Properties } from '../lib/properties.ts'
 import { Listeners } from '../net/listeners.ts'
 import { mergeExpositions } from '../net/metrics/exposition.ts'
@@ -39,7 +38,7 @@ export class ProxyWorkers {
   readonly #deps: ProxyWorkersDeps
   readonly #pool: WorkerPool
   /** The requests in flight. A stalled worker gets no second one. */
-  readonly #scrapes = new Map<Worker, Deferred<string>>()
+  readonly #scrapes = new Map<Worker, PromiseWithResolvers<string>>()
   readonly #metrics: MetricsServer | undefined
 
   /** @throws `REMOTING_TLS_FILE` */
@@ -87,13 +86,13 @@ export class ProxyWorkers {
    */
   async scrape(): Promise<string> {
     const { clock } = this.#deps
-    const timeout = deferred<string>()
+    const timeout = Promise.withResolvers<string>()
     const timer = clock.after(SCRAPE_TIMEOUT_MS, () => timeout.resolve(''))
     const texts = await Promise.all(
       this.#pool.slots.map(async ({ worker }) => {
         if (worker?.state !== 'listening') return ''
         if (!this.#scrapes.has(worker)) worker.handle.send({ type: 'scrape' })
-        const scrape = this.#scrapes.get(worker) ?? deferred()
+        const scrape = this.#scrapes.get(worker) ?? Promise.withResolvers()
         this.#scrapes.set(worker, scrape)
         return Promise.race([scrape.promise, timeout.promise])
       }),

@@ -1,6 +1,5 @@
 /** Handles SIGINT, SIGTERM and SIGHUP. The first signal requests a graceful shutdown; a second one forces the exit. */
 import { type Clock, systemClock } from '../lib/clock.ts'
-import { deferred } from '../lib/deferred.ts'
 
 export interface StopSignal {
   /** Resolves with the reason on the first signal or call to `request`. */
@@ -30,7 +29,7 @@ export function stopSignal({
   isOnTerminal = process.stderr.isTTY,
   clock = systemClock,
 }: StopSignalOptions = {}): StopSignal {
-  const requested = deferred<string>()
+  const requested = Promise.withResolvers<string>()
   let firstMs: number | undefined
   const onSignal = (signal: string): void => {
     const nowMs = clock.monotonicMs()

@@ -3,7 +3,6 @@ import { spawn } from 'node:child_process'
 import { normalizeSpawnCommand } from 'tinyexec'
 import { type Clock, sleep } from '../lib/clock.ts'
 import { commandWord } from '../lib/command-word.ts'
-import { deferred } from '../lib/deferred.ts'
 import { defineErrors, errorCode } from '../lib/errors.ts'
 import { platformHas, signalProcessTree } from '../lib/platform.ts'
 import { atExit } from './at-exit.ts'
@@ -53,7 +52,7 @@ export function userCommand({ clock, argv: [program = '', ...rest], divertsOutpu
       })
       return spawn(command, args, options)
     })
-    const exit = deferred<CommandEnd>()
+    const exit = Promise.withResolvers<CommandEnd>()
     child.on('exit', (code, signal) => exit.resolve({ code, signal }))
     child.on('error', (error) => {
       const notFound = /[\s=]/.test(program)

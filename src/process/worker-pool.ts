@@ -5,7 +5,6 @@
  */
 import cluster from 'node:cluster'
 import type { Clock, Timer } from '../lib/clock.ts'
-import { type Deferred, deferred } from '../lib/deferred.ts'
 import { defineErrors } from '../lib/errors.ts'
 import { Liveness } from '../lib/liveness.ts'
 import type { Log } from '../lib/log.ts'
@@ -76,7 +75,7 @@ export interface WorkerPoolDeps {
 export interface Worker {
   readonly handle: WorkerHandle
   readonly startedMs: number
-  readonly exited: Deferred<void>
+  readonly exited: PromiseWithResolvers<void>
   /** Set when it is told to start. */
   quotas?: QuotaMember
   state: 'loading' | 'loaded' | 'starting' | 'listening'
@@ -98,7 +97,7 @@ export class WorkerPool {
   readonly quotas = new SharedQuotas()
   readonly #deps: WorkerPoolDeps
   readonly #liveness: Liveness<Worker>
-  readonly #started = deferred<void>()
+  readonly #started = Promise.withResolvers<void>()
   #isStarted = false
   #isStopping = false
 
@@ -187,7 +186,7 @@ export class WorkerPool {
           (cause) => this.#exited(slot, worker, cause),
         ),
         startedMs: clock.monotonicMs(),
-        exited: deferred(),
+        exited: Promise.withResolvers(),
         state: 'loading',
         notReadyReason: 'a worker is starting',
       }

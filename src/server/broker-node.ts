@@ -12,7 +12,6 @@ import type { ReplicatedState } from '../broker/foundation/node/replicated-state
 import { operationsOf } from '../broker/foundation/node/running-features.ts'
 import { publicOperationsRoute } from '../gateway/remoting/public-operations.ts'
 import { sleep } from '../lib/clock.ts'
-import { deferred } from '../lib/deferred.ts'
 import { brokerError } from '../broker/foundation/common/errors.ts'
 import { errorMessage, formatErrorForLog, toError } from '../lib/errors.ts'
 import type { Command } from '../broker/foundation/common/ports.ts'
@@ -68,7 +67,7 @@ export class BrokerNode implements RunningBroker {
   readonly #budgets: RegistryBudgets
   readonly #network: NodeNetwork
   readonly #clusterAccess: ClusterAccess
-  readonly #ended = deferred<Error | undefined>()
+  readonly #ended = Promise.withResolvers<Error | undefined>()
   readonly #gateways: ProtocolGateways
   #directory: DataDirectory | undefined
   #state: NodeState | undefined

@@ -11,7 +11,6 @@ import { ClusterSecret } from '../domain/cluster-secret.ts'
 import { ClusterClient } from '../gateway/routing/cluster-client.ts'
 import { RemoteBroker } from '../gateway/routing/remote-broker.ts'
 import type { Clock, Timer } from '../lib/clock.ts'
-import { deferred } from '../lib/deferred.ts'
 import { type Log, silentLog } from '../lib/log.ts'
 import { systemRandom as random } from '../lib/prng.ts'
 import { Arrivals } from '../net/arrivals.ts'
@@ -38,7 +37,7 @@ export class NodeProxy {
   readonly #listeners: Listeners
   readonly #node: RemoteBroker
   readonly #ports: ProxyPorts
-  readonly #linked = deferred<void>()
+  readonly #linked = Promise.withResolvers<void>()
   readonly #timer: Timer
   readonly #closables: readonly { close(): void }[]
   #state: NodeProxyState

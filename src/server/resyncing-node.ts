@@ -2,7 +2,6 @@
  * Restarts a `BrokerNode` with empty state when its log diverges from the group's (`BROKER_LOG_DIVERGED`). The host
  * process sees a single node that soon becomes a follower again.
  */
-import { deferred } from '../lib/deferred.ts'
 import { errorCode, toError } from '../lib/errors.ts'
 import { LiveConfiguration } from '../broker/foundation/config/live-configuration.ts'
 import type { BrokerConfiguration } from '../broker/foundation/config/options.ts'
@@ -14,7 +13,7 @@ export class ResyncingNode implements RunningBroker {
   /** Shared across restarts, so that run-time changes are preserved. */
   readonly #configuration: LiveConfiguration
   readonly #parts: BrokerParts
-  readonly #ended = deferred<Error | undefined>()
+  readonly #ended = Promise.withResolvers<Error | undefined>()
   #node: BrokerNode
   readonly api: BrokerApi = { call: (...args) => this.#node.api.call(...args) }
   /** Defined during a restart. Resolves with whether the new node started. */

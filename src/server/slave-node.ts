@@ -7,7 +7,6 @@
  * - While the master is unreachable, it looks the master up on the name servers, connects and reports its own address.
  */
 import type { Timer } from '../lib/clock.ts'
-import { deferred } from '../lib/deferred.ts'
 import { errorCode, errorMessage, toError } from '../lib/errors.ts'
 import { DamagedFrames } from '../net/frame-checksum.ts'
 import { RemotingClient } from '../remoting/client.ts'
@@ -41,7 +40,7 @@ export class SlaveNode implements RunningBroker {
   readonly #client: RemotingClient
   readonly #namesrvClient: RemotingClient
   readonly #finder: MasterFinder
-  readonly #ended = deferred<Error | undefined>()
+  readonly #ended = Promise.withResolvers<Error | undefined>()
   #node: BrokerNode | undefined
   #timer: Timer | undefined
   /** The discovery attempt in progress. */

@@ -1,7 +1,6 @@
 import { PassThrough } from 'node:stream'
 import { expect, test } from 'vitest'
 import { nextTurn, systemClock } from '../../src/lib/clock.ts'
-import { deferred } from '../../src/lib/deferred.ts'
 import { Arrivals, type ConnectionArrivals } from '../../src/net/arrivals.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { opened } from '../support/open.ts'
@@ -66,7 +65,7 @@ test('only the loss of its own leadership changes the term of a node', () => {
 
 test('a connection stays in its term until it has made a round trip', async () => {
   const { clock, arrivals, accept } = leader()
-  const answer = deferred<boolean>()
+  const answer = Promise.withResolvers<boolean>()
   const connection = Object.assign(accept(), { roundTrip: () => answer.promise })
   arrivals.leaderKnown(2, false)
   clock.advance(60_000)

@@ -2,7 +2,6 @@ import { once } from 'node:events'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
 import { BufferPool, BufferLoan } from '../../src/lib/buffer-pool.ts'
-import { deferred } from '../../src/lib/deferred.ts'
 import { nodeSockets, shareReadBuffer, type StreamSocket, writeAll } from '../../src/net/sockets.ts'
 import { untilPasses } from '../support/until.ts'
 
@@ -160,7 +159,7 @@ describe('shareReadBuffer', () => {
 })
 
 test('closing a listener waits for its accepted sockets', async () => {
-  const accepted = deferred<StreamSocket>()
+  const accepted = Promise.withResolvers<StreamSocket>()
   const accept = (socket: StreamSocket): void => accepted.resolve(socket)
   const listener = await nodeSockets.listen({ host: '127.0.0.1', port: 0, accept, failed() {} })
   const dialled = nodeSockets.connect({ host: '127.0.0.1', port: listener.port }, () => undefined)

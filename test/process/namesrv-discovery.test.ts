@@ -4,7 +4,6 @@ import { expect, onTestFinished, test } from 'vitest'
 import { readBrokerOptions } from '../../src/broker/foundation/config/options.ts'
 import { thisMachine } from '../../src/process/machine.ts'
 import { discoverNamesrvs } from '../../src/process/namesrv-discovery.ts'
-import { deferred } from '../../src/lib/deferred.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import { freePorts } from '../../testkit/ports.ts'
@@ -14,7 +13,7 @@ import { allowFetch } from '../support/system.ts'
 async function discover(settings: Record<string, string | boolean>, dns = new Map<string, string[]>()) {
   const { options } = readBrokerOptions(propertiesOf(settings, 'test'), { ...thisMachine(), namesrvAddr: undefined })
   let next: (() => void) | undefined
-  let scheduled = deferred<undefined>()
+  let scheduled = Promise.withResolvers<undefined>()
   const after = (_ms: number, run: () => void) => {
     next = run
     scheduled.resolve(undefined)
@@ -23,7 +22,7 @@ async function discover(settings: Record<string, string | boolean>, dns = new Ma
   const resolve = (name: string) => Promise.resolve(dns.get(name) ?? [])
   const current = await discoverNamesrvs(options, { resolve, clock: { after }, log: silentLog })
   const refresh = async () => {
-    scheduled = deferred()
+    scheduled = Promise.withResolvers()
     next?.()
     await scheduled.promise
     return current?.()

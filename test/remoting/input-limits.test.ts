@@ -4,7 +4,6 @@ import { connect } from 'node:net'
 import { deflateSync } from 'node:zlib'
 import { expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../src/lib/clock.ts'
-import { deferred } from '../../src/lib/deferred.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { HeartbeatData } from '../../src/remoting/bodies/client.ts'
 import { decodeCompressed, encodeCompressed, RegisterBrokerBody } from '../../src/remoting/bodies/register-broker.ts'
@@ -88,7 +87,7 @@ test('handles all pipelined requests in order and in time slices, even after the
   const handled: number[] = []
   const clock = { ...systemClock, monotonicMs: () => handled.length }
   const numbers = Array.from({ length: 3_000 }, (_, at) => at)
-  const allHandled = deferred<void>()
+  const allHandled = Promise.withResolvers<void>()
   let inTurn = 0
   let maxPerTurn = 0
   const endTurn = (): void => {

@@ -13,7 +13,6 @@ import { mirrorCommands } from '../../src/broker/extensions/mirror/tables.ts'
 import { subscriptionGroup } from '../../src/broker/foundation/metadata/subscription-groups.ts'
 import { AdminConnection, Messages, Producer, queueUnits } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
-import { deferred } from '../../src/lib/deferred.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
 import { BENCH_TOPIC } from '../../src/message/topic-name.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
@@ -166,8 +165,8 @@ describe('a mirror', () => {
       await source.consume(topic, bodies, 60_000)
       await mirror()
       await standby.send(BENCH_TOPIC, Array<string>(8).fill('x'.repeat(20_000)))
-      const reached = deferred<void>()
-      const released = deferred<void>()
+      const reached = Promise.withResolvers<void>()
+      const released = Promise.withResolvers<void>()
       // One moment is after the popped messages were read from the source, and the other after they were counted.
       const propose = MirrorSession.prototype.propose // oxlint-disable-line typescript/unbound-method
       const spy = vi.spyOn(MirrorSession.prototype, 'propose')

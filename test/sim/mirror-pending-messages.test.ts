@@ -11,7 +11,6 @@ import { brokerError } from '../../src/broker/foundation/common/errors.ts'
 import type { Command } from '../../src/broker/foundation/common/ports.ts'
 import { checkedResult } from '../../src/client/admin/base/cluster.ts'
 import { present } from '../../src/lib/assert.ts'
-import { deferred } from '../../src/lib/deferred.ts'
 import { arrayOf, shape } from '../../src/lib/guards.ts'
 import { MirrorState } from '../../src/domain/mirrors.ts'
 import type { RecordDraft } from '../../src/message/record.ts'
@@ -76,8 +75,8 @@ async function twoSites(standbyProperties = {}) {
     promotion: async () => (await state()).promotion,
     /** Begins a promotion and stops it before its fence. Returns the function that lets it continue. */
     async untilFence(): Promise<() => void> {
-      const reached = deferred<void>()
-      const released = deferred<void>()
+      const reached = Promise.withResolvers<void>()
+      const released = Promise.withResolvers<void>()
       const fence = vi.spyOn(FencedSource.prototype, 'fence')
       fence.mockImplementation(async function (this: FencedSource, ...args) {
         if (args[3]) return
@@ -221,7 +220,7 @@ test.each(['messages', 'references, as 0.2.0 did'])(
   async (staged) => {
     const all = await twoSites()
     const bodies = await manyTimers(all)
-    const firstPage = deferred<void>()
+    const firstPage = Promise.withResolvers<void>()
     let copied = 0
     onProposal(async (command, propose, drafts) => {
       const [first] = drafts

@@ -13,7 +13,6 @@ import type { MessageQueue } from '../../src/client/core/message-queue.ts'
 import type { Popped } from '../../src/client/pop/pop-requests.ts'
 import type { Producer } from '../../src/client/producer/producer.ts'
 import { present } from '../../src/lib/assert.ts'
-import { deferred } from '../../src/lib/deferred.ts'
 import type { GroupStatus } from '../../src/message/status.ts'
 import { mayBeLost, mayBeUndone } from '../../src/tools/history/allowed-losses.ts'
 import { Violation } from '../checkers/violation.ts'
@@ -107,7 +106,7 @@ class Tracker {
   readonly #truths = new Map<string, Truth>()
   /** The message IDs of the probes, which the pull consumer holds until `#released`. */
   readonly #held = new Set<string>()
-  readonly #released = deferred<void>()
+  readonly #released = Promise.withResolvers<void>()
   /**
    * By id, the violations of answers that report a message as gone. They wait for the end of the run, because a node
    * stops serving a segment before it deletes the file, and only that deletion marks its messages as expired.

@@ -5,7 +5,6 @@
  */
 import type { Settlement, TransactionRequest } from '../../../src/broker/extensions/jms/shapes.ts'
 import type { OperationName, RequestOf, ResultOf } from '../../../testkit/operations.ts'
-import { deferred, type Deferred } from '../../../src/lib/deferred.ts'
 import { toError } from '../../../src/lib/errors.ts'
 import { decodeRecord } from '../../../src/message/record.ts'
 import { type GatewayConnection, JMS_QUEUE, jmsWorkload } from '../../../testkit/workloads/gateways.ts'
@@ -35,7 +34,7 @@ class Mover implements GatewayConnection<Buffer> {
   readonly #deps: FeatureDeps
   readonly #run: WorkloadContext
   /** The send that waits for its turn on the connection. */
-  #next: { readonly body: Buffer; readonly committed: Deferred<void> } | undefined
+  #next: { readonly body: Buffer; readonly committed: PromiseWithResolvers<void> } | undefined
   #connections = 0
   #isDrained = false
 
@@ -48,7 +47,7 @@ class Mover implements GatewayConnection<Buffer> {
   readonly isBusy = (): boolean => !this.#isDrained
 
   send(body: Buffer): Promise<void> {
-    this.#next = { body, committed: deferred() }
+    this.#next = { body, committed: Promise.withResolvers() }
     return this.#next.committed.promise
   }
 

@@ -4,7 +4,6 @@
  */
 import { randomUUID } from 'node:crypto'
 import { nextTurn, sleep, type Clock } from '../../lib/clock.ts'
-import { deferred } from '../../lib/deferred.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ReadingMember } from '../core/broker-client.ts'
@@ -250,7 +249,7 @@ export class PoppedFeed implements Feed {
     const brokerName = core.routes.groupOf(this.queue)
     const address = core.routes.leader(brokerName)
     if (address === undefined) throw clientErrors.create('CLIENT_NO_LEADER', `${brokerName} has no leader`)
-    const abandoned = deferred<number>()
+    const abandoned = Promise.withResolvers<number>()
     const abandon = (): void => abandoned.resolve(0)
     this.#pops.set(abandon, address)
     this.#requested += maxMessages

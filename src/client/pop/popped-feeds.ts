@@ -1,5 +1,4 @@
 /** Starts and stops POP feeds as queues are assigned and revoked. */
-import { deferred } from '../../lib/deferred.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import type { SubscriptionData } from '../core/subscription.ts'
 import { PoppedFeed, type PoppedFeedDeps } from './popped-feed.ts'
@@ -67,7 +66,7 @@ export class PoppedFeeds {
    * unblocked.
    */
   async finish(): Promise<void> {
-    const timeout = deferred<void>()
+    const timeout = Promise.withResolvers<void>()
     const timer = this.#deps.options.clock.after(LAST_POPS_TIMEOUT_MS, () => timeout.resolve())
     await Promise.race([Promise.all(this.feeds.map((feed) => feed.whenAnswered())), timeout.promise])
     timer.cancel()

@@ -18,7 +18,6 @@ import type { ClusterApi } from '../routing/cluster-api.ts'
 import { isTemporaryTopic } from '../../message/topic-name.ts'
 import { randomId } from './addresses.ts'
 import { AmqpError, isTransient } from './errors.ts'
-import { type Deferred, deferred } from '../../lib/deferred.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { lruCache } from '../../lib/lru-cache.ts'
 import { isMoving } from '../routing/holder-client.ts'
@@ -45,7 +44,7 @@ export interface SendRoute extends Omit<ResultOf<typeof jmsOperations.openDestin
 /** A send whose outcome the client has not been told yet. */
 interface Sending {
   request: SendRequest
-  readonly outcome: Deferred<void>
+  readonly outcome: PromiseWithResolvers<void>
   /** When a draining group first refused it. */
   refusedMs?: number
   /** The end of its last attempt. Never rejects. */
@@ -184,7 +183,7 @@ export class BrokerClient {
    * sent to another group, and the order of sends is kept.
    */
   send(sendRoute: SendRoute, request: SendRequest): Promise<void> {
-    const sending: Sending = { request, outcome: deferred() }
+    const sending: Sending = { request, outcome: Promise.withResolvers() }
     this.#sending.set(request.topic, (this.#sending.get(request.topic) ?? new Set<Sending>()).add(sending))
     this.#attempt(sendRoute, sending)
     return sending.outcome.promise

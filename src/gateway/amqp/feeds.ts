@@ -2,7 +2,6 @@
 import { jmsOperations } from '../../broker/extensions/jms/operations.ts'
 import type { History, Outcome, QueuePosition, SubscriptionDefinition } from '../../broker/extensions/jms/shapes.ts'
 import { sleep } from '../../lib/clock.ts'
-import { type Deferred, deferred } from '../../lib/deferred.ts'
 import { decodeRecord, type StoredMessage } from '../../message/record.ts'
 import { randomId } from './addresses.ts'
 import { isTransient } from './errors.ts'
@@ -42,7 +41,7 @@ export class ConsumerFeed implements Feed {
    */
   #returning: Promise<void> | undefined
   #enlisted = 0
-  #unenlisted: Deferred<void> | undefined
+  #unenlisted: PromiseWithResolvers<void> | undefined
 
   constructor(peer: Peer, broker: string, definition: SubscriptionDefinition) {
     this.#peer = peer
@@ -96,7 +95,7 @@ export class ConsumerFeed implements Feed {
     if (this.#enlisted === 0) return close()
     // A transaction still holds messages of this consumer. The client may discharge it after the detach, so the
     // consumer is closed later, in the background.
-    this.#unenlisted = deferred()
+    this.#unenlisted = Promise.withResolvers()
     void this.#unenlisted.promise.then(() => this.#peer.track(close()))
   }
 

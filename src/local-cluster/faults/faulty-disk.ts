@@ -11,7 +11,6 @@
  *     a read-only file system     { on: 'write', code: 'EROFS' }, { on: 'name', code: 'EROFS' }
  */
 import { type Clock, sleep } from '../../lib/clock.ts'
-import { deferred } from '../../lib/deferred.ts'
 import type { Log } from '../../lib/log.ts'
 import type { FileSystem, DirectoryLock, OpenFile, OpenMode } from '../../store/index.ts'
 
@@ -47,7 +46,7 @@ export class FaultyDisk implements FileSystem {
   readonly #disk: FileSystem
   readonly #clock: Clock
   #active: readonly Active[] = []
-  #replaced = deferred<void>()
+  #replaced = Promise.withResolvers<void>()
 
   constructor(disk: FileSystem, clock: Clock) {
     this.#disk = disk
@@ -58,7 +57,7 @@ export class FaultyDisk implements FileSystem {
   set(faults: readonly DiskFault[]): void {
     this.#active = faults.map((fault) => ({ fault, left: fault.times ?? Infinity, freeAtMs: 0 }))
     this.#replaced.resolve()
-    this.#replaced = deferred<void>()
+    this.#replaced = Promise.withResolvers<void>()
   }
 
   lock(path: string): Promise<DirectoryLock> {

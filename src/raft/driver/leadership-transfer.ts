@@ -1,6 +1,5 @@
 /** Tracks one leadership transfer at a time and settles the caller's promise with its outcome. */
 import type { Clock } from '../../lib/clock.ts'
-import { deferred, type Deferred } from '../../lib/deferred.ts'
 import type { RaftConfig } from '../protocol/config.ts'
 import type { RaftCore } from '../core/core.ts'
 import { raftErrors } from '../protocol/errors.ts'
@@ -16,7 +15,7 @@ export interface LeadershipTransferDeps {
 interface PendingTransfer {
   readonly to: NodeId
   readonly deadlineMs: number
-  readonly done: Deferred<void>
+  readonly done: PromiseWithResolvers<void>
 }
 
 export class LeadershipTransfer {
@@ -33,7 +32,7 @@ export class LeadershipTransfer {
     if (leader === undefined || rejection !== undefined) return Promise.reject(rejection)
     const { clock, config } = this.#deps
     const deadlineMs = clock.monotonicMs() + config.electionTimeoutMinMs + config.electionTimeoutMaxMs
-    const done = deferred<void>()
+    const done = Promise.withResolvers<void>()
     this.#pending = { to, deadlineMs, done }
     leader.transferTo(to)
     return done.promise

@@ -16,7 +16,6 @@
  */
 import { assert } from '../../lib/assert.ts'
 import { type Clock, sleep, type Timer } from '../../lib/clock.ts'
-import { type Deferred, deferred } from '../../lib/deferred.ts'
 import { joinAdjacent } from '../segment/tail-cache.ts'
 import { asWriteFailure, storeErrors } from '../common/errors.ts'
 import { ResourceRetry } from '../fs/resource-retry.ts'
@@ -64,7 +63,7 @@ export class GroupCommit {
   #mode: FlushMode
   #steps: (Write | FileChange)[] = []
   /** Resolves when `#steps` are stable. */
-  #next: Deferred<void> | undefined
+  #next: PromiseWithResolvers<void> | undefined
   /** The overlapping flushes in flight, oldest first. They never reject. */
   readonly #overlapping: Promise<void>[] = []
   readonly #depth: FlushDepth
@@ -171,7 +170,7 @@ export class GroupCommit {
     if (this.#closing.signal.aborted) return Promise.reject(storeErrors.create('STORE_CLOSED', 'the log is closed'))
     const isDone = this.#mode === 'sync' ? this.#written.offset === this.#flushed.offset : this.#unflushedRatio() < 1
     if (this.#isIdle && this.#steps.length === 0 && isDone) return undefined
-    const waiter = (this.#next ??= deferred<void>())
+    const waiter = (this.#next ??= Promise.withResolvers<void>())
     this.#start()
     // In async mode a synchronous write has already completed the run.
     return this.#isIdle && this.#failed === undefined ? undefined : waiter.promise
@@ -269,7 +268,7 @@ export class GroupCommit {
   }
 
   /** Resolves when the next flush may start. `waiter` is settled when this one has ended. */
-  async #overlap(step: Write, waiter: Deferred<void> | undefined): Promise<void> {
+  async #overlap(step: Write, waiter: PromiseWithResolvers<void> | undefined): Promise<void> {
     await this.#retry.run(async () => {
       const startedMs = this.#deps.clock.monotonicMs()
       const { durable } = await this.#deps.target.writeOverlapping(step.buffers, step.offset, this.#flushed.offset)

@@ -12,7 +12,6 @@ import type { ChaosController, ChaosEvent, ChaosLoad, ChaosState } from '../../h
 import type { BrokerView } from '../../http-api/core/broker-view.ts'
 import { present } from '../../lib/assert.ts'
 import type { Clock } from '../../lib/clock.ts'
-import { type Deferred, deferred } from '../../lib/deferred.ts'
 import { errorMessage, toError } from '../../lib/errors.ts'
 import { targetNodes } from '../faults/plan.ts'
 import { FaultedGroup, type FaultedGroupDeps } from '../faults/rounds.ts'
@@ -35,7 +34,7 @@ interface Experiment {
   /** Heals the fault, and ends the measurement without a result. */
   readonly end: AbortController
   /** Resolved when the group has recovered, or the measurement has ended without that. */
-  readonly finished: Deferred<FaultEnd>
+  readonly finished: PromiseWithResolvers<FaultEnd>
 }
 
 const MAX_EVENTS = 100
@@ -164,9 +163,9 @@ export class ChaosEngine implements ChaosController {
       loss: null,
     }
     const isHealed = (): boolean => until.signal.aborted
-    const experiment: Experiment = { broker, isHealed, superseded, end, finished: deferred() }
+    const experiment: Experiment = { broker, isHealed, superseded, end, finished: Promise.withResolvers() }
     this.#experiments.add(experiment)
-    const injected = deferred<void>()
+    const injected = Promise.withResolvers<void>()
     void group
       .round(fault, found.nodes, {
         until: until.signal,

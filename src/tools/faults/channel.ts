@@ -2,7 +2,6 @@
  * Calls in both directions over a pair of streams, as lines of JSON. It lets one process use the fault target of
  * another.
  */
-import { type Deferred, deferred } from '../../lib/deferred.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { arrayOf, either, type Guard, isCount, isObject, isString, maybe, shape } from '../../lib/guards.ts'
 import { tryParseJson } from '../../lib/json.ts'
@@ -31,8 +30,8 @@ export function method<Request>(
 export class Channel {
   readonly #output: NodeJS.WritableStream
   readonly #methods: ReadonlyMap<string, Method>
-  readonly #calls = new Map<number, Deferred<string>>()
-  readonly #closed = deferred<void>()
+  readonly #calls = new Map<number, PromiseWithResolvers<string>>()
+  readonly #closed = Promise.withResolvers<void>()
   readonly #peer: string
   #lastId = 0
   #isClosed = false
@@ -60,7 +59,7 @@ export class Channel {
 
   call(name: string, request: object = {}): Promise<string> {
     if (this.#isClosed) return Promise.reject(this.#lost())
-    const call = deferred<string>()
+    const call = Promise.withResolvers<string>()
     this.#calls.set(++this.#lastId, call)
     this.#send({ id: this.#lastId, method: name, request })
     return call.promise

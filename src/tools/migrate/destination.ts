@@ -11,7 +11,6 @@ import type { ReplicatedState } from '../../broker/foundation/node/replicated-st
 import { encodeMembership } from '../../broker/foundation/replication/raft-log.ts'
 import type { StateMachine } from '../../broker/foundation/replication/state-machine.ts'
 import { present } from '../../lib/assert.ts'
-import { deferred } from '../../lib/deferred.ts'
 import { createPrivateFile, syncDirectory } from '../../lib/directories.ts'
 import { FRAME_HEADER_BYTES, frameLength, frameRecordCount, frameRecordsStart } from '../../message/entry-frame.ts'
 import { lostFrame } from '../../message/lost-entry.ts'
@@ -124,7 +123,7 @@ export class Destination {
   readonly #options: BrokerOptions
   readonly #parts: BrokerParts
   readonly #clusterId: string
-  readonly #failed = deferred<Error>()
+  readonly #failed = Promise.withResolvers<Error>()
   #failure: Error | undefined
   #state: NodeState | undefined
   #machine: StateMachine | undefined

@@ -10,7 +10,6 @@ import type { MessageQueue } from '../../../src/client/core/message-queue.ts'
 import { resolveClientOptions } from '../../../src/client/core/options.ts'
 import { subscriptionOf } from '../../../src/client/core/subscription.ts'
 import { TopicRates } from '../../../src/client/core/topic-rates.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { LockBatchResponseBody } from '../../../src/remoting/bodies/queue.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
@@ -25,7 +24,7 @@ const closing = new AbortController().signal
 
 test('restarts a queue that is reassigned while its lock is being released', async () => {
   const clock = new ManualClock()
-  const unlocked = deferred<void>()
+  const unlocked = Promise.withResolvers<void>()
   let unlocks = 0
   const locks = new QueueLocks({
     core: {
@@ -46,7 +45,7 @@ test('restarts a queue that is reassigned while its lock is being released', asy
     onLost: () => undefined,
     onRegained: () => undefined,
   })
-  const position = deferred<undefined>()
+  const position = Promise.withResolvers<undefined>()
   let started = 0
   const held = new AssignedQueues({
     onStart: () => undefined,
@@ -120,7 +119,7 @@ test('revoking an ordered queue leaves no abort listener', async () => {
     onMessages: () => undefined,
     onStopped: () => Promise.resolve(),
   })
-  const handedOver = deferred<void>()
+  const handedOver = Promise.withResolvers<void>()
   const locks = new QueueLocks({
     core: {
       options: core.options,

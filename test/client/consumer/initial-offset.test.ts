@@ -2,7 +2,6 @@ import { expect, test } from 'vitest'
 import { PullConsumer } from '../../../src/client/consumer/pull-consumer.ts'
 import { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
@@ -25,7 +24,7 @@ test('from: last receives the first message of a topic created after startup', a
       clock: { ...systemClock, nowMs: () => FIRST_STORED_MS },
     }),
   )
-  const first = deferred<string>()
+  const first = Promise.withResolvers<string>()
   await consumer.subscribe('Later').run((message) => first.resolve(message.body.toString()))
   fake.createTopic('Later')
   fake.put('Later', 0, 'the very first')
@@ -36,7 +35,7 @@ test('from: last receives a message sent between startup and queue assignment', 
   const fake = await clusterWithTopic()
   fake.put('T', 0, 'old')
   const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100 }))
-  const first = deferred<string>()
+  const first = Promise.withResolvers<string>()
   await consumer.subscribe('T').run((message) => first.resolve(message.body.toString()))
   fake.put('T', 0, 'new')
   expect(await first.promise).toBe('new')

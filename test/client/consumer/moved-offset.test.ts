@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest'
 import { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { opened } from '../../support/open.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
@@ -17,7 +16,7 @@ test('PULL_OFFSET_MOVED for a valid offset resets the queue and discards buffere
   }
   const options = { namesrv: fake.namesrv, group: 'G', from: 'first', closeTimeoutMs: 100 } as const
   const consumer = opened(new PushConsumer({ ...options, pullBatch: 3, concurrency: 1 }))
-  const gate = deferred<void>()
+  const gate = Promise.withResolvers<void>()
   const bodies: string[] = []
   await consumer.subscribe('T').run((message) => {
     bodies.push(message.body.toString())

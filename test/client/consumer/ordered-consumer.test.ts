@@ -2,7 +2,6 @@ import { describe, expect, test } from 'vitest'
 import { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
 import type { PushConsumerOptions } from '../../../src/client/consumer/consumer-options.ts'
 import { systemClock, type Clock } from '../../../src/lib/clock.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
@@ -45,7 +44,7 @@ describe('ordered consumption', () => {
       return undefined
     }
     const consumer = orderedConsumer(fake)
-    const started = deferred<void>()
+    const started = Promise.withResolvers<void>()
     await consumer.run((_message, { signal }) => {
       started.resolve()
       return new Promise((resolve) => obeys && signal.addEventListener('abort', resolve))
@@ -151,7 +150,7 @@ describe('ordered consumption', () => {
   test('finishes the in-flight message before continuing at a reset offset', async () => {
     const fake = await clusterWith('a', 'b', 'c')
     const handled: string[] = []
-    const gate = deferred<void>()
+    const gate = Promise.withResolvers<void>()
     let running = 0
     const consumer = orderedConsumer(fake)
     await consumer.run(async (message) => {
@@ -175,7 +174,7 @@ describe('ordered consumption', () => {
 
   test('a handler timeout aborts the signal but keeps the queue blocked', async () => {
     const fake = await clusterWith('slow', 'next')
-    const done = deferred<void>()
+    const done = Promise.withResolvers<void>()
     const handled: string[] = []
     let signal: AbortSignal | undefined
     await orderedConsumer(fake, { handlerTimeoutMs: 20 }).run(async (message, context) => {
@@ -327,7 +326,7 @@ describe('queue locks', () => {
     for (let n = 0; n < 8; n++) fake.put('T', n % 2, `${n}`)
     const running = new Map<number, number>()
     const handled: string[] = []
-    const gate = deferred<void>()
+    const gate = Promise.withResolvers<void>()
     const handler = async (message: { queueId: number; body: Buffer; storedTopic: string }): Promise<void> => {
       const { queueId } = message
       running.set(queueId, (running.get(queueId) ?? 0) + 1)
@@ -356,7 +355,7 @@ describe('queue locks', () => {
 
   test('keeps renewing while close waits for a handler', async () => {
     const fake = await clusterWith('slow')
-    const done = deferred<void>()
+    const done = Promise.withResolvers<void>()
     const handled: string[] = []
     const clock = new FrozenClock()
     const consumer = orderedConsumer(fake, { clock, closeTimeoutMs: 120_000 })
@@ -378,7 +377,7 @@ describe('queue locks', () => {
     const fake = await clusterWith('a')
     let skippedMs = 0
     const clock: Clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + skippedMs }
-    const done = deferred<void>()
+    const done = Promise.withResolvers<void>()
     let calls = 0
     const consumer = orderedConsumer(fake, { clock, commitIntervalMs: 600_000 })
     await consumer.run(() => {

@@ -1,7 +1,6 @@
 /** A consumer is partitioned from the broker, and its queues are reassigned in the meantime. */
 import { expect, test } from 'vitest'
 import { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { nodeSockets, type Sockets, type StreamSocket } from '../../../src/net/sockets.ts'
 import { opened } from '../../support/open.ts'
@@ -56,7 +55,7 @@ test.each([
     closeTimeoutMs: 100,
   } as const
   const network = partitionableSockets()
-  const isBack = deferred<void>()
+  const isBack = Promise.withResolvers<void>()
   const first = opened(new PushConsumer({ ...options, sockets: network.sockets, concurrency: 2 }).subscribe('Q'))
   await first.run(async (message) => {
     const body = message.body.toString()

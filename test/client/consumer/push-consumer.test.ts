@@ -6,7 +6,6 @@ import type { MessageContext, MessageHandler } from '../../../src/client/consume
 import type { PushConsumerOptions } from '../../../src/client/consumer/consumer-options.ts'
 import type { ReceivedMessage } from '../../../src/client/core/received-message.ts'
 import { sleep, systemClock } from '../../../src/lib/clock.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { compressBody } from '../../../src/message/compression.ts'
 import { RaftmqCode, RequestCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
@@ -47,7 +46,7 @@ function collector(work?: MessageHandler): {
       return work?.(message, context)
     },
     count(n) {
-      const reached = deferred<void>()
+      const reached = Promise.withResolvers<void>()
       waiting.push({ n, resolve: () => reached.resolve() })
       if (bodies.length >= n) reached.resolve()
       return reached.promise
@@ -115,7 +114,7 @@ describe('handler', () => {
       for (let n = 0; n < 6; n++) fake.put('T', 0, `${n}`)
       let running = 0
       let maxRunning = 0
-      const gate = deferred<void>()
+      const gate = Promise.withResolvers<void>()
       const received = collector(async () => {
         running += 1
         maxRunning = Math.max(maxRunning, running)
@@ -217,7 +216,7 @@ describe('handler', () => {
   test('a slow handler pauses pulling at the buffer limit', async () => {
     const fake = await clusterWithTopic()
     for (let n = 0; n < 500; n++) fake.put('T', 0, `${n}`)
-    const gate = deferred<void>()
+    const gate = Promise.withResolvers<void>()
     const received = collector(() => gate.promise)
     const consumer = consumerOf(fake, { maxMessagesPerQueue: 20, pullBatch: 10 })
     await consumer.subscribe('T').run(received.handler)
@@ -235,7 +234,7 @@ describe('handler', () => {
 test('pauses pulling at maxSpanPerQueue after an unsettled message', async () => {
   const fake = await clusterWithTopic()
   for (let n = 0; n < 500; n++) fake.put('T', 0, `${n}`)
-  const gate = deferred<void>()
+  const gate = Promise.withResolvers<void>()
   const received = collector((message) => (message.queueOffset === 0 ? gate.promise : undefined))
   const consumer = consumerOf(fake, { maxSpanPerQueue: 40, pullBatch: 10 })
   await consumer.subscribe('T').run(received.handler)
@@ -467,7 +466,7 @@ describe('broker requests', () => {
     const fake = await clusterWithTopic()
     for (let n = 0; n < 5; n++) fake.put('T', 0, `${n}`)
     const consumer = consumerOf(fake)
-    const gate = deferred<void>()
+    const gate = Promise.withResolvers<void>()
     const received = collector(() => (received.bodies.length > 5 ? gate.promise : undefined))
     await consumer.subscribe('T').run(received.handler)
     await received.count(5)
@@ -539,7 +538,7 @@ describe('close', () => {
   test('waits for running handlers, then commits', async () => {
     const fake = await clusterWithTopic()
     fake.put('T', 0, 'x')
-    const gate = deferred<void>()
+    const gate = Promise.withResolvers<void>()
     const received = collector(() => gate.promise)
     const consumer = consumerOf(fake, { closeTimeoutMs: 5_000 })
     await consumer.subscribe('T').run(received.handler)

@@ -1,12 +1,11 @@
 import { expect, test } from 'vitest'
 import { Rebalancer } from '../../../src/client/consumer/rebalancer.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 
 test('a slow assignment of one topic does not block other topics', async () => {
   const assigned: string[] = []
-  const all = deferred<void>()
+  const all = Promise.withResolvers<void>()
   const rebalancer = new Rebalancer({
     clock: systemClock,
     log: silentLog,

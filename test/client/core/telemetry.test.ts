@@ -5,7 +5,6 @@ import type { OpenTelemetry } from '../../../src/client/index.ts'
 import { ClientCore } from '../../../src/client/core/client-core.ts'
 import { resolveClientOptions } from '../../../src/client/core/options.ts'
 import { loadTelemetry } from '../../../src/client/core/telemetry.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { enableMultiQueue } from '../../support/fake-parts.ts'
 import { until } from '../../support/until.ts'
@@ -217,7 +216,7 @@ describe('OpenTelemetry', () => {
     const { api, spans } = telemetry()
     const { fake, consumer } = await started(api)
     fake.put('T', 0, 'x')
-    const response = deferred<undefined>()
+    const response = Promise.withResolvers<undefined>()
     let calls = 0
     await consumer.subscribe('T').run(() => {
       calls++

@@ -2,7 +2,6 @@ import { setImmediate as turn } from 'node:timers/promises'
 import { expect, onTestFinished, test } from 'vitest'
 import { TransactionProducer } from '../../../src/client/producer/transaction-producer.ts'
 import type { TransactionProducerOptions } from '../../../src/client/producer/transaction-producer.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { nodeSockets, type Sockets } from '../../../src/net/sockets.ts'
 import { FrozenClock } from '../../support/frozen-clock.ts'
@@ -57,7 +56,7 @@ test('close waits for a running transaction and reports its outcome', async () =
   fake.fault = ({ code }) => (code === RequestCode.END_TRANSACTION ? { code: 0 } : undefined)
   const producer = opened(new TransactionProducer({ namesrv: fake.namesrv, group: 'P', check: () => 'unknown' }))
   await producer.start()
-  const paid = deferred<'commit'>()
+  const paid = Promise.withResolvers<'commit'>()
   let isStored = false
   const sending = producer.send({ topic: 'T', body: 'x' }, () => {
     isStored = true

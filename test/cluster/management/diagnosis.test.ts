@@ -7,7 +7,6 @@ import type { MessageHandler } from '../../../src/client/consumer/message-contex
 import { Admin, AdminConnection, GroupOffsets, PopConsumer, Producer, PushConsumer } from '../../../src/client/index.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
@@ -23,7 +22,7 @@ const commands = runWith([groupCommands, topicCommands])
 const fail = (): never => {
   throw new Error('simulated failure')
 }
-const hang = (): Promise<never> => deferred<never>().promise
+const hang = (): Promise<never> => Promise.withResolvers<never>().promise
 const ORDERED = { ordered: true, retryPauseMs: 200, maxReconsumeTimes: 10_000 }
 const patiently = { timeout: 90_000, interval: 250 }
 

@@ -22,7 +22,6 @@ import {
 } from '../../../src/client/index.ts'
 import type { Cluster } from '../../../src/index.ts'
 import { present } from '../../../src/lib/assert.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import type { GroupStatus } from '../../../src/message/status.ts'
 import { GrpcClient } from '../../../testkit/grpc-client.ts'
@@ -123,11 +122,11 @@ describe('in one node', { timeout }, () => {
     const hasWaited = async () =>
       (await diagnoseGroup(app.connection, { group: 'starter', limitMs: 4_000 })).findings[0]
     await until('the backlog is old', hasWaited)
-    const first = await app.consume('starter', () => deferred().promise)
+    const first = await app.consume('starter', () => Promise.withResolvers().promise)
     expect(await state()).toBe('behind')
     await expect.poll(state, { timeout: 30_000 }).toBe('stuck')
     await first.close()
-    await app.consume('starter', () => deferred().promise)
+    await app.consume('starter', () => Promise.withResolvers().promise)
     expect(await state()).toBe('stuck')
   })
 
@@ -157,7 +156,7 @@ describe('in one node', { timeout }, () => {
     await app.consume('selected', () => {}, {}, sql("region = 'us'"))
     await app.consume('scripted', () => {})
     await app.consume('everyone', () => {}, { model: 'broadcast' })
-    const slow = await app.consume('slow', () => deferred().promise)
+    const slow = await app.consume('slow', () => Promise.withResolvers().promise)
     const offsets = new GroupOffsets(app.connection)
     for (const name of ['idle', 'late', 'moved']) await app.admin.createGroup(name)
     await offsets.reset({ group: 'idle', topic: 'orders', to: 'first' })
@@ -301,7 +300,9 @@ describe('in one node', { timeout }, () => {
     for (const key of ['busy', 'next']) await app.send(key, { liteTopic: 'a' })
     await app.send('done', { liteTopic: 'b' })
     const options = { namesrv: cluster.namesrv, group: 'agents', topic: 'chats', closeTimeoutMs: 100 } as const
-    await opened(new LiteConsumer(options)).run(({ body }) => String(body) === 'busy' && deferred().promise)
+    await opened(new LiteConsumer(options)).run(
+      ({ body }) => String(body) === 'busy' && Promise.withResolvers().promise,
+    )
     await app.reaches('busy', 'agents', { state: 'inFlight', attempt: 1 })
     await app.reaches('done', 'agents', { state: 'committed' })
   })

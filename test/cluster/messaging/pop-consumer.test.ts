@@ -11,7 +11,6 @@ import {
   TypedTopic,
 } from '../../../src/client/index.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { until } from '../../support/until.ts'
 import { opened } from '../../support/open.ts'
 import { startCluster } from '../../support/cluster.ts'
@@ -57,7 +56,7 @@ describe('POP consumer', () => {
     const options = { namesrv: cluster.namesrv, group: 'g', from: 'first', ordered: true, pollMs: 500 } as const
     const first = opened(new PopConsumer(options))
     const second = opened(new PopConsumer(options))
-    const closed = deferred<void>()
+    const closed = Promise.withResolvers<void>()
     await first.subscribe('T').run(() => void first.close().then(() => closed.resolve()))
     await closed.promise
     const received: string[] = []

@@ -14,7 +14,6 @@ import { opened } from '../../support/open.ts'
 import { standaloneBudgets } from '../../../src/broker/foundation/limits/registries.ts'
 import { Recipients } from '../../../src/gateway/grpc/recipients.ts'
 import type { CallContext } from '../../../src/gateway/grpc/context.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import type { PopRecipient } from '../../../src/broker/foundation/api/shapes.ts'
 
 // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the fakes have only what a receive uses
@@ -84,7 +83,7 @@ async function received({
   }
   const recipients = opened(new Recipients(fake(deps)))
   const client = { closed: false, isConnected: true, hasStopped: false }
-  const arrival = deferred<boolean>()
+  const arrival = Promise.withResolvers<boolean>()
   const clients = { touch: () => client, find: () => ({ registration }), learnConsumer: () => {} }
   const shared = { ...deps, renewals, recipients, metadata, clients }
   const handlers = { ...receiveHandlers(fake(shared)), ...consumeHandlers(fake(shared)) }

@@ -12,7 +12,6 @@ import { status } from '@grpc/grpc-js'
 import { expect, onTestFinished, test } from 'vitest'
 import { Listeners } from '../../../src/net/listeners.ts'
 import { type Call, Transport, type TransportDeps } from '../../../src/gateway/grpc/transport.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { nodeSockets } from '../../../src/net/sockets.ts'
@@ -189,9 +188,9 @@ test('closes a connection that does not answer pings, and later one without call
 })
 
 test('survives a response to a client that has just ended its side of the connection', async () => {
-  const handling = deferred<void>()
-  const ending = deferred<void>()
-  const answer = deferred<void>()
+  const handling = Promise.withResolvers<void>()
+  const ending = Promise.withResolvers<void>()
+  const answer = Promise.withResolvers<void>()
   const { transport } = await start({
     async handle(served) {
       handling.resolve()

@@ -2,7 +2,6 @@
 import { setImmediate as afterMicrotasks } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import type { MqttAction, MqttDelivery } from '../../../src/broker/extensions/mqtt/shapes.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { Updates } from '../../../src/gateway/mqtt/broker-link.ts'
 import { encodeAcknowledgement } from '../../../src/gateway/mqtt/codec.ts'
 import { OutgoingMessages } from '../../../src/gateway/mqtt/outgoing-messages.ts'
@@ -19,7 +18,7 @@ function resumed(inflight: readonly MqttDelivery[]) {
   const written: Buffer[] = []
   const actions: MqttAction[] = []
   const fetched: number[] = []
-  const stored = deferred<void>()
+  const stored = Promise.withResolvers<void>()
   const send = async (_sequence: number, sent: readonly MqttAction[]) => {
     actions.push(...sent)
     await stored.promise
@@ -32,7 +31,7 @@ function resumed(inflight: readonly MqttDelivery[]) {
     link: {
       call(_operation: unknown, { queueOffsets }: { queueOffsets: number[] }) {
         fetched.push(...queueOffsets)
-        return deferred().promise
+        return Promise.withResolvers().promise
       },
     },
     isAuthorized: () => true,

@@ -4,7 +4,6 @@ import { MqttQueue } from '../../../src/broker/extensions/mqtt/queue.ts'
 import { recordsIn } from '../../../src/broker/extensions/mqtt/records.ts'
 import { Producer } from '../../../src/client/index.ts'
 import type { Cluster } from '../../../src/index.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { recordQueueOffset } from '../../../src/message/record.ts'
 import type { RawMqttClient } from '../../../testkit/mqtt-client.ts'
 import { addressesOf, addressOf, Clients, eventually, PERSISTENT, startMqttCluster } from './harness.ts'
@@ -114,7 +113,7 @@ test('loses no message that arrives, and none of a subscription that is added, d
   await pass()
   const steps: (() => Promise<unknown>)[] = [() => other.publish('first', '1'), () => other.publish('first', '2')]
   const connecting = Promise.resolve().then(() => clients.connect({ clientId: 'busy', ...PERSISTENT }, 5, address))
-  const subscribed = deferred<void>()
+  const subscribed = Promise.withResolvers<void>()
   let isFirst = true
   vi.spyOn(MqttQueue.prototype, 'readMatching').mockImplementation(async function (this: MqttQueue, ...args) {
     if (isFirst) {

@@ -1,13 +1,12 @@
 /** Memory bounds and shutdown of the ready queue. Message ordering is covered by the scripts. */
 import { expect, test } from 'vitest'
-import { deferred, type Deferred } from '../../../src/lib/deferred.ts'
 import type { AppendReply, Message } from '../../../src/raft/protocol/message.ts'
 import { ReadyQueue } from '../../../src/raft/driver/ready-queue.ts'
 
 interface Fixture {
   readonly readyQueue: ReadyQueue
-  readonly save: Deferred<void>
-  readonly sync: Deferred<void>
+  readonly save: PromiseWithResolvers<void>
+  readonly sync: PromiseWithResolvers<void>
   readonly fatal: unknown[]
   readonly sent: Message[]
   /** The indexes reported as stable. */
@@ -16,8 +15,8 @@ interface Fixture {
 
 /** Creates a ready queue with one save and one sync in flight. */
 function busyReadyQueue(): Fixture {
-  const save = deferred<void>()
-  const sync = deferred<void>()
+  const save = Promise.withResolvers<void>()
+  const sync = Promise.withResolvers<void>()
   const fatal: unknown[] = []
   const sent: Message[] = []
   const stable: number[] = []

@@ -2,7 +2,6 @@
 import { expect, test } from 'vitest'
 import { present } from '../../../src/lib/assert.ts'
 import { BufferLoan } from '../../../src/lib/buffer-pool.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { frameTerm } from '../../../src/message/entry-frame.ts'
 import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
 import type { CommitLogOptions } from '../../../src/store/recovery/open-log.ts'
@@ -31,8 +30,8 @@ async function coldLog(options: Partial<CommitLogOptions> = {}, bodyBytes?: numb
 
 /** Blocks the next `operation` on a matching file (by default a segment) until it is released. */
 function blockNext(disk: FaultyFileSystem, blockedOperation: string, file = /\d{20}$/) {
-  const started = deferred<void>()
-  const released = deferred<void>()
+  const started = Promise.withResolvers<void>()
+  const released = Promise.withResolvers<void>()
   disk.before = (operation, path) => {
     if (operation !== blockedOperation || !file.test(path)) return undefined
     disk.before = undefined

@@ -1,5 +1,4 @@
 import { beforeAll, describe, expect, test, vi } from 'vitest'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
 import { type Random, seededRandom } from '../../../src/lib/prng.ts'
 import { frameIndex, frameOffset } from '../../../src/message/entry-frame.ts'
@@ -240,8 +239,8 @@ test('a corrupt range next to the tail cache excludes frames evicted during the 
   const offset = starts[lost] ?? 0
   flipBitAt(disk, offset)
   await log.frameAt(starts[lost - 1] ?? 0)
-  const started = deferred<void>()
-  const released = deferred<void>()
+  const started = Promise.withResolvers<void>()
+  const released = Promise.withResolvers<void>()
   disk.before = (operation) => {
     if (operation !== 'pread') return undefined
     started.resolve()
@@ -300,7 +299,7 @@ describe('a repair', () => {
     flipBitAt(disk, frameOffset(target, 0) + 60)
     const { log } = await openNode(disk)
     await checkReads(log, frames)
-    const blockedWrite = deferred<void>()
+    const blockedWrite = Promise.withResolvers<void>()
     disk.before = (operation) => {
       if (operation !== 'writev') return undefined
       disk.before = undefined

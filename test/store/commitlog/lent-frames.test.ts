@@ -2,7 +2,6 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { present } from '../../../src/lib/assert.ts'
 import { BufferLoan } from '../../../src/lib/buffer-pool.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { closeNode, draftOf, framesAfter, openNode, readAll } from './log-support.ts'
@@ -148,7 +147,7 @@ test('truncated frames are not recycled while their write is queued', async () =
   )
   frameLoan.end()
   const original = Buffer.concat(truncated)
-  const slow = deferred<void>()
+  const slow = Promise.withResolvers<void>()
   disk.before = () => slow.promise
   const written = log.stable()
   log.truncateAfter(0)

@@ -3,7 +3,6 @@ import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
 import { LATEST_LEVEL, MINIMUM_LEVEL } from '../../../src/domain/feature-levels.ts'
 import { sleep } from '../../../src/lib/clock.ts'
-import { type Deferred, deferred } from '../../../src/lib/deferred.ts'
 import { seededRandom } from '../../../src/lib/prng.ts'
 import { MAX_FLUSHES } from '../../../src/store/journal/journal.ts'
 import { GroupCommit } from '../../../src/store/commitlog/group-commit.ts'
@@ -106,7 +105,7 @@ async function slowLog({ segmentBytes = 2 ** 20, level = LATEST_LEVEL } = {}) {
   const node = await openNode(disk, { options: { segmentBytes } })
   await node.directory.raiseFeatureLevel(level)
   const { log, clock } = node
-  const syncs: Deferred<void>[] = []
+  const syncs: PromiseWithResolvers<void>[] = []
   let stableIndex = 0
   const append = async (bodyBytes = 100, term = 1): Promise<void> => {
     const index = log.end.index + 1
@@ -128,7 +127,7 @@ async function slowLog({ segmentBytes = 2 ** 20, level = LATEST_LEVEL } = {}) {
   while (log.end.index < SLOW_FLUSHES) await append(10)
   disk.before = (operation, path) => {
     if (operation !== 'fdatasync' || !LOG_FILE.test(path)) return undefined
-    const sync = deferred<void>()
+    const sync = Promise.withResolvers<void>()
     syncs.push(sync)
     clock.advance(40)
     return sync.promise
@@ -182,7 +181,7 @@ test('does not acknowledge a flush whose error a later one has taken', async () 
   const { disk, append, finish, stable, failures } = await slowLog()
   await append()
   await append()
-  const reported = deferred<void>()
+  const reported = Promise.withResolvers<void>()
   disk.afterFailedSync = reported.promise
   disk.fail('fdatasync', 'EIO')
   await finish(1)
@@ -205,7 +204,7 @@ test('overwrites no record until the segment has it', async () => {
   const { disk, append, finishAll, stable } = await slowLog()
   const wait = disk.before
   disk.before = (operation, path) =>
-    operation === 'fdatasync' && /\d$/.test(path) ? deferred<void>().promise : wait?.(operation, path)
+    operation === 'fdatasync' && /\d$/.test(path) ? Promise.withResolvers<void>().promise : wait?.(operation, path)
   for (let count = 0; count < 40; count++) await append().then(finishAll)
   disk.crash(seededRandom(1), 0)
   expect(stable()).toBeGreaterThan(SLOW_FLUSHES)

@@ -1,7 +1,6 @@
 /** Under async flush, stable but unflushed data stays within `maxUnflushedBytes` and `maxUnflushedMs`. */
 import { fc, test } from '@fast-check/vitest'
 import { expect } from 'vitest'
-import { type Deferred, deferred } from '../../../src/lib/deferred.ts'
 import { GroupCommit } from '../../../src/store/commitlog/group-commit.ts'
 import { LOG_ORIGIN, type LogPosition } from '../../../src/store/common/log-position.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
@@ -14,7 +13,7 @@ class Harness {
   readonly clock = new ManualClock()
   readonly commit: GroupCommit
   readonly failures: string[] = []
-  #syncs: { readonly end: number; readonly done: Deferred<void> }[] = []
+  #syncs: { readonly end: number; readonly done: PromiseWithResolvers<void> }[] = []
   #written = 0
   #flushed = 0
   #index = 0
@@ -61,7 +60,7 @@ class Harness {
   }
 
   #sync(): Promise<void> {
-    const sync = { end: this.#written, done: deferred<void>() }
+    const sync = { end: this.#written, done: Promise.withResolvers<void>() }
     this.#syncs.push(sync)
     return sync.done.promise
   }

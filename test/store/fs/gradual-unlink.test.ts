@@ -3,7 +3,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../../src/lib/clock.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { DescriptorPool } from '../../../src/store/fs/descriptor-pool.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { isWine } from '../../support/system.ts'
@@ -44,7 +43,7 @@ test.skipIf(isWine)('unlink keeps the contents of a file that has another hard l
 test('an evicted descriptor is in use until its reader has finished', async () => {
   const { path } = sparseFile()
   const pool = new DescriptorPool({ fileSystem: nodeFileSystem, clock: systemClock, pathOf: () => path, maxOpen: 1 })
-  const read = deferred<void>()
+  const read = Promise.withResolvers<void>()
   const reading = pool.use(7, () => read.promise)
   pool.evict(7)
   expect([pool.isInUse(7), pool.isInUse(8)]).toEqual([true, false])

@@ -1,5 +1,4 @@
 import { describe, expect, test } from 'vitest'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { SmallWrites } from '../../../src/store/fs/small-writes.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
@@ -12,7 +11,7 @@ describe('small writes', () => {
 
   test('use the thread pool during an fsync, whether it succeeds or fails', async () => {
     const small = new SmallWrites(new ManualClock())
-    const sync = deferred<void>()
+    const sync = Promise.withResolvers<void>()
     const synced = small.duringSync(() => sync.promise)
     expect(small.shouldWriteInline(1)).toBe(false)
     const failed = small.duringSync(() => Promise.reject(new Error('EIO')))

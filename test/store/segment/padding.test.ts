@@ -1,5 +1,4 @@
 import { describe, expect, test } from 'vitest'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { seededRandom } from '../../../src/lib/prng.ts'
 import type { TailFrames } from '../../../src/store/segment/tail-frames.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
@@ -151,7 +150,7 @@ describe('padding is removed', () => {
   test('durably before recovery rolls a segment whose sealing was interrupted', async () => {
     const { disk, node } = await opened({ options: { segmentBytes: 64 * KIB } })
     await flush(node, 15)
-    const truncated = deferred<void>()
+    const truncated = Promise.withResolvers<void>()
     let isTruncated = false
     disk.before = (operation, path) => {
       isTruncated ||= operation === 'truncate' && path === SEGMENT

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { type Exposure, LAG_MS, simulate } from '../../../src/local-cluster/faults/node-faults.ts'
 import { LoadMonitor } from '../../../src/tools/load/load-monitor.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
@@ -26,7 +25,7 @@ test('a simulated kill waits until the load has messages at risk', async () => {
 })
 
 test('a simulated kill strikes although the load hangs or has ended', async () => {
-  expect(await strikeMs(() => () => deferred<void>().promise)).toBe(2_000)
+  expect(await strikeMs(() => () => Promise.withResolvers<void>().promise)).toBe(2_000)
   expect(await strikeMs(() => () => Promise.reject(new Error('the connection was lost')))).toBe(LAG_MS)
 })
 

@@ -2,7 +2,6 @@
  * One leader's connection to the source of a mirror. It ends with that leader's term, or when the definition changes.
  */
 import { type Clock, sleep } from '../../../lib/clock.ts'
-import { deferred } from '../../../lib/deferred.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import type { MirrorPhase } from '../../../domain/mirrors.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
@@ -42,7 +41,7 @@ export class MirrorSession {
   readonly #startedMs: number
   /** The parts whose last attempt has failed. */
   readonly #failing = new Set<string>()
-  #contact = deferred<void>()
+  #contact = Promise.withResolvers<void>()
   #batch: Promise<void> | undefined
 
   constructor(deps: SessionDeps, mirror: Mirror) {
@@ -139,7 +138,7 @@ export class MirrorSession {
 
   #wake(): void {
     this.#contact.resolve()
-    this.#contact = deferred()
+    this.#contact = Promise.withResolvers()
   }
 }
 

@@ -3,7 +3,6 @@
  * and carries events for its connections. A new leader answers the first poll with the full state.
  */
 import type { Clock } from '../../../lib/clock.ts'
-import { deferred } from '../../../lib/deferred.ts'
 import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import type { Leadership } from '../../foundation/replication/leadership.ts'
@@ -105,7 +104,7 @@ export class GatewayRegistry {
     if (gateway?.receipt === undefined || this.liveness.silentMs(gateway) > RESPONSIVE_MS) return Promise.resolve()
     const running = this.#evictions.get(owner)
     if (running !== undefined) return running.done
-    const eviction = deferred<void>()
+    const eviction = Promise.withResolvers<void>()
     const end = (): void => {
       timer.cancel()
       this.#evictions.delete(owner)

@@ -2,7 +2,6 @@
 import { Alarm } from '../../../lib/alarm.ts'
 import { AUDIT_INPUT_BYTES_MAX, AUDIT_NAME_BYTES_MAX } from '../../../domain/audit.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import { deferred } from '../../../lib/deferred.ts'
 import { errorCode, RaftmqError } from '../../../lib/errors.ts'
 import { lruCache } from '../../../lib/lru-cache.ts'
 import type { Log } from '../../../lib/log.ts'
@@ -262,7 +261,7 @@ export class Auditor implements Lifecycle {
 
   /** The result of `work`, or false if it takes longer than `STORE_WAIT_MS`. */
   #briefly(work: Promise<boolean>): Promise<boolean> {
-    const timeout = deferred<boolean>()
+    const timeout = Promise.withResolvers<boolean>()
     const timer = this.#deps.clock.after(STORE_WAIT_MS, () => timeout.resolve(false))
     return Promise.race([work, timeout.promise]).finally(() => timer.cancel())
   }

@@ -3,7 +3,6 @@
  * traffic, and the execution of operations with `runsOn: 'cluster'`.
  */
 import { Alarm } from '../../../lib/alarm.ts'
-import { type Deferred, deferred } from '../../../lib/deferred.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { type BrokerApi, callAsync } from '../api/broker-api.ts'
 import { ForwardedSession, type RequestContext } from '../api/context.ts'
@@ -61,7 +60,7 @@ export class Cluster implements Lifecycle {
   #rounds = 0
   #isInRound = false
   /** Pending until this leader has tried to reach the other groups. */
-  #firstContact: Deferred<void> | undefined
+  #firstContact: PromiseWithResolvers<void> | undefined
   /**
    * True from startup until this node knows that its group has checked for changes that it missed while it was down.
    */
@@ -185,7 +184,7 @@ export class Cluster implements Lifecycle {
     }
     const members = brokerGroups.namesIn('active', 'draining').filter((name) => name !== identity.brokerName)
     const leaving = brokerGroups.namesIn('removed').filter((name) => contacts.lastStatus(name)?.isRemoved === false)
-    const timeout = deferred<void>()
+    const timeout = Promise.withResolvers<void>()
     const waitMs = Math.min(NOTIFY_TIMEOUT_MS, deadlineMs - RESPONSE_MARGIN_MS - clock.monotonicMs())
     const timer = clock.after(Math.max(0, waitMs), () => timeout.resolve())
     const notifications = [...members, ...leaving].map((name) => contacts.notify(name, () => hasChanges(name)))
@@ -260,7 +259,7 @@ export class Cluster implements Lifecycle {
     this.#failure = undefined
     this.membership.contacts.retain([])
     this.#firstContact?.resolve()
-    this.#firstContact = term === 0 ? undefined : deferred()
+    this.#firstContact = term === 0 ? undefined : Promise.withResolvers()
     if (term === 0) this.#alarm.cancel()
     else this.#alarm.fireBy(clock.monotonicMs())
   }

@@ -4,7 +4,6 @@
  * scraped.
  */
 import type { Clock } from '../../../lib/clock.ts'
-import { deferred } from '../../../lib/deferred.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { forEachPaced } from '../../../lib/pacing.ts'
 import type { OtherGroups } from '../../foundation/api/other-groups.ts'
@@ -45,7 +44,7 @@ export class OtherConsumers {
   async keys(): Promise<string[]> {
     const { clock } = this.#deps
     if (clock.monotonicMs() >= this.#dueMs) {
-      const timeout = deferred<void>()
+      const timeout = Promise.withResolvers<void>()
       const timer = clock.after(WAIT_MS, () => timeout.resolve())
       await Promise.race([this.#refresh(), timeout.promise]).finally(() => timer.cancel())
     }

@@ -2,10 +2,9 @@ import { expect, test } from 'vitest'
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
 import { type Job, Sequencer } from '../../../../src/broker/extensions/mqtt/sequencer.ts'
 import { nextTurn, systemClock } from '../../../../src/lib/clock.ts'
-import { deferred } from '../../../../src/lib/deferred.ts'
 
 function start() {
-  const entries: { readonly jobs: unknown[]; readonly outcome: ReturnType<typeof deferred<void>> }[] = []
+  const entries: { readonly jobs: unknown[]; readonly outcome: PromiseWithResolvers<void> }[] = []
   const sequencer = new Sequencer({
     writePath: {
       openEntry: () => ({
@@ -13,7 +12,7 @@ function start() {
         admit: () => true,
         add: () => true,
         store({ args }) {
-          const outcome = deferred<void>()
+          const outcome = Promise.withResolvers<void>()
           entries.push({ jobs: args.map((change) => Object(change)[1]), outcome })
           return outcome.promise
         },

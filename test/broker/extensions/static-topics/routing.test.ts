@@ -3,7 +3,6 @@ import { ForwardedSession, type Principal } from '../../../../src/broker/foundat
 import { consumeOperations } from '../../../../src/broker/messaging/consume/operations.ts'
 import { HERE, MOVING, type Place } from '../../../../src/broker/extensions/static-topics/queue-homes.ts'
 import { QueueRouter } from '../../../../src/broker/extensions/static-topics/routing.ts'
-import { deferred } from '../../../../src/lib/deferred.ts'
 import { seededRandom } from '../../../../src/lib/prng.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
@@ -20,7 +19,7 @@ function commit(place: Place) {
     clock,
     random: seededRandom(1),
   })
-  const applied = deferred<{ wasReset: boolean }>()
+  const applied = Promise.withResolvers<{ wasReset: boolean }>()
   const handler = vi.fn(() => applied.promise)
   const done = vi.fn()
   const request = { topic: 'orders', queueId: 0, group: 'billing', queueOffset: 2 }

@@ -15,7 +15,6 @@ import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
-import { type Deferred, deferred } from '../../../../src/lib/deferred.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
 import { RateLimitedLogger } from '../../../../src/lib/rate-limited-logger.ts'
@@ -279,9 +278,9 @@ const ref = (key: string): ObjectRef => {
 
 describe('the page cache', () => {
   test('serves another owner at once while one has a thousand reads waiting, and stays within its size', async () => {
-    const requests: { readonly key: string; readonly done: Deferred<Buffer> }[] = []
+    const requests: { readonly key: string; readonly done: PromiseWithResolvers<Buffer> }[] = []
     const pages = ({ key }: Pick<ObjectRef, 'key'>) =>
-      requests[requests.push({ key, done: deferred() }) - 1]?.done.promise
+      requests[requests.push({ key, done: Promise.withResolvers() }) - 1]?.done.promise
     const remote = { pages: (object: Pick<ObjectRef, 'key'>) => present(pages(object), 'a request') }
     const cache = new PageCache({ remote, options: { tierCacheBytes: 2 ** 20 }, clock: systemClock })
     const flood = Promise.allSettled(

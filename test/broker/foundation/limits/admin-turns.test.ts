@@ -1,13 +1,12 @@
 import { setImmediate as afterMicrotasks } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { AdminTurns, RUNNING_MAX, WAITING_MAX } from '../../../../src/broker/foundation/limits/admin-turns.ts'
-import { deferred } from '../../../../src/lib/deferred.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 test("runs a few of an owner's changes at a time, in order, without delaying another owner", async () => {
   const turns = new AdminTurns(new ManualClock())
   const started: number[] = []
-  const released = deferred<void>()
+  const released = Promise.withResolvers<void>()
   const all = Array.from({ length: RUNNING_MAX + WAITING_MAX }, (_, at) => at)
   const changes = all.map((at) =>
     turns.run('shop', {}, async () => {

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { FlushSwitch } from '../../../../src/broker/foundation/replication/flush-switch.ts'
-import { deferred, type Deferred } from '../../../../src/lib/deferred.ts'
 
 interface Setup {
   readonly flush: FlushSwitch
@@ -11,10 +10,10 @@ interface Setup {
 
 function setup(): Setup {
   const calls: string[] = []
-  const waiting: Deferred<void>[] = []
+  const waiting: PromiseWithResolvers<void>[] = []
   const step = (name: string): Promise<void> => {
     calls.push(name)
-    const done = deferred<void>()
+    const done = Promise.withResolvers<void>()
     waiting.push(done)
     return done.promise
   }

@@ -4,7 +4,6 @@ import { peerErrors } from '../../../../src/broker/foundation/peers/peer-errors.
 import { failureKind } from '../../../../src/broker/foundation/tasks/failures.ts'
 import { Tasks } from '../../../../src/broker/foundation/tasks/tasks.ts'
 import { AssertionError } from '../../../../src/lib/assert.ts'
-import { deferred } from '../../../../src/lib/deferred.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 const busy = brokerError('BROKER_BUSY', 'too many requests')
@@ -103,7 +102,7 @@ test('does not count a period in which the task backs off as a success', () => {
 
 test('does not overlap runs, counts a run that skips an item as failed, and stops when it is closed', async () => {
   const { clock, tasks } = setUp()
-  const gate = deferred<void>()
+  const gate = Promise.withResolvers<void>()
   let runs = 0
   const task = tasks.every({ name: 'slow', periodMs: 1_000 }, async () => {
     runs++

@@ -2,7 +2,6 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
 import { withOffsetFlush } from '../../../../src/broker/foundation/group/leadership-transfer.ts'
 import { OffsetCommits } from '../../../../src/broker/messaging/consume/offset-commits.ts'
-import { deferred, type Deferred } from '../../../../src/lib/deferred.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 
@@ -10,7 +9,7 @@ let clock: ManualClock
 let commits: OffsetCommits
 let leadership: { isReady: boolean; term: number; onChange: (listener: () => void) => void }
 let roleChanged: () => void
-let proposed: Deferred<unknown>[]
+let proposed: PromiseWithResolvers<unknown>[]
 /** Events, in order. */
 let events: string[]
 
@@ -30,7 +29,7 @@ beforeEach(() => {
     proposals: {
       command: (command) => {
         events.push(`proposed ${JSON.stringify(command.args)}`)
-        const outcome = deferred<unknown>()
+        const outcome = Promise.withResolvers<unknown>()
         proposed.push(outcome)
         return trusted(outcome.promise)
       },

@@ -13,7 +13,6 @@ import {
 } from '../../../../src/client/index.ts'
 import type { StartClusterOptions } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
-import { deferred } from '../../../../src/lib/deferred.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { GrpcClient, message } from '../../../../testkit/grpc-client.ts'
 import { bodies, receiveAll } from '../../../gateway/grpc/harness.ts'
@@ -69,7 +68,7 @@ test('keeps the order of each key through a leader kill, while one key is stuck 
   await cli(`group create billing --lite ${topic}`)
   const proxy = await startProxy(cluster.namesrv)
   const keys = range(60).map((at) => `order-${at}`)
-  const stuck = deferred<void>()
+  const stuck = Promise.withResolvers<void>()
   const { steps, handler } = recorder(({ liteTopic, body }, { deliveries }) => {
     if (liteTopic === 'failing' && body.toString() === '1' && deliveries === 0) throw new Error('not yet')
     return liteTopic === 'stuck' ? stuck.promise : undefined

@@ -8,7 +8,6 @@ import { MirrorAdmin } from '../../../../src/client/admin/migration/mirrors.ts'
 import { Admin, AdminConnection, LiteConsumer, Producer } from '../../../../src/client/index.ts'
 import type { StartClusterOptions } from '../../../../src/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
-import { deferred } from '../../../../src/lib/deferred.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { encodeBatch } from '../../../../src/message/batch.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
@@ -143,7 +142,7 @@ test('keys stay in a group that has lost its quorum, and continue at once after 
   await cli(`group create all --lite ${topic}`)
   await cli(`group create some --lite ${topic} --lite-mode shared`)
   const { send } = await producerFor(4)
-  const handled = deferred<void>()
+  const handled = Promise.withResolvers<void>()
   const { received } = await consumeInBoth(consume, handled.promise)
   const homesOf = async (step: number) => (await send(step)).map(({ queue }) => queue.brokerName)
   const followers = () => cluster.nodes.filter((node) => node.broker === B && node !== cluster.leader(B))

@@ -16,7 +16,6 @@ import {
 } from '../../../../src/client/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { sleep, systemClock } from '../../../../src/lib/clock.ts'
-import { deferred } from '../../../../src/lib/deferred.ts'
 import { GrpcClient, message } from '../../../../testkit/grpc-client.ts'
 import { opened } from '../../../support/open.ts'
 import { until } from '../../../support/until.ts'
@@ -209,7 +208,7 @@ describe('a static queue that moves', () => {
   test('lets consumers settle the messages that they received before', async () => {
     const { namesrv, topic, group, connection, producer, moveAll } = await fixture(1)
     await producer.send({ topic, body: 'slow' })
-    const moved = deferred<void>()
+    const moved = Promise.withResolvers<void>()
     const deliveries: string[] = []
     const pop = opened(
       new PopConsumer({ namesrv, group: `${group}-pop`, from: 'first', ordered: true, invisibleMs: 600_000 }),

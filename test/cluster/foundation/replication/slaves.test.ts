@@ -19,7 +19,6 @@ import { machineDisk } from '../../../../src/local-cluster/faults/machine-disk.t
 import { register as groupCommands } from '../../../../src/cli/commands/messages/group.ts'
 import { register as topicCommands } from '../../../../src/cli/commands/messages/topic.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
-import { deferred } from '../../../../src/lib/deferred.ts'
 import { ClusterSecret } from '../../../../src/domain/cluster-secret.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
@@ -354,7 +353,7 @@ describe('master and slave configured by RocketMQ files', () => {
     await untilFollowing('n1')
     for (let at = 0; at < 20; at++) await send(`${at}`)
     const seen = new Set<string>()
-    const gate = deferred<void>()
+    const gate = Promise.withResolvers<void>()
     // Buffer only one message per queue, so that the rest must be pulled later.
     const few = { concurrency: 1, maxMessagesPerQueue: 1, pullBatch: 1, routeRefreshMs: 500 }
     const consumer = new PushConsumer({ namesrv: namesrvAddress(), group: 'readers', from: 'first', ...few })
