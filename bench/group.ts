@@ -49,7 +49,7 @@ export async function sendPaced(
 ): Promise<{ readonly p50: number; readonly p99: number; readonly failed: number }> {
   const seconds = bench.isQuick ? Math.min(2, load.seconds) : load.seconds
   const sends: PacedSends = { ...load, namesrv, seconds, warmSeconds: bench.isQuick ? 1 : 2 }
-  const program = fileURLToPath(new URL('load/paced-sends.js', import.meta.url))
+  const program = fileURLToPath(new URL('load/paced-sends.ts', import.meta.url))
   // The sends in flight would survive the default young generation, and be copied repeatedly.
   const child = bench.children.start(process.execPath, ['--max-semi-space-size=256', program, JSON.stringify(sends)], {
     stdio: ['ignore', 'pipe', 'inherit'],

@@ -2,40 +2,35 @@
 import { spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { createServer } from 'node:net'
-import { fileURLToPath } from 'node:url'
+import { join } from 'node:path'
 import { sleep, systemClock } from '../src/lib/clock.ts'
+import { checkout } from '../testkit/paths.ts'
 
 export interface ToxiproxyServer {
   readonly url: string
   stop(): Promise<void>
 }
 
-const SERVER = `node_modules/.toxiproxy/server${process.platform === 'win32' ? '.exe' : ''}`
+const SERVER = join(checkout, `node_modules/.toxiproxy/server${process.platform === 'win32' ? '.exe' : ''}`)
 const NOT_INSTALLED = 'Toxiproxy is not installed: install Go, then run npm run tools -- toxiproxy'
 const START_WITHIN_MS = 30_000
 
-/** This module runs both from the sources and from `dist-dev/`. */
-function serverPath(): string | undefined {
-  return ['../', '../../'].map((up) => fileURLToPath(new URL(up + SERVER, import.meta.url))).find(existsSync)
-}
-
 /** The reason to skip whatever needs Toxiproxy, or undefined if it is installed. */
 export function toxiproxySkipReason(): string | undefined {
-  return serverPath() === undefined ? NOT_INSTALLED : undefined
+  return existsSync(SERVER) ? undefined : NOT_INSTALLED
 }
 
 export async function startToxiproxy(): Promise<ToxiproxyServer> {
-  const path = serverPath()
-  if (path === undefined) throw new Error(NOT_INSTALLED)
+  if (!existsSync(SERVER)) throw new Error(NOT_INSTALLED)
   const port = await freePort()
-  const child = spawn(path, ['-host', '127.0.0.1', '-port', String(port)], { stdio: 'ignore' })
+  const child = spawn(SERVER, ['-host', '127.0.0.1', '-port', String(port)], { stdio: 'ignore' })
   const exit = new Promise((resolve) => child.once('exit', resolve))
   const url = `http://127.0.0.1:${port}`
   const endMs = systemClock.monotonicMs() + START_WITHIN_MS
   while (!(await responses(url))) {
     if (systemClock.monotonicMs() > endMs) {
       child.kill('SIGKILL')
-      throw new Error(`${path} did not start within ${START_WITHIN_MS} ms`)
+      throw new Error(`${SERVER} did not start within ${START_WITHIN_MS} ms`)
     }
     await sleep(systemClock, 20)
   }

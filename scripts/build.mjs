@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { setUp } from './setup.mjs'
 import { main, root } from './steps.mjs'
 
-const USAGE = 'npm run build [-- PART...]: builds dist/, or only these parts: server, console, release, harnesses'
+const USAGE = 'npm run build [-- PART...]: builds dist/, or only these parts: server, console, release'
 
 await main((args) => {
   if (args.includes('--help')) return console.log(USAGE)

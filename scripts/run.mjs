@@ -1,23 +1,30 @@
 // Runs the npm script that its first argument names, after installing and building what the script needs.
 import { spawnSync } from 'node:child_process'
-import { readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { benchCost } from './bench-cost.mjs'
 import { installTool, toolNames } from './external-tools.mjs'
 import { setUp } from './setup.mjs'
-import { main, npm, root, runNode, tool } from './steps.mjs'
+import { main, npm, root, runNode } from './steps.mjs'
 import { testConsole } from './test-console.mjs'
 import { testDeploy } from './test-deploy.mjs'
 import { testWine } from './test-wine.mjs'
 import { runVitest } from './test.mjs'
 
-/** A program of `sim`, `chaos` or `bench`, and the parts of the build that it runs. */
+/** A program of `chaos`, `bench` or `test`, and the parts of the build that it runs. */
 const harness =
   (path, ...parts) =>
   async (args) => {
-    await setUp('tools', 'harnesses', ...parts)
-    return runNode(join(root, 'dist-dev', path), args)
+    await setUp('tools', ...parts)
+    return runNode(join(root, path), args)
   }
+
+/** Stripping the types of the broker's sources takes each worker seconds, so the workers share the results. */
+const simulator = (path) => async (args) => {
+  await setUp('tools')
+  const env = { NODE_COMPILE_CACHE: join(root, 'node_modules/.cache/raftmq/simulator') }
+  return runNode(join(root, path), args, { env })
+}
 
 /** A command of two words takes precedence over that of its first word. */
 const COMMANDS = {
@@ -25,17 +32,17 @@ const COMMANDS = {
   'test console': testConsole,
   'test deploy': testDeploy,
   'test fixtures': (args) => runVitest(['--config=test/formats/vitest.config.ts', 'test/formats', ...args]),
-  'test interop': testInterop,
+  'test interop': harness('test/interop/main.ts', 'server'),
   'test wine': withoutOptions(testWine, 'npm test -- wine: runs the last commit with Node.js for Windows, under Wine'),
   'test workflows': withoutOptions(testWorkflows, 'npm test -- workflows: checks the GitHub workflows with actionlint'),
-  sim: harness('sim/main.js'),
-  'sim mutants': harness('sim/mutants-main.js'),
+  sim: simulator('sim/main.ts'),
+  'sim mutants': simulator('sim/mutants-main.ts'),
   chaos,
-  'chaos abuse': harness('chaos/abuse/main.js', 'server', 'console'),
-  'chaos cost': harness('chaos/cost/main.js'),
-  'chaos failover': harness('chaos/failover/main.js', 'server'),
-  'chaos fuzz': harness('chaos/fuzz/main.js', 'server', 'console'),
-  bench: harness('bench/main.js', 'server', 'console'),
+  'chaos abuse': harness('chaos/abuse/main.ts', 'server', 'console'),
+  'chaos cost': harness('chaos/cost/main.ts'),
+  'chaos failover': harness('chaos/failover/main.ts', 'server'),
+  'chaos fuzz': harness('chaos/fuzz/main.ts', 'server', 'console'),
+  bench: harness('bench/main.ts', 'server', 'console'),
   'bench cost': benchCost,
   docs: withoutOptions(buildDocs, 'npm run docs: builds the site in docs/.vitepress/dist; fails on dead links'),
   tools: installTools,
@@ -60,9 +67,9 @@ function withoutOptions(work, usage) {
 }
 
 async function chaos(args) {
-  await setUp('tools', 'server', 'harnesses')
+  await setUp('tools', 'server')
   // Report an invalid option before downloading anything.
-  const { readOptions } = await import('../dist-dev/chaos/options.js')
+  const { readOptions } = await import('../chaos/options.ts')
   const options = readOptions(args)
   const isRun = options !== 'help' && !options.list
   try {
@@ -71,18 +78,7 @@ async function chaos(args) {
     // Most scenarios run without it. The others report themselves as skipped.
     console.error(error.message)
   }
-  return runNode(join(root, 'dist-dev/chaos/main.js'), args)
-}
-
-async function testInterop(args) {
-  await setUp('tools', 'server')
-  const directory = join(root, 'node_modules/.cache/raftmq/interop/build')
-  rmSync(directory, { recursive: true, force: true })
-  const code = await runNode(tool('typescript', 'tsc'), ['-p', 'test/interop/tsconfig.json'])
-  if (code !== 0) throw new Error('the interop harness does not compile')
-  // The root package.json's "type" does not apply inside node_modules.
-  writeFileSync(join(directory, 'package.json'), '{"type":"module"}\n')
-  return runNode(join(directory, 'test/interop/main.js'), args)
+  return runNode(join(root, 'chaos/main.ts'), args)
 }
 
 function testWorkflows() {

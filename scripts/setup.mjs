@@ -49,16 +49,6 @@ const PARTS = {
       writeNotices(inRoot('dist'))
     },
   },
-  harnesses: {
-    label: 'the simulator, the chaos suite and the benchmarks',
-    tools: /./,
-    sources: ['src', 'chaos', 'bench', 'sim', 'testkit', 'tsconfig.dev.json'],
-    stamp: 'dist-dev/.stamp',
-    async build() {
-      await remove('dist-dev')
-      await run(tool('typescript', 'tsc'), ['-p', 'tsconfig.dev.json'])
-    },
-  },
 }
 
 /** `release` stands for all parts of the npm packages. */

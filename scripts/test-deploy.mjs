@@ -1,6 +1,5 @@
 // npm test -- deploy: runs deploy/ on Docker, Compose, Kubernetes and systemd (docs/operations/containers.md).
 import { delimiter, join } from 'node:path'
-import { pathToFileURL } from 'node:url'
 import { checkers, downloadEngines } from './deploy-downloads.mjs'
 import { CANNOT_START, describeHost, inSandbox, whyNoSandbox } from './deploy-sandbox.mjs'
 import { buildPreviousRelease, buildRevision } from './previous-release.mjs'
@@ -113,8 +112,8 @@ async function runSuite(name, previous) {
 /** Maven needs the network, which a sandbox does not have. Resolves with the reason if there is no JDK or Maven. */
 async function resolveJavaClients(releases) {
   if (releases === undefined) return undefined
-  await setUp('harnesses')
-  const { classPath, missingTool } = await import(pathToFileURL(join(root, 'dist-dev/testkit/java/maven.js')).href)
+  await setUp('tools')
+  const { classPath, missingTool } = await import('../testkit/java/maven.ts')
   const missing = await missingTool()
   if (missing !== undefined) return `the stock clients need a JDK and Maven (${missing})`
   for (const release of releases) await classPath(release)

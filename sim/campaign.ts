@@ -3,10 +3,11 @@ import { fork, type ChildProcess } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import type { ChunkReport, RunSettings } from './chunk.ts'
+import type { Mutant } from './mutants/mutant.ts'
 
 export interface CampaignDeps {
-  /** Path of the compiled `worker.js`. */
-  readonly worker: string
+  /** A bug that the workers apply to the sources. */
+  readonly mutant?: Mutant
   readonly settings: RunSettings
   readonly from: number
   readonly count: number
@@ -29,14 +30,14 @@ export async function runCampaign(deps: CampaignDeps): Promise<void> {
   let next = from
   let isStopped = false
   const work = async (): Promise<void> => {
-    let worker = start(deps.worker)
+    let worker = start(deps.mutant)
     while (next < endSeed && !isStopped) {
       const first = next
       next = Math.min(first + chunkSeeds, endSeed)
       const chunk = { settings: deps.settings, from: first, count: next - first }
       const report = await sendRequest(worker, chunk)
       isStopped = !deps.onChunk(report ?? crashedChunkReport(first, chunk.count)) || isStopped
-      if (report === undefined) worker = start(deps.worker)
+      if (report === undefined) worker = start(deps.mutant)
     }
     worker.disconnect()
   }
@@ -55,7 +56,11 @@ const V8_OPTIONS = [
   '--no-allocation-site-pretenuring',
 ]
 
-const start = (program: string): ChildProcess => fork(program, { execArgv: V8_OPTIONS })
+function start(mutant: Mutant | undefined): ChildProcess {
+  const preload = mutant === undefined ? [] : ['--import', import.meta.resolve('./mutants/preload.ts')]
+  const env = { ...process.env, MUTANT: JSON.stringify(mutant) }
+  return fork(new URL('worker.ts', import.meta.url), { execArgv: [...V8_OPTIONS, ...preload], env })
+}
 
 /** Runs a chunk on a worker. Resolves with undefined if the worker exits first. */
 function sendRequest(worker: ChildProcess, chunk: object): Promise<ChunkReport | undefined> {

@@ -1,5 +1,5 @@
 /** `npm run sim -- [options]`: runs seeds and reports violations. See `docs/internals/testing.md`. */
-import { fileURLToPath } from 'node:url'
+import { join } from 'node:path'
 import { errorMessage } from '../src/lib/errors.ts'
 import { runCampaign } from './campaign.ts'
 import { addReports, emptyReport, type ChunkReport } from './chunk.ts'
@@ -11,12 +11,7 @@ import { SEEDS_WITH } from './seed-run.ts'
 import { shrink } from './shrink.ts'
 import { checkActivity, twice } from './self-test.ts'
 
-/** Resolves a path against the repository root; this module runs from `dist-dev/sim/`. */
-const inRoot = (path: string): string => fileURLToPath(new URL(`../../${path}`, import.meta.url))
-const files = {
-  worker: fileURLToPath(new URL('worker.js', import.meta.url)),
-  seeds: inRoot('sim/seeds.txt'),
-}
+const SEEDS_FILE = join(import.meta.dirname, 'seeds.txt')
 
 /** Seeds per chunk, sized for one or two seconds of work. */
 const chunkSeeds: Readonly<Record<Scope, number>> = {
@@ -104,7 +99,6 @@ async function runMany(options: Options, budgetMs: number): Promise<ChunkReport>
   const progress = new Progress({ what: `${scope} seeds`, count: seeds, budgetMs })
   let sum = emptyReport
   await runCampaign({
-    worker: files.worker,
     settings,
     from,
     count: seeds,
@@ -124,7 +118,7 @@ async function runMany(options: Options, budgetMs: number): Promise<ChunkReport>
   })
   progress.end()
   for (const { seed, rule, message } of sum.failures) {
-    addRegressionSeed(files.seeds, seedOptions(settings, seed), `${rule}: ${message}`)
+    addRegressionSeed(SEEDS_FILE, seedOptions(settings, seed), `${rule}: ${message}`)
   }
   // Shrinking takes minutes, so a run with a time budget leaves it to the replay.
   for (const { seed } of sum.failures.slice(0, options.minutes === undefined ? FAILURES_SHOWN : 0)) {

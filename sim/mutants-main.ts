@@ -2,16 +2,16 @@
  * `npm run sim -- mutants`: checks that every mutant is detected, by the simulator within its seed limit or by the test
  * that it names.
  */
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { errorMessage } from '../src/lib/errors.ts'
 import { integer } from '../src/lib/value-types.ts'
 import { argument, harnessCommand, readFlags } from '../testkit/command-line.ts'
+import { checkout } from '../testkit/paths.ts'
 import { runCampaign } from './campaign.ts'
 import type { Failure } from './chunk.ts'
-import { applyEdit, applyMutant, editsOf } from './mutants/apply-mutant.ts'
+import { applyEdit, editsOf } from './mutants/apply-mutant.ts'
 import type { Mutant, SimulatedMutant } from './mutants/mutant.ts'
 import { checkPassing, runTestOf } from './mutants/named-tests.ts'
 import { mutants, seedsMax } from './mutants/table.ts'
@@ -37,8 +37,6 @@ const command = harnessCommand(
   .option('--survey <n>', 'run this many seeds per mutant and report how many detect it', argument(integer(1)))
   .option('--write-seeds', 'store the detecting seeds in sim/mutants')
 
-const tree = fileURLToPath(new URL('../', import.meta.url))
-const root = fileURLToPath(new URL('../../', import.meta.url))
 const CHUNK_SEEDS = {
   core: 10,
   node: 2,
@@ -74,7 +72,7 @@ async function main(args: readonly string[]): Promise<number> {
     .filter((mutant) => mutant.name.includes(only) && mutant.scope.startsWith(scope))
     .filter(({ file }) => files.split(',').some((prefix) => file.startsWith(prefix)))
   if (chosen.length === 0) throw new TypeError('no mutant matches --only, --files and --scope')
-  checkCompiledText()
+  checkSourceText()
   await checkPassing(chosen.flatMap((mutant) => (mutant.scope === 'test' ? mutant.test : [])))
   const results = await inParallel(chosen, (mutant) => detect(mutant, survey))
   const caught = results.filter(({ isDetected }) => isDetected)
@@ -91,11 +89,11 @@ async function main(args: readonly string[]): Promise<number> {
   return caught.length === results.length ? 0 : 1
 }
 
-/** CI runs only some of the mutants, so every run checks that all of them still match the compiled code. */
-function checkCompiledText(): void {
+/** CI runs only some of the mutants, so every run checks that all of them still match the sources. */
+function checkSourceText(): void {
   for (const mutant of mutants) {
     for (const edit of editsOf(mutant)) {
-      applyEdit(mutant.name, edit, readFileSync(join(tree, 'src', `${edit.file}.js`), 'utf8'))
+      applyEdit(mutant.name, edit, readFileSync(join(checkout, 'src', `${edit.file}.ts`), 'utf8'))
     }
   }
 }
@@ -109,13 +107,11 @@ async function detect(mutant: Mutant, survey: number | undefined): Promise<Mutan
 
 /** Runs seeds until one detects the mutant, or exactly `survey` seeds. */
 async function simulate(mutant: SimulatedMutant, survey: number | undefined): Promise<MutantResult> {
-  // Inside node_modules, so that the copy can resolve packages.
-  const directory = join(root, 'node_modules/.cache/raftmq', `mutant-${mutants.indexOf(mutant)}-${process.pid}`)
   const failures: Failure[] = []
   let seeds = 0
   const run = (from: number, count: number): Promise<unknown> =>
     runCampaign({
-      worker: join(directory, 'sim/worker.js'),
+      mutant,
       settings: { scope: mutant.scope, ...mutant.modes },
       from,
       count,
@@ -128,14 +124,9 @@ async function simulate(mutant: SimulatedMutant, survey: number | undefined): Pr
         return survey !== undefined || failures.length === 0
       },
     })
-  try {
-    applyMutant(mutant, { tree, parts: ['src', 'sim', 'testkit'], directory, extension: '.js' })
-    const maxSeeds = seedsMax[mutant.scope]
-    if (survey === undefined && mutant.seed <= maxSeeds) await run(mutant.seed, 1)
-    if (failures.length === 0) await run(1, survey ?? maxSeeds)
-  } finally {
-    rmSync(directory, { recursive: true, force: true })
-  }
+  const maxSeeds = seedsMax[mutant.scope]
+  if (survey === undefined && mutant.seed <= maxSeeds) await run(mutant.seed, 1)
+  if (failures.length === 0) await run(1, survey ?? maxSeeds)
   const [first] = failures
   const outcome = first === undefined ? `SURVIVED ${seeds} seeds` : `seed ${first.seed}: ${first.rule}`
   console.log(`${mutant.name}: ${outcome}${survey === undefined ? '' : ` (${failures.length} of ${seeds} seeds)`}`)
@@ -143,7 +134,7 @@ async function simulate(mutant: SimulatedMutant, survey: number | undefined): Pr
 }
 
 function writeSeed({ name }: Mutant, seed: number): void {
-  const directory = join(root, 'sim/mutants')
+  const directory = join(checkout, 'sim/mutants')
   for (const file of readdirSync(directory)) {
     const lines = readFileSync(join(directory, file), 'utf8').split('\n')
     const at = lines.findIndex((line) => /^ {4}name: .(.*).,$/.exec(line)?.[1] === name) + 1

@@ -45,7 +45,7 @@ export interface System {
   readonly warmUp?: { readonly secondsMax: number; readonly primers: readonly Row[] }
 }
 
-const generator = fileURLToPath(new URL('own-generator.js', import.meta.url))
+const generator = fileURLToPath(new URL('own-generator.ts', import.meta.url))
 /**
  * Messages in flight would survive the default 16 MB young generation. The JVM clients have heaps of 256 MB or more.
  */

@@ -76,7 +76,7 @@ async function measure(bench: Bench, count: number, samples: Samples): Promise<v
   mkdirSync(stalls)
   const firstPort = await freePorts(3)
   const metricsPortOf = (id: string): number => firstPort + Number(id.slice(1))
-  const probe = new URL('../stall-probe.js', import.meta.url)
+  const probe = new URL('../stall-probe.ts', import.meta.url)
   const options = {
     namesrvProperties: [],
     environment: () => ({

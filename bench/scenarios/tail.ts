@@ -34,7 +34,7 @@ export const tail: Scenario = {
     if (process.platform !== 'linux') return { skipped: 'it needs /proc' }
     const stalls = join(bench.dir, 'stalls')
     mkdirSync(stalls)
-    const probe = new URL('../stall-probe.js', import.meta.url)
+    const probe = new URL('../stall-probe.ts', import.meta.url)
     const NODE_OPTIONS = `${process.env['NODE_OPTIONS'] ?? ''} --import=${probe.href}`
     const options = { environment: () => ({ [STALLS_DIR]: stalls, NODE_OPTIONS }), properties: () => EXPIRE_AT_ONCE }
     return withGroup(bench, options, (cluster) => measure(bench, cluster, stalls))

@@ -13,7 +13,7 @@ export async function startFloor({ dir, children, environment }: RunContext): Pr
   const port = await freePorts(3)
   const start = async (own: number, ...followers: number[]): Promise<ChildProcess> => {
     const args = [
-      fileURLToPath(new URL('../floor/main.js', import.meta.url)),
+      fileURLToPath(new URL('../floor/main.ts', import.meta.url)),
       join(dir, `${own}.log`),
       own,
       ...followers,

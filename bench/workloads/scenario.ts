@@ -218,7 +218,7 @@ async function download(rows: readonly Row[], systems: readonly SystemName[]): P
 async function measureLayout(bench: Bench, plan: Plan, record: (cell: Cell) => void): Promise<boolean> {
   const [runtime = process.execPath] = bench.settings.runtimes
   const dir = mkdtempSync(join(plan.dir, 'layout-'))
-  const program = [runtime, fileURLToPath(new URL('main.js', import.meta.url)), JSON.stringify({ ...plan, dir })]
+  const program = [runtime, fileURLToPath(new URL('main.ts', import.meta.url)), JSON.stringify({ ...plan, dir })]
   const [command = '', ...args] = plan.delays.roundTripMs > 0 ? ['unshare', '--net', ...program] : program
   const child = bench.children.start(command, args, { stdio: ['ignore', 'pipe', 'inherit'] })
   const readCells = async (): Promise<void> => {

@@ -72,7 +72,7 @@ async function startRaftmq(
     stableAddress: `127.0.0.1:${stablePorts.remoting}`,
     grpcStableAddress: `127.0.0.1:${stablePorts.grpc}`,
   })
-  const profiler = { NODE_OPTIONS: `--import ${new URL('profiler.js', import.meta.url).href}`, PROFILE_DIR: dir }
+  const profiler = { NODE_OPTIONS: `--import ${new URL('profiler.ts', import.meta.url).href}`, PROFILE_DIR: dir }
   const cluster = await ProcessCluster.start({
     nodes: ids.length,
     dir,

@@ -53,7 +53,7 @@ export class Clients {
 
   private constructor(dir: string, classPath: string) {
     this.#java = startJava({ classPath, main: 'LiveConsumers', home: dir })
-    this.#grpc = spawn(process.execPath, [fileURLToPath(new URL('grpc-main.js', import.meta.url))])
+    this.#grpc = spawn(process.execPath, [fileURLToPath(new URL('grpc-main.ts', import.meta.url))])
     this.#listen(this.#java, join(dir, 'java.log'))
     this.#listen(this.#grpc, join(dir, 'grpc.log'))
   }

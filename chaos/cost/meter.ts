@@ -148,7 +148,7 @@ export async function profile(run: () => Promise<Cost['turnSpanMs']>): Promise<s
       const stack: string[] = []
       for (let node = byId.get(id); node !== undefined && stack.length < 3; node = parents.get(node.id)) {
         const { url, functionName } = node.callFrame
-        const file = /\/(?:src|chaos)\/(.*)\.js$/.exec(url.includes('node_modules') ? '' : url)?.[1]
+        const file = /\/(?:src|chaos)\/(.*)\.ts$/.exec(url.includes('node_modules') ? '' : url)?.[1]
         if (file !== undefined) stack.push(`${file}:${functionName || 'anonymous'}`)
       }
       const name = stack.join(' < ') || (byId.get(id)?.callFrame.functionName ?? '')

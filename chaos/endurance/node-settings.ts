@@ -13,6 +13,6 @@ export const SMALL_LIMITS = Object.entries({
 export const probeFileOf = ({ dir }: NodePlan): string => join(dir, 'memory.json')
 
 export const probeEnvironment = (plan: NodePlan): Readonly<Record<string, string>> => ({
-  NODE_OPTIONS: `${process.env['NODE_OPTIONS'] ?? ''} --import=${new URL('probe.js', import.meta.url).href}`,
+  NODE_OPTIONS: `${process.env['NODE_OPTIONS'] ?? ''} --import=${new URL('probe.ts', import.meta.url).href}`,
   RAFTMQ_PROBE_FILE: probeFileOf(plan),
 })

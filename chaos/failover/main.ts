@@ -59,7 +59,7 @@ const hasPassed = ({ problems }: Result): boolean => problems.length === 0
  */
 async function runLane(lane: Lane, keepsLogs: boolean): Promise<readonly Result[] | undefined> {
   const dir = temporaryDirectory('failover')
-  const program = [process.execPath, fileURLToPath(new URL('lane.js', import.meta.url)), dir, JSON.stringify(lane)]
+  const program = [process.execPath, fileURLToPath(new URL('lane.ts', import.meta.url)), dir, JSON.stringify(lane)]
   const namespaces = ['--net', '--pid', '--fork', '--kill-child', '--mount-proc']
   const child = spawn('unshare', [...namespaces, ...program], { stdio: ['pipe', 'pipe', 'inherit'] })
   const [output] = await Promise.all([text(child.stdout), once(child, 'exit')])

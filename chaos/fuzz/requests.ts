@@ -135,7 +135,7 @@ export class RequestFuzzer {
     const headers = new URL('../../src/remoting/headers/', import.meta.url)
     const fields = new Map<string, Field>()
     for (const file of readdirSync(headers)
-      .filter((name) => name.endsWith('.js'))
+      .filter((name) => name.endsWith('.ts'))
       .sort()) {
       const module: Readonly<Record<string, { readonly fields?: FieldTable }>> = await import(
         new URL(file, headers).href
@@ -147,7 +147,7 @@ export class RequestFuzzer {
         }
       }
     }
-    const golden = new URL('../../../test/remoting/golden/', import.meta.url)
+    const golden = new URL('../../test/remoting/golden/', import.meta.url)
     const files = readdirSync(golden)
       .filter((name) => name.endsWith('.bin'))
       .sort()

@@ -18,7 +18,7 @@ import { runUpgrade } from './run.ts'
 
 const BROKER = 'broker-a'
 const NEXT: LaunchOptions = {
-  execArgv: ['--import', new URL('../../testkit/next-level-preload.js', import.meta.url).href],
+  execArgv: ['--import', new URL('../../testkit/next-level-preload.ts', import.meta.url).href],
 }
 const PREVIOUS: LaunchOptions = {}
 const THIS_BUILD: LaunchOptions = { distDir }

@@ -1,6 +1,6 @@
 /**
- * A mutant is a deliberate bug that verifies the checkers. It replaces text that must occur exactly once in both the
- * source file and its compiled output, so production code needs no hooks.
+ * A mutant is a deliberate bug that verifies the checkers. It replaces text that must occur exactly once in the
+ * source file, so production code needs no hooks.
  */
 import type { RunSettings } from '../chunk.ts'
 import type { Scope } from '../scopes.ts'

@@ -6,7 +6,7 @@ import { checkout } from '../../testkit/paths.ts'
 
 export const root = pathToFileURL(`${checkout}/`)
 
-const generated = /^(?:\..*|node_modules|dist|dist-dev|coverage|target)$/
+const generated = /^(?:\..*|node_modules|dist|coverage|target)$/
 
 /** All files under `directory`, except build output and dependencies. */
 export function filesIn(directory: string): string[] {

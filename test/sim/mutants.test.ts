@@ -1,11 +1,12 @@
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, test } from 'vitest'
 import type { ReplicaClass } from '../../sim/core/simulation.ts'
-import { applyEdit, editsOf, applyMutant } from '../../sim/mutants/apply-mutant.ts'
+import { applyEdit, editsOf } from '../../sim/mutants/apply-mutant.ts'
 import { type FileResult, judge } from '../../sim/mutants/named-tests.ts'
 import { mutants } from '../../sim/mutants/table.ts'
+import { copyTree } from '../../testkit/copy-tree.ts'
 import { runScript } from '../raft/run-script.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
@@ -25,7 +26,11 @@ describe('each Raft mutant is detected by its script', () => {
     if (script === undefined) continue
     test(mutant.name, async () => {
       const directory = temporaryDirectory()
-      applyMutant(mutant, { tree: root, parts: ['src/raft', 'src/lib'], directory, extension: '.ts' })
+      for (const part of ['src/raft', 'src/lib']) copyTree(join(root, part), join(directory, part))
+      for (const edit of editsOf(mutant)) {
+        const file = join(directory, 'src', `${edit.file}.ts`)
+        writeFileSync(file, applyEdit(mutant.name, edit, readFileSync(file, 'utf8')))
+      }
       const module: { Replica: ReplicaClass } = await import(
         /* @vite-ignore */ join(directory, 'src/raft/driver/replica.ts')
       )

@@ -63,8 +63,8 @@ async function client(
     await driver.call('pull', { id: 'l', group: `${name}-pull`, topic, instance: 'golden', manual: 1 })
     await driver.call('poll', { id: 'l', waitMs: 5_000 })
     await driver.call('commit', { id: 'l' })
-    for (const of of ['max', 'min', 'earliest']) {
-      await driver.call('offset', { id: 'p', topic, broker: 'broker-a', queueId: 0, of })
+    for (const bound of ['max', 'min', 'earliest']) {
+      await driver.call('offset', { id: 'p', topic, broker: 'broker-a', queueId: 0, of: bound })
     }
     await driver.call('offset', { id: 'p', topic, broker: 'broker-a', queueId: 0, of: 'time', timestamp: 1 })
     await driver.call('query', { id: 'p', topic, key: 'k0' })
