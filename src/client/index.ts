@@ -14,7 +14,8 @@ export type {
   TopicStorage,
   UnconsumedMessages,
 } from './admin/topics/topic-limits.ts'
-export type { DrainOptions, DrainStatus, Remainder, RemoveOptions } from './admin/brokers/drain.ts'
+export type { DrainOptions, RemoveOptions } from './admin/brokers/drain.ts'
+export type { DrainStatus, Remainder } from '../domain/contracts/drains.ts'
 export { AdminConnection, type ClusterChange } from './admin/base/connection.ts'
 export type {
   ClusterHealth,

@@ -1,4 +1,5 @@
 /** Typed wrappers for the remoting requests that the client sends. Header and body fields use RocketMQ's names. */
+import type { Contract } from '../../domain/contracts/contract.ts'
 import { hasMissedCodec } from '../../message/compression.ts'
 import { GetConsumerListByGroupResponseBody } from '../../remoting/bodies/client.ts'
 import { TopicStatsTable } from '../../remoting/bodies/queue.ts'
@@ -9,7 +10,7 @@ import { OffsetResponseHeader } from '../../remoting/headers/offset.ts'
 import { PullMessageResponseHeader } from '../../remoting/headers/pull.ts'
 import { clientErrors, type BrokerResponse, type ClientError } from './errors.ts'
 import type { MessageQueue } from './message-queue.ts'
-import { decodeResponse } from './responses.ts'
+import { decodeJson, decodeResponse } from './responses.ts'
 import type { SubscriptionData } from './subscription.ts'
 import { parseTopicRoute, type TopicRoute } from './topic-route.ts'
 
@@ -100,6 +101,21 @@ export const operationRequest = (operation: string, request: object): Request =>
   header: { operation },
   body: Buffer.from(JSON.stringify(request)),
 })
+
+/** @throws `CLIENT_PROTOCOL` unless the body of the response is a result of the operation. */
+export const resultOf = <Result>({ name, result }: Contract<unknown, Result>, { body }: RemotingCommand): Result =>
+  decodeJson(result, `result of ${name}`, body.toString())
+
+/** Calls a public operation on the node at `address`. */
+export async function call<Input extends object, Result>(
+  invoke: Invoke,
+  address: string,
+  contract: Contract<Input, Result>,
+  request: NoInfer<Input>,
+  options?: InvokeOptions,
+): Promise<Result> {
+  return resultOf(contract, succeeded(await invoke(address, operationRequest(contract.name, request), options)))
+}
 
 /** Returns the topic's route, or undefined if the topic does not exist. */
 export async function queryRoute(

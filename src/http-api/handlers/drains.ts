@@ -1,5 +1,5 @@
-import type { Remainder } from '../../client/admin/brokers/drain.ts'
 import { keyMappingWarning } from '../../client/admin/topics/key-mapping.ts'
+import type { Remainder } from '../../domain/contracts/drains.ts'
 import { type Handlers, requireConfirmation } from './context.ts'
 
 const remainderOf = ({ kind, name, count, remedy }: Remainder) => ({ kind, name, count, remedy: remedy ?? null })

@@ -5,9 +5,11 @@
  * Access is denied by default. Some operations that RocketMQ allows every user, such as listing all topics, require a
  * permission here.
  */
+import type { Contract, RequestOf, ResultOf, Signature } from '../../../domain/contracts/contract.ts'
+import { assert } from '../../../lib/assert.ts'
 import { boundsCheck } from '../../../lib/bounds.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
-import { describe, type Guard, type Guarded, invalidField } from '../../../lib/guards.ts'
+import { describe, invalidField } from '../../../lib/guards.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Condition } from '../common/scopes.ts'
 import type { RequestContext } from './context.ts'
@@ -55,7 +57,7 @@ export interface OperationPolicy {
    * `handler` before the response. The node that flushes must be a leader.
    */
   readonly flushes?: 'caller' | 'handler' | 'both'
-  /** Clients may call it by name, with a JSON request and result (`raftmq call`, `Admin.call`). */
+  /** Clients may call it by name, with a JSON request and result (`raftmq call`). A contract sets this. */
   readonly isPublic?: true | undefined
   /** Only an administrator may call it under ACL 1.0, whatever its `permissions`. */
   readonly needsAdminAccount?: true | undefined
@@ -80,10 +82,7 @@ export interface OperationPolicy {
   readonly staleReads?: 'readOnlyLeader' | 'isolatedSlave'
 }
 
-export interface OperationSpec<Request, Result> extends OperationPolicy {
-  /** Every string, list, record and byte field needs a bound (`fields.ts`), which `boundsError` enforces. */
-  readonly request: Guard<Request> & { readonly fields?: Readonly<Record<string, Guard<unknown>>> }
-  readonly result: Guard<Result>
+export interface OperationSpec<Request, Result> extends OperationPolicy, Signature<Request, Result> {
   /**
    * All of them are required. An empty list requires `All` on the cluster, unless `anyUser` or `checkedByHandler` is
    * set. Operations on a stored message also check its topic (`Authorizer.checkMessage`).
@@ -114,16 +113,15 @@ export interface OperationSpec<Request, Result> extends OperationPolicy {
   repeated?(this: void, request: NoInfer<Request>, elapsedMs: number): NoInfer<Request>
 }
 
-export interface Operation<Request = unknown, Result = unknown> extends OperationSpec<Request, Result> {
-  /** Unique among all features. It identifies the operation between nodes. */
-  readonly name: string
+export interface Operation<Request = unknown, Result = unknown>
+  extends OperationSpec<Request, Result>,
+    Contract<Request, Result> {
   /** `BROKER_INVALID_PARAMETER` if a field of the request is longer than its guard allows. */
   boundsError(this: void, request: unknown): Error | undefined
 }
 
 export type OperationTable = Readonly<Record<string, Operation>>
-export type RequestOf<Of extends OperationSpec<unknown, unknown>> = Guarded<Of['request']>
-export type ResultOf<Of extends OperationSpec<unknown, unknown>> = Guarded<Of['result']>
+export type { RequestOf, ResultOf }
 
 /** An entry of `defineOperations` that changes something. */
 export const operation = <Request, Result>(
@@ -147,6 +145,7 @@ export function operationOf<Request, Result>(
   name: string,
   spec: OperationSpec<Request, Result>,
 ): Operation<Request, Result> {
+  assert(!('name' in spec) || spec.name === name, '% is declared with the contract of another operation', name)
   const check = boundsCheck(describe(spec.request))
   function boundsError(request: unknown): Error | undefined {
     const excess = check?.(request)

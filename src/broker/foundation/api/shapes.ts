@@ -2,13 +2,12 @@
  * Data shapes shared by several operations. Each is a type guard with a type of the same name: the guard validates the
  * value when it arrives from another node. Values are plain data (no Map, no class), so that they can be forwarded.
  */
+import { pairs } from '../../../domain/contracts/contract.ts'
 import { BufferLoan } from '../../../lib/buffer-pool.ts'
 import {
   between,
-  type Guard,
   arrayOf,
   isString,
-  tupleOf,
   shape,
   isInteger,
   type Guarded,
@@ -21,18 +20,11 @@ import {
 } from '../../../lib/guards.ts'
 import * as field from './fields.ts'
 
+export { noFields, none, ofGroup, ofTopic, pairs, strings } from '../../../domain/contracts/contract.ts'
+
 export const int32 = between(-(2 ** 31), 2 ** 31 - 1)
 export const bytes = bytesOf(Infinity)
-export const none: Guard<void> = (value) => value === undefined
-export const strings = arrayOf(isString)
 export const names = arrayOf(field.name, field.LIST_LENGTH_MAX)
-/** A map, as a list of `[key, value]`. */
-export const pairs = <K, V>(key: Guard<K>, value: Guard<V>): Guard<readonly (readonly [K, V])[]> =>
-  arrayOf(tupleOf<[K, V]>(key, value))
-
-export const noFields = shape({})
-export const ofTopic = shape({ topic: field.name })
-export const ofGroup = shape({ group: field.name })
 export const queueFields = { topic: field.name, queueId: int32 }
 export const groupQueueFields = { group: field.name, topic: field.name, queueId: int32 }
 

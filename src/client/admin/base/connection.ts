@@ -1,5 +1,6 @@
 /** The connection to name servers and brokers that the administration classes share. */
 import * as z from 'zod/mini'
+import type { Contract } from '../../../domain/contracts/contract.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { string } from '../../../lib/value-types.ts'
 import { isRetryTopic, STATIC_BROKER_NAME } from '../../../message/topic-name.ts'
@@ -8,12 +9,14 @@ import type { RemotingCommand } from '../../../remoting/command.ts'
 import { ALLOW_STALE, isDiagnostic, STALE } from '../../../remoting/stale-reads.ts'
 import {
   clusterInfoRequest,
-  queryRoute,
-  rejection,
-  succeeded,
   type Invoke,
   type InvokeOptions,
+  operationRequest,
+  queryRoute,
+  rejection,
   type Request,
+  resultOf,
+  succeeded,
 } from '../../core/broker-client.ts'
 import { ClientCore } from '../../core/client-core.ts'
 import { clientErrors, noNamesrv, noRoute, responseCodeOf, toClientError } from '../../core/errors.ts'
@@ -249,6 +252,20 @@ export class AdminConnection {
   leader(group: BrokerGroup, request: Request, options?: InvokeOptions): Promise<RemotingCommand> {
     if (this.onStale === undefined || !isDiagnostic(request.code)) return this.#askLeader(group, request, options)
     return this.#askAnyMember(group, { ...request, header: { [ALLOW_STALE]: true, ...request.header } }, options)
+  }
+
+  /**
+   * Calls a public operation on the leader of a broker group, which may be given by its name.
+   * @internal
+   */
+  async call<Input extends object, Result>(
+    broker: BrokerGroup | string,
+    contract: Contract<Input, Result>,
+    request: NoInfer<Input>,
+    options?: InvokeOptions,
+  ): Promise<Result> {
+    const group = typeof broker === 'string' ? await this.brokerOf(broker) : broker
+    return resultOf(contract, await this.leader(group, operationRequest(contract.name, request), options))
   }
 
   /**

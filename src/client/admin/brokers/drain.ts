@@ -1,37 +1,15 @@
 /** Draining and removing a broker group (docs/operations/scaling.md). */
 import * as z from 'zod/mini'
+import { drainContracts, type DrainStatus, type Remainder } from '../../../domain/contracts/drains.ts'
 import { mapInChunks } from '../../../lib/chunks.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import { arrayOf, type Guard, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
 import { boolean } from '../../../lib/value-types.ts'
 import { clientErrors } from '../../core/errors.ts'
 import { checkString, type Fields, parseOptions, withDefault } from '../../core/validation.ts'
-import { callOperation, checkedResult, type ClusterDescription, describeClusters } from '../base/cluster.ts'
+import { callOperation, type ClusterDescription, describeClusters } from '../base/cluster.ts'
 import { allTopicConfigs } from '../base/config-tables.ts'
 import type { AdminConnection } from '../base/connection.ts'
 import { OrderedTopics } from '../topics/ordered-topics.ts'
-
-/** Something that a broker group still holds, and that its removal would lose. */
-export interface Remainder {
-  /** Such as `unread messages`, `scheduled messages` or `static queues`. */
-  readonly kind: string
-  /** Which of them, such as a topic and a consumer group. */
-  readonly name: string
-  /** How many. */
-  readonly count: number
-  /** What an operator must do. Absent if it leaves a draining group by itself. */
-  readonly remedy?: string | undefined
-}
-
-/** The progress of a drain. */
-export interface DrainStatus {
-  /** `active`, `draining` or `removed`. */
-  readonly state: string
-  /** A draining group can be removed once this is empty. */
-  readonly remains: readonly Remainder[]
-  /** What the group cannot know, such as the offsets of broadcasting consumers. */
-  readonly notes: readonly string[]
-}
 
 /** Options of {@link Admin.removeBrokerGroup}. */
 export interface RemoveOptions {
@@ -52,12 +30,8 @@ const drainSchema = z.strictObject({
   createTopics: withDefault(boolean, false),
 } satisfies Fields<DrainOptions>)
 
-const strings = arrayOf(isString)
-const Remainders = arrayOf(shape({ kind: isString, name: isString, count: isCount, remedy: maybe(isString) }))
-const anything = (_value: unknown): _value is unknown => true
-
 /** The group counts everything that it holds, and may wait for other groups. */
-const TIMEOUT_MS = 30_000
+const PATIENT = { timeoutMs: 30_000 }
 
 export class Drains {
   readonly #connection: AdminConnection
@@ -69,14 +43,10 @@ export class Drains {
   async drain(brokerName: string, options: DrainOptions): Promise<{ warnings: string[] }> {
     const { force, createTopics } = parseOptions(drainSchema, options, 'drainBrokerGroup')
     const cluster = await this.#clusterOf(brokerName)
+    const { metadataGroup } = cluster
     const created = createTopics ? await this.#createSoleTopics(cluster, brokerName) : []
     const request = { brokerName, force }
-    const { warnings } = await this.#call(
-      cluster.metadataGroup,
-      'drainBrokerGroup',
-      request,
-      shape({ warnings: strings }),
-    )
+    const { warnings } = await this.#connection.call(metadataGroup, drainContracts.drainBrokerGroup, request, PATIENT)
     await this.#leaveQueueLists(brokerName, 'draining')
     return { warnings: [...created, ...warnings] }
   }
@@ -88,28 +58,28 @@ export class Drains {
   ): Promise<{ warnings: readonly string[] }> {
     const { metadataGroup } = await this.#clusterOf(brokerName)
     const request = { brokerName, force, createsTopics: createTopics }
-    return this.#call(metadataGroup, 'checkDrain', request, shape({ warnings: strings }))
+    return this.#connection.call(metadataGroup, drainContracts.checkDrain, request, PATIENT)
   }
 
   /** Makes the checks of `remove`, and returns what it would lose. */
   async checkRemoval(brokerName: string, { force }: RemoveOptions): Promise<{ lost: readonly Remainder[] }> {
     const { metadataGroup } = await this.#clusterOf(brokerName)
-    return this.#call(metadataGroup, 'checkRemoval', { brokerName, force }, shape({ lost: Remainders }))
+    return this.#connection.call(metadataGroup, drainContracts.checkRemoval, { brokerName, force }, PATIENT)
   }
 
   async undrain(brokerName: string): Promise<void> {
     const { metadataGroup } = await this.#clusterOf(brokerName)
-    await this.#call(metadataGroup, 'undrainBrokerGroup', { brokerName }, anything)
+    await this.#connection.call(metadataGroup, drainContracts.undrainBrokerGroup, { brokerName }, PATIENT)
   }
 
   async remove(brokerName: string, options: RemoveOptions): Promise<{ lost: readonly Remainder[] }> {
     const { force } = parseOptions(removeSchema, options, 'removeBrokerGroup')
     const { metadataGroup } = await this.#clusterOf(brokerName)
-    const result = await this.#call(
+    const result = await this.#connection.call(
       metadataGroup,
-      'removeBrokerGroup',
+      drainContracts.removeBrokerGroup,
       { brokerName, force },
-      shape({ lost: Remainders }),
+      PATIENT,
     )
     await this.#leaveQueueLists(brokerName, 'removed')
     return result
@@ -117,13 +87,7 @@ export class Drains {
 
   async status(brokerName: string): Promise<DrainStatus> {
     checkString('brokerName', brokerName)
-    return this.#call(brokerName, 'describeDrain', {}, shape({ state: isString, remains: Remainders, notes: strings }))
-  }
-
-  async #call<Result>(brokerName: string, operation: string, request: object, guard: Guard<Result>): Promise<Result> {
-    const group = await this.#connection.brokerOf(brokerName)
-    const result = await callOperation(this.#connection, group, operation, request, { timeoutMs: TIMEOUT_MS })
-    return checkedResult(guard, operation, result)
+    return this.#connection.call(brokerName, drainContracts.describeDrain, {}, PATIENT)
   }
 
   async #clusterOf(brokerName: string): Promise<ClusterDescription> {
@@ -159,17 +123,13 @@ export class Drains {
       ({ name, state, metadataVersion }) => name !== brokerName && state === 'active' && metadataVersion !== undefined,
     )
     if (target === undefined) return []
-    const { soleTopics } = await this.#call(brokerName, 'planDrain', {}, shape({ soleTopics: strings }))
+    const { soleTopics } = await this.#connection.call(brokerName, drainContracts.planDrain, {}, PATIENT)
     const { topicConfigTable } = await allTopicConfigs(connection, await connection.brokerOf(brokerName))
     const configs = soleTopics.flatMap((topic) => topicConfigTable.get(topic) ?? [])
     await mapInChunks(configs, async (config) => {
       const attributes = Object.fromEntries([...config.attributes].map(([key, value]) => [`+${key}`, value]))
-      await this.#call(
-        metadataGroup,
-        'defineTopic',
-        { topic: { ...config, attributes }, brokers: [target.name] },
-        anything,
-      )
+      const request = { topic: { ...config, attributes }, brokers: [target.name] }
+      await callOperation(connection, await connection.brokerOf(metadataGroup), 'defineTopic', request, PATIENT)
     })
     if (configs.length === 0) return []
     return [
