@@ -3,17 +3,24 @@ import { createHash } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
+import { Evidence } from './evidence.mjs'
 import { checkLicenses, sbomOf } from './licenses.mjs'
 import { setUp } from './setup.mjs'
 import { main, pack, readJson, root, runNode } from './steps.mjs'
 
-const USAGE =
-  'npm run package [-- --out DIRECTORY]: writes the package tarballs, the Helm chart, SBOMs and checksums to release/'
+const USAGE = `npm run package [-- options]: writes the package tarballs, the Helm chart, SBOMs and checksums
+
+  --out DIRECTORY  where to write them (default: release)
+  --release        refuse unless every step of ".ci/run all" has passed on exactly these files`
 const dist = join(root, 'dist')
 
 await main(async (args) => {
-  const { values } = parseArgs({ args, options: { out: { type: 'string' }, help: { type: 'boolean' } } })
+  const { values } = parseArgs({
+    args,
+    options: { out: { type: 'string' }, release: { type: 'boolean' }, help: { type: 'boolean' } },
+  })
   if (values.help) return console.log(USAGE)
+  if (values.release) checkEvidence()
   if ((await runNode(join(root, 'scripts/version.mjs'), ['--check'])) !== 0) return 1
   await setUp('tools', 'release')
   checkLicenses(dist)
@@ -28,6 +35,14 @@ await main(async (args) => {
   for (const path of [...files, checksums]) console.log(path)
   return 0
 })
+
+function checkEvidence() {
+  const evidence = new Evidence()
+  const missing = evidence.missing()
+  if (missing.length === 0) return
+  const heading = `the files of tree ${evidence.tree} cannot be released; run ".ci/run all" until these steps pass:`
+  throw new Error([heading, ...missing].join('\n  '))
+}
 
 /**
  * A packaged chart is only an archive of its directory, so this does not need Helm. Helm's file name is that of the

@@ -3,6 +3,9 @@
 // - `tests` has the prefixes of the paths of Vitest files. They form the Vitest project that has the suite's name. The
 //   longest prefix decides where a file belongs, and `npm test` runs the files that match none.
 // - `covers` has the prefixes of the other files whose changes select a suite for `.ci/run --since`.
+// - `cpuMinutes` is the budget of CPU time, which `.ci/run --record` enforces.
+// - `runsAlone` keeps `.ci/run all` from running another step beside those of the suite, and `shares` keeps it from
+//   running two suites together that name the same thing. Steps named `build` or `tools` always run, first and alone.
 import { readdirSync } from 'node:fs'
 import { join, sep } from 'node:path'
 import { root } from './steps.mjs'
@@ -16,8 +19,12 @@ const seedsUpTo = (scopes, last) =>
 
 /** It judges safety and eventual recovery, and never a duration, so it passes on a slow or busy machine. */
 export const GATE = {
+  cpuMinutes: 30,
+  // It replaces node_modules and copies the repository.
+  runsAlone: true,
   steps: {
     install: 'npm ci --no-audit --no-fund --loglevel=error',
+    build: 'npm run build',
     check: 'npm run check',
     unit: 'npm test',
     'core-seeds': 'npm run sim -- --seeds 1000',
@@ -29,6 +36,7 @@ export const GATE = {
   },
   tests: [
     'test/scripts.test.ts',
+    'test/ci-run.test.ts',
     'test/formats/',
     'test/store/recovery/crash.',
     'test/store/recovery/truncate-and-crash.',
@@ -59,13 +67,22 @@ const MUTATED = [
 ]
 
 const deploy = (name, covers) => ({
+  cpuMinutes: 10,
+  // They fill the same caches with engines and builds.
+  shares: 'engines',
   steps: { tests: `npm test -- deploy ${name}` },
   covers: [`test/deploy/${name}.deploy.ts`, ...covers],
 })
 
 const INTEROP_SHARDS = 3
 const interop = (shard) => ({
-  steps: { tools: 'npm run tools -- haproxy', scenarios: `npm test -- interop --shard ${shard}/${INTEROP_SHARDS}` },
+  cpuMinutes: 25,
+  // They build the same drivers, and each runs up to two clusters.
+  shares: 'stock clients',
+  steps: {
+    tools: 'npm run tools -- haproxy',
+    scenarios: `npm test -- interop --untimed --shard ${shard}/${INTEROP_SHARDS}`,
+  },
   covers: [
     'test/interop/',
     'testkit/sdks/',
@@ -76,9 +93,9 @@ const interop = (shard) => ({
   ],
 })
 
-/** Each takes at most 20 minutes on two cores. A release needs all of them. */
 export const SUITES = {
   cluster: {
+    cpuMinutes: 14,
     steps: { tools: 'npm run tools -- haproxy seaweedfs', tests: 'npm test -- --project=cluster' },
     tests: [
       'test/cluster/',
@@ -97,6 +114,7 @@ export const SUITES = {
     ],
   },
   messaging: {
+    cpuMinutes: 15,
     steps: { tools: 'npm run tools -- mosquitto toxiproxy seaweedfs', tests: 'npm test -- --project=messaging' },
     tests: [
       ...under('test/cluster', 'extensions/', 'messaging/', 'proxy/'),
@@ -110,6 +128,7 @@ export const SUITES = {
     covers: [...BROKER, ...PROTOCOLS, ...under('src', 'client/', 'filter/', 'object-store/')],
   },
   cli: {
+    cpuMinutes: 15,
     steps: { tools: 'npm run tools -- toxiproxy', tests: 'npm test -- --project=cli' },
     tests: under('test', 'cli/', 'tools/', 'bench/', 'chaos/'),
     covers: [
@@ -121,12 +140,17 @@ export const SUITES = {
     ],
   },
   docs: {
+    cpuMinutes: 10,
     steps: { tests: 'npm test -- --project=docs', site: 'npm run docs' },
     tests: ['test/docs/'],
     covers: ['docs/', 'deploy/', 'conf/', 'console/src/', 'src/'],
   },
   packages: {
+    cpuMinutes: 6,
+    // The checks of the deployment files download into the caches of the engines.
+    shares: 'engines',
     steps: {
+      tools: 'npm run tools -- actionlint',
       tests: 'npm test -- --project=packages',
       'deployment-files': 'npm test -- deploy files',
       alerts: 'npm test -- deploy alerts',
@@ -145,52 +169,66 @@ export const SUITES = {
     ],
   },
   simulation: {
+    cpuMinutes: 9,
     steps: { tests: 'npm test -- --project=simulation' },
     tests: ['test/sim/'],
     covers: ['sim/', ...BROKER, 'src/client/', 'src/tools/history/'],
   },
   seeds: {
+    cpuMinutes: 17,
     steps: {
       node: seedsUpTo('node', 8),
       deletion: seedsUpTo('deletion', 6),
       groups: seedsUpTo('cluster,mirror', 4),
-      determinism: 'npm run sim -- --scope all --seeds 2 --self-test',
+      determinism: `npm run sim -- --scope all --seeds ${GATE_SEEDS} --self-test`,
       mutants: 'npm run sim -- mutants --scope core',
     },
     covers: ['sim/', ...BROKER, 'src/client/', 'src/tools/history/'],
   },
   mutants: {
+    cpuMinutes: 20,
     steps: { mutants: `npm run sim -- mutants --files ${MUTATED.join()}` },
     covers: ['sim/mutants', ...under('src', ...MUTATED), ...under('test', 'gateway/', 'client/')],
   },
   console: {
-    steps: { tests: 'npm test -- console' },
+    cpuMinutes: 5,
+    steps: { tools: 'npm run tools -- chromium', tests: 'npm test -- console' },
     covers: ['console/', 'src/http-api/', ...under('src/tools', 'chaos-panel/', 'faults/', 'load/', 'verify/')],
   },
   // It counts instructions, so it also passes on a busy machine.
   cost: {
+    cpuMinutes: 20,
     steps: { tools: 'npm run tools -- valgrind counted-node', counts: 'npm run bench -- cost' },
     covers: ['bench/cost/', ...BROKER, ...PROTOCOLS, ...under('src', 'client/', 'process/', 'server/')],
   },
   // The next three judge real durations, so they need an idle machine.
   timing: {
+    cpuMinutes: 8,
+    runsAlone: true,
     steps: {
       tools: 'npm run tools -- haproxy',
       tests: 'npm test -- --project=timing',
       failover: 'npm run chaos -- failover --smoke',
+      'stock-clients': 'npm test -- interop --timed',
     },
     covers: [
-      ...under('src', 'raft/', 'broker/foundation/group/', 'client/core/', 'lib/clock.ts', 'net/', 'namesrv/'),
+      ...under('src', 'raft/', 'broker/foundation/group/', 'client/core/', 'lib/clock.ts'),
       'chaos/failover/',
       'deploy/haproxy/',
       'testkit/hanging-disk.c',
+      'test/interop/',
+      ...PROTOCOLS,
     ],
   },
   chaos: {
+    cpuMinutes: 13,
+    runsAlone: true,
     steps: { tools: 'npm run tools -- toxiproxy seaweedfs', scenarios: 'npm run chaos -- --smoke --seed 1' },
     covers: ['chaos/main.ts', 'chaos/java/', ...BROKER, ...under('src', 'client/', 'local-cluster/', 'tools/history/')],
   },
   abuse: {
+    cpuMinutes: 13,
+    runsAlone: true,
     steps: {
       fuzz: 'npm run chaos -- fuzz --seconds 30 --seed 1',
       cost: 'npm run chaos -- cost --brief --seed 1 --seconds 45 --turn-ms 400',
@@ -218,9 +256,17 @@ export const SUITES = {
   systemd: deploy('systemd', [...MACHINES, 'deploy/ansible/', 'src/broker/foundation/upgrade/']),
   'systemd-changes': deploy('systemd-changes', [...MACHINES, 'deploy/ansible/']),
   'systemd-mistakes': deploy('systemd-mistakes', [...MACHINES, 'deploy/ansible/']),
-  'systemd-address': deploy('systemd-address', [...MACHINES, 'deploy/ansible/']),
+  // It judges the gaps of its clients.
+  'systemd-address': { ...deploy('systemd-address', [...MACHINES, 'deploy/ansible/']), runsAlone: true },
   'virtual-ip': deploy('failover', [...MACHINES, 'deploy/ansible/']),
   scaling: deploy('scaling', [...MACHINES, ...under('src/broker/extensions', 'drain/', 'static-topics/')]),
+}
+
+/** The suites and steps that `.ci/run all` leaves out, with the reason. A release needs all others. */
+export const NOT_IN_ALL = {
+  'gate/seeds': 'seeds/determinism runs the same seeds twice',
+  'gate/faults': 'chaos/scenarios runs the same scenarios, and also judges their gaps',
+  cost: 'it is a benchmark, and runs with the others',
 }
 
 /** The prefixes of files, other than tests, on which no suite depends. */
@@ -245,9 +291,10 @@ const inModes = (flush, replication) =>
   `npm run sim -- --scope cluster --flush ${flush} --replication ${replication} --seeds 100`
 const CHAOS_TOOLS = 'npm run tools -- toxiproxy seaweedfs haproxy faults'
 
-/** Runs that take hours, with new seeds and far more rounds than the suites. GitHub Actions starts them every night. */
+/** Runs that take hours, and test what `adds` says beyond the suites. GitHub Actions starts them every night. */
 export const CAMPAIGNS = {
   'long-tests': {
+    adds: 'new seeds of the property tests, coverage, and compaction of a million keys',
     steps: {
       tools: 'npm run tools -- toxiproxy seaweedfs haproxy mosquitto',
       coverage: 'PROPERTY_SEED=random npm test -- --coverage',
@@ -258,6 +305,7 @@ export const CAMPAIGNS = {
     },
   },
   'long-simulation': {
+    adds: 'new seeds, every regression seed, and the mutants that the suites leave out',
     steps: {
       ...Object.fromEntries(newSeeds({ core: 100_000, node: 2_000, cluster: 2_000, tier: 1_000, mirror: 1_000 })),
       ...Object.fromEntries(newSeeds({ deletion: 500, limits: 300, late: 100, mqtt: 300, backup: 300, slaves: 300 })),
@@ -272,6 +320,7 @@ export const CAMPAIGNS = {
     },
   },
   'long-chaos': {
+    adds: 'the chaos scenarios outside the smoke run, 20 rounds of each, and the whole failover matrix',
     steps: {
       tools: CHAOS_TOOLS,
       scenarios: chaos('--rounds 20'),
@@ -281,6 +330,7 @@ export const CAMPAIGNS = {
     },
   },
   'chaos-modes': {
+    adds: 'kills, power losses and partitions in the async modes and with stock clients',
     steps: {
       tools: CHAOS_TOOLS,
       'async-flush': chaos('--family kill --family power --flush async --rounds 20'),
@@ -292,14 +342,19 @@ export const CAMPAIGNS = {
       'java-from-follower': chaos('--scenario kill-leader --workload java-from-follower --rounds 20'),
     },
   },
-  endurance: { steps: { tools: CHAOS_TOOLS, everything: chaos('--scenario everything --minutes 90') } },
+  endurance: {
+    adds: 'leaks and recovery in 90 minutes of mixed faults',
+    steps: { tools: CHAOS_TOOLS, everything: chaos('--scenario everything --minutes 90') },
+  },
   upgrade: {
+    adds: 'upgrades from real builds of the last two releases',
     steps: {
       previous: chaos('--scenario upgrade-from-previous-release'),
       older: chaos('--scenario upgrade-never-finalized --scenario upgrade-from-older-release'),
     },
   },
   'long-abuse': {
+    adds: 'hours of fuzzing, also with TLS and without credentials',
     steps: {
       fuzz: 'npm run chaos -- fuzz --seconds 1800',
       'fuzz-tls': 'npm run chaos -- fuzz --seconds 600 --tls',
@@ -311,12 +366,16 @@ export const CAMPAIGNS = {
     },
   },
   verdicts: {
+    adds: 'the verdicts of the chaos panel, on an idle and on a busy machine',
     steps: {
       idle: 'npm test -- console --project=verdicts',
       busy: 'BUSY_LOOPS=8 npm test -- console --project=verdicts',
     },
   },
-  wine: { steps: { tests: 'npm test -- wine' } },
+  wine: {
+    adds: 'Node.js for Windows',
+    steps: { tests: 'npm test -- wine' },
+  },
 }
 
 const PREFIXES = Object.entries({ gate: GATE, ...SUITES })

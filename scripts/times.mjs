@@ -32,12 +32,17 @@ export function recordTime(name, time) {
   if (process.env.TIMES_FILE) appendFileSync(process.env.TIMES_FILE, rowOf(name, time))
 }
 
-/** Merges the rows of the file `from` into the file `to`, and drops those whose name `isCurrent` rejects. */
-export function mergeTimes(from, to, isCurrent) {
-  const rows = [to, from].filter(existsSync).flatMap((path) => readFileSync(path, 'utf8').split(/(?<=\n)/))
-  const latest = new Map(rows.map((row) => [row.split('\t')[0], row]))
-  const names = [...latest.keys()]
-    .filter((name) => name !== '' && isCurrent(name))
-    .sort((a, b) => a.localeCompare(b, 'en'))
-  writeFileSync(to, HEADER + names.map((name) => latest.get(name)).join(''))
+/** The times in a file by name, of which the last counts. A missing file has none. */
+export function readTimes(path) {
+  const rows = existsSync(path) ? readFileSync(path, 'utf8').replace(HEADER, '').split('\n').slice(0, -1) : []
+  return new Map(
+    rows
+      .map((row) => row.split('\t'))
+      .map(([name, wall, cpu]) => [name, { wallSeconds: Number(wall), ...(cpu && { cpuSeconds: Number(cpu) }) }]),
+  )
+}
+
+export function writeTimes(path, times) {
+  const rows = [...times].sort(([a], [b]) => a.localeCompare(b, 'en')).map(([name, time]) => rowOf(name, time))
+  writeFileSync(path, HEADER + rows.join(''))
 }

@@ -4,6 +4,7 @@ import { dirname, join, relative, sep } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
+import { smoke } from '../chaos/catalog.ts'
 import { copyTree } from '../testkit/copy-tree.ts'
 import { parseJson } from '../testkit/json.ts'
 import { checkout } from '../testkit/paths.ts'
@@ -43,6 +44,7 @@ function evaluate<T>(name: string, expression: string): T {
 
 interface Suite {
   readonly steps: Readonly<Record<string, string>>
+  readonly cpuMinutes?: number
   readonly tests?: readonly string[]
   readonly covers?: readonly string[]
 }
@@ -95,9 +97,25 @@ describe('the gate and the suites', () => {
   })
 
   test('run every shard of the interop scenarios once', () => {
-    const shards = commands.flatMap((command) => /^npm test -- interop --shard (\S+)$/.exec(command)?.[1] ?? [])
+    const shards = commands.flatMap(
+      (command) => /^npm test -- interop --untimed --shard (\S+)$/.exec(command)?.[1] ?? [],
+    )
     expect(shards).not.toEqual([])
+    expect(timesRun('npm test -- interop --timed')).toBe(1)
     expect(shards).toEqual(shards.map((_, at) => `${at + 1}/${shards.length}`))
+  })
+
+  test('each have a budget of CPU time, and each campaign says what it adds', () => {
+    expect(Object.entries(suites).filter(([, { cpuMinutes = 0 }]) => cpuMinutes <= 0)).toEqual([])
+    expect(evaluate('suites', 'Object.values(script.CAMPAIGNS).filter(({ adds }) => !adds)')).toEqual([])
+  })
+
+  test('repeat the seeds and faults of the gate, which "all" leaves out', () => {
+    const { seeds = '', faults = '' } = suites['gate']?.steps ?? {}
+    expect(suites['seeds']?.steps['determinism']).toBe(`${seeds} --self-test`)
+    expect(suites['chaos']?.steps['scenarios']).toContain(' --smoke')
+    const scenarios = faults.match(/(?<=--scenario )\S+/g)
+    expect(smoke).toEqual(expect.arrayContaining(scenarios ?? ['none']))
   })
 
   test('name only paths that exist', () => {
@@ -188,8 +206,15 @@ const listedSteps = (args: string): string[] => run(`ci --list${args}`).out.matc
 describe('.ci/run', () => {
   test('selects the gate, or what its arguments name', () => {
     expect(listedSteps('')).toEqual(Object.keys(suites['gate']?.steps ?? {}).map((step) => `gate/${step}`))
-    expect(listedSteps(' console gate/check')).toEqual(['console/tests', 'gate/check'])
-    expect([...new Set(listedSteps(' all').map((name) => dirname(name)))]).toEqual(Object.keys(suites))
+    expect(listedSteps(' console gate/check')).toEqual(['console/tools', 'console/tests', 'gate/check'])
+    const everyStep = listedSteps(` ${Object.keys(suites).join(' ')}`)
+    const inAll = listedSteps(' all')
+    expect(everyStep.filter((name) => !inAll.includes(name))).toEqual([
+      'gate/seeds',
+      'gate/faults',
+      'cost/tools',
+      'cost/counts',
+    ])
   })
 
   // Each of the three steps of the suite runs the npm script `chaos`, which signals the runner here.
@@ -346,6 +371,7 @@ test('every interop subcommand accepts --help', () => {
 
 test.each([
   [['--nope'], "unknown option '--nope'"],
+  [['--timed', '--untimed'], "cannot be used with option '--untimed'"],
   [['nope'], 'too many arguments'],
   [['--only', 'nope'], "'nope' is invalid. It must be part of a scenario's name."],
   [['--target', 'nope'], "'nope' is invalid. It must be raftmq, stock, mixed or dledger."],

@@ -105,3 +105,9 @@ jobs:
             .ci/last-times.tsv
             docs/.vitepress/dist/
           include-hidden-files: true
+      # Packaging a release needs them.
+      - uses: actions/upload-artifact@v6
+        with:
+          name: results-${{ matrix.suite }}
+          path: .ci/results/
+          include-hidden-files: true

@@ -33,7 +33,12 @@ jobs:
           node scripts/release-notes.mjs "${GITHUB_REF_NAME#v}"
           "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME" >"$RUNNER_TEMP/notes.md"
       - run: npm ci
-      - run: npm run package
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: results-*
+          path: .ci/results
+          merge-multiple: true
+      - run: npm run package -- --release
       - name: Install the tarballs into an empty project
         working-directory: ${{ runner.temp }}
         run: |

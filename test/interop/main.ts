@@ -25,7 +25,8 @@ const targets: Readonly<Record<TargetName, (fillBytes: number) => Promise<Target
 }
 
 /** True when no scenario failed. */
-async function run({ target: name, only, quick, shard, lanes, repeat, fillGigabytes }: RunOptions): Promise<boolean> {
+async function run(options: RunOptions): Promise<boolean> {
+  const { target: name, only, quick, timed, shard, lanes, repeat, fillGigabytes } = options
   const missing = await missingTool()
   if (missing !== undefined) {
     throw new Error(`the stock clients need a JDK and Maven, but ${missing} is not installed`)
@@ -33,6 +34,7 @@ async function run({ target: name, only, quick, shard, lanes, repeat, fillGigaby
   const inShard = all.filter((_, at) => at % shard.count === shard.number - 1)
   const chosen = (scenario: Scenario): boolean =>
     inShard.includes(scenario) &&
+    (timed === undefined || timed === measured.includes(scenario)) &&
     !(quick && scenario.isLong === true) &&
     (only.length === 0 || only.some((part) => scenario.name.includes(part)))
   const pick = (scenarios: readonly Scenario[]): Scenario[] => scenarios.filter(chosen)

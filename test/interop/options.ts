@@ -1,4 +1,4 @@
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { decimal, integer, oneOf, port } from '../../src/lib/value-types.ts'
 import { argument, harnessCommand, repeated } from '../../testkit/command-line.ts'
 /** Command-line options of the interop suite. */
@@ -11,6 +11,8 @@ export interface RunOptions {
   readonly target: TargetName
   readonly only: readonly string[]
   readonly quick: boolean
+  /** Whether the run has only the scenarios that judge durations, or only the others. Default: both. */
+  readonly timed: boolean | undefined
   /** The run has every `count`th scenario, from the `number`th on. */
   readonly shard: { readonly number: number; readonly count: number }
   readonly lanes: number
@@ -29,6 +31,8 @@ export type Options = RunOptions | ServeOptions | { readonly verb: 'record' | 'r
 type RunFlags = Pick<RunOptions, 'target' | 'shard' | 'lanes' | 'repeat'> & {
   only?: string[]
   quick?: true
+  timed?: true
+  untimed?: true
   fill: number
 }
 
@@ -56,12 +60,25 @@ function command(names: readonly string[], onParsed: (options: Options) => void)
       repeated(partOfName),
     )
     .option('--quick', 'skip the long scenarios')
+    .addOption(
+      new Option('--timed', 'run only the scenarios that judge durations, which need an idle machine').conflicts(
+        'untimed',
+      ),
+    )
+    .option('--untimed', 'skip those scenarios')
     .option('--shard <i/n>', 'run only the i-th of n equal parts', argument(shard), { number: 1, count: 1 })
     .option('--lanes <n>', 'concurrent scenarios; at most two that stop nodes, in separate clusters', count, 3)
     .option('--repeat <n>', 'repetitions on the same cluster', count, 1)
     .option('--fill <n>', 'gigabytes to write to every node first', argument(decimal(0, 999)), 0)
-    .action(({ only = [], quick, fill, ...rest }: RunFlags) =>
-      onParsed({ verb: 'run', only, quick: quick === true, fillGigabytes: fill, ...rest }),
+    .action(({ only = [], quick, timed, untimed, fill, ...rest }: RunFlags) =>
+      onParsed({
+        verb: 'run',
+        only,
+        quick: quick === true,
+        timed: untimed === true ? false : timed,
+        fillGigabytes: fill,
+        ...rest,
+      }),
     )
   program
     .command('serve')

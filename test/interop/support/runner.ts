@@ -1,3 +1,4 @@
+import { appendFileSync } from 'node:fs'
 import { Driver } from './driver.ts'
 import type { Context, Scenario } from './scenario.ts'
 import type { Target } from './target.ts'
@@ -62,6 +63,12 @@ function print(result: Result): void {
   if (result.outcome === 'failed') console.log((result.reason ?? '').replaceAll(/^/gm, '    '))
 }
 
+/** Adds a row for `.ci/run`, in the format of scripts/times.mjs. Scenarios share processes, so it has no CPU time. */
+function recordTime({ name, seconds }: Result): void {
+  const path = process.env['TIMES_FILE']
+  if (path !== undefined) appendFileSync(path, `interop: ${name}\t${seconds.toFixed(1)}\t\n`)
+}
+
 /** Runs scenarios, one at a time per lane, and prints each result. `lanes` holds the target of each lane. */
 export async function runScenarios(
   scenarios: readonly Scenario[],
@@ -76,6 +83,7 @@ export async function runScenarios(
       const result = await runOne(next, target, `${name}-${started++}`)
       results.push(result)
       print(result)
+      recordTime(result)
     }
   }
   await Promise.all(lanes.map(run))
