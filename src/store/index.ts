@@ -48,6 +48,7 @@ export { type KeyCursor, type KeyPage, type KeyQuery, keyMatchUnits, matchesKey 
 export type { CarriedEntry, LogicalQueues, LogicalQueueState, LogicalRead } from './logical/logical-queues.ts'
 export type { OlderMessages, OlderRead, QueueRange } from './older-messages.ts'
 export { Numbering } from './consumequeue/numbering.ts'
+export type { QueueView } from './consumequeue/queue-view.ts'
 export { pacedPull } from './consumequeue/paced-pull.ts'
 export { SCAN_UNITS } from './consumequeue/consume-queue-pull.ts'
 export { MessageStore } from './message-store.ts'

@@ -66,12 +66,14 @@ import type { TablesSnapshot } from './metadata/table-store.ts'
 import type { TimerIndex } from './indexes/timer-index.ts'
 import { readRecords, type RecordsByOffset } from './consumequeue/record-reader.ts'
 import { Numbering } from './consumequeue/numbering.ts'
+import { type QueueBounds, QueueView } from './consumequeue/queue-view.ts'
 import { lowestAtOrAfter, messagesIn, raiseQueueMinimums } from './consumequeue/log-ranges.ts'
 import { olderEnd, Visibility } from './visibility.ts'
 
 /** What a client's request for a small message costs, in the units of `pace`. */
 const READ_UNITS = 10
 const ENTRIES_READ_BYTES = 256 * 1024
+const NO_QUEUE = new QueueView(0, 0)
 
 /** Size statistics of the consume queues and indexes. */
 export interface StoreStats {
@@ -111,12 +113,6 @@ export interface MessageStoreDeps {
   readonly unrecoverable?: readonly CorruptRange[]
   /** Called after a disk failure; the node must stop. */
   readonly fatal: (error: Error) => void
-}
-
-export interface QueueBounds {
-  readonly min: number
-  /** Exclusive. */
-  readonly max: number
 }
 
 export class MessageStore {
@@ -254,10 +250,16 @@ export class MessageStore {
     this.#visibility.floors = floors
   }
 
-  /**
-   * The bounds that readers see. `min` is the queue's floor, or the oldest message that the log or a provider has,
-   * whichever is higher.
-   */
+  /** One that does not exist is empty. */
+  queue(topic: string, queueId: number): QueueView {
+    const queue = this.#writer.queues.queue(topic, queueId)
+    if (queue !== undefined) return this.#visibility.viewOf(queue)
+    if (!isLogical(topic, queueId)) return NO_QUEUE
+    const { min = 0, max = 0 } = this.logical.state(topic) ?? {}
+    return new QueueView(min, max, this.logical.numberingOf(topic))
+  }
+
+  /** The bounds of `queue`, for a caller that must tell an empty queue from one that does not exist. */
   queueBounds(topic: string, queueId: number): QueueBounds | undefined {
     const queue = this.#writer.queues.queue(topic, queueId)
     if (queue !== undefined) return { min: this.#visibility.minOf(queue), max: queue.nextQueueOffset }
@@ -517,7 +519,7 @@ export class MessageStore {
     const older = this.#visibility.olderOf(topic)
     if (older !== undefined && boundary === 'upper') {
       const after = await this.queueOffsetByTime(topic, queueId, timestampMs + 1, 'lower', from)
-      return Math.max(min, this.offsetAfter(topic, queueId, after, -1))
+      return Math.max(min, this.queue(topic, queueId).advance(after, -1))
     }
     const query = { timestampMs, boundary, timeline: this.#timeline(timestampMs) }
     const first = queue.numbering.ordinalOf(older === undefined ? min : Math.max(min, olderEnd(older, queue)))
@@ -542,9 +544,7 @@ export class MessageStore {
   ): Promise<number | undefined> {
     const queue = this.#writer.queues.queue(topic, queueId)
     if (queue === undefined && isLogical(topic, queueId)) return this.logical.timeAt(topic, queueOffset)
-    if (queue === undefined || this.afterGap(topic, queueId, queueOffset) < this.#visibility.minOf(queue)) {
-      return undefined
-    }
+    if (queue === undefined || queue.numbering.afterGap(queueOffset) < this.#visibility.minOf(queue)) return undefined
     const timeAt = (at: number) => this.#times.timeAt(queue, queue.numbering.ordinalOf(at))
     const older = this.#visibility.olderOf(topic)
     if (older === undefined || queueOffset >= olderEnd(older, queue)) return timeAt(queueOffset)
@@ -599,7 +599,7 @@ export class MessageStore {
 
   /** The store time of a queue's oldest message; undefined if it is empty. */
   earliestTime(topic: string, queueId: number): Promise<number | undefined> {
-    return this.timeOfQueueOffset(topic, queueId, this.queueBounds(topic, queueId)?.min ?? 0)
+    return this.timeOfQueueOffset(topic, queueId, this.queue(topic, queueId).min)
   }
 
   /** Deletes a topic's queues as part of entry `index`. */

@@ -6,6 +6,7 @@ import { recordOffset, recordQueueOffset, recordSysFlag } from '../message/recor
 import { SysFlag, takesQueueOffset } from '../message/sys-flag.ts'
 import { chained, type Floors, type OlderMessages } from './older-messages.ts'
 import type { ConsumeQueue } from './consumequeue/consume-queue.ts'
+import { QueueView } from './consumequeue/queue-view.ts'
 
 export class Visibility {
   floors: Floors = () => 0
@@ -29,6 +30,11 @@ export class Visibility {
     const oldest = Math.min(min, this.olderOf(topic)?.minQueueOffset(topic, queueId) ?? min)
     const visible = Math.min(next, Math.max(oldest, this.floors(topic, queueId)))
     return visible > min ? numbering.afterGap(visible) : visible
+  }
+
+  viewOf(queue: ConsumeQueue): QueueView {
+    const countOlder = (from: number, to: number) => this.olderCount(queue, from, to)
+    return new QueueView(this.minOf(queue), queue.nextQueueOffset, queue.numbering, countOlder)
   }
 
   /** Whether a record with the topic and id of `queue` belongs to it, and is at or above its floor. */

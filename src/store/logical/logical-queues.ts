@@ -26,6 +26,7 @@ import {
 import type { QueueUnit, UnitRange } from '../consumequeue/consume-queue-reader.ts'
 import { tagsCodeOf } from '../consumequeue/dispatcher.ts'
 import type { Numbering } from '../consumequeue/numbering.ts'
+import type { QueueView } from '../consumequeue/queue-view.ts'
 import { searchQueue } from '../consumequeue/queue-search.ts'
 import type { TimeBoundary } from '../indexes/time-index.ts'
 import { intersect } from './intersect.ts'
@@ -91,9 +92,8 @@ export interface LogicalQueuesDeps {
     readonly endOffset: number
     olderRefusal(): Error | undefined
     queueIds(topic: string): number[]
-    queueBounds(topic: string, queueId: number): { readonly min: number; readonly max: number } | undefined
+    queue(topic: string, queueId: number): QueueView
     localMin(topic: string, queueId: number): number
-    afterGap(topic: string, queueId: number, queueOffset: number): number
     units(topic: string, queueId: number, range: UnitRange): Promise<QueueUnit[]>
     pull(request: PullRequest): PullResult | Promise<PullResult>
     frameAt(offset: number, loan?: BufferLoan): Promise<Buffer | undefined>
@@ -317,12 +317,11 @@ export class LogicalQueues {
     const { topic, queueId } = request
     const index = this.#current()
     const number = queueNumber(topic, queueId)
-    const { min = 0, max = 0 } = store.queueBounds(topic, queueId) ?? {}
-    const queueOffset = Math.max(request.queueOffset, min)
-    if (number === undefined || queueOffset >= max) return { messages: [], nextQueueOffset: queueOffset, lost: 0 }
+    const queue = store.queue(topic, queueId)
+    const queueOffset = Math.max(request.queueOffset, queue.min)
+    if (number === undefined || queueOffset >= queue.max) return { messages: [], nextQueueOffset: queueOffset, lost: 0 }
     let end = store.endOffset
-    const from =
-      queueOffset < store.localMin(topic, queueId) ? queueOffset : store.afterGap(topic, queueId, queueOffset)
+    const from = queueOffset < store.localMin(topic, queueId) ? queueOffset : queue.afterGap(queueOffset)
     const [first] = await store.units(topic, queueId, { from, count: 1 })
     if (first === undefined) return this.#scan({ ...request, queueOffset })
     const limit = entriesFor(request)
@@ -352,7 +351,7 @@ export class LogicalQueues {
       end = kept.at(-1)?.[1] ?? end
       hasMore = true
     }
-    const read = await this.#records([...found].sort(byFirst).flat(), request, hasMore ? undefined : max)
+    const read = await this.#records([...found].sort(byFirst).flat(), request, hasMore ? undefined : queue.max)
     this.#current(index)
     if (queueNumber(topic, queueId) !== number) return { messages: [], nextQueueOffset: request.queueOffset, lost: 0 }
     // Retention has deleted a part of the index meanwhile, and a provider may have those messages now.
@@ -408,11 +407,14 @@ export class LogicalQueues {
     for (const topic of Array.from(index.names.parents.keys())) {
       // Messages that arrive during this loop lie after `cutoff`.
       let cutoff = store.endOffset
-      const queues = store.queueIds(topic).map((queueId) => ({ queueId, ...store.queueBounds(topic, queueId) }))
-      const sum = queues.reduce((total, { min = 0 }) => total + min, 0)
+      const queues = store.queueIds(topic).map((queueId) => ({ queueId, queue: store.queue(topic, queueId) }))
+      const sum = queues.reduce((total, { queue }) => total + queue.min, 0)
       sums.set(topic, sum)
       if (sum === 0 || sum === before?.get(topic)) continue
-      for (const { queueId, min = 0, max = 0 } of queues) {
+      for (const {
+        queueId,
+        queue: { min, max },
+      } of queues) {
         if (min < max) {
           cutoff = Math.min(cutoff, (await store.units(topic, queueId, { from: min, count: 1 }))[0]?.offset ?? 0)
         }
