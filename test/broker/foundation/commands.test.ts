@@ -7,6 +7,7 @@ import {
   commandHandlers,
   commandReader,
   defineCommands,
+  unchecked,
 } from '../../../src/broker/foundation/common/commands.ts'
 import type { Command } from '../../../src/broker/foundation/common/ports.ts'
 import { isCount, isString, maybe } from '../../../src/lib/guards.ts'
@@ -15,20 +16,37 @@ import { detachedTables } from '../../support/tables.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
 const commands = defineCommands('notes', {
-  set: command<[name: string, count?: number], string>(isString, maybe(isCount)),
-  remove: command<[name: string]>(isString)
-    .from((id: number) => [`note-${id}`])
+  set: command({ name: isString, count: maybe(isCount) }).returns<string>(),
+  remove: command({ name: isString })
+    .from((id: number) => ({ name: `note-${id}` }))
     .storedAs('delete')
     .since(LATEST_LEVEL),
 })
-const apply = commandHandlers(commands, { set: ([name, count = 1]) => name.repeat(count), remove() {} })
+const apply = commandHandlers(commands, { set: ({ name, count = 1 }) => name.repeat(count), remove() {} })
 
 describe('a declared command', () => {
   test('stores exactly the arguments that it was given', () => {
-    expect(commands.set('a')).toStrictEqual({ table: 'notes', op: 'set', args: ['a'] })
+    expect(commands.set({ name: 'a' })).toStrictEqual({ table: 'notes', op: 'set', args: ['a'] })
     expect(commands.remove(7)).toStrictEqual({ table: 'notes', op: 'delete', args: ['note-7'] })
-    expect(['a'].map(commands.set)).toStrictEqual([commands.set('a', 0)])
-    expectTypeOf(commands.set('a')).toEqualTypeOf<Command<string>>()
+    expectTypeOf(commands.set({ name: 'a' })).toEqualTypeOf<Command<string>>()
+  })
+
+  test('stores its fields in the order of their declaration, and no others', () => {
+    const note = { color: 'red', count: 2, name: 'a' }
+    expect(commands.set(note).args).toStrictEqual(['a', 2])
+    expect(() => command({ name: isString, 0: isString })).toThrow('the field 0 must be named by an identifier')
+  })
+
+  test('takes the value of its only field', () => {
+    const { touch } = defineCommands('notes', { touch: command({ name: isString }) })
+    expect(['a'].map(touch)).toStrictEqual([{ table: 'notes', op: 'touch', args: ['a'] }])
+  })
+
+  test('leaves out only the optional fields at its end', () => {
+    const { put } = defineCommands('notes', {
+      put: command({ detail: unchecked<unknown>, from: maybe(isCount), to: maybe(isCount) }),
+    })
+    expect([put({}).args, put({ to: 2 }).args]).toStrictEqual([[undefined], [undefined, undefined, 2]])
   })
 
   test('is applied without its optional arguments, and with further ones', () => {
@@ -41,10 +59,10 @@ describe('a declared command', () => {
   })
 
   test('is recognized by its table and its name', () => {
-    const others = [commands.remove(1), { ...commands.set('a'), table: 'other' }, undefined]
+    const others = [commands.remove(1), { ...commands.set({ name: 'a' }), table: 'other' }, undefined]
     expect(others.filter((other) => commands.set.is(other) || commands.set.argsOf(other))).toEqual([])
-    expect(commands.set.argsOf(commands.set('a', 2))).toEqual(['a', 2])
-    const lengthOf = commandReader(commands, { remove: ([name]) => name.length }, 0)
+    expect(commands.set.argsOf(commands.set({ name: 'a', count: 2 }))).toEqual({ name: 'a', count: 2 })
+    const lengthOf = commandReader(commands, { remove: ({ name }) => name.length }, 0)
     expect([lengthOf('delete', ['abc']), lengthOf('set', ['abc'])]).toEqual([3, 0])
   })
 

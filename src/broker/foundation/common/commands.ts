@@ -8,7 +8,7 @@
  */
 import { MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import { assert, AssertionError } from '../../../lib/assert.ts'
-import type { Guard } from '../../../lib/guards.ts'
+import { describe, type Guard, type Guarded, type ShapeOf } from '../../../lib/guards.ts'
 import { type Growth, NO_GROWTH, type TableBudget } from './budgets.ts'
 import type { AppliedAt, Apply, Command, CommandFormat } from './ports.ts'
 
@@ -17,58 +17,109 @@ type List = readonly unknown[]
 /** A guard for each argument. That of an optional argument must accept `undefined`. */
 export type Guards<Args extends List> = { [At in keyof Args]-?: Guard<Args[At]> }
 
-/** A command before it has a table. `Params` are what its constructor takes, and `Args` what the log stores. */
-export interface CommandSpec<Params extends List, Args extends List, Result> {
+/** The guard of each argument by its name, in the order in which the log stores them. */
+export type Fields = Readonly<Record<string, Guard<unknown>>>
+
+/** How the arguments of a command map to the list that the log stores. */
+interface Layout<Args> {
+  readonly accepts: (list: List) => boolean
+  readonly read: (list: List) => Args
+  readonly write: (args: Args) => List
+}
+
+/** A command before it has a table. `Params` are what its constructor takes, and `Args` what its readers get. */
+export interface CommandSpec<Params extends List, Args, Result> {
   readonly op?: string
   readonly featureLevel: number
-  readonly accepts: (args: List) => args is Args
-  readonly encode: (...params: Params) => Args
+  readonly layout: Layout<Args>
+  readonly encode: (...params: Params) => List
   /** Never set: it only carries the type. */
   readonly result?: Result
+  /** Declares what applying the command returns to its proposer. */
+  returns<Other>(): CommandSpec<Params, Args, Other>
   /** Gives the constructor other parameters than the stored arguments. */
-  from<Other extends List>(encode: (...params: Other) => Args): CommandSpec<Other, Args, Result>
+  from<Other extends List>(argsOf: (...params: Other) => Args): CommandSpec<Other, Args, Result>
   /** Sets the name in the log, which by default is the key in `defineCommands`. */
   storedAs(op: string): CommandSpec<Params, Args, Result>
   /** For a command that the previous release lacks, from `LEVEL_OF`: it is refused until the group has reached it. */
   since(featureLevel: number): CommandSpec<Params, Args, Result>
 }
 
-function specOf<Params extends List, Args extends List, Result>(
-  fields: Pick<CommandSpec<Params, Args, Result>, 'op' | 'featureLevel' | 'accepts' | 'encode'>,
+function specOf<Params extends List, Args, Result>(
+  spec: Pick<CommandSpec<Params, Args, unknown>, 'op' | 'featureLevel' | 'layout' | 'encode'>,
 ): CommandSpec<Params, Args, Result> {
   return {
-    ...fields,
-    from: (encode) => specOf({ ...fields, encode }),
-    storedAs: (op) => specOf({ ...fields, op }),
-    since: (featureLevel) => specOf({ ...fields, featureLevel }),
+    ...spec,
+    returns: () => specOf(spec),
+    from: (argsOf) => specOf({ ...spec, encode: (...params) => spec.layout.write(argsOf(...params)) }),
+    storedAs: (op) => specOf({ ...spec, op }),
+    since: (featureLevel) => specOf({ ...spec, featureLevel }),
   }
 }
 
-/**
- * A command with positional arguments: `command<[name: string], boolean>(isString)`. Readers ignore further arguments.
- */
-export function command<Args extends List = [], Result = void>(
-  ...guards: Guards<Args>
-): CommandSpec<Args, Args, Result> {
-  const checks: readonly Guard<unknown>[] = guards
-  return specOf({
-    featureLevel: MINIMUM_LEVEL,
-    accepts(args): args is Args {
-      for (let at = 0; at < checks.length; at++) if (checks[at]?.(args[at]) === false) return false
+/** Compiles a function of `from`. One loop over the names of all commands would be several times slower. */
+// oxlint-disable-next-line no-new-func, typescript/no-implied-eval -- the code contains only the names of our own fields
+const compile = (expression: string): never => trusted(new Function('from', `return ${expression}`))
+
+function layoutOf<Args>(fields: Fields): Layout<Args> {
+  const names = Object.keys(fields)
+  const guards = Object.values(fields)
+  // An object lists its numeric keys first, whatever the order of their declaration.
+  for (const name of names) assert(/^[a-z]\w*$/i.test(name), 'the field % must be named by an identifier', name)
+  const required = guards.findLastIndex((guard) => describe(guard).kind !== 'optional') + 1
+  const writeAll: (args: Args) => unknown[] = compile(`[${names.map((name) => `from.${name}`).join()}]`)
+  return {
+    accepts(list) {
+      for (let at = 0; at < guards.length; at++) if (guards[at]?.(list[at]) === false) return false
       return true
     },
-    // `array.map(constructor)` also passes the index and the array. Such extra arguments must not reach the log.
-    encode: (...args) => (args.length > checks.length ? trusted(args.slice(0, checks.length)) : args),
-  })
+    read: compile(`{${names.map((name, at) => `${name}: from[${at}]`).join()}}`),
+    write(args) {
+      const list = writeAll(args)
+      while (list.length > required && list.at(-1) === undefined) list.pop()
+      return list
+    },
+  }
 }
 
+type IsUnion<Key, All = Key> = Key extends unknown ? ([All] extends [Key] ? false : true) : never
+
+type ParamsOf<Declared> = [keyof Declared] extends [never]
+  ? []
+  : IsUnion<keyof Declared> extends true
+    ? [args: ShapeOf<Declared>]
+    : [value: Guarded<Declared[keyof Declared]>]
+
+/**
+ * A command with named arguments: `command({ name: isString, text: isString })`. Its constructor takes an object with
+ * those fields and ignores any others; for a command with one field, it takes that field's value.
+ *
+ * The log stores only the values, so the order of the fields is part of the format. Undefined `maybe` fields at the end
+ * are left out, and readers ignore further values.
+ */
+export function command<Declared extends Fields>(
+  fields: Declared,
+): CommandSpec<ParamsOf<Declared>, ShapeOf<Declared>, void>
+export function command<Args extends List = [], Result = void>(...guards: Guards<Args>): CommandSpec<Args, Args, Result>
+export function command(...given: readonly (Fields | Guard<unknown>)[]): unknown {
+  const [fields] = given
+  if (typeof fields !== 'object') {
+    const { accepts } = layoutOf(Object.fromEntries(given.map((guard, at) => [`at${at}`, trusted(guard)])))
+    const layout = { accepts, read: same, write: same }
+    return specOf({ featureLevel: MINIMUM_LEVEL, layout, encode: (...args) => args.slice(0, given.length) })
+  }
+  const layout = layoutOf(fields)
+  const encode = Object.keys(fields).length === 1 ? (value: unknown) => [value] : layout.write
+  return specOf({ featureLevel: MINIMUM_LEVEL, layout, encode })
+}
+
+const same = (list: List): never => trusted(list)
+
 /** A command with any number of arguments of one type. */
-export function listCommand<Item, Result = void>(
-  isItem: Guard<Item>,
-): CommandSpec<readonly Item[], readonly Item[], Result> {
-  return specOf({
+export function listCommand<Item>(isItem: Guard<Item>): CommandSpec<readonly Item[], readonly Item[], void> {
+  return specOf<readonly Item[], readonly Item[], void>({
     featureLevel: MINIMUM_LEVEL,
-    accepts: (args): args is readonly Item[] => args.every(isItem),
+    layout: { accepts: (list) => list.every(isItem), read: same, write: same },
     encode: (...items) => items,
   })
 }
@@ -77,20 +128,21 @@ export function listCommand<Item, Result = void>(
 export const isAnyNumber = (value: unknown): value is number => typeof value === 'number'
 
 /** Accepts everything, for an argument that only the broker builds and that is too costly to check on every replica. */
-export const unchecked = (_value: unknown): _value is never => true
+// oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- `unchecked<User>` declares the field's type
+export const unchecked = <Value>(_value: unknown): _value is Value => true
 
 // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- for data that a broker wrote, under a checksum
 export const trusted = (value: unknown): never => value as never
 
-interface Decoder<Args extends List = List, Result = unknown> extends CommandFormat {
-  /** Asserts that `args` are those of this command. */
-  decode(args: List): Args
+interface Decoder<Args = unknown, Result = unknown> extends CommandFormat {
+  /** Asserts that `list` has the arguments of this command. */
+  decode(list: List): Args
   /** Never set: it only carries the type. */
   readonly result?: Result
 }
 
 /** Calling it builds the command. */
-export interface DeclaredCommand<Params extends List, Args extends List, Result> extends Decoder<Args, Result> {
+export interface DeclaredCommand<Params extends List, Args, Result> extends Decoder<Args, Result> {
   (...params: Params): Command<Result>
   readonly table: string
   is(other: Command | undefined): boolean
@@ -106,25 +158,25 @@ export type Change = readonly [kind: string, ...args: List]
 export const isChange = (value: unknown): value is Change => Array.isArray(value)
 
 /** Calling it builds the change. */
-export interface DeclaredChange<Params extends List, Args extends List, Result> extends Decoder<Args, Result> {
+export interface DeclaredChange<Params extends List, Args, Result> extends Decoder<Args, Result> {
   (...params: Params): Change
 }
 
 interface AnySpec {
   readonly op?: string
   readonly featureLevel: number
-  readonly accepts: (args: List) => boolean
+  readonly layout: Omit<Layout<unknown>, 'write'>
   readonly encode: (...params: never) => List
 }
 
-function decoderOf(op: string, { featureLevel, accepts }: AnySpec): Decoder {
+function decoderOf(op: string, { featureLevel, layout: { accepts, read } }: AnySpec): Decoder {
   return {
     op,
     featureLevel,
     accepts,
-    decode(args) {
-      if (!accepts(args)) throw new AssertionError(`invalid arguments for the command ${op}`)
-      return args
+    decode(list) {
+      if (!accepts(list)) throw new AssertionError(`invalid arguments for the command ${op}`)
+      return read(list)
     },
   }
 }
@@ -152,9 +204,8 @@ export function defineCommands<Specs extends Readonly<Record<string, AnySpec>>>(
   return mapSpecs(specs, (decoder, encode) => {
     const { op } = decoder
     const is = (other: Command | undefined): other is Command => other?.table === table && other.op === op
-    const argsOf = (other: Command | undefined): List | undefined =>
-      is(other) ? decoder.decode(other.args) : undefined
-    const argsInAnyTable = (other: Command | undefined): List | undefined =>
+    const argsOf = (other: Command | undefined): unknown => (is(other) ? decoder.decode(other.args) : undefined)
+    const argsInAnyTable = (other: Command | undefined): unknown =>
       other?.op === op ? decoder.decode(other.args) : undefined
     const build = (...params: List): Command => ({ table, op, args: encode(...params) })
     return Object.assign(build, decoder, { table, is, argsOf, argsInAnyTable })
@@ -178,7 +229,7 @@ export function defineChanges<Specs extends Readonly<Record<string, AnySpec>>>(
 
 type Decoders = Readonly<Record<string, Decoder>>
 
-/** The stored arguments of a declared command or change. */
+/** The arguments of a declared command or change. */
 export type ArgsOf<Declared extends Decoder> = ReturnType<Declared['decode']>
 
 /**
@@ -186,10 +237,13 @@ export type ArgsOf<Declared extends Decoder> = ReturnType<Declared['decode']>
  * command is part of the format, so `void | undefined` is used to reject stray results.
  */
 type ResultOf<Declared> =
-  Declared extends Decoder<List, infer Result> ? ([Result] extends [void] ? void | undefined : Result) : never
+  Declared extends Decoder<unknown, infer Result> ? ([Result] extends [void] ? void | undefined : Result) : never
 
 function byOp(commands: Decoders, handlers: object) {
-  const found = new Map<string, { readonly decoder: Decoder; readonly handle: (args: List, at?: AppliedAt) => never }>()
+  const found = new Map<
+    string,
+    { readonly decoder: Decoder; readonly handle: (args: unknown, at?: AppliedAt) => never }
+  >()
   for (const [key, decoder] of Object.entries(commands)) {
     assert(!found.has(decoder.op), 'two commands have the name %', decoder.op)
     if (key in handlers) found.set(decoder.op, { decoder, handle: trusted(Reflect.get(handlers, key)) })

@@ -47,7 +47,10 @@ export function configCommands<Row extends Config>(table: string) {
     /** Adds the rows whose names do not exist. */
     create: listCommand(isRow),
     /** Replaces the rows and merges their attributes. `changes` may be shorter than `rows`. */
-    update: command<[rows: readonly Row[], changes: readonly AttributeChanges[]]>(arrayOf(isRow), arrayOf(unchecked)),
+    update: command<[rows: readonly Row[], changes: readonly AttributeChanges[]]>(
+      arrayOf(isRow),
+      arrayOf(unchecked<AttributeChanges>),
+    ),
     /** Gives the row a namespace unless it has one. Returns its namespace, or null if there is no such row. */
     claim: command<[name: string, namespace: string], string | null>(isString, isString).since(
       LEVEL_OF.namespaceClaims,

@@ -17,7 +17,7 @@ function entry(index: number, more: Partial<AppliedEntry> = {}): AppliedEntry {
   }
 }
 
-const commands = defineCommands('t', { put: listCommand<number, string>(isCount) })
+const commands = defineCommands('t', { put: listCommand(isCount).returns<string>() })
 
 function table(events: string[]): ReplicatedTable {
   return {
