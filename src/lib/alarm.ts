@@ -2,13 +2,13 @@
 import type { Clock, Timer } from './clock.ts'
 
 export class Alarm {
-  readonly #clock: Clock
+  readonly #clock: Pick<Clock, 'after' | 'monotonicMs'>
   readonly #callback: () => void
   #timer: Timer | undefined
   #dueMs = Number.POSITIVE_INFINITY
 
   /** `callback` runs once when the earliest deadline expires; later deadlines must be requested again. */
-  constructor(clock: Clock, callback: () => void) {
+  constructor(clock: Pick<Clock, 'after' | 'monotonicMs'>, callback: () => void) {
     this.#clock = clock
     this.#callback = callback
   }

@@ -17,6 +17,7 @@ import type { Parent, TableBudgetSpec } from '../common/budgets.ts'
 import type {
   Command,
   IsQueueClosed,
+  Lifetime,
   Proposals,
   ReplicatedTable,
   TableListener,
@@ -50,7 +51,7 @@ export interface Lifecycle {
   deletingTopic?(topic: TopicQueueCount): void
   /** The entry that deletes a topic was applied. */
   topicDeleted?(topic: string): void
-  /** The role, term, leader or readiness has changed. */
+  /** The role, term, leader or readiness has changed. What lasts for one term belongs in `whileLeading` instead. */
   roleChanged?(): void
   /** A name server lists this node as the leader. */
   leaderRegistered?(): void
@@ -91,8 +92,8 @@ export interface TableDeps {
 
 /** What the services, budgets and metrics of every feature can use without declaring it. */
 export interface BasicDeps {
-  /** Subscribes `listener` to the events for which it has a method, and returns it. */
-  readonly listen: <Listener extends Lifecycle>(listener: Listener) => Listener
+  /** Subscribes `listener` to the events for which it has a method, until `term` ends. Returns the listener. */
+  readonly listen: <Listener extends Lifecycle>(listener: Listener, term?: Lifetime) => Listener
   readonly proposals: Proposals
   /** Authorizes, executes and audits an operation on this node. Usable once all features are built. */
   readonly broker: BrokerApi

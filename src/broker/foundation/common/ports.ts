@@ -43,6 +43,12 @@ export interface SendReceipt {
  */
 export const RETENTION_OWNER = 'log retention'
 
+/** The term of a leader, as far as its tasks and listeners need it. */
+export interface Lifetime {
+  readonly isCurrent: boolean
+  onEnd(cleanUp: () => void): void
+}
+
 /** Proposes Raft entries. Every change to replicated state goes through this interface. */
 export interface Proposals {
   /**

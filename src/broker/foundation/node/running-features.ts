@@ -29,13 +29,14 @@ export class RunningFeatures<Provided extends Omit<LocalBrokerDeps, 'handlers' |
   readonly provided: Provided
   /** Executes operations on this node. */
   readonly broker: BrokerApi
-  readonly #listeners: Lifecycle[] = []
-  readonly #coreListeners: Lifecycle[] = []
-  readonly #routineTables: ReadonlySet<string>
+  /** Sets, because the services of a leader come and go, also while an event is passed on. */
+  readonly #listeners = new Set<Lifecycle>()
+  readonly #coreListeners = new Set<Lifecycle>()
   /** These events occur for every entry, so they skip the listeners that ignore them. */
-  readonly #arrivalListeners: readonly Lifecycle[]
-  readonly #listingListeners: readonly Lifecycle[]
-  readonly #entryListeners: readonly Lifecycle[]
+  readonly #arrivalListeners = new Set<Lifecycle>()
+  readonly #listingListeners = new Set<Lifecycle>()
+  readonly #entryListeners = new Set<Lifecycle>()
+  readonly #routineTables: ReadonlySet<string>
 
   /** `node` has what the features need from the node. `tables` are those of `ReplicatedState.provisions`. */
   constructor(features: readonly AnyFeature[], node: RunningFeaturesDeps, tables: Provisions) {
@@ -69,15 +70,20 @@ export class RunningFeatures<Provided extends Omit<LocalBrokerDeps, 'handlers' |
         Object.fromEntries(features.flatMap((one) => Object.entries(one.runtimeInfo?.(context.of(one)) ?? {}))),
       transfers: {
         prepareTransfer: async (withinMs) => {
-          await Promise.all(this.#listeners.flatMap((listener) => listener.prepareTransfer?.(withinMs) ?? []))
+          await Promise.all([...this.#listeners].flatMap((listener) => listener.prepareTransfer?.(withinMs) ?? []))
         },
         transferEnded: () => this.emit('transferEnded'),
       },
     }
     const listenerOf = (feature: AnyFeature): Pick<BasicDeps, 'listen'> => ({
-      listen: (listener) => {
-        this.#listeners.push(listener)
-        if (!isExtension(feature)) this.#coreListeners.push(listener)
+      listen: (listener, term) => {
+        const sets = [this.#listeners]
+        if (!isExtension(feature)) sets.push(this.#coreListeners)
+        if ('arrived' in listener) sets.push(this.#arrivalListeners)
+        if ('listed' in listener) sets.push(this.#listingListeners)
+        if ('entryApplied' in listener) sets.push(this.#entryListeners)
+        for (const set of sets) set.add(listener)
+        term?.onEnd(() => sets.forEach((set) => set.delete(listener)))
         return listener
       },
     })
@@ -93,9 +99,6 @@ export class RunningFeatures<Provided extends Omit<LocalBrokerDeps, 'handlers' |
     }
     this.#routineTables = new Set(features.flatMap(({ routineTables = [] }) => routineTables))
     this.broker = new LocalBroker({ ...this.provided, handlers, operations: operationsOf(features) })
-    this.#arrivalListeners = this.#listeners.filter((listener) => 'arrived' in listener)
-    this.#listingListeners = this.#listeners.filter((listener) => 'listed' in listener)
-    this.#entryListeners = this.#listeners.filter((listener) => 'entryApplied' in listener)
   }
 
   emit(event: 'start' | 'roleChanged' | 'leaderRegistered' | 'transferEnded'): void {
@@ -132,6 +135,6 @@ export class RunningFeatures<Provided extends Omit<LocalBrokerDeps, 'handlers' |
 
   /** Every listener has stopped its timers when this returns. It resolves once their background work has ended too. */
   async close(): Promise<void> {
-    await Promise.all(this.#listeners.toReversed().map(async (listener) => listener.close?.()))
+    await Promise.all([...this.#listeners].toReversed().map(async (listener) => listener.close?.()))
   }
 }

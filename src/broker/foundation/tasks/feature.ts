@@ -1,11 +1,15 @@
-/** The runner of background tasks, and its metrics. */
+/** The runner of background tasks with its metrics, and the terms of a leader. */
 import { type BasicDeps, defineFeature } from '../api/feature.ts'
 import type { TaskDeps } from './task.ts'
 import { Tasks } from './tasks.ts'
+import { Terms } from './terms.ts'
 
 export const taskFeature = defineFeature({
   directory: 'foundation/tasks',
-  services: (deps: BasicDeps & TaskDeps) => ({ tasks: deps.listen(new Tasks(deps)) }),
+  services(deps: BasicDeps & TaskDeps) {
+    const tasks = deps.listen(new Tasks(deps))
+    return { tasks, terms: deps.listen(new Terms({ ...deps, tasks })) }
+  },
   metrics: [
     {
       name: 'raftmq_task_failing',

@@ -2,6 +2,7 @@
 import type { Clock } from '../../../lib/clock.ts'
 import { errorMessage, formatErrorForLog, toError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
+import type { Lifetime } from '../common/ports.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import { failureKind } from './failures.ts'
 
@@ -28,6 +29,13 @@ export interface FailingTask {
   readonly reason: string
   readonly failingForMs: number
   readonly isBug: boolean
+}
+
+/** What the tasks of one node share. */
+export interface TaskRunner extends TaskDeps {
+  /** The attempts that have failed because of a bug. */
+  bugCount: number
+  isClosed: boolean
 }
 
 export type Work = () => void | Promise<void>
@@ -64,10 +72,9 @@ const TEXT_LENGTH_MAX = 500
  * A success then clears only the failures of that subject.
  */
 export class Task {
-  /** The attempts that have failed because of a bug. */
-  bugCount = 0
-  readonly #deps: TaskDeps
+  readonly #deps: TaskRunner
   readonly #spec: TaskSpec
+  readonly #term: Lifetime | undefined
   readonly #streaks = new Map<string, Streak>()
   readonly #running = new Set<string>()
   /** By kind of message, so that a warning does not suppress the stack trace of a bug. */
@@ -76,14 +83,16 @@ export class Task {
   #isLoggedAsFailing = false
   #isClosed = false
 
-  constructor(deps: TaskDeps, spec: TaskSpec) {
+  constructor(deps: TaskRunner, spec: TaskSpec, term: Lifetime | undefined) {
     this.#deps = deps
     this.#spec = spec
+    this.#term = term
   }
 
-  /** False once the node is closing, and for a leader's task on any other node. */
+  /** False once the node is closing or the task's term has ended, and for a leader's task on any other node. */
   get isActive(): boolean {
-    return !this.#isClosed && (this.#spec.isLeaderOnly !== true || this.#deps.leadership.isReady)
+    if (this.#isClosed || this.#term?.isCurrent === false) return false
+    return this.#spec.isLeaderOnly !== true || this.#deps.leadership.isReady
   }
 
   get failure(): FailingTask | undefined {
@@ -150,7 +159,7 @@ export class Task {
     const { leadership, clock, log, fatal } = this.#deps
     const kind = failureKind(error)
     if (kind === 'invariant') return fatal(toError(error))
-    if (kind === 'shutdown' || this.#isClosed || (kind !== 'bug' && !this.isActive)) return
+    if (kind === 'shutdown' || this.#deps.isClosed || (kind !== 'bug' && !this.isActive)) return
     const nowMs = clock.monotonicMs()
     const known = this.#streaks.get(subject)
     const last = known !== undefined && this.#isCurrent(known) ? known : undefined
@@ -172,7 +181,7 @@ export class Task {
 
     const fields = { task: this.#spec.name, ...(item !== '' && { subject: streak.item }), reason: streak.reason }
     if (isBug) {
-      this.bugCount++
+      this.#deps.bugCount++
       if (this.#mayLog('bug')) log.error({ ...fields, reason: formatErrorForLog(error) }, TASK_BUG_MESSAGE)
     } else if (streak.isFailing) {
       if (this.#mayLog('failing')) {

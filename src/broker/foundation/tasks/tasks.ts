@@ -3,7 +3,8 @@
  * error means.
  */
 import type { Timer } from '../../../lib/clock.ts'
-import { type FailingTask, Task, type TaskDeps, type TaskSpec, type Work } from './task.ts'
+import type { Lifetime } from '../common/ports.ts'
+import { type FailingTask, Task, type TaskDeps, type TaskRunner, type TaskSpec, type Work } from './task.ts'
 
 export interface PeriodicSpec extends TaskSpec {
   /** A function is for an option that can change at run time. That period counts from the end of the previous run. */
@@ -27,8 +28,8 @@ export class PeriodicTask extends Task {
   #timer: Timer | undefined
   #isClosed = false
 
-  constructor(deps: TaskDeps, spec: PeriodicSpec, work: Work) {
-    super(deps, spec)
+  constructor(deps: TaskRunner, spec: PeriodicSpec, term: Lifetime | undefined, work: Work) {
+    super(deps, spec, term)
     this.#clock = deps.clock
     this.#spec = spec
     this.#work = work
@@ -82,46 +83,70 @@ export class PeriodicTask extends Task {
   }
 }
 
-/** Tasks are created while the features are built, and live as long as the node. */
-export class Tasks {
-  readonly #deps: TaskDeps
-  readonly #tasks: (readonly [name: string, task: Task])[] = []
+interface Registry extends TaskRunner {
+  readonly tasks: Set<Task>
+  /** Includes those of earlier terms, so that a metric does not disappear when the node steps down. */
+  readonly names: Set<string>
+}
 
-  constructor(deps: TaskDeps) {
-    this.#deps = deps
+/** Its tasks live as long as the node, or for one term (`during`). */
+export class Tasks {
+  #registry: Registry
+  #term: Lifetime | undefined
+
+  constructor({ leadership, clock, log, fatal }: TaskDeps) {
+    this.#registry = { leadership, clock, log, fatal, tasks: new Set(), names: new Set(), bugCount: 0, isClosed: false }
   }
 
-  /**
-   * Runs `work` every `periodMs` until the node closes. Runs never overlap, and one that fails is repeated in the next
-   * period.
-   */
+  /** A view of this runner, whose tasks end with `term`. */
+  during(term: Lifetime): Tasks {
+    const view = new Tasks(this.#registry)
+    view.#registry = this.#registry
+    view.#term = term
+    return view
+  }
+
+  /** Runs `work` every `periodMs`. Runs never overlap, and one that fails is repeated in the next period. */
   every(spec: PeriodicSpec, work: Work): PeriodicTask {
-    const task = new PeriodicTask(this.#deps, spec, work)
-    this.#tasks.push([spec.name, task])
+    const task = this.#add(spec, new PeriodicTask(this.#registry, spec, this.#term, work))
     if (spec.startsStopped !== true) task.start()
     return task
   }
 
   /** For work that events start, and that decides itself when to retry. */
   define(spec: TaskSpec): Task {
-    const task = new Task(this.#deps, spec)
-    this.#tasks.push([spec.name, task])
-    return task
+    return this.#add(spec, new Task(this.#registry, spec, this.#term))
   }
 
   get names(): string[] {
-    return [...new Set(this.#tasks.map(([name]) => name))].sort()
+    return [...this.#registry.names].sort()
   }
 
   get bugCount(): number {
-    return this.#tasks.reduce((sum, [, task]) => sum + task.bugCount, 0)
+    return this.#registry.bugCount
+  }
+
+  get isClosed(): boolean {
+    return this.#registry.isClosed
   }
 
   failing(): FailingTask[] {
-    return this.#tasks.flatMap(([, task]) => task.failure ?? [])
+    return [...this.#registry.tasks].flatMap((task) => task.failure ?? [])
   }
 
   close(): void {
-    for (const [, task] of this.#tasks) task.close()
+    this.#registry.isClosed = true
+    for (const task of this.#registry.tasks) task.close()
+  }
+
+  #add<Added extends Task>({ name }: TaskSpec, task: Added): Added {
+    const { tasks, names } = this.#registry
+    tasks.add(task)
+    names.add(name)
+    this.#term?.onEnd(() => {
+      task.close()
+      tasks.delete(task)
+    })
+    return task
   }
 }

@@ -319,6 +319,7 @@ export function createHarness(
     replicated.provisions,
   )
   const { broker, provided } = services
+  services.emit('roleChanged')
   log.onStored = (draft, { queueOffset, offset }) => {
     timerIndex.stored(draft, offset)
     services.arrived(draft.topic, draft.queueId, queueOffset + 1)
@@ -403,8 +404,11 @@ export function createHarness(
     send,
     sendRequest,
     turn,
-    /** Simulates a leadership change on this node. */
-    elected: () => services.emit('roleChanged'),
+    /** Begins a new term, which this node leads if `leadership.isReady`. */
+    elected(): void {
+      leadership.term++
+      services.emit('roleChanged')
+    },
     /** Simulates an election that may have lost everything after the present end of the log. */
     async recover(): Promise<void> {
       leadership.term++
