@@ -6,10 +6,10 @@ import { fileURLToPath } from 'node:url'
 import { cached } from './deploy-downloads.mjs'
 import { main, root } from './steps.mjs'
 
+/** The commit of 0.5.0. */
+const RELEASE = 'ad0cba264b57a0c113502e3c3b42f4d4a51d4709'
 /** The commit of 0.4.0. */
-const RELEASE = 'e92ca3e8ed7ae1d03253319a5139cb7ba4316ba4'
-/** The commit of 0.3.0. */
-const OLDER_RELEASE = '1d5838c645049ba014d1e5796845cebc28fd2d9b'
+const OLDER_RELEASE = 'e92ca3e8ed7ae1d03253319a5139cb7ba4316ba4'
 
 /** Returns the directory of a built checkout of `revision`. */
 export function buildRevision(revision) {

@@ -4,9 +4,9 @@
  */
 
 /** The level of the previous release. Every leader raises its group to it, and older peers are refused. */
-export const MINIMUM_LEVEL = 4
+export const MINIMUM_LEVEL = 5
 /** The level of this release. A group reaches it when it is created, or when its upgrade is finalized. */
-export const LATEST_LEVEL = 5
+export const LATEST_LEVEL = 6
 
 /**
  * The first level that has each format. A format of `LATEST_LEVEL` is not written until the group has reached it. One
@@ -20,25 +20,25 @@ export const LEVEL_OF = {
   /** A checkpoint saves the timers that are due soon in one row. */
   packedTimers: 4,
   /** Peers exchange checked frames. It depends on the level that both builds support, and not on that of the group. */
-  checkedFrames: LATEST_LEVEL,
+  checkedFrames: 5,
   /** A change of an ordered or lite message's invisible time stores its duration. */
-  invisibleDurations: LATEST_LEVEL,
+  invisibleDurations: 5,
   /** A half message names the user who sent it. */
-  transactionUsers: LATEST_LEVEL,
+  transactionUsers: 5,
   /** A setting records whether its value is the built-in one. */
-  settingOrigins: LATEST_LEVEL,
+  settingOrigins: 5,
   /** The positions of the members of broadcasting groups have a table. */
-  broadcastMembers: LATEST_LEVEL,
+  broadcastMembers: 5,
   /** A topic or consumer group is claimed by the first namespace that uses it. */
-  namespaceClaims: LATEST_LEVEL,
+  namespaceClaims: 5,
   /** A queue offset is never used twice: a queue skips ahead after a recovery, and a recreated one continues. */
-  queueGaps: LATEST_LEVEL,
+  queueGaps: 5,
   /** The object stores that hold a group's backups have a table. */
-  backupStores: LATEST_LEVEL,
+  backupStores: 5,
   /** On a slow disk, the newest entries may be durable only in the journal of their segment. */
-  journal: LATEST_LEVEL,
+  journal: 5,
   /** The timer index has rows that hold several timers. */
-  timerBuckets: LATEST_LEVEL,
+  timerBuckets: 5,
 } as const
 
 export const allows = (level: number, format: keyof typeof LEVEL_OF): boolean => level >= LEVEL_OF[format]

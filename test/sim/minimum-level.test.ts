@@ -6,7 +6,7 @@ import { present } from '../../src/lib/assert.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { atLevel, idleGroup } from './scripted-requests.ts'
 
-test.each([1, 2, 3, 4])('a new leader raises a group at level %i to the minimum, and no further', async (level) => {
+test.each([1, 2, 3, 4, 5])('a new leader raises a group at level %i to the minimum, and no further', async (level) => {
   const { cluster, host, run, send, sendRequest, wait } = await idleGroup({ nodes: 3 }, (created) => {
     created.moreFeaturesOf = () => [atLevel(level)]
   })

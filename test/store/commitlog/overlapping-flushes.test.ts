@@ -1,6 +1,6 @@
 /** On a slow disk, the flushes of sync mode overlap. */
 import { fc, test } from '@fast-check/vitest'
-import { describe, expect } from 'vitest'
+import { describe, expect, vi } from 'vitest'
 import { LATEST_LEVEL, MINIMUM_LEVEL } from '../../../src/domain/feature-levels.ts'
 import { sleep } from '../../../src/lib/clock.ts'
 import { seededRandom } from '../../../src/lib/prng.ts'
@@ -103,7 +103,7 @@ const LOG_FILE = /commitlog\/\d+(\.journal)?$/
 async function slowLog({ segmentBytes = 2 ** 20, level = LATEST_LEVEL } = {}) {
   const disk = new FaultyFileSystem()
   const node = await openNode(disk, { options: { segmentBytes } })
-  await node.directory.raiseFeatureLevel(level)
+  vi.spyOn(node.directory, 'featureLevel', 'get').mockReturnValue(level)
   const { log, clock } = node
   const syncs: PromiseWithResolvers<void>[] = []
   let stableIndex = 0
@@ -160,7 +160,7 @@ test('has a limited number of flushes in flight, and lets the others share the n
 })
 
 test('writes no journal while an older build may open the directory', async () => {
-  const { syncs, append, journal } = await slowLog({ level: MINIMUM_LEVEL })
+  const { syncs, append, journal } = await slowLog({ level: MINIMUM_LEVEL - 1 })
   await append()
   await append()
   expect([syncs.length, journal()]).toEqual([1, undefined])

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { MINIMUM_LEVEL } from '../../../../src/domain/feature-levels.ts'
 import { GroupClock } from '../../../../src/broker/foundation/peers/group-clock.ts'
 import { type Hello, helloOf } from '../../../../src/broker/foundation/peers/peer-handshake.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
@@ -12,8 +13,8 @@ const identity = {
   peerAddress: undefined,
   brokerName: 'g',
   brokerClusterName: 'c',
-  featureLevel: 4,
-  supportedLevel: 4,
+  featureLevel: MINIMUM_LEVEL,
+  supportedLevel: MINIMUM_LEVEL,
   maxUnflushedBytes: 1,
 }
 

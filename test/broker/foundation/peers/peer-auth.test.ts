@@ -1,5 +1,6 @@
 /** Peer challenge-response authentication, with honest nodes and with an attacker who lacks the secret. */
 import { describe, expect, test } from 'vitest'
+import { MINIMUM_LEVEL } from '../../../../src/domain/feature-levels.ts'
 import { newNonce, type PeerAuth, PeerProofs } from '../../../../src/broker/foundation/peers/peer-auth.ts'
 import { helloOf, type Identity } from '../../../../src/broker/foundation/peers/peer-handshake.ts'
 import type { PeerSocket } from '../../../../src/broker/foundation/peers/peer-socket.ts'
@@ -27,8 +28,8 @@ const identityOf = (id: string): Identity => ({
   peerAddress: undefined,
   brokerName: 'broker-a',
   brokerClusterName: 'DefaultCluster',
-  featureLevel: 4,
-  supportedLevel: 4,
+  featureLevel: MINIMUM_LEVEL,
+  supportedLevel: MINIMUM_LEVEL,
   maxUnflushedBytes: 1,
   nowMs: 0,
 })
@@ -101,7 +102,7 @@ describe('an attacker connecting to a node', () => {
       expect(frames.at(-1)).toMatchObject({ kind: PeerFrameKind.rejection, payload: empty })
       expect(frames.at(-1)?.meta).toMatchObject({ reason: expect.stringMatching(/^authentication failed/) })
     }
-    expect([events, a.supportedLevelOf('n1'), b.isReachable('n0')]).toEqual([[], 4, true])
+    expect([events, a.supportedLevelOf('n1'), b.isReachable('n0')]).toEqual([[], MINIMUM_LEVEL, true])
     expect(fixture.log.texts).toEqual(['a connection to the peer port failed authentication'])
   })
 

@@ -1,5 +1,6 @@
 import { pack } from 'msgpackr'
 import { describe, expect, test } from 'vitest'
+import { MINIMUM_LEVEL } from '../../../../src/domain/feature-levels.ts'
 import { type Log, silentLog } from '../../../../src/lib/log.ts'
 import { Peers } from '../../../../src/broker/foundation/peers/peers.ts'
 import type { PeerSocket } from '../../../../src/broker/foundation/peers/peer-socket.ts'
@@ -45,8 +46,8 @@ function node(
     peerAddress: `${listen.host}:${listen.port}`,
     brokerName: 'broker-a',
     brokerClusterName: 'DefaultCluster',
-    featureLevel: 4,
-    supportedLevel: 4,
+    featureLevel: MINIMUM_LEVEL,
+    supportedLevel: MINIMUM_LEVEL,
     maxUnflushedBytes: more.maxUnflushedBytes ?? 1,
   }
   const known = more.known ?? addresses
@@ -302,8 +303,8 @@ describe('Peers', () => {
         peerAddress: 'a:1',
         brokerName: 'broker-a',
         brokerClusterName: 'DefaultCluster',
-        featureLevel: 4,
-        supportedLevel: 4,
+        featureLevel: MINIMUM_LEVEL,
+        supportedLevel: MINIMUM_LEVEL,
         maxUnflushedBytes: 1,
         nowMs: 0,
       }
@@ -334,8 +335,8 @@ describe('Peers', () => {
       peerAddress: 'a:1',
       brokerName: 'broker-a',
       brokerClusterName: 'DefaultCluster',
-      featureLevel: 4,
-      supportedLevel: 4,
+      featureLevel: MINIMUM_LEVEL,
+      supportedLevel: MINIMUM_LEVEL,
       maxUnflushedBytes: 1,
       nowMs: 0,
     }
@@ -504,8 +505,8 @@ describe('the peer handshake', () => {
     peerAddress: 'a:1',
     brokerName: 'broker-a',
     brokerClusterName: 'DefaultCluster',
-    featureLevel: 4,
-    supportedLevel: 4,
+    featureLevel: MINIMUM_LEVEL,
+    supportedLevel: MINIMUM_LEVEL,
     maxUnflushedBytes: 1,
     nowMs: 0,
   }
@@ -515,8 +516,14 @@ describe('the peer handshake', () => {
   test.each([
     ['another group', { ...hello, group: 'h' }],
     ['another cluster', { ...hello, clusterId: 'c2' }],
-    ['a feature level that this build does not support', { ...hello, featureLevel: 5, supportedLevel: 5 }],
-    ['a build below the minimum level', { ...hello, featureLevel: 3, supportedLevel: 3 }],
+    [
+      'a feature level that this build does not support',
+      { ...hello, featureLevel: MINIMUM_LEVEL + 1, supportedLevel: MINIMUM_LEVEL + 1 },
+    ],
+    [
+      'a build below the minimum level',
+      { ...hello, featureLevel: MINIMUM_LEVEL - 1, supportedLevel: MINIMUM_LEVEL - 1 },
+    ],
     ['another format', { ...hello, formatVersion: 99 }],
     ['an unknown node without a cluster id', { ...hello, from: 'n7', clusterId: undefined }],
     ['a removed node', { ...hello, from: 'n8' }],
@@ -526,9 +533,11 @@ describe('the peer handshake', () => {
   })
 
   test('tells a build below the level of the group to upgrade, and one below the minimum how', () => {
-    const finalized = { ...own, featureLevel: 5, supportedLevel: 5 }
-    expect(rejectionOf(finalized, hello, members)?.reason).toMatch(/level 5, .* only level 4: upgrade n1$/)
-    expect(rejectionOf(own, { ...hello, supportedLevel: 3 }, members)?.reason).toMatch(
+    const finalized = { ...own, featureLevel: MINIMUM_LEVEL + 1, supportedLevel: MINIMUM_LEVEL + 1 }
+    expect(rejectionOf(finalized, hello, members)?.reason).toMatch(
+      new RegExp(`level ${MINIMUM_LEVEL + 1}, .* only level ${MINIMUM_LEVEL}: upgrade n1$`),
+    )
+    expect(rejectionOf(own, { ...hello, supportedLevel: MINIMUM_LEVEL - 1 }, members)?.reason).toMatch(
       /return n0 to its previous build/,
     )
   })
