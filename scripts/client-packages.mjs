@@ -28,7 +28,7 @@ const MANIFESTS = {
 }
 
 /** Loaded through `createRequire` on first use, so the bundler does not see them. */
-const LAZY_DEPENDENCIES = { client: ['@bokuweb/zstd-wasm', 'lz4-napi'], nestjs: [] }
+const LAZY_DEPENDENCIES = { client: ['lz4-napi'], nestjs: [] }
 
 /** Both formats share the declarations, because copies of classes with private fields would be incompatible types. */
 const COMMONJS_TYPES = `// @ts-ignore -- "module": "node16" objects to the format of these declarations, but resolves them.

@@ -8,7 +8,7 @@ import { errorCode, errorMessage } from '../lib/errors.ts'
 import { messageErrors } from './errors.ts'
 import { LZ4_BLOCK_BYTES_MAX, lz4Frames } from './lz4-frames.ts'
 import { COMPRESSION_MASK, SysFlag } from './sys-flag.ts'
-import { compressZstd, loadZstd, decompressZstd } from './zstd.ts'
+import { compressZstd, decompressZstd } from './zstd.ts'
 
 export type CompressionType = 'lz4' | 'zstd' | 'zlib'
 
@@ -112,9 +112,8 @@ export const compressionTypes: readonly CompressionType[] = ['lz4', 'zstd', 'zli
 
 /** Whether the codec for `type` can be loaded. */
 export function isCompressionSupported(type: CompressionType): boolean {
-  if (type === 'zlib') return true
   try {
-    return (type === 'zstd' ? loadZstd() : lz4()) !== undefined
+    return type !== 'lz4' || lz4() !== undefined
   } catch {
     return false
   }

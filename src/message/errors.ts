@@ -22,7 +22,7 @@ export const messageErrors = defineErrors({
     retriable: false,
   },
   MESSAGE_COMPRESSION_UNSUPPORTED: {
-    doc: 'The compression type is unknown, or its package (lz4-napi, @bokuweb/zstd-wasm) cannot be loaded, as in a bundle that lacks it.',
+    doc: 'The compression type is unknown, or the package lz4-napi cannot be loaded, as in a bundle that lacks it.',
     retriable: false,
   },
 })

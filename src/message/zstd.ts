@@ -1,126 +1,80 @@
-/**
- * ZSTD by the reference implementation, compiled to WebAssembly by `@bokuweb/zstd-wasm`: the same code on every Node
- * version.
- *
- * Bodies are decompressed in one step into a buffer of our choosing. That mode allocates no window, so neither the
- * window size nor the content size that a frame declares costs memory, and it reads concatenated and skippable frames
- * as the Java client does.
- *
- * The package's JavaScript is not used: it initialises asynchronously, and allocates whatever size a frame declares.
- * The module's export names are minified, which is why its version is pinned.
- */
-import { readFileSync } from 'node:fs'
-import nodeModule from 'node:module'
-import { dirname, join } from 'node:path'
-import { errorMessage } from '../lib/errors.ts'
-import { messageErrors } from './errors.ts'
+/** zstd bodies (RFC 8878). As in the Java client, a body may have several frames, and skippable ones. */
+import zlib from 'node:zlib'
 
-interface Exports {
-  readonly f: { readonly buffer: ArrayBuffer; grow(pages: number): number }
-  readonly g: () => void
-  readonly i: (bytes: number) => number
-  readonly m: (target: number, capacity: number, source: number, bytes: number, level: number) => number
-  readonly r: (target: number, capacity: number, source: number, bytes: number) => number
-  readonly s: (bytes: number) => number
-  readonly t: (pointer: number) => void
-}
+const FRAME_MAGIC = 0xfd2f_b528
+/** The lowest four bits are free. */
+const SKIPPABLE_MAGIC = 0x184d_2a50
+const SINGLE_SEGMENT = 0x20
+const HAS_CHECKSUM = 0x04
+const DICTIONARY_ID_BYTES = [0, 1, 2, 4]
+const CONTENT_SIZE_BYTES = [0, 2, 4, 8]
+/** No frame is shorter. */
+const FRAME_BYTES_MIN = 8
+const BLOCK_HEADER_BYTES = 3
+const BLOCK_BYTES_MAX = 131_072
+const RLE_BLOCK = 1
+const COMPRESSED_BLOCK = 2
+const WINDOW_LOG_MIN = 10
+const WINDOW_LOG_MAX = 30
 
-/** Node's type declarations leave this global to the DOM library. */
-declare const WebAssembly: {
-  Module: new (bytes: Uint8Array) => object
-  Instance: new (module: object, imports: object) => { readonly exports: Exports }
-}
-
-const PAGE_BYTES = 65_536
-/** ZSTD_error_dstSize_tooSmall; the library returns errors negated. */
-const TARGET_TOO_SMALL = -70
-const FIRST_CAPACITY_MIN = 262_144
-/** WebAssembly memory never shrinks, so an instance that has grown beyond this is dropped. */
-const KEPT_MEMORY_BYTES_MAX = 33_554_432
-
-let compiled: object | undefined
-let idle: Zstd | undefined
-
-function unexpected(): never {
-  throw new Error('the zstd library aborted')
-}
-
-class Zstd {
-  readonly #exports: Exports
-
-  constructor() {
-    const resizeHeap = (bytes: number): boolean => {
-      const memory = this.#exports.f
-      memory.grow(Math.ceil(((bytes >>> 0) - memory.buffer.byteLength) / PAGE_BYTES))
-      return true
-    }
-    const imports = { a: { a: unexpected, b: unexpected, c: unexpected, d: unexpected, e: resizeHeap } }
-    this.#exports = new WebAssembly.Instance(loadZstd(), imports).exports
-    const { g: initialise } = this.#exports
-    initialise()
-  }
-
-  get memoryBytes(): number {
-    return this.#exports.f.buffer.byteLength
-  }
-
-  /** Compresses with a `level`, decompresses without. Undefined: the output does not fit into `capacity`. */
-  convert(input: Uint8Array, capacity: number, level?: number): Buffer | undefined {
-    const { f: memory, m: compress, r: decompress, s: malloc, t: free } = this.#exports
-    const source = malloc(input.length + capacity)
-    if (source === 0) throw new Error('out of memory')
-    const target = source + input.length
-    new Uint8Array(memory.buffer).set(input, source)
-    const bytes =
-      level === undefined
-        ? decompress(target, capacity, source, input.length)
-        : compress(target, capacity, source, input.length, level)
-    const output = bytes < 0 ? undefined : Buffer.from(new Uint8Array(memory.buffer, target, bytes))
-    free(source)
-    if (bytes < 0 && bytes !== TARGET_TOO_SMALL) throw new Error(`zstd error ${-bytes}`)
-    return output
-  }
-
-  compressBound(bytes: number): number {
-    return this.#exports.i(bytes)
-  }
-}
-
-/**
- * Compiles the library on first use. Throws `MESSAGE_COMPRESSION_UNSUPPORTED`, as in a bundle that lacks the package.
- */
-export function loadZstd(): object {
-  try {
-    if (compiled !== undefined) return compiled
-    const main = nodeModule.createRequire(import.meta.url).resolve('@bokuweb/zstd-wasm')
-    compiled = new WebAssembly.Module(readFileSync(join(dirname(main), 'zstd.wasm')))
-    return compiled
-  } catch (error) {
-    const reason = `zstd requires the package @bokuweb/zstd-wasm, which cannot be loaded: ${errorMessage(error)}`
-    throw messageErrors.create('MESSAGE_COMPRESSION_UNSUPPORTED', reason)
-  }
-}
-
-export function compressZstd(body: Uint8Array, level: number): Buffer {
-  const compressed = withLibrary((zstd) => zstd.convert(body, zstd.compressBound(body.length), level))
-  if (compressed === undefined) throw new Error('zstd output exceeds ZSTD_compressBound')
-  return compressed
-}
+export const compressZstd = (body: Uint8Array, level: number): Buffer =>
+  zlib.zstdCompressSync(body, { params: { [zlib.constants.ZSTD_c_compressionLevel]: level } })
 
 /** Throws if `body` is corrupt or decompresses to more than `maxBytes`. */
-export function decompressZstd(body: Uint8Array, maxBytes: number): Buffer {
-  for (let capacity = Math.max(FIRST_CAPACITY_MIN, body.length * 8); ; capacity *= 4) {
-    const decompressed = withLibrary((zstd) => zstd.convert(body, Math.min(capacity, maxBytes)))
-    if (decompressed !== undefined) return decompressed
-    if (capacity >= maxBytes) throw new Error(`more than ${maxBytes} bytes`)
+export const decompressZstd = (body: Uint8Array, maxBytes: number): Buffer =>
+  zlib.zstdDecompressSync(withFittedWindows(body, maxBytes), {
+    maxOutputLength: maxBytes,
+    rejectGarbageAfterEnd: true,
+    params: { [zlib.constants.ZSTD_d_windowLogMax]: windowLogFor(Math.max(maxBytes, BLOCK_BYTES_MAX)) },
+  })
+
+const windowLogFor = (bytes: number): number =>
+  Math.min(Math.max(Math.ceil(Math.log2(bytes)), WINDOW_LOG_MIN), WINDOW_LOG_MAX)
+
+/**
+ * A copy of `body` in which the window of each frame is as large as its content can be. The library allocates the
+ * window that a frame declares, which can be a gigabyte for one byte, and V8 answers that with a full collection. No
+ * checksum covers the window. Malformed input is left for the library to refuse.
+ */
+function withFittedWindows(body: Uint8Array, maxBytes: number): Buffer {
+  const frames = Buffer.from(body)
+  for (let at = 0; at + FRAME_BYTES_MIN <= frames.length;) {
+    const magic = frames.readUInt32LE(at)
+    if ((magic & ~0xf) === SKIPPABLE_MAGIC) {
+      at += 8 + frames.readUInt32LE(at + 4)
+      continue
+    }
+    if (magic !== FRAME_MAGIC) break
+    const flags = frames.readUInt8(at + 4)
+    const { end, bytesMax } = readBlocks(frames, at + headerBytes(flags))
+    if ((flags & SINGLE_SEGMENT) === 0) {
+      // The window also limits the size of a block before it is decompressed.
+      const windowBytes = Math.max(Math.min(bytesMax, maxBytes), Math.min(end - at, BLOCK_BYTES_MAX))
+      frames[at + 5] = (windowLogFor(windowBytes) - WINDOW_LOG_MIN) << 3
+    }
+    at = end + ((flags & HAS_CHECKSUM) === 0 ? 0 : 4)
   }
+  return frames
 }
 
-/** An instance that threw is not used again: a trap may have left its heap inconsistent. */
-function withLibrary<Result>(use: (zstd: Zstd) => Result): Result {
-  const zstd = idle ?? new Zstd()
-  idle = undefined
-  const result = use(zstd)
-  if (zstd.memoryBytes <= KEPT_MEMORY_BYTES_MAX) idle = zstd
-  return result
+function headerBytes(flags: number): number {
+  const contentSizeBytes = CONTENT_SIZE_BYTES[flags >> 6] ?? 0
+  // A single segment has no window byte, but always a content size.
+  const sizeBytes = (flags & SINGLE_SEGMENT) === 0 ? 1 + contentSizeBytes : Math.max(1, contentSizeBytes)
+  return 5 + sizeBytes + (DICTIONARY_ID_BYTES[flags & 3] ?? 0)
+}
+
+/** Where the blocks of a frame end, and the most that they can decompress to. */
+function readBlocks(frames: Buffer, start: number): { readonly end: number; readonly bytesMax: number } {
+  let end = start
+  let bytesMax = 0
+  for (let isLast = false; !isLast && end + BLOCK_HEADER_BYTES <= frames.length;) {
+    const header = frames.readUIntLE(end, BLOCK_HEADER_BYTES)
+    const type = (header >> 1) & 3
+    const size = header >> 3
+    isLast = (header & 1) === 1
+    bytesMax += type === COMPRESSED_BLOCK ? BLOCK_BYTES_MAX : size
+    end += BLOCK_HEADER_BYTES + (type === RLE_BLOCK ? 1 : size)
+  }
+  return { end, bytesMax }
 }

@@ -1,3 +1,4 @@
+import { constants, zstdCompressSync } from 'node:zlib'
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
 import { seededRandom } from '../../src/lib/prng.ts'
@@ -189,6 +190,27 @@ describe('compression', () => {
     // A 128 MB window and 20,000 one-byte blocks.
     expect(zstd(hex(`28b52ffd0088${'0a000041'.repeat(19_999)}0b000041`))).toHaveLength(20_000)
     expect(process.memoryUsage.rss() - before).toBeLessThan(100e6)
+  })
+
+  test('reads a zstd frame whatever window it declares', () => {
+    const content = Buffer.concat([text, Buffer.alloc(300_000), text])
+    const params = { [constants.ZSTD_c_contentSizeFlag]: 0, [constants.ZSTD_c_checksumFlag]: 1 }
+    const frame = zstdCompressSync(content, { params })
+    for (const window of [0x00, 0x58, 0xa7]) {
+      frame[5] = window
+      expect(zstd(Buffer.concat([frame, frame]), 2 * content.length).equals(Buffer.concat([content, content]))).toBe(
+        true,
+      )
+    }
+  })
+
+  test('reads a zstd frame that is larger than its content, at the limit', () => {
+    const content = Buffer.alloc(1_024, 'a')
+    expect(zstd(Buffer.concat([hex('28b52ffd0000012000'), content]), content.length)).toEqual(content)
+  })
+
+  test('refuses bytes after the last zstd frame', () => {
+    expect(thrown(() => zstd(Buffer.concat([compressBody(text, 'zstd'), hex('00')])))).toBe('MESSAGE_BAD_COMPRESSION')
   })
 
   test.each(['lz4', 'zstd'] as const)(

@@ -138,8 +138,7 @@ export function resolveProducerOptions(options: ProducerOptions): ResolvedProduc
   checkGroupName(group)
   for (const type of [resolved.compression, resolved.batch?.compression ?? 'none']) {
     if (type === 'none' || isCompressionSupported(type)) continue
-    const reason = `cannot load the package ${type === 'lz4' ? 'lz4-napi' : '@bokuweb/zstd-wasm'}`
-    throw clientErrors.create('CLIENT_OPTION', `compression ${type} is unavailable: ${reason}`)
+    throw clientErrors.create('CLIENT_OPTION', `compression ${type} is unavailable: cannot load the package lz4-napi`)
   }
   return { ...resolved, group }
 }
