@@ -1,12 +1,11 @@
-import { Settings } from 'luxon'
-import { afterEach, expect, test } from 'vitest'
+import { afterEach, expect, test, vi } from 'vitest'
 import { integerArgument, listArgument } from '../../../src/cli/support/arguments.ts'
 import { timeArgument } from '../../../src/cli/support/times.ts'
 import { formatDuration, parseDurationMs } from '../../../src/lib/durations.ts'
 import { parseBytes } from '../../../src/lib/format-bytes.ts'
 
 afterEach(() => {
-  Settings.defaultZone = 'system'
+  vi.unstubAllEnvs()
 })
 
 test.each([
@@ -14,11 +13,15 @@ test.each([
   ['2026-03-01T00:00', '2026-02-28T16:00:00.000Z'],
   ['2026-03-01 08:00:00.5', '2026-03-01T00:00:00.500Z'],
   [' “２０２６-03-01 08：00” ', '2026-03-01T00:00:00.000Z'],
+  ['2026-02-28T24:00', '2026-02-28T16:00:00.000Z'],
+  ['2026-03-01T080000,25+0530', '2026-03-01T02:30:00.250Z'],
   ['2026-03-01t08:00z', '2026-03-01T08:00:00.000Z'],
   ['2026-03-01T08:00:00-05:00', '2026-03-01T13:00:00.000Z'],
 ])('in UTC+8, the time %j is %s', (text, instant) => {
-  Settings.defaultZone = 'Asia/Shanghai'
-  expect(timeArgument(text).toISOString()).toBe(instant)
+  for (const zone of ['Asia/Shanghai', 'CST-8']) {
+    vi.stubEnv('TZ', zone)
+    expect(timeArgument(text).toISOString()).toBe(instant)
+  }
 })
 
 test.each([
@@ -38,7 +41,7 @@ test.each([
   '2026-03-29T02:30',
   '2026-10-25T02:30',
 ])('in Berlin, the time %j is refused', (text) => {
-  Settings.defaultZone = 'Europe/Berlin'
+  vi.stubEnv('TZ', 'Europe/Berlin')
   expect(() => timeArgument(text)).toThrow('ISO 8601')
 })
 
