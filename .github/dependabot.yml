@@ -9,7 +9,7 @@ updates:
       development:
         dependency-type: development
     ignore:
-      # The types must match the oldest supported Node.js version.
+      # The types must match the required Node.js version.
       - dependency-name: "@types/node"
         update-types: [version-update:semver-major]
   - package-ecosystem: npm

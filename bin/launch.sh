@@ -10,9 +10,10 @@ shift
 while [ $# -gt 0 ] && [ "$1" -ef "$home/bin/$script" ]; do shift; done
 
 if ! command -v node >/dev/null; then
-  echo "$script: node was not found: install Node.js 20.19 or later" >&2
+  echo "$script: node was not found: install Node.js 26" >&2
   exit 1
 fi
+node "$home/bin/node-version.cjs"
 
 export ROCKETMQ_HOME="${ROCKETMQ_HOME:-$home}"
 # In the image, a file that is mounted into an unknown version of RocketMQ gets a directory of its own.

@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 // The `raftmq` command. npm links a command only if its file exists, so this cannot be a product of the build.
 import { existsSync } from 'node:fs'
+import './node-version.cjs'
 
 const USAGE_EXIT_CODE = 2
 

@@ -135,7 +135,6 @@ export function readSummary(text) {
 export async function main(work, usage) {
   const args = process.argv.slice(2)
   try {
-    checkNodeVersion()
     if (usage !== undefined && args.includes('--help')) return console.log(usage)
     if (usage !== undefined && args.length > 0) {
       throw new Error(`unexpected argument ${args[0]}: this script takes no options`)
@@ -145,12 +144,4 @@ export async function main(work, usage) {
     console.error(error instanceof Error ? error.message : error)
     process.exitCode = 1
   }
-}
-
-/** npm only warns about an unsupported Node.js version, and the build would later fail with an obscure import error. */
-function checkNodeVersion() {
-  const [oldest] = /\d[\d.]*/.exec(readJson(join(root, 'package.json')).engines.node)
-  const running = process.versions.node
-  if (running.localeCompare(oldest, 'en', { numeric: true }) >= 0) return
-  throw new Error(`Node.js ${oldest} or later is required, found ${running}`)
 }

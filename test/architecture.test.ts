@@ -66,7 +66,6 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
       'src/lib/directories.ts',
       'src/lib/platform.ts',
       'src/lib/private-files.ts',
-      'src/message/zstd.ts',
       'src/namesrv/text-files.ts',
       'src/net/metrics/cpu-limits.ts',
       'src/net/tls/',
@@ -85,7 +84,6 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
       'src/net/',
       'src/http-api/http/',
       'src/broker/foundation/auth/',
-      'src/gateway/grpc/cancellations.ts',
       'src/gateway/grpc/transport.ts',
       'src/gateway/mqtt/websocket.ts',
     ],
@@ -324,7 +322,7 @@ describe('src', () => {
     ])
   })
 
-  test('imports only types from node:http, because newer Node.js versions would also load their HTTP client', () => {
+  test('imports only types from node:http, because Node.js would also load its HTTP client', () => {
     expect(sources.filter((path) => /^import (?!type\b).* from 'node:http'$/m.test(read(path)))).toEqual([])
   })
 })

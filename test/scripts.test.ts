@@ -277,7 +277,7 @@ test('npm test passes paths and options to Vitest, and rejects an unknown subjec
 
 test('the prepare script builds the package, so installing from Git works', () => {
   const { scripts: named } = JSON.parse(read('package.json'))
-  expect(named.prepare).toBe('node scripts/build.mjs --prepare')
+  expect(named.prepare).toBe('node -r ./bin/node-version.cjs scripts/build.mjs --prepare')
 })
 
 test.skipIf(process.platform === 'win32')('a step timeout also kills the processes that the step started', () => {

@@ -15,19 +15,14 @@ concurrency:
 
 jobs:
   test:
-    name: Tests on Node.js ${{ matrix.node }}
+    name: Unit tests
     runs-on: ubuntu-latest
     timeout-minutes: 45
-    strategy:
-      fail-fast: false
-      matrix:
-        # The first entry is the minimum version in package.json.
-        node: ["20.19.0", "22", "24", "26"]
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
         with:
-          node-version: ${{ matrix.node }}
+          node-version: "26"
           cache: npm
       - run: npm ci
       - run: npm test

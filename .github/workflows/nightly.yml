@@ -33,21 +33,3 @@ jobs:
             chaos/report.*
             coverage/
             sim/seeds.txt
-
-  versions:
-    name: Suites on Node.js ${{ matrix.node }}
-    runs-on: ubuntu-latest
-    timeout-minutes: 180
-    strategy:
-      fail-fast: false
-      matrix:
-        # ci.yml runs these suites on Node.js 26.
-        node: ["20.19.0", "22", "24"]
-    steps:
-      - uses: actions/checkout@v6
-      - uses: ./.github/actions/setup
-        with:
-          node-version: ${{ matrix.node }}
-      - run: >-
-          sudo --preserve-env env "PATH=$PATH"
-          .ci/run gate/integration cluster messaging cli docs/tests packages/tests simulation timing/tests

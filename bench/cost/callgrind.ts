@@ -31,7 +31,6 @@ const slotOf = (address: number): number => Math.floor(address / 32)
 
 /** Returns a function that names the compiled JavaScript function at an address. */
 function compiledFunctions(pid: number): (address: number) => string | undefined {
-  // V8 offers no other directory on Node.js 20.
   const path = `/tmp/perf-${pid}.map`
   const names = new Map<number, string>()
   // A later function replaces one that was collected.

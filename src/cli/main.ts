@@ -1,7 +1,6 @@
 #!/usr/bin/env node
 import { createRequire } from 'node:module'
 import { isOperationalError } from '../lib/errors.ts'
-import { nodeVersionError } from './node-version.ts'
 import { buildProgram, verboseFirst, withLongFlags } from './program.ts'
 import { notifySupervisor } from '../process/notify-supervisor.ts'
 import { makeProcessPrivate } from '../process/user-context.ts'
@@ -23,11 +22,6 @@ async function readCredentials(): Promise<void> {
   await completeCredentials(process.env, { input: process.stdin, stderr: process.stderr })
 }
 
-interface Manifest {
-  readonly version: string
-  readonly engines: { readonly node: string }
-}
-
 process.on('uncaughtException', (error) => {
   // Always print the stack of an unexpected error, because it may not be reproducible with --verbose.
   fail(error, !isOperationalError(error))
@@ -42,9 +36,7 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
 // Clock timers are unref'd, so the process would otherwise exit silently while a command waits to retry.
 const keepAlive = setInterval(() => undefined, 60_000)
 try {
-  const { version, engines }: Manifest = createRequire(import.meta.url)('../../package.json')
-  const versionError = nodeVersionError(process.versions.node, engines.node)
-  if (versionError !== undefined) throw new Error(versionError)
+  const { version }: { version: string } = createRequire(import.meta.url)('../../package.json')
   if (argv[0] === 'mqadmin') {
     await readCredentials()
     await (await import('./mqadmin/program.ts')).runMqadmin(argv.slice(1))

@@ -1,5 +1,4 @@
 /** Configures the AWS SDK from the URL of a store, and otherwise from the environment and the profile. */
-import { env } from 'node:process'
 import { S3Client } from '@aws-sdk/client-s3'
 import { loadConfig, NODE_REGION_CONFIG_FILE_OPTIONS, NODE_REGION_CONFIG_OPTIONS } from '@smithy/core/config'
 import type { S3Location } from './location.ts'
@@ -9,8 +8,6 @@ const VIRTUAL_HOSTS_ONLY = /\.(aliyuncs\.com|myqcloud\.com|tencentcos\.cn)$/
 
 /** Contacts no server. */
 export async function createS3Client(location: S3Location): Promise<S3Client> {
-  // The warning is about later versions of the SDK than the pinned one, so an operator cannot act on it.
-  env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true'
   const endpoint = location.endpoint ?? (await new S3Client().config.serviceConfiguredEndpoint?.())
   const url = endpoint === undefined ? undefined : new URL(endpoint)
   const addressing = location.addressing ?? (location.endpoint === undefined ? await profileAddressing() : undefined)

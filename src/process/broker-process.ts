@@ -9,7 +9,6 @@ import { systemClock } from '../lib/clock.ts'
 import { errorCode } from '../lib/errors.ts'
 import { childLog, type Log } from '../lib/log.ts'
 import { systemRandom } from '../lib/prng.ts'
-import { readProcFile } from '../lib/platform.ts'
 import { watchCpuPressure } from '../net/metrics/cpu-pressure.ts'
 import { watchEventLoop } from '../net/metrics/event-loop-delay.ts'
 import { announce, brokerBootLine, proxyBootLine, whenBooted } from './boot-lines.ts'
@@ -181,14 +180,8 @@ function canOpenFile(): boolean {
   }
 }
 
-/**
- * The CPU time of the main thread, which must be the caller, since the process started. Undefined if neither Node.js
- * (before 22.19 and 23.9) nor Linux reports it.
- */
-function mainThreadCpuMs(): number | undefined {
-  const self: NodeJS.Process & { readonly threadCpuUsage?: () => NodeJS.CpuUsage } = process
-  const usage = self.threadCpuUsage?.()
-  if (usage !== undefined) return (usage.user + usage.system) / 1_000
-  const nanoseconds = /^\d+/.exec(readProcFile('self/schedstat') ?? '')?.[0]
-  return nanoseconds === undefined ? undefined : Number(nanoseconds) / 1e6
+/** The CPU time of the main thread, which must be the caller, since the process started. */
+function mainThreadCpuMs(): number {
+  const { user, system } = process.threadCpuUsage()
+  return (user + system) / 1_000
 }

@@ -19,7 +19,7 @@ const ALLOCATOR: Readonly<Record<string, string>> = {
 /** Twice libuv's default, because the store keeps half of the threads for writes to the log. */
 const THREAD_POOL = { UV_THREADPOOL_SIZE: '8' }
 
-/** Without a limit, `constrainedMemory` is undefined, 0 or huge, depending on the version of Node.js. */
+/** Without a limit, `constrainedMemory` is 0 or huge. */
 export const usableMemoryBytes = (): number => Math.min(totalmem(), process.constrainedMemory() || Infinity)
 
 const YOUNG_GENERATION = '--max-semi-space-size'
@@ -60,7 +60,7 @@ export function nodeProcessOptions(
   }
 }
 
-/** The parts of `process` that `applyMemorySettings` uses. `execve` exists from Node.js 22.15, except on Windows. */
+/** The parts of `process` that `applyMemorySettings` uses. Windows has no `execve`. */
 export interface ReplaceableProcess extends ProcessOptions, Pick<NodeJS.Process, 'argv' | 'execPath'> {
   readonly execve?: (file: string, args: readonly string[], env: NodeJS.ProcessEnv) => void
   readonly send?: unknown

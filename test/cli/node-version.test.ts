@@ -1,22 +1,32 @@
 import { spawnSync } from 'node:child_process'
-import { fileURLToPath } from 'node:url'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { nodeVersionError } from '../../src/cli/node-version.ts'
+import { checkout } from '../../testkit/paths.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
-const ENGINES = '>=20.19.0'
+/** Runs a shell command on a Node.js that claims to be `version`. */
+function runOn(version: string, command: string): unknown[] {
+  const preload = join(temporaryDirectory(), 'version.cjs')
+  writeFileSync(preload, `Object.defineProperty(process.versions, 'node', { value: '${version}' })`)
+  const env = { ...process.env, NODE_OPTIONS: `--require ${JSON.stringify(preload)}` }
+  const { status, stdout, stderr } = spawnSync(command, { shell: true, cwd: checkout, env, encoding: 'utf8' })
+  return [status, stdout, stderr]
+}
 
-test('rejects an old Node.js version and names the minimum', () => {
-  expect(nodeVersionError('18.20.8', ENGINES)).toBe('Node.js 20.19.0 or later is required, found 18.20.8')
-  expect(nodeVersionError('20.9.0', ENGINES)).toContain('found 20.9.0')
-  expect(['20.19.0', '20.20.2', '22.1.0', '100.0.0'].map((running) => nodeVersionError(running, ENGINES))).toEqual(
-    Array.from({ length: 4 }),
-  )
+const { scripts }: { scripts: Record<string, string> } = JSON.parse(
+  readFileSync(join(checkout, 'package.json'), 'utf8'),
+)
+
+test.each([
+  ...Object.values(scripts).filter((script) => script.startsWith('node ')),
+  'sh bin/mqbroker',
+  'bash .ci/run',
+])('%s refuses an old Node.js in one sentence', (command) => {
+  const sentence = 'RaftMQ needs Node.js 26.10.0 or later, but this is 26.9.1.\n'
+  expect(runOn('26.9.1', `${command} --help`)).toEqual([1, '', sentence])
 })
 
-test('npm start checks the Node.js version before installing or building', () => {
-  const older = `Object.defineProperty(process, 'versions', { value: { ...process.versions, node: '18.20.8' } })`
-  const start = fileURLToPath(new URL('../../bin/raftmq.js', import.meta.url))
-  const args = ['--import', `data:text/javascript,${encodeURIComponent(older)}`, start, 'up', '--help']
-  const { status, stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
-  expect([status, stdout, stderr]).toEqual([1, '', 'Node.js 20.19.0 or later is required, found 18.20.8\n'])
+test.each(['26.10.0', '27.0.0-pre', '100.0.0'])('Node.js %s is accepted', (version) => {
+  expect(runOn(version, 'node bin/node-version.cjs')).toEqual([0, '', ''])
 })

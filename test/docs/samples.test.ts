@@ -1,12 +1,12 @@
 /** Compiles the TypeScript samples of the documentation in a project that is set up as in "Getting started". */
 import { spawnSync } from 'node:child_process'
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
-import { codeBlocks, commandsOf, filesIn, readPage, root } from './pages.ts'
+import { codeBlocks, commandsOf, readPage, root } from './pages.ts'
 import { copyTree } from '../../testkit/copy-tree.ts'
 import { buildPackage } from '../support/package-processes.ts'
 
@@ -27,28 +27,10 @@ function write(sources: readonly string[]): void {
   for (const [i, source] of sources.entries()) writeFileSync(join(directory, `sample-${i}.ts`), source)
 }
 
-/** The latest edition of JavaScript that the oldest supported Node.js implements completely. */
-const OLDEST_EDITION = 'es2023'
-
-/** Returns the compiler's diagnostics for `sources`, which include the use of a built-in of a later edition. */
+/** Returns the compiler's diagnostics for `sources`. */
 function compile(sources: readonly string[], ...flags: string[]): string {
   write(sources)
-  return tsc('--noEmit', '--lib', `${OLDEST_EDITION},dom`, ...flags)
-}
-
-/**
- * The sources with syntax that the oldest supported Node.js cannot parse. `tsc --init` targets the newest edition, so
- * the compiler leaves such syntax in its output, and rewrites it only for an older target.
- */
-function withNewerSyntax(sources: readonly string[]): string[] {
-  write(sources)
-  const emit = (...flags: string[]): string[] => {
-    tsc('--noCheck', '--experimentalDecorators', '--declaration', 'false', '--declarationMap', 'false', ...flags)
-    return sources.map((_, i) => readFileSync(join(project, `src/sample-${i}.js`), 'utf8'))
-  }
-  const newest = emit()
-  const oldest = emit('--target', OLDEST_EDITION)
-  return sources.filter((_, i) => newest[i] !== oldest[i])
+  return tsc('--noEmit', ...flags)
 }
 
 beforeAll(() => {
@@ -90,17 +72,6 @@ test('the samples in the guides compile', () => {
 test('the NestJS samples compile', () => {
   const samples = ['docs/client/nestjs.md', 'src/nestjs/README.md'].flatMap((page) => codeBlocks(page, 'ts'))
   expect(compile(samples, '--experimentalDecorators', '--emitDecoratorMetadata')).toBe('')
-})
-
-test('no sample has syntax that the oldest supported Node.js lacks', () => {
-  const pages = ['README.md', 'src/client/README.md', 'src/nestjs/README.md', ...filesIn('docs/')]
-  const samples = pages.filter((page) => page.endsWith('.md')).flatMap((page) => codeBlocks(page, 'ts'))
-  const planted = 'await using file = open()\n'
-  expect(withNewerSyntax([...samples, planted])).toEqual([planted])
-})
-
-test('a sample with a built-in that the oldest supported Node.js lacks does not compile', () => {
-  expect(compile(['Promise.withResolvers()\n'])).toContain('error TS2550')
 })
 
 test('a sample with a type error does not compile', () => {

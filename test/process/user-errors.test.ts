@@ -56,10 +56,7 @@ test('reports a directory that cannot be created instead of hanging', async () =
   const dir = temporaryDirectory()
   writeFileSync(join(dir, 'file'), '')
   expect(await messageOf(() => makeDirectory(join(dir, 'file')))).toBe(`${join(dir, 'file')} already exists`)
-  expect(await messageOf(() => makeDirectory(join(dir, 'file', 'a', 'b')))).toMatch(
-    // The error code depends on the Node.js version (it changed in 26).
-    /is not a directory|already exists/,
-  )
+  expect(await messageOf(() => makeDirectory(join(dir, 'file', 'a', 'b')))).toBe(`${join(dir, 'file')} already exists`)
   makeDirectory(join(dir, 'a', 'b', 'c'))
   makeDirectory(join(dir, 'a', 'b', 'c'))
   if (process.platform === 'linux') expect(await messageOf(() => makeDirectory('/proc/a/b'))).not.toBe('no error')

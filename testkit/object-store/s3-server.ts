@@ -88,7 +88,6 @@ export async function startS3(): Promise<S3Server> {
 }
 
 async function createBucket(port: number, isRunning: () => boolean): Promise<void> {
-  process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] = 'true'
   const endpoint = `http://127.0.0.1:${port}`
   const client = new S3Client({ endpoint, credentials, region: 'us-east-1', forcePathStyle: true, maxAttempts: 1 })
   const abort = { abortSignal: AbortSignal.timeout(START_TIMEOUT_MS) }

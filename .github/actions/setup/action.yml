@@ -1,15 +1,11 @@
 name: Set up the toolchains
 description: Node.js, plus the JDK, Go, Rust and micromamba that the interop tests, Toxiproxy, actionlint and SeaweedFS need.
-inputs:
-  node-version:
-    description: The Node.js version.
-    default: "26"
 runs:
   using: composite
   steps:
     - uses: actions/setup-node@v6
       with:
-        node-version: ${{ inputs.node-version }}
+        node-version: "26"
         cache: npm
     - uses: actions/setup-java@v5
       with:

@@ -18,7 +18,6 @@ import type { Inbound } from '../../net/inbound.ts'
 import type { Listeners, Port } from '../../net/listeners.ts'
 import { MeteredSocket } from '../../net/metered-socket.ts'
 import type { Sockets, StreamSocket } from '../../net/sockets.ts'
-import { allowCancellations, UNLIMITED_RESETS } from './cancellations.ts'
 import { type MethodDefinition, methodDefinitions, PREFIX_BYTES } from './definitions.ts'
 import { Session } from './session.ts'
 import type { Arrival } from '../../net/arrivals.ts'
@@ -508,7 +507,10 @@ export class Transport {
     // without a status.
     maxSessionMemory: Number.MAX_SAFE_INTEGER,
     settings: { maxConcurrentStreams: STREAMS_PER_CONNECTION_MAX, initialWindowSize: WINDOW_BYTES },
-    ...UNLIMITED_RESETS,
+    // nghttp2 would close a connection after 1,000 cancelled calls in a burst, or 33 a second (CVE-2023-44487). Here,
+    // time slices and the memory budget already bound what a cancelled call costs.
+    streamResetBurst: 2 ** 31 - 1,
+    streamResetRate: 2 ** 31 - 1,
   })
   readonly #connections = new Set<Connection>()
   readonly #port: Port
@@ -603,12 +605,6 @@ export class Transport {
       const onSession = (session: Http2Session): void => {
         connection.http2 = session
         session.setLocalWindowSize(WINDOW_BYTES)
-        allowCancellations(
-          socket,
-          session,
-          () => Array.from(connection.calls, ({ stream }) => stream),
-          this.#deps.clock,
-        )
         session.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, _: number, raw: string[]) =>
           this.#onStream(connection, stream, headers, raw),
         )

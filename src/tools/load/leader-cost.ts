@@ -42,8 +42,7 @@ export async function startLeaderCost(
     const sum = (key: string): number => tables.reduce((total, table) => total + Number(table.get(key)), 0)
     const silent = leaders.find((_, at) => tables[at]?.has('raftmq.mainThreadCpuMs') !== true)
     if (silent !== undefined) {
-      const needs = 'a current RaftMQ node in a process of its own, on Linux or on Node.js 24 or later'
-      throw new Error(`${silent} does not report its CPU time; that needs ${needs}`)
+      throw new Error(`${silent} does not report its CPU time; that needs a RaftMQ node in a process of its own`)
     }
     return {
       leadership: tables.map((table, at) => [leaders[at], table.get('bootTimestamp'), table.get('raftmq.term')]).join(),

@@ -59,7 +59,7 @@ async function start(overrides: Partial<TransportDeps> = {}) {
   return { transport, clock, dial, rejected }
 }
 
-/** Node.js 20 can corrupt its heap if a client session is destroyed while one of its streams is emitting an event. */
+/** Waits until no stream of the session is emitting an event. */
 async function destroy(session: ClientHttp2Session): Promise<void> {
   await new Promise(setImmediate)
   session.destroy()

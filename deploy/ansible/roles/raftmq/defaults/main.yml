@@ -3,7 +3,7 @@
 # What to install: a clone or an installation of RaftMQ, or a tarball of "npm run package". By default, the one with this role.
 raftmq_package: "{{ raftmq_root }}"
 
-# Installed on hosts that have no Node.js 20.19 or later. This machine downloads it, and the mirror may be a file:// URL.
+# Installed on hosts that have no Node.js 26.10 or later. This machine downloads it, and the mirror may be a file:// URL.
 raftmq_node_version: 26.15.1
 raftmq_node_mirror: https://nodejs.org/dist
 
