@@ -15,7 +15,7 @@ import { distDir } from '../testkit/paths.ts'
 import type { Driver } from '../testkit/workloads/driver.ts'
 import { type Expectation, RECOVERY_SETTINGS, RecoveryLoad, type Verified } from '../testkit/workloads/recovery.ts'
 import { realDriver } from './features/driver.ts'
-import type { OwnRoundContext, OwnRoundResult } from './scenario.ts'
+import { outageMs, type OwnRoundContext, type OwnRoundResult } from './scenario.ts'
 
 export interface OwnGroup extends OwnRoundContext {
   readonly cluster: ProcessCluster
@@ -117,10 +117,12 @@ export async function withOwnGroup(
   return { acknowledged, gapMs: gaps.sendsMs, deliveryGapMs: gaps.deliveriesMs, recoveryMs }
 }
 
-/** The fields of a scenario with `ownRound` that only the plain traffic uses. */
+/** The fields that the scenarios with `ownRound` share. Most of them apply only to the plain traffic. */
 export const WITHOUT_PLAIN_TRAFFIC = {
   skipsFeatures: true,
   fault: () => Promise.reject(new Error('the round injects its own faults')),
   holdMs: 0,
   recoverWithinMs: PATIENCE_MS,
+  // Nodes restart under load, but the load stops while the group is destroyed.
+  maxGapMs: outageMs(0),
 } as const

@@ -84,9 +84,11 @@ async function runOwn(request: RunRequest, run: (request: RunRequest) => Promise
   const beganMs = systemClock.monotonicMs()
   const outcome = await run(request)
   const seconds = Math.round((systemClock.monotonicMs() - beganMs) / 1000)
+  const reasons = [...outcome.reasons, ...longGaps(request.scenario, 'own', outcome.rounds)]
   return {
-    ...emptyResult(request, outcome.reasons.length === 0 ? 'passed' : 'failed', []),
+    ...emptyResult(request, reasons.length === 0 ? 'passed' : 'failed', []),
     ...outcome,
+    reasons,
     seconds,
     busyBefore,
   }
@@ -120,6 +122,7 @@ async function runOwnRounds(
   } catch (error) {
     reasons.push(errorMessage(error))
   }
+  reasons.push(...longGaps(scenario, 'own', rounds))
   const result = emptyResult(request, reasons.length === 0 ? 'passed' : 'failed', reasons)
   return { ...result, rounds, notes, acknowledged: total, seconds: Math.round(elapsedMs() / 1000), busyBefore }
 }

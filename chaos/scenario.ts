@@ -86,9 +86,9 @@ export interface Scenario {
   readonly recoverWithinMs: number
   /**
    * The longest allowed time without an acknowledgement, or without a delivery. A stock consumer also gets the time
-   * that its own pauses and timeouts take. Undefined if the fault itself causes an outage.
+   * that its own pauses and timeouts take. If the fault itself causes an outage, see `outageMs`.
    */
-  readonly maxGapMs?: number
+  readonly maxGapMs: number
   /** For how long a node keeps its clients' connections open without responding. Default: 0. */
   readonly silentMs?: number
   /** Every send of our client must be acknowledged. */
@@ -177,6 +177,14 @@ export type Outcome = Pick<
   Result,
   'reasons' | 'rounds' | 'acknowledged' | 'failed' | 'indeterminate' | 'timeline' | 'notes' | 'summary'
 >
+
+/** An election (1 s), an attempt at the old leader (3 s) and a route refresh (2 s). */
+export const FAILOVER_MS = 6_000
+/** For killed nodes to start at once and replay their logs. No timeout bounds this. */
+export const RESTART_MS = 10_000
+
+/** The limit on the gaps of a fault that takes the quorum away for `heldMs`, and then restarts the nodes. */
+export const outageMs = (heldMs: number): number => heldMs + RESTART_MS + FAILOVER_MS
 
 /** Only a hang exceeds this. */
 const EVENTUALLY_MS = 300_000

@@ -116,7 +116,7 @@ export const STOCK_PULL_TIMEOUT_MS = 30_000
 
 /** Reports rounds in which clients stalled for longer than the scenario allows. */
 export function longGaps(
-  { maxGapMs = Infinity, silentMs = 0 }: Pick<Scenario, 'maxGapMs' | 'silentMs'>,
+  { maxGapMs, silentMs = 0 }: Pick<Scenario, 'maxGapMs' | 'silentMs'>,
   workload: WorkloadName,
   rounds: readonly { readonly gapMs: number; readonly deliveryGapMs: number }[],
 ): readonly string[] {

@@ -2,7 +2,17 @@
 import { GapMeter } from '../../src/tools/load/gap.ts'
 import { featuresOf } from '../../testkit/workloads/combinations.ts'
 import type { CombinedWorkload } from '../../testkit/workloads/combined.ts'
-import { type Activity, type Disruption, type Explanation, explainGap, secondsOf, type WorkloadGap } from './gaps.ts'
+import type { ClientEvent } from '../failover/periods.ts'
+import {
+  type Activity,
+  type Disruption,
+  type Explanation,
+  explainGap,
+  explainStockGap,
+  secondsOf,
+  type StockGap,
+  type WorkloadGap,
+} from './gaps.ts'
 
 export interface Watched extends Pick<CombinedWorkload, 'name' | 'combination'>, Pick<WorkloadGap, 'brokers'> {
   readonly counts: Pick<CombinedWorkload['counts'], 'acknowledged' | 'delivered'>
@@ -80,6 +90,48 @@ export class GapWatch {
     this.#gaps.push({ ...meter.longest(nowMs), activity, name, combination, brokers })
     meter.reset(nowMs)
     stream.count = counts[COUNTERS[activity]]
+  }
+}
+
+/** The gaps of the stock clients in one round. One that never ends fails the round by a timeout. */
+export class StockGaps {
+  readonly #gaps: StockGap[] = []
+  /** By client and activity. */
+  readonly #lastMs = new Map<string, number>()
+  /** By client and key. */
+  readonly #lastReceived = new Map<string, number>()
+  /** Undefined while the clients start or stop. */
+  #beganMs: number | undefined
+
+  begin(nowMs: number): void {
+    this.#beganMs = nowMs
+  }
+
+  end(): void {
+    this.#beganMs = undefined
+  }
+
+  record(client: Pick<StockGap, 'name' | 'broker'>, { type, key, sequence }: ClientEvent, atMs: number): void {
+    if (type === 'failed') return
+    if (type === 'received') {
+      if (sequence <= (this.#lastReceived.get(`${client.name} ${key}`) ?? -1)) return
+      this.#lastReceived.set(`${client.name} ${key}`, sequence)
+    }
+    if (this.#beganMs === undefined) return
+    const activity = type === 'received' ? 'deliveries' : 'sends'
+    const startMs = this.#lastMs.get(`${client.name} ${activity}`) ?? this.#beganMs
+    this.#lastMs.set(`${client.name} ${activity}`, atMs)
+    this.#gaps.push({ ...client, activity, startMs, lengthMs: atMs - startMs })
+  }
+
+  /** See `explainStockGap`. `round` counts from 1. */
+  judge(round: number, disruptions: readonly Disruption[]): JudgedGap[] {
+    return this.#gaps.map((gap) => {
+      const { activity, lengthMs, name } = gap
+      const { isExplained, text } = explainStockGap(gap, disruptions)
+      const where = `in round ${round}, the stock client ${name}`
+      return { activity, lengthMs, isExplained, text: `${secondsOf(lengthMs)} ${where}: ${text}` }
+    })
   }
 }
 

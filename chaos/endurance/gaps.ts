@@ -1,6 +1,7 @@
 /** Decides whether faults and features account for the gaps of a workload (docs/internals/testing.md#availability). */
 import type { Gap } from '../../src/tools/load/gap.ts'
 import type { Combination } from '../../testkit/workloads/combinations.ts'
+import { FAILOVER_MS, RESTART_MS } from '../scenario.ts'
 
 export type Activity = 'sends' | 'deliveries'
 
@@ -29,10 +30,8 @@ export interface Explanation {
   readonly text: string
 }
 
-/** An election (1 s), an attempt at the old leader (3 s) and a route refresh (2 s). A moving queue needs no more. */
-const ORDINARY_MS = 6_000
-/** For the killed nodes of both groups to start at once and replay their logs. No timeout bounds this. */
-const RESTART_MS = 10_000
+/** A moving queue needs no more than a failover. */
+const ORDINARY_MS = FAILOVER_MS
 /** How long a send that a fault swallowed can block its sender. */
 const SEND_TIMEOUT_MS: Record<Combination['producer'], number> = {
   // `sendTimeoutMs`
@@ -60,8 +59,16 @@ const REDELIVERY_MS: Record<Combination['consumer'], number> = {
   mqtt: 12_000,
 }
 
+/**
+ * Without a load balancer, the Java client finds a new leader at its next route refresh, and the gRPC SDK gives up a
+ * silent node after as long. A consumer may then still wait for a pull or a receive to time out.
+ */
+const STOCK_RECOVERY_MS: Record<Activity, number> = { sends: 35_000, deliveries: 65_000 }
+
+type Wait = readonly [name: string, waitMs: number]
+
 /** What the features of a combination add to `ORDINARY_MS`. */
-function featureWaits({ combination, activity }: WorkloadGap): (readonly [name: string, waitMs: number])[] {
+function featureWaits({ combination, activity }: WorkloadGap): Wait[] {
   const { quota, retention, delay, transaction, retries } = combination
   const isLimited = retention === 'age' || retention === 'backlog'
   const waitsForConsumer = activity === 'deliveries' || isLimited
@@ -94,13 +101,34 @@ export const secondsOf = (ms: number): string => `${(ms / 1_000).toFixed(1)} s`
  * total, within the wait that the workload may have at any time. `slowness` multiplies the recovery and that wait.
  */
 export function explainGap(gap: WorkloadGap, disruptions: readonly Disruption[], slowness = 1): Explanation {
+  const relevant = disruptions.filter(({ broker }) => broker === undefined || isAffected(gap, broker))
+  return explain(gap, relevant, { recoveryMs: recoveryMsOf(gap) * slowness, waits: featureWaits(gap), slowness })
+}
+
+/** A time in which a stock client had no acknowledged send, or no first delivery. */
+export interface StockGap extends Gap {
+  readonly activity: Activity
+  readonly name: string
+  /** The only broker group that it connects to, if it uses no gateway. */
+  readonly broker: string | undefined
+}
+
+/** Like `explainGap`, with the recovery of a stock client's default settings. */
+export function explainStockGap(gap: StockGap, disruptions: readonly Disruption[]): Explanation {
+  const relevant = disruptions.filter(({ broker }) => broker === undefined || broker === (gap.broker ?? broker))
+  return explain(gap, relevant, { recoveryMs: RESTART_MS + STOCK_RECOVERY_MS[gap.activity], waits: [], slowness: 1 })
+}
+
+function explain(
+  gap: Gap,
+  disruptions: readonly Disruption[],
+  { recoveryMs, waits, slowness }: { recoveryMs: number; waits: readonly Wait[]; slowness: number },
+): Explanation {
   const endMs = gap.startMs + gap.lengthMs
-  const recoveryMs = recoveryMsOf(gap) * slowness
   const causes = new Set<string>()
   let reachedMs = gap.startMs
   let coveredMs = 0
   for (const { name, broker, ...time } of disruptions.toSorted((a, b) => a.startMs - b.startMs)) {
-    if (broker !== undefined && !isAffected(gap, broker)) continue
     const untilMs = Math.min(endMs, time.endMs + (broker === undefined ? 0 : recoveryMs))
     if (untilMs <= Math.max(gap.startMs, time.startMs)) continue
     coveredMs += Math.max(0, untilMs - Math.max(reachedMs, time.startMs))
@@ -108,7 +136,6 @@ export function explainGap(gap: WorkloadGap, disruptions: readonly Disruption[],
     const recovery = `the gap ended ${secondsOf(Math.max(0, endMs - time.endMs))} after it, of ${secondsOf(recoveryMs)} allowed`
     causes.add(broker === undefined ? name : `${name} in ${broker} (${recovery})`)
   }
-  const waits = featureWaits(gap)
   const allowedMs = waits.reduce((sum, [, waitMs]) => sum + waitMs, ORDINARY_MS) * slowness
   const restMs = gap.lengthMs - coveredMs
   const features = waits.length === 0 ? '' : ` with ${waits.map(([name]) => name).join(', ')}`

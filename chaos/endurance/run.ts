@@ -96,6 +96,9 @@ export async function runEndurance(dir: string, request: RunRequest): Promise<Ou
       round.gaps.stop(clock.monotonicMs())
       // An unexplained gap fails the run but does not end it, because the cluster is intact.
       longestMs = availability.add(round.gaps.judge(rounds.length + 1, isLong ? 1 : SHORT_RUN_SLOWNESS))
+      // Their explained gaps are far longer than those of the workloads, and would crowd them out of the summary.
+      const stockGaps = stockClients?.gaps.judge(rounds.length + 1, round.gaps.disruptions) ?? []
+      availability.add(stockGaps.filter(({ isExplained }) => !isExplained))
     }
     for (const name of ['acknowledged', 'rejected', 'indeterminate', 'repeated', 'delivered', 'redelivered'] as const) {
       count(`messages: ${name}`, sumOf(round, name))

@@ -14,4 +14,6 @@ export const enduranceScenario: Scenario = {
   fault: () => Promise.reject(new Error('an endurance run draws its own faults')),
   holdMs: 0,
   recoverWithinMs: 90_000,
+  // For a gap that faults explain. `gaps.ts` judges all others.
+  maxGapMs: 120_000,
 }

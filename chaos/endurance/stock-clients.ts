@@ -1,6 +1,6 @@
 /**
  * The stock Java client and the gRPC SDK for Java in one round, with default settings, TLS and credentials. They run
- * the workload of the failover matrix, but without a load balancer, so their gaps are reported and not judged.
+ * the workload of the failover matrix, but without a load balancer, so they get longer to recover (`gaps.ts`).
  */
 import { GroupOffsets } from '../../src/client/admin/consumer-groups/group-offsets.ts'
 import { GroupSettings } from '../../src/client/admin/consumer-groups/group-settings.ts'
@@ -10,6 +10,7 @@ import { missingTool } from '../../testkit/java/maven.ts'
 import { repeat, until } from '../consumer-round.ts'
 import { compileClients, startClient } from '../failover/clients.ts'
 import { Periods } from '../failover/periods.ts'
+import { StockGaps } from './availability.ts'
 import { application, PREFIX, type Sites } from './sites.ts'
 
 const NAMES = ['java-direct', 'grpc-direct'] as const
@@ -33,6 +34,7 @@ export async function prepareStockClients(): Promise<string | undefined> {
 }
 
 export class StockClients {
+  readonly gaps = new StockGaps()
   readonly #sites: Sites
   readonly #clients = NAMES.map((name) => ({ name, periods: new Periods() }))
   readonly #stops: (() => void)[] = []
@@ -57,13 +59,17 @@ export class StockClients {
         access,
         pauseMs: PAUSE_MS,
         dir,
-        onEvent: (event) => periods.record(event, clock.monotonicMs()),
+        onEvent: (event) => {
+          periods.record(event, clock.monotonicMs())
+          this.gaps.record({ name, broker: isGrpc ? undefined : broker }, event, clock.monotonicMs())
+        },
         signal: this.#closed.signal,
       })
       this.#stops.push(stop)
     }
     await this.#progress()
     for (const { periods } of this.#clients) periods.begin(clock.monotonicMs())
+    this.gaps.begin(clock.monotonicMs())
   }
 
   /**
@@ -73,6 +79,7 @@ export class StockClients {
   async finish(): Promise<StockResult[]> {
     await this.#progress()
     const endMs = clock.monotonicMs()
+    this.gaps.end()
     const gaps = this.#clients.map((client) => ({ ...client, ...client.periods.gaps(endMs) }))
     for (const stop of this.#stops) stop()
     const results: StockResult[] = []

@@ -1,7 +1,7 @@
 /** Scenarios in which consumers start or return during a fault, and in which their topic grows. */
 import { present } from '../../src/lib/assert.ts'
 import { ConsumerRound, until } from '../consumer-round.ts'
-import type { FaultContext, Heal, Scenario } from '../scenario.ts'
+import { FAILOVER_MS, type FaultContext, type Heal, outageMs, type Scenario } from '../scenario.ts'
 import { killLeader, killMajority } from './processes.ts'
 
 /** A consumer may start only when the fault ends, so the fault does not wait for it longer than this. */
@@ -10,7 +10,7 @@ const START_WITHIN_MS = 5_000
 const HOLD_MS = 5_000
 
 function scenario(
-  fields: Pick<Scenario, 'name' | 'number' | 'hypothesis'>,
+  fields: Pick<Scenario, 'name' | 'number' | 'hypothesis' | 'maxGapMs'>,
   disturb: (context: FaultContext, round: ConsumerRound) => Promise<void>,
 ): Scenario {
   return {
@@ -47,6 +47,7 @@ export const consumerScenarios: readonly Scenario[] = [
       number: '5, 20',
       hypothesis:
         'Consumers that start or return while a majority is paused or, in every second round, dead receive everything afterwards.',
+      maxGapMs: outageMs(START_WITHIN_MS + HOLD_MS),
     },
     async (context, round) => {
       await context.cluster.waitUntilServing()
@@ -66,6 +67,8 @@ export const consumerScenarios: readonly Scenario[] = [
       number: '5',
       hypothesis:
         'Groups that have consumed a topic read its new queues and its new broker group from the start, even if they return during a failover.',
+      // JVMs start during the election.
+      maxGapMs: 2 * FAILOVER_MS,
     },
     async (context, round) => {
       await round.addQueues()

@@ -16,7 +16,7 @@ import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { frameError, frameLength } from '../../src/message/entry-frame.ts'
 import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
-import type { Heal, Scenario, FaultContext } from '../scenario.ts'
+import { type FaultContext, type Heal, outageMs, type Scenario } from '../scenario.ts'
 
 /** Kills the nodes and modifies their data directories. Healing restarts them. */
 async function tamper(
@@ -140,6 +140,7 @@ export const corruptionScenarios: readonly Scenario[] = [
     },
     holdMs: 0,
     recoverWithinMs: 30_000,
+    maxGapMs: outageMs(5_000),
   },
   {
     name: 'flipped-bit',

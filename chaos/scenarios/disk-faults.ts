@@ -3,7 +3,7 @@ import { present } from '../../src/lib/assert.ts'
 import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import type { DiskFault } from '../../src/local-cluster/faults/faulty-disk.ts'
 import { limitElections } from '../elections.ts'
-import type { Heal, Scenario, FaultContext } from '../scenario.ts'
+import { type FaultContext, type Heal, outageMs, type Scenario } from '../scenario.ts'
 
 /** Injects disk faults into one node until they are healed. */
 async function breakDisk(context: FaultContext, node: NodeProcess, faults: readonly DiskFault[]): Promise<Heal> {
@@ -128,6 +128,7 @@ export const diskScenarios: readonly Scenario[] = [
     },
     holdMs: 3_000,
     recoverWithinMs: 30_000,
+    maxGapMs: outageMs(3_000),
   },
   {
     name: 'read-only-leader',

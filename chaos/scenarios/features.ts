@@ -1,9 +1,6 @@
-/**
- * Leader kills during scheduled, transactional, POP, retry and ordered workloads. Client stalls are checked by the
- * scenarios with plain traffic.
- */
+/** Leader kills during scheduled, transactional, POP, retry and ordered workloads. Gaps are those of plain traffic. */
 import { everyFeature } from '../features/index.ts'
-import type { Scenario } from '../scenario.ts'
+import { FAILOVER_MS, outageMs, type Scenario } from '../scenario.ts'
 import { kill, killLaggingLeader, killLeader, killTwoLeaders } from './processes.ts'
 
 const mode = { flush: 'sync', replication: 'sync' } as const
@@ -23,6 +20,7 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killLeader,
     holdMs: 1_000,
     recoverWithinMs: 20_000,
+    maxGapMs: FAILOVER_MS,
   },
   {
     name: 'kill-leader-of-timers',
@@ -34,6 +32,7 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killLeader,
     holdMs: 1_000,
     recoverWithinMs: 20_000,
+    maxGapMs: FAILOVER_MS,
   },
   {
     name: 'kill-leader-of-pops',
@@ -45,6 +44,7 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killLeader,
     holdMs: 1_000,
     recoverWithinMs: 20_000,
+    maxGapMs: FAILOVER_MS,
   },
   {
     name: 'kill-leader-of-lite-topics',
@@ -58,6 +58,7 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killLeader,
     holdMs: 1_000,
     recoverWithinMs: 20_000,
+    maxGapMs: FAILOVER_MS,
   },
   {
     name: 'kill-leader-of-priorities',
@@ -70,6 +71,7 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killLeader,
     holdMs: 1_000,
     recoverWithinMs: 20_000,
+    maxGapMs: FAILOVER_MS,
   },
   {
     name: 'power-of-batch-queues',
@@ -84,6 +86,7 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killAllOrLeader,
     holdMs: 300,
     recoverWithinMs: 60_000,
+    maxGapMs: outageMs(300),
   },
   {
     name: 'power-of-light-queues',
@@ -98,6 +101,7 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killAllOrLeader,
     holdMs: 300,
     recoverWithinMs: 60_000,
+    maxGapMs: outageMs(300),
   },
   {
     name: 'kill-leader-of-mqtt',
@@ -111,6 +115,7 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killLeader,
     holdMs: 1_000,
     recoverWithinMs: 30_000,
+    maxGapMs: FAILOVER_MS,
   },
   {
     name: 'kill-leader-of-amqp',
@@ -124,6 +129,7 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killLeader,
     holdMs: 1_000,
     recoverWithinMs: 30_000,
+    maxGapMs: FAILOVER_MS,
   },
   {
     name: 'kill-leader-of-http-api',
@@ -137,6 +143,8 @@ export const featureScenarios: readonly Scenario[] = [
     fault: (context) => (context.round % 2 === 0 ? killLeader(context) : killTwoLeaders(context)),
     holdMs: 1_000,
     recoverWithinMs: 30_000,
+    // The second leader dies before the first has restarted.
+    maxGapMs: outageMs(1_000),
   },
   {
     name: 'power-of-message-status',
@@ -151,6 +159,7 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killAllOrLeader,
     holdMs: 1_000,
     recoverWithinMs: 60_000,
+    maxGapMs: outageMs(1_000),
   },
   {
     name: 'power-of-audit-log',
@@ -165,6 +174,7 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killAllOrLeader,
     holdMs: 1_000,
     recoverWithinMs: 60_000,
+    maxGapMs: outageMs(1_000),
   },
   {
     name: 'kill-two-leaders-of-everything',
@@ -176,6 +186,7 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killTwoLeaders,
     holdMs: 500,
     recoverWithinMs: 30_000,
+    maxGapMs: outageMs(500),
   },
   {
     name: 'lag-of-everything',
@@ -189,6 +200,8 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killLaggingLeader,
     holdMs: 1_500,
     recoverWithinMs: 90_000,
+    // All features together keep the cores busy.
+    maxGapMs: 2 * FAILOVER_MS,
   },
   {
     name: 'flush-window-of-everything',
@@ -202,5 +215,6 @@ export const featureScenarios: readonly Scenario[] = [
     fault: (context) => kill(context, context.cluster.nodes),
     holdMs: 300,
     recoverWithinMs: 90_000,
+    maxGapMs: outageMs(300),
   },
 ]

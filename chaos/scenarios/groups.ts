@@ -13,7 +13,7 @@ import { Register } from '../../testkit/checkers/register.ts'
 import { ROUTE_REFRESH_MS } from '../consumers/clients.ts'
 import { repeat, until } from '../consumer-round.ts'
 import { BROKER } from '../run-load.ts'
-import type { FaultContext, Scenario } from '../scenario.ts'
+import { FAILOVER_MS, type FaultContext, type Scenario } from '../scenario.ts'
 import { SECOND, SecondGroup } from '../second-group.ts'
 import { describeFindings } from '../verdict.ts'
 
@@ -184,5 +184,7 @@ export const groupScenarios: readonly Scenario[] = [
     },
     holdMs: 0,
     recoverWithinMs: 30_000,
+    // Two groups elect leaders and restart nodes at once.
+    maxGapMs: 2 * FAILOVER_MS,
   },
 ]

@@ -14,7 +14,7 @@ import { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { distDir } from '../../testkit/paths.ts'
 import { ROUTE_REFRESH_MS } from '../consumers/clients.ts'
 import { repeat, until } from '../consumer-round.ts'
-import type { FaultContext, Scenario } from '../scenario.ts'
+import { FAILOVER_MS, type FaultContext, type Scenario } from '../scenario.ts'
 
 const SENDERS = 4
 const SEND_PAUSE_MS = 20
@@ -144,5 +144,7 @@ export const mirrorScenarios: readonly Scenario[] = [
     },
     holdMs: 0,
     recoverWithinMs: 30_000,
+    // Two groups elect leaders and restart nodes at once.
+    maxGapMs: 2 * FAILOVER_MS,
   },
 ]

@@ -15,7 +15,7 @@ import { bodyOf, idFor, idOf } from '../../testkit/workloads/bodies.ts'
 import { pick } from '../../testkit/workloads/combinations.ts'
 import { repeat, until } from '../consumer-round.ts'
 import { BROKER } from '../run-load.ts'
-import type { FaultContext, Scenario } from '../scenario.ts'
+import { FAILOVER_MS, type FaultContext, type Scenario } from '../scenario.ts'
 import { SECOND, SecondGroup } from '../second-group.ts'
 
 /** The source of a move passes through these states, in this order. */
@@ -204,5 +204,7 @@ export const mqttDrainScenarios: readonly Scenario[] = [
     },
     holdMs: 0,
     recoverWithinMs: 30_000,
+    // Two groups elect leaders and restart nodes at once.
+    maxGapMs: 2 * FAILOVER_MS,
   },
 ]

@@ -5,9 +5,9 @@ import { systemClock } from '../../src/lib/clock.ts'
 import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import { limitElections } from '../elections.ts'
 import type { Proxies, Toxic } from '../proxies.ts'
-import type { Heal, Scenario, FaultContext } from '../scenario.ts'
+import { FAILOVER_MS, type FaultContext, type Heal, type Scenario } from '../scenario.ts'
 
-type Base = Omit<Scenario, 'fault' | 'name' | 'number' | 'hypothesis'>
+type Base = Omit<Scenario, 'fault' | 'maxGapMs' | 'name' | 'number' | 'hypothesis'>
 
 const base: Base = { family: 'network', usesProxies: true, holdMs: 5_000, recoverWithinMs: 30_000 }
 
@@ -191,6 +191,8 @@ export const networkScenarios: readonly Scenario[] = [
       return heal(context)
     },
     holdMs: 0,
+    // None of the eight leaders need commit anything.
+    maxGapMs: 8 * 3_000 + FAILOVER_MS,
   },
   { ...base, ...isolated('partition-follower', 5_000), maxGapMs: 1_500 },
   { ...base, ...isolated('partition-follower-10min', TEN_MINUTES_MS), maxGapMs: 1_500, isLong: true },
@@ -344,6 +346,7 @@ export const networkScenarios: readonly Scenario[] = [
       return heal(context)
     },
     holdMs: 2_000,
+    maxGapMs: 2_000 + FAILOVER_MS,
   },
   {
     ...base,
@@ -379,5 +382,6 @@ export const networkScenarios: readonly Scenario[] = [
     mode: { flush: 'sync', replication: 'sync' },
     fault: deposeAfterAsync,
     holdMs: 500,
+    maxGapMs: FAILOVER_MS,
   },
 ]

@@ -4,7 +4,7 @@ import { present } from '../../src/lib/assert.ts'
 import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import { pick } from '../../testkit/workloads/combinations.ts'
 import { limitElections } from '../elections.ts'
-import type { Heal, Scenario, FaultContext } from '../scenario.ts'
+import { type FaultContext, type Heal, outageMs, type Scenario } from '../scenario.ts'
 import { setWallClock, wallClockEnvironment, clockSkewSkipReason } from '../wall-clocks.ts'
 
 const restart = (nodes: readonly NodeProcess[]): Heal => {
@@ -137,6 +137,7 @@ export const processScenarios: readonly Scenario[] = [
     fault: killMajority,
     holdMs: 1_500,
     recoverWithinMs: 30_000,
+    maxGapMs: outageMs(1_500),
   },
   {
     name: 'kill-all',
@@ -146,6 +147,7 @@ export const processScenarios: readonly Scenario[] = [
     fault: (context) => kill(context, context.cluster.nodes),
     holdMs: 500,
     recoverWithinMs: 30_000,
+    maxGapMs: outageMs(500),
   },
   {
     name: 'kill-soon-after-election',
@@ -209,6 +211,8 @@ export const processScenarios: readonly Scenario[] = [
     },
     holdMs: 200,
     recoverWithinMs: 30_000,
+    // The nodes stop gracefully, and start up to 800 ms apart.
+    maxGapMs: outageMs(5_000),
   },
   {
     name: 'transfer-race',
@@ -239,6 +243,7 @@ export const processScenarios: readonly Scenario[] = [
     fault: (context) => kill(context, context.cluster.nodes),
     holdMs: 300,
     recoverWithinMs: 30_000,
+    maxGapMs: outageMs(300),
   },
   {
     name: 'power-one-then-pause',
@@ -263,6 +268,7 @@ export const processScenarios: readonly Scenario[] = [
     },
     holdMs: 500,
     recoverWithinMs: 30_000,
+    maxGapMs: outageMs(500),
   },
   {
     name: 'power-in-flush-window',
@@ -274,6 +280,7 @@ export const processScenarios: readonly Scenario[] = [
     fault: (context) => kill(context, context.cluster.nodes),
     holdMs: 300,
     recoverWithinMs: 30_000,
+    maxGapMs: outageMs(300),
   },
   {
     name: 'kill-with-lag',
@@ -298,6 +305,7 @@ export const processScenarios: readonly Scenario[] = [
     fault: abandonTemporaryMode,
     holdMs: 500,
     recoverWithinMs: 30_000,
+    maxGapMs: outageMs(500),
   },
   {
     name: 'clock-jumps',

@@ -9,7 +9,7 @@ import { DataDirectory, nodeFileSystem } from '../../src/store/index.ts'
 import { distDir } from '../../testkit/paths.ts'
 import { until } from '../consumer-round.ts'
 import { destroy, type OwnGroup, raftmq, storeOf, WITHOUT_PLAIN_TRAFFIC, withOwnGroup } from '../own-group.ts'
-import type { Scenario } from '../scenario.ts'
+import { outageMs, type Scenario } from '../scenario.ts'
 import { kill } from './processes.ts'
 
 type Role = 'SYNC_MASTER' | 'ASYNC_MASTER'
@@ -122,6 +122,7 @@ export const slaveScenarios: readonly Scenario[] = [
     fault: (context) => kill(context, context.cluster.nodes.slice(0, 1 + (context.round % 2))),
     holdMs: 500,
     recoverWithinMs: 30_000,
+    maxGapMs: outageMs(500),
   },
   {
     name: 'slave-replaces-master',

@@ -4,7 +4,7 @@ import { present } from '../../src/lib/assert.ts'
 import { deleteExpired, tierStateOf, updateTopic, YEAR } from '../../testkit/tier.ts'
 import type { Toxic } from '../proxies.ts'
 import { QUEUES, TOPIC } from '../run-load.ts'
-import type { FaultContext, Heal, Scenario } from '../scenario.ts'
+import { type FaultContext, type Heal, outageMs, type Scenario } from '../scenario.ts'
 import { killLeader } from './processes.ts'
 
 /** One for each round. The first two stretch an upload, so that the kill interrupts it. */
@@ -80,5 +80,7 @@ export const tierScenarios: readonly Scenario[] = [
     fault: disturbAndKill,
     holdMs: 500,
     recoverWithinMs: 30_000,
+    // A consumer that resumes at its committed offset may need the store, which is healed as the leader restarts.
+    maxGapMs: outageMs(0),
   },
 ]

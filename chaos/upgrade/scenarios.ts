@@ -12,7 +12,7 @@ import type { LaunchOptions, NodeProcess } from '../../src/local-cluster/node-pr
 import { NEXT_LEVEL } from '../../testkit/next-level.ts'
 import { distDir } from '../../testkit/paths.ts'
 import { until } from '../consumer-round.ts'
-import type { FaultContext, Scenario } from '../scenario.ts'
+import { type FaultContext, outageMs, type Scenario } from '../scenario.ts'
 import { distDirOf } from './releases.ts'
 import { runUpgrade } from './run.ts'
 
@@ -163,6 +163,8 @@ const fromOlderRelease = (
   },
   holdMs: 0,
   recoverWithinMs: 60_000,
+  // All nodes may stop gracefully, and start again.
+  maxGapMs: outageMs(5_000),
 })
 
 export const upgradeScenarios: readonly Scenario[] = [
@@ -178,6 +180,8 @@ export const upgradeScenarios: readonly Scenario[] = [
     },
     holdMs: 0,
     recoverWithinMs: 60_000,
+    // All nodes stop gracefully, and start again.
+    maxGapMs: outageMs(5_000),
   },
   {
     name: 'upgrade-from-previous-release',
@@ -192,6 +196,8 @@ export const upgradeScenarios: readonly Scenario[] = [
     fault: () => Promise.reject(new Error('an upgrade from the previous release has its own faults')),
     holdMs: 0,
     recoverWithinMs: 180_000,
+    // A step restarts the servers of several groups in turn.
+    maxGapMs: 2 * outageMs(0),
   },
   fromOlderRelease(
     'upgrade-never-finalized',

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Availability, GapWatch } from '../../chaos/endurance/availability.ts'
+import { Availability, GapWatch, StockGaps } from '../../chaos/endurance/availability.ts'
 import { type Disruption, explainGap, type WorkloadGap } from '../../chaos/endurance/gaps.ts'
 import { MIN_SAMPLES, Usage } from '../../chaos/endurance/usage.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
@@ -159,4 +159,23 @@ test('the draw reaches every choice, and pairs each kind of topic with the featu
     expect.arrayContaining(['placement=static', 'mirror', 'deduplication', 'delay', 'transaction', 'filter=script']),
   )
   expect(working.length).toBeLessThan(drawn.length)
+})
+
+test("a stock client's gap needs a fault of its own group, and a redelivery does not end it", () => {
+  const gaps = new StockGaps()
+  const record = (type: 'acknowledged' | 'failed' | 'received', sequence: number, atMs: number): void =>
+    gaps.record({ name: 'java-direct', broker: 'broker-a' }, { type, key: 0, sequence }, atMs)
+  record('received', 0, 0)
+  gaps.begin(50_000)
+  record('acknowledged', 1, 50_100)
+  for (let atMs = 51_000; atMs < 80_000; atMs += 1_000) record('failed', 2, atMs)
+  record('acknowledged', 2, 80_000)
+  for (let atMs = 51_000; atMs < 140_000; atMs += 1_000) record('received', 0, atMs)
+  record('received', 1, 140_000)
+  const unexplained = (broker: string): string[] =>
+    gaps
+      .judge(1, [{ name: 'kill-leader', broker, startMs: 50_000, endMs: 51_000 }])
+      .flatMap(({ isExplained, activity }) => (isExplained ? [] : activity))
+  expect(unexplained('broker-a')).toEqual(['deliveries'])
+  expect(unexplained('broker-b')).toEqual(['sends', 'deliveries'])
 })

@@ -8,6 +8,10 @@ test('scenario names are unique', () => {
   expect(new Set(names).size).toBe(names.length)
 })
 
+test('every scenario has a finite limit on its gaps', () => {
+  expect(scenarios.filter(({ maxGapMs }) => !Number.isFinite(maxGapMs)).map(({ name }) => name)).toEqual([])
+})
+
 test('every failure mode that applies to real processes has a scenario', () => {
   const numbers = new Set(scenarios.flatMap(({ number }) => number.split(', ').map(Number)))
   const wanted = [...Array.from({ length: 32 }, (_, at) => at + 1), 34, 35, 36, 37, 38, 39]
