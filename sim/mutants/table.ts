@@ -1,4 +1,5 @@
 import type { Scope } from '../scopes.ts'
+import { checkerMutants } from './checker-mutants.ts'
 import { clientMutants } from './client-mutants.ts'
 import { clusterMutants } from './cluster-mutants.ts'
 import { coreMutants } from './core-mutants.ts'
@@ -34,6 +35,7 @@ export const mutants: readonly Mutant[] = [
   ...clientMutants,
   ...forwardingMutants,
   ...positionMutants,
+  ...checkerMutants,
 ]
 
 /** The number of seeds within which a mutant must be detected. */
