@@ -9,6 +9,7 @@ import { Progress } from './progress.ts'
 import { scopes, type Scope } from './scopes.ts'
 import { SEEDS_WITH } from './seed-run.ts'
 import { shrink } from './shrink.ts'
+import { judgeSkippedChecks } from './skipped-checks.ts'
 import { checkActivity, twice } from './self-test.ts'
 
 const SEEDS_FILE = join(import.meta.dirname, 'seeds.txt')
@@ -131,6 +132,7 @@ async function runMany(options: Options, budgetMs: number): Promise<ChunkReport>
   for (const [name, count] of Object.entries(sum.faults)) {
     if (name.startsWith(SEEDS_WITH)) console.log(`  ${count} ${name}`)
   }
+  judgeSkippedChecks(scope, sum.faults)
   if (settings.isSelfTest && sum.failures.length === 0) checkActivity(scope, sum)
   return sum
 }

@@ -3,6 +3,7 @@ import { Admin, AdminConnection, type ClientOptions } from '../../src/client/ind
 import { present } from '../../src/lib/assert.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Driver, Exemptions } from '../../testkit/workloads/driver.ts'
 import { retryPatiently } from '../retry.ts'
 
@@ -68,6 +69,13 @@ export function realDriver({ namesrv, access, exposure = LOSSLESS, ...deps }: Re
         },
       }
       return send
+    },
+    // A run sets its workloads up once, and long before the first fault.
+    skipsCheck(name, mayBeLost) {
+      deps.guard(() => {
+        if (mayBeLost) throw new Violation('unchecked', `a declared loss has ended the check of ${name}`)
+      })
+      return mayBeLost
     },
     start: () => retryPatiently(lookUpNodes),
     close: () => connection.close(),

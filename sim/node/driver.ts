@@ -4,6 +4,7 @@ import type { AllowedLoss, Period } from '../../src/tools/history/allowed-losses
 import type { Driver, PendingSend } from '../../testkit/workloads/driver.ts'
 import { BODY_BYTES } from '../../testkit/workloads/workload.ts'
 import { WALL_START_MS } from '../runtime/process-clock.ts'
+import { countCheck } from '../skipped-checks.ts'
 import type { ClientHost } from './client-host.ts'
 import type { Cluster } from './cluster.ts'
 import { allowedLossesOf } from './declared-loss.ts'
@@ -47,6 +48,7 @@ export function simulatedDriver(cluster: Cluster, host: ClientHost): Driver {
     consumerOptions: () => host.consumerOptions(),
     addTenant: () => ({ address: TENANT_HOST, producerOptions: host.neighbor(TENANT_HOST).producerOptions('tenant') }),
     beginSend: (id) => beginSend(cluster, id),
+    skipsCheck: (name, mayBeLost) => countCheck(cluster.counts, name, mayBeLost),
     note: (text) => cluster.log(text),
     guard: (check) => cluster.guard(check),
   }

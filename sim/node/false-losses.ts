@@ -2,13 +2,14 @@
 import type { Period } from '../../src/tools/history/allowed-losses.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import { WALL_START_MS } from '../runtime/process-clock.ts'
+import { countCheck } from '../skipped-checks.ts'
 import type { Cluster } from './cluster.ts'
 import type { DeclaredLoss } from './declared-loss.ts'
 import type { History } from './history.ts'
 import { savedFiles } from './lost-directory.ts'
 import { BROKER } from './machine.ts'
 
-type Observer = Pick<Cluster, 'machines' | 'modes' | 'electedMs' | 'scheduler'>
+type Observer = Pick<Cluster, 'machines' | 'modes' | 'electedMs' | 'scheduler' | 'counts'>
 
 /** Untrusted logs and corrupt disks can lose messages in any mode, so a run that has them is not judged. */
 export function expectNoFalseLoss(
@@ -16,7 +17,8 @@ export function expectNoFalseLoss(
   { isUntrusted, losses }: DeclaredLoss,
   history: Pick<History, 'durableIds' | 'sendTimeOf'>,
 ): void {
-  if (isUntrusted || cluster.machines.some(({ disk }) => disk.isCorrupted)) return
+  const mayLoseInAnyMode = isUntrusted || cluster.machines.some(({ disk }) => disk.isCorrupted)
+  if (countCheck(cluster.counts, 'false losses', mayLoseInAnyMode)) return
   // On the scheduler's clock. Time may have been skipped before the next election, or after it.
   const endOf = (term: number): Period => {
     const untilMs = cluster.electedMs(BROKER, term + 1) - WALL_START_MS

@@ -69,6 +69,11 @@ export interface Driver {
   /** Adds a client host that the broker treats as another owner. Absent if all clients share an address. */
   addTenant?(): { readonly address: string; readonly producerOptions: ProducerOptions }
   beginSend(id: string): PendingSend
+  /**
+   * Returns `mayBeLost`. A workload that gives up a whole check after a possible loss says so here, so that the harness
+   * can tell when the check hardly ever runs.
+   */
+  skipsCheck(name: string, mayBeLost: boolean): boolean
   /** Appends a line to the history or the trace. */
   note(text: string): void
   /** Runs a check and records its `Violation`, if any, without interrupting the caller. */

@@ -147,7 +147,7 @@ export const limits: Workload = {
       unfinished: () => (pendingMessages === 0 ? [] : [`${pendingMessages} pending messages of ${BOUNDED}`]),
       async check(address) {
         const { losses = [] } = exemptions
-        if (mayBeUndone(losses, run.setUp)) return
+        if (driver.skipsCheck('topic limits', mayBeUndone(losses, run.setUp))) return
         const floor = mayBeUndone(losses, purged) ? 0 : purged.queueOffset
         const [first] = await driver.retry(() => pullStored(connection, address ?? driver.nodeAddress(), queue, 0, 1))
         if (first !== undefined && first.queueOffset < floor) {

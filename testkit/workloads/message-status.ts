@@ -131,7 +131,7 @@ class Tracker {
 
   get unfinished(): readonly string[] {
     const { driver, setUp } = this.#run
-    if (mayBeUndone(driver.exemptions.losses ?? [], setUp)) return []
+    if (driver.skipsCheck('message status', mayBeUndone(driver.exemptions.losses ?? [], setUp))) return []
     const unsettled = this.#unsettled().map(({ id, lastAnswer }) => `the final status of ${id} (${lastAnswer})`)
     return this.#awaited === undefined ? unsettled : [`the diagnosis of ${this.#awaited}`]
   }

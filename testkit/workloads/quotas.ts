@@ -59,7 +59,7 @@ export const quotas: Workload = {
       async check() {
         const phantom = [...rejected].find((id) => delivered.has(id))
         if (phantom !== undefined) throw new Violation('phantom', `${phantom} was delivered although it was rejected`)
-        if (mayBeUndone(driver.exemptions.losses ?? [], run.setUp)) return
+        if (driver.skipsCheck('quotas', mayBeUndone(driver.exemptions.losses ?? [], run.setUp))) return
         // Each new leader allows a burst of one second, and an election takes time too, so twice the quota is never
         // reached.
         const seconds = (driver.nowMs() - startedMs) / 1_000

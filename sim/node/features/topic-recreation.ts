@@ -133,13 +133,13 @@ export class TopicRecreationWorkload implements Feature {
   }
 
   #handle({ topic, queueId, queueOffset, body, reconsumeTimes }: ReceivedMessage, context: MessageContext): void {
-    const { cluster, host } = this.#deps
+    const { cluster, host, driver } = this.#deps
     cluster.guard(() => {
       const id = idOf(body)
       if (!this.#sends.all.has(id)) throw new Violation('content', `${id} was delivered but never sent`)
       this.#seen.add(id)
       // A retry has a position in another topic, and a loss may undo a creation or a deletion.
-      if (reconsumeTimes > 0 || this.#deps.driver.exemptions.mayHaveLostCommitted) return
+      if (reconsumeTimes > 0 || driver.skipsCheck('recreated topics', driver.exemptions.mayHaveLostCommitted)) return
       const position = `${topic}/${queueId}:${queueOffset}`
       const known = this.#positions.get(position) ?? id
       if (known !== id) throw new Violation('position', `${position} has held both ${known} and ${id}`)
