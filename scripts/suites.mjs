@@ -62,6 +62,8 @@ const MACHINES = [...DEPLOYMENT, 'src/tools/init/', ...under('deploy', 'systemd/
 const MUTATED = [
   'gateway/',
   'client/',
+  'tools/history/',
+  'tools/traffic/',
   'broker/foundation/forwarding/',
   ...under('broker/messaging/consume', 'consumer-positions', 'fences', 'recover', 'reused-offsets'),
 ]
@@ -188,7 +190,11 @@ export const SUITES = {
   mutants: {
     cpuMinutes: 20,
     steps: { mutants: `npm run sim -- mutants --files ${MUTATED.join()}` },
-    covers: ['sim/mutants', ...under('src', ...MUTATED), ...under('test', 'gateway/', 'client/')],
+    covers: [
+      'sim/mutants',
+      ...under('src', ...MUTATED),
+      ...under('test', 'gateway/', 'client/', 'tools/history/', 'tools/traffic/'),
+    ],
   },
   console: {
     cpuMinutes: 5,
@@ -294,10 +300,11 @@ const CHAOS_TOOLS = 'npm run tools -- toxiproxy seaweedfs haproxy faults'
 /** Runs that take hours, and test what `adds` says beyond the suites. GitHub Actions starts them every night. */
 export const CAMPAIGNS = {
   'long-tests': {
-    adds: 'new seeds of the property tests, coverage, and compaction of a million keys',
+    adds: 'new seeds of the property tests, coverage, clusters that notice every stall, and compaction of a million keys',
     steps: {
       tools: 'npm run tools -- toxiproxy seaweedfs haproxy mosquitto',
       coverage: 'PROPERTY_SEED=random npm test -- --coverage',
+      'real-clock': 'REAL_CLOCK=1 npm test -- --project=gate --project=cluster --project=messaging',
       'ten-minutes': 'TEN_MINUTES_SEEDS=1000 npm test -- test/sim/ten-minutes',
       'damaged-files': 'DAMAGE_ROUNDS=16 npm test -- test/cluster/foundation/storage/damaged-files',
       // It checks every survivor of a million keys.

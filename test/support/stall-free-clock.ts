@@ -5,17 +5,35 @@ import type { Clock } from '../../src/lib/clock.ts'
  * Timeouts that do not run while the process is stalled. A gap between two readings of `real` counts as at most
  * `maxGapMs`, and a timer reads it more often than that. After a pause of ten seconds, for example, a request with a
  * timeout of three seconds is still waiting, and gets the response that has arrived meanwhile.
+ *
+ * `busyMs` reads the CPU time of this thread. With it, a gap also counts for as long as the thread has computed in it,
+ * so code that blocks the event loop stalls the clock no more than a real one.
  */
-export function stallFreeClock(real: Clock, maxGapMs: number): Pick<Clock, 'monotonicMs' | 'after'> {
+export function stallFreeClock(
+  real: Clock,
+  maxGapMs: number,
+  busyMs: () => number = () => 0,
+): Pick<Clock, 'monotonicMs' | 'after'> {
   let lastMs = real.monotonicMs()
+  let lastBusyMs = busyMs()
   let stalledMs = 0
+  /** A system call, which is too slow for every reading. */
+  function busySinceLastMs(): number {
+    const beforeMs = lastBusyMs
+    lastBusyMs = busyMs()
+    return lastBusyMs - beforeMs
+  }
   function monotonicMs(): number {
     const nowMs = real.monotonicMs()
-    stalledMs += Math.max(0, nowMs - lastMs - maxGapMs)
+    const gapMs = nowMs - lastMs
+    if (gapMs > maxGapMs) stalledMs += Math.max(0, gapMs - Math.max(maxGapMs, busySinceLastMs()))
     lastMs = nowMs
     return nowMs - stalledMs
   }
-  real.every(maxGapMs / 2, monotonicMs)
+  real.every(maxGapMs / 2, () => {
+    monotonicMs()
+    busySinceLastMs()
+  })
   return {
     monotonicMs,
     after(delayMs, run) {

@@ -24,6 +24,19 @@ test('a timeout counts idle time in full, and only the start of a stall', () => 
   expect(expire).toHaveBeenCalledOnce()
 })
 
+test('a stall counts for as long as the process has computed in it, but not before it', () => {
+  const real = new ManualClock()
+  let busyMs = 0
+  const clock = stallFreeClock(real, 50, () => busyMs)
+  busyMs += 900
+  real.advance(1_000)
+  busyMs += 4_000
+  real.stall(10_000)
+  expect(clock.monotonicMs()).toBe(5_000)
+  real.stall(10_000)
+  expect(clock.monotonicMs()).toBe(5_050)
+})
+
 test('the system clock of the unit tests stands still while the process is busy', async () => {
   const expire = vi.fn()
   const timers = [systemClock.after(5, expire), systemClock.every(5, expire)]
