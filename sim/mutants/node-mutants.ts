@@ -296,9 +296,9 @@ export const nodeMutants: readonly Mutant[] = [
     name: 'timers are skipped after a forward clock jump',
     seed: 18,
     file: 'broker/messaging/schedule/timer-schedule',
-    find: 'const due = await timers.due(earliestNowMs(clock), LIST_TIMERS)',
+    find: 'const due = await timerIndex.due(earliestNowMs(clock), LIST_TIMERS)',
     replace:
-      'const due = (await timers.due(earliestNowMs(clock), LIST_TIMERS)).filter((timer) => timer.dueMs > clock.nowMs() - 600_000)',
+      'const due = (await timerIndex.due(earliestNowMs(clock), LIST_TIMERS)).filter((timer) => timer.dueMs > clock.nowMs() - 600_000)',
     scope: 'node',
     reference: 'timer wheels: skipped slots are never read',
   },

@@ -1,15 +1,10 @@
 /** The features of the broker, and what a node provides to them. See docs/internals/adding-a-feature.md. */
 import type { Sandbox } from '../filter/script/sandbox.ts'
 import type { Clock } from '../lib/clock.ts'
-import type { Histogram } from '../lib/histogram.ts'
-import type { Random } from '../lib/prng.ts'
-import type { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import type { Host } from '../message/record.ts'
 import type { AuthThrottle } from '../net/auth-throttle.ts'
-import type { Replica } from '../raft/driver/replica.ts'
-import type { MessageStore, TimerIndex } from '../store/index.ts'
+import type { NodeParts } from './foundation/foundation.ts'
 import { adminFeature } from './management/admin/feature.ts'
-import type { BrokerApi } from './foundation/api/broker-api.ts'
 import type {
   AnyFeature,
   BasicDeps,
@@ -19,17 +14,13 @@ import type {
   Wired,
   ForbiddenUses,
 } from './foundation/api/feature.ts'
-import type { OtherGroups } from './foundation/api/other-groups.ts'
 import type { GatewayConnection } from './foundation/api/shapes.ts'
 import { auditFeature } from './foundation/audit/feature.ts'
 import type { AuthorizerDeps } from './foundation/auth/authorizer.ts'
 import type { AccessLeaseDeps } from './foundation/auth/access-lease.ts'
 import type { StoredCredentialsDeps } from './foundation/auth/stored-credentials.ts'
 import { authFeature } from './foundation/auth/feature.ts'
-import type { BrokerIdentity } from './foundation/common/identity.ts'
-import type { IsQueueClosed, Proposals, ResponseBacklog } from './foundation/common/ports.ts'
-import type { LiveConfiguration } from './foundation/config/live-configuration.ts'
-import type { BrokerOptions } from './foundation/config/options.ts'
+import type { TableProposals } from './foundation/common/ports.ts'
 import type { ClusterMembershipDeps } from './foundation/cluster/cluster-membership.ts'
 import { clusterFeature } from './foundation/cluster/feature.ts'
 import { carryFeature } from './extensions/carry/feature.ts'
@@ -46,13 +37,10 @@ import { drainFeature } from './extensions/drain/feature.ts'
 import { groupFeature } from './foundation/group/feature.ts'
 import { type HealthDeps, healthFeature } from './management/health/feature.ts'
 import type { GroupServicesDeps } from './foundation/group/group-services.ts'
-import type { LeaderLocator } from './foundation/group/leader-locator.ts'
-import type { Members } from './foundation/group/members.ts'
 import { protocolStateFeature } from './extensions/protocol-state/feature.ts'
 import { jmsFeature } from './extensions/jms/feature.ts'
-import type { Ledger, LedgerDeps } from './foundation/limits/ledger.ts'
-import type { RegistryBudgets } from './foundation/limits/registries.ts'
-import type { RowOwners, RowOwnersDeps } from './foundation/limits/row-owners.ts'
+import type { LedgerDeps } from './foundation/limits/ledger.ts'
+import type { RowOwnersDeps } from './foundation/limits/row-owners.ts'
 import { logicalQueueFeature } from './extensions/logical-queues/feature.ts'
 import { liteFeature } from './extensions/lite/feature.ts'
 import { type MaintenanceDeps, maintenanceFeature } from './foundation/maintenance/feature.ts'
@@ -64,23 +52,15 @@ import type { OpenSource } from './extensions/mirror/source.ts'
 import { backupStoreFeature } from './foundation/backup-stores/feature.ts'
 import { mqttFeature } from './extensions/mqtt/feature.ts'
 import { ReplicatedState, type ReplicatedStateHooks } from './foundation/node/replicated-state.ts'
-import type { Peers } from './foundation/peers/peers.ts'
 import { outboxFeature } from './messaging/outbox/feature.ts'
 import { stateMoveFeature } from './extensions/state-moves/feature.ts'
 import { popFeature } from './messaging/pop/feature.ts'
 import { produceFeature } from './messaging/produce/feature.ts'
 import { progressFeature } from './foundation/progress/feature.ts'
 import { quotaFeature } from './foundation/quotas/feature.ts'
-import type { Leadership } from './foundation/replication/leadership.ts'
-import type { Draft } from './foundation/replication/proposal-flight.ts'
-import type { QueueCounters } from './foundation/replication/queue-counters.ts'
-import type { SlaveAcks } from './foundation/replication/slave-acks.ts'
-import type { StateMachine } from './foundation/replication/state-machine.ts'
 import { scheduleFeature } from './messaging/schedule/feature.ts'
 import type { TimerRemovals } from './messaging/schedule/timer-removals.ts'
 import { scriptFilterFeature } from './messaging/script-filters/feature.ts'
-import type { ClientRelay } from './foundation/sessions/client-relay.ts'
-import type { Clients } from './foundation/sessions/clients.ts'
 import { sessionFeature } from './foundation/sessions/feature.ts'
 import { staticTopicFeature } from './extensions/static-topics/feature.ts'
 import { settingsFeature } from './foundation/settings/feature.ts'
@@ -93,7 +73,6 @@ import { type TierDeps, tierFeature } from './extensions/tier/feature.ts'
 import { temporaryModeFeature } from './management/temporary-mode/feature.ts'
 import { diagnosisFeature } from './management/diagnosis/feature.ts'
 import { messageStatusFeature } from './management/message-status/feature.ts'
-import type { FlushBarrier } from './foundation/cluster/flush-barrier.ts'
 
 /** Each feature may use the tables and services of those before it. */
 export const features = [
@@ -155,53 +134,26 @@ export type TableBudgetName = keyof Combined<Features, 'budgets'>
 export interface TableContext {
   readonly options: LedgerDeps['options'] & RowOwnersDeps['options']
   /** Usable once the node is open. */
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly proposals: TableProposals
   /** Undefined until the node is open. */
   readonly timerIndex: ConstructorParameters<typeof TimerRemovals>[0]
   readonly clock: Clock
 }
 
 /** What services and handlers are built from, besides the tables and each other. */
-export interface NodeContext extends Pick<BasicDeps, 'proposals' | 'clock' | 'log'> {
-  /** Live options: some values change at run time. */
-  readonly options: BrokerOptions
-  readonly configuration: LiveConfiguration
-  readonly identity: BrokerIdentity
-  readonly random: Random
-  /** Returns a new `UNIQ_KEY`. */
-  readonly uniqueId: () => string
-  readonly warnings: RateLimitedLogger
+export interface NodeContext extends NodeParts {
   readonly createSandbox: () => Sandbox
   readonly openObjectStore: TierDeps['openObjectStore']
-  /** Stops the node after a disk failure or a violated invariant. */
-  readonly fatal: (error: Error) => void
 
-  readonly leadership: Leadership
-  readonly replica: Replica<Draft>
-  readonly machine: StateMachine
-  readonly flushBarrier: FlushBarrier
-  readonly isQueueClosed: IsQueueClosed
-  readonly isFenced: TableDeps['isFenced']
-  readonly counters: Pick<QueueCounters, 'peek' | 'isListing' | 'continuation'>
-  readonly members: Members
-  /** Present on a SYNC_MASTER. */
-  readonly slaveAcks: SlaveAcks | undefined
-  readonly latencies: { readonly commit: Histogram; readonly fsync: Histogram }
   readonly isInstallingSnapshot: () => boolean
   /** Resolves when the proposals in flight are complete, or after `withinMs`. */
   readonly drain: (withinMs: number) => Promise<void>
 
-  readonly store: MessageStore
-  readonly timerIndex: TimerIndex
   /** The log and the files next to it. */
   readonly state: MaintenanceDeps['state'] & GroupServicesDeps['state'] & UpgradeDeps['state']
   /** Whether no other replica could repair a corrupt entry. */
   readonly isOnlyCopy: () => boolean
 
-  readonly ledger: Ledger
-  readonly owners: RowOwners
-  /** The budgets of what clients make this node hold in memory only. */
-  readonly budgets: RegistryBudgets
   readonly authThrottle: AuthThrottle
   readonly clusterSecret?: StoredCredentialsDeps['clusterSecret']
   readonly acceptsAnyNode?: StoredCredentialsDeps['acceptsAnyNode']
@@ -209,19 +161,10 @@ export interface NodeContext extends Pick<BasicDeps, 'proposals' | 'clock' | 'lo
   readonly plainAcl: AuthorizerDeps['plainAcl']
   readonly certificates: GroupServicesDeps['certificates']
 
-  readonly peers: Peers
-  /** Executes an operation here or on the leader, in one attempt. */
-  readonly forwarder: BrokerApi
-  readonly locator: LeaderLocator
-  readonly clients: Clients
-  readonly relay: ClientRelay
-  readonly responses: ResponseBacklog
   readonly gateways: { connections(): Iterable<GatewayConnection> }
 
   // Lookups in the name servers and in other broker groups.
-  readonly otherGroups: OtherGroups
   readonly openSource: OpenSource
-  readonly nameServers: () => readonly string[]
   readonly nameServerStates: HealthDeps['nameServerStates']
   readonly probeNameServer: GroupServicesDeps['probeNameServer']
   readonly hardStateSaves: GroupServicesDeps['hardStateSaves']

@@ -22,6 +22,7 @@ import type { InputWait } from '../../src/net/input-wait.ts'
 import { ResponseCode } from '../../src/remoting/codes.ts'
 import { brokerError } from '../../src/broker/foundation/common/errors.ts'
 import { operationsByName } from '../../testkit/operations.ts'
+import { fakeDeps } from './fake-deps.ts'
 import { ManualClock } from './manual-clock.ts'
 
 export const FORWARD_TIMEOUT_MS = 2_500
@@ -96,33 +97,35 @@ export function forwardingNode({
   const forwarded: Forwarded[] = []
   let receive: ServiceHandler | undefined
   const arrivals = { term: 0 }
-  const forwarder = new Forwarder({
-    arrivals,
-    verify,
-    groupClock: { local: clock, offsetOf: () => clock.nowMs() - clock.monotonicMs() },
-    ownId: 'n0',
-    leadership,
-    locator,
-    operations: operationsByName,
-    featureLevel: { refusal: () => undefined },
-    isDiskFull: () => isDiskFull,
-    clock,
-    timeoutMs: FORWARD_TIMEOUT_MS,
-    limits,
-    peers: {
-      handle: (_method, handler) => {
-        receive = handler
+  const forwarder = new Forwarder(
+    fakeDeps({
+      arrivals,
+      verify,
+      groupClock: { local: clock, offsetOf: () => clock.nowMs() - clock.monotonicMs() },
+      ownId: 'n0',
+      leadership,
+      locator,
+      operations: operationsByName,
+      featureLevel: { refusal: () => undefined },
+      isDiskFull: () => isDiskFull,
+      clock,
+      timeoutMs: FORWARD_TIMEOUT_MS,
+      limits,
+      peers: {
+        handle: (_method, handler) => {
+          receive = handler
+        },
+        request(peer, { payload = [] }, done) {
+          const call = { peer, ...decodeCall(Buffer.concat(payload), find) }
+          forwarded.push(call)
+          const outcome = respond?.(call, forwarded.length)
+          if (outcome === undefined) return
+          if ('lost' in outcome) done(Object.assign(new Error(outcome.lost), { code: outcome.lost }), undefined)
+          else done(undefined, { meta: null, payload: Buffer.concat(encodeOutcome(outcome[0], outcome[1])) })
+        },
       },
-      request(peer, { payload = [] }, done) {
-        const call = { peer, ...decodeCall(Buffer.concat(payload), find) }
-        forwarded.push(call)
-        const outcome = respond?.(call, forwarded.length)
-        if (outcome === undefined) return
-        if ('lost' in outcome) done(Object.assign(new Error(outcome.lost), { code: outcome.lost }), undefined)
-        else done(undefined, { meta: null, payload: Buffer.concat(encodeOutcome(outcome[0], outcome[1])) })
-      },
-    },
-  })
+    }),
+  )
   const retrier = new Retrier({ holdMs: FORWARD_TIMEOUT_MS, limits, clock, random: seededRandom(1) })
   locator.onChange(() => retrier.retry())
   return {

@@ -1,6 +1,7 @@
 import type { TaskDeps } from '../../src/broker/foundation/tasks/task.ts'
 import { Tasks } from '../../src/broker/foundation/tasks/tasks.ts'
 import { type Log, silentLog } from '../../src/lib/log.ts'
+import { fakeDeps } from './fake-deps.ts'
 
 /**
  * A runner for a service under test. By default the node leads. A failed assertion or a bug in a task fails the test
@@ -12,24 +13,26 @@ export function testTasks(deps: {
   readonly log?: Log
 }): Tasks {
   const { clock, leadership = { isReady: true }, log = silentLog } = deps
-  return new Tasks({
-    clock,
-    leadership: {
-      get isReady() {
-        return leadership.isReady
+  return new Tasks(
+    fakeDeps({
+      clock,
+      leadership: {
+        get isReady() {
+          return leadership.isReady
+        },
+        get term() {
+          return leadership.term ?? 1
+        },
       },
-      get term() {
-        return leadership.term ?? 1
+      log: {
+        ...log,
+        error(fields, message) {
+          throw new Error(`${message}: ${JSON.stringify(fields)}`)
+        },
       },
-    },
-    log: {
-      ...log,
-      error(fields, message) {
-        throw new Error(`${message}: ${JSON.stringify(fields)}`)
+      fatal(error) {
+        throw error
       },
-    },
-    fatal(error) {
-      throw error
-    },
-  })
+    }),
+  )
 }

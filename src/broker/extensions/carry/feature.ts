@@ -2,24 +2,17 @@
  * Carries held messages out of old segments: it writes them to the log again, so that retention can delete the
  * segments. A hold then uses only the disk space of its own messages (docs/concepts/deletion.md).
  */
-import type { MessageStore } from '../../../store/index.ts'
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import { busy } from '../../foundation/common/errors.ts'
-import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import { logStartCommands, type LogStartTable } from '../../foundation/metadata/log-start-table.ts'
-import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import { CarriedReader, type CarriedReaderDeps } from './reader.ts'
 import { CarriedTable } from './table.ts'
 import { CarryWriter, type CarryWriterDeps } from './writer.ts'
 
-export type CarryDeps = Pick<BasicDeps, 'listen'> &
-  CarriedReaderDeps &
+export type CarryDeps = CarriedReaderDeps &
   Omit<CarryWriterDeps, 'reader'> & {
-    readonly store: Pick<MessageStore, 'addOlderMessages' | 'olderRefusal'>
-    readonly logHolds: Pick<LogHolds, 'carrier'>
-    readonly queueCopier: Pick<QueueCopier, 'carriedCopies'>
-    readonly retention: Pick<RetentionService, 'isAheadOfLog'>
+    readonly retention: RetentionService
   }
 
 export const carryFeature = defineFeature({

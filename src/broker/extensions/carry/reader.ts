@@ -1,6 +1,5 @@
 /** Serves carried messages on every node, byte for byte as they were first stored. */
 import { LRUCache } from 'lru-cache'
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { messageInRecord, uncachedBatches, unpackedRecords } from '../../../message/batch-record.ts'
 import { frameCommand, frameRecordsStart } from '../../../message/entry-frame.ts'
@@ -15,7 +14,6 @@ import { type CarriedPage, type CarriedTable, carryCommands } from './table.ts'
 
 export interface CarriedReaderDeps extends PageReaderDeps {
   readonly carriedTable: CarriedTable
-  readonly clock: Clock
 }
 
 /** The byte positions of two fields within a record. */

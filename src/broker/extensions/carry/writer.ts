@@ -2,7 +2,6 @@
  * Writes held messages into pages, on the leader. A page replaces whole pages in one entry, and the log start moves in
  * a later entry, so a crash or an election at any point leaves every held message in the log at least once.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { type MessagesDraft, survivorBatchDraft } from '../../../message/batch-draft.ts'
 import {
@@ -14,40 +13,25 @@ import {
 } from '../../../message/batch-record.ts'
 import { listingsOf } from '../../../message/logical-queues.ts'
 import { decodeRecord, recordOffset, recordQueueOffset, splitRecords } from '../../../message/record.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { busy } from '../../foundation/common/errors.ts'
-import { type Command, type Proposals, RETENTION_OWNER } from '../../foundation/common/ports.ts'
+import { type Command, RETENTION_OWNER } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { Carrier, CarryPlan } from '../../foundation/maintenance/log-holds.ts'
-import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
 import { HeldQueue } from '../../foundation/progress/queue-holds.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { COPY_OWNER, type Queue, type QueueSpan } from '../../foundation/replication/queue-copier.ts'
-import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import { keyOf } from '../compaction/page-table.ts'
 import { PAGE_BYTES, QUEUE_UNITS } from '../compaction/rewriter.ts'
 import { type Survivor, survivorDraft } from '../compaction/table.ts'
 import type { CarriedReader } from './reader.ts'
 import { type CarriedPage, type CarriedTable, carryCommands, type Listings } from './table.ts'
 
-export interface CarryWriterDeps {
+export interface CarryWriterDeps extends Foundation {
   readonly carriedTable: CarriedTable
-  readonly reader: Pick<CarriedReader, 'recordsOf'>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'localMin' | 'queueOffsetAt' | 'logical' | 'logStart'>
-  readonly corruptMessages: Pick<CorruptMessages, 'pull'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly counters: Pick<QueueCounters, 'peek'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly retentionPolicy: Pick<RetentionPolicy, 'keeperOf' | 'logAgeMs'>
-  readonly topics: Pick<Topics, 'get'>
-  readonly options: { readonly maxStateBytes: number; readonly mappedFileSizeCommitLog: number }
-  readonly uniqueId: () => string
-  readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'define'>
+  readonly reader: CarriedReader
+  readonly corruptMessages: CorruptMessages
 }
 
 /**

@@ -3,29 +3,23 @@
  * an owner, including those that are not compacted yet, and rejects sends beyond the owner's share. It measures in the
  * background, and adds the sends that it admits in between.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { draftLength, type MessagesDraft, plainBatchOf } from '../../../message/batch-draft.ts'
 import { decodeBatch } from '../../../message/batch.ts'
 import { isDeletionMarker } from '../../../message/compaction-keys.ts'
-import type { DataDirectory, MessageStore } from '../../../store/index.ts'
+import type { DataDirectory } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import type { Budget, Ledger } from '../../foundation/limits/ledger.ts'
-import type { RowOwners } from '../../foundation/limits/row-owners.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import type { Budget } from '../../foundation/limits/ledger.ts'
 import { arrivalMs, ownerOfTopic } from '../../foundation/limits/topic-charges.ts'
 import { isCompacted, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
-import { bytesFrom, type QueueSizes } from './queue-bytes.ts'
+import { bytesFrom } from './queue-bytes.ts'
 import type { CompactionTable } from './table.ts'
 
-export interface CompactionBudgetDeps {
-  readonly compactionTable: Pick<CompactionTable, 'isCompacted'>
-  readonly store: QueueSizes & Pick<MessageStore, 'queueIds'>
-  readonly state: { readonly directory: Pick<DataDirectory, 'space'> }
-  readonly ledger: Pick<Ledger, 'budget' | 'isAdministrator'>
-  readonly owners: Pick<RowOwners, 'ownerOf'>
-  readonly clock: Clock
-  readonly options: { readonly maxCompactedBytes: number; readonly messageDelayLevel: readonly number[] }
+export interface CompactionBudgetDeps extends Foundation {
+  readonly compactionTable: CompactionTable
+  readonly state: { readonly directory: DataDirectory }
 }
 
 interface Send {

@@ -3,44 +3,31 @@
  * collects the keys of the messages that are new since the last pass, as many as fit in `maxOffsetMapSize`, and then
  * rewrites the pages that change.
  */
-import { type Clock, sleep } from '../../../lib/clock.ts'
+import { sleep } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import type { Random } from '../../../lib/prng.ts'
 import { DELETE_RETENTION, DELETE_RETENTION_DEFAULT_MS } from '../../../domain/topic-flags.ts'
 import { compactionKey, isDeletionMarker } from '../../../message/compaction-keys.ts'
 import { recordBodyLength, recordProperties, recordQueueOffset } from '../../../message/record.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { CompactionBudget } from './budget.ts'
 import { OffsetMap } from './offset-map.ts'
-import { bytesFrom, type QueueSizes } from './queue-bytes.ts'
+import { bytesFrom } from './queue-bytes.ts'
 import { PAGE_BYTES, QUEUE_UNITS, type Rewrite, type Rewriter } from './rewriter.ts'
 import { type CompactedQueue, compactionCommands, type CompactionTable } from './table.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import { isBug } from '../../foundation/tasks/failures.ts'
 import { keyOf } from './page-table.ts'
 
-export interface CleanerDeps {
+export interface CleanerDeps extends Foundation {
   readonly compactionTable: CompactionTable
   readonly rewriter: Rewriter
-  readonly compactionBudget: Pick<CompactionBudget, 'isNearlyFull' | 'maxBytes'>
-  readonly topics: Pick<Topics, 'get'>
-  readonly store: QueueSizes & Pick<MessageStore, 'queueOffsetByTime' | 'countIn'>
-  readonly retention: Pick<RetentionService, 'rejectsSends'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly random: Random
-  readonly clock: Clock
-  readonly log: Log
-  readonly options: { readonly compactionScheduleInternal: number; readonly maxOffsetMapSize: number }
-  readonly tasks: Pick<Tasks, 'define'>
+  readonly compactionBudget: CompactionBudget
+  readonly retention: RetentionService
 }
 
 /**

@@ -2,11 +2,11 @@
  * Measures compacted queues for the limits of their topics. Survivors are spread unevenly over queue offsets and
  * queues, and each may be the only copy of a key, so a size limit must not remove them by estimate.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { partitionPoint } from '../../../lib/partition-point.ts'
 import { recordQueueOffset, recordStoreTimestampMs, splitRecords } from '../../../message/record.ts'
 import type { QueueRange } from '../../../store/index.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
@@ -15,11 +15,10 @@ import type { Survivors } from './survivors.ts'
 import type { Page } from './page-table.ts'
 import type { CompactionTable } from './table.ts'
 
-export interface CompactedContentsDeps {
+export interface CompactedContentsDeps extends Foundation {
   readonly compactionTable: CompactionTable
-  readonly survivors: Pick<Survivors, 'bytes' | 'recordsOf'>
-  readonly corruptMessages: Pick<CorruptMessages, 'pull'>
-  readonly clock: Clock
+  readonly survivors: Survivors
+  readonly corruptMessages: CorruptMessages
 }
 
 /** The queue offsets `[min, max)` of a queue. */

@@ -5,18 +5,14 @@ import { commandWord } from '../../../lib/command-word.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { CLEANUP_POLICY, DELETE_RETENTION } from '../../../domain/topic-flags.ts'
 import { isDlqTopic, isRetryTopic, MQTT_TOPIC } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
-import type { LimitedTopic, RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
-import { isCompacted, type Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Queue, QueueCopier } from '../../foundation/replication/queue-copier.ts'
+import type { LimitedTopic } from '../../foundation/metadata/topic-limits.ts'
+import { isCompacted } from '../../foundation/metadata/topics.ts'
+import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { advancedQueue } from '../../foundation/replication/queue-restarts.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
-import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import { CompactionBudget, type CompactionBudgetDeps } from './budget.ts'
 import { Cleaner, type CleanerDeps } from './cleaner.ts'
@@ -27,22 +23,15 @@ import { bytesFrom } from './queue-bytes.ts'
 import { QUEUE_UNITS, Rewriter, type RewriterDeps } from './rewriter.ts'
 import { Survivors, type SurvivorsDeps } from './survivors.ts'
 import { CompactionTable, type CompactionTableDeps } from './table.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
-export type CompactionDeps = Pick<BasicDeps, 'listen'> & { readonly tasks: Pick<Tasks, 'every'> } & Omit<
+export interface CompactionDeps
+  extends Omit<
     SurvivorsDeps & RewriterDeps & CompactionBudgetDeps & CleanerDeps & KeeperDeps,
     'survivors' | 'rewriter' | 'compactionBudget' | 'cleaner'
-  > & {
-    readonly store: Pick<MessageStore, 'addOlderMessages'>
-    readonly topics: Topics
-    readonly logHolds: Pick<LogHolds, 'addRewritten'>
-    readonly writeGuards: Pick<WriteGuards, 'add'>
-    readonly queueCopier: Pick<QueueCopier, 'compactedCopies'>
-    readonly retentionPolicy: Pick<RetentionPolicy, 'extend' | 'addRule'>
-    readonly leadership: Pick<Leadership, 'readBarrier'>
-    readonly polls: Pick<LongPolls, 'arrived'>
-    readonly queueLocations: Pick<QueueLocations, 'isStatic'>
-  }
+  > {
+  readonly writeGuards: WriteGuards
+  readonly polls: LongPolls
+}
 
 const PERIOD_MS = 1_000
 

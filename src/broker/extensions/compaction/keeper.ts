@@ -2,33 +2,24 @@
  * Keeps compacted queues complete. It rewrites their messages out of the log segments that retention is about to
  * delete, and stores the copies of compacted queues from other groups, whose queue offsets have gaps.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { RETENTION_OWNER } from '../../foundation/common/ports.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { CompactedCopies, Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
-import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
 import type { RewrittenMessages, RewrittenSize } from '../../foundation/maintenance/log-holds.ts'
 import type { CompactionBudget } from './budget.ts'
 import type { Cleaner } from './cleaner.ts'
 import { QUEUE_UNITS, type Rewriter } from './rewriter.ts'
 import { type CompactionTable, type Survivor, survivorsEntry } from './table.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
-import { bytesFrom, type QueueSizes } from './queue-bytes.ts'
+import { bytesFrom } from './queue-bytes.ts'
 
-export interface KeeperDeps {
+export interface KeeperDeps extends Foundation {
   readonly compactionTable: CompactionTable
   readonly rewriter: Rewriter
-  readonly cleaner: Pick<Cleaner, 'consider'>
-  readonly compactionBudget: Pick<CompactionBudget, 'admitCopy'>
-  readonly store: Pick<MessageStore, 'units' | 'afterGap'> & QueueSizes
-  readonly counters: Pick<QueueCounters, 'peek'>
-  readonly leadership: Pick<Leadership, 'term'>
-  readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'define'>
+  readonly cleaner: Cleaner
+  readonly compactionBudget: CompactionBudget
 }
 
 /**

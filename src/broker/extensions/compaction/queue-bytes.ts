@@ -1,7 +1,7 @@
 import type { MessageStore } from '../../../store/index.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 
-export type QueueSizes = Pick<MessageStore, 'queueBounds' | 'olderPart' | 'appendedBytes' | 'bytesBefore'>
+export type QueueSizes = MessageStore
 
 /** The size of a queue's visible messages from `queueOffset` on, whether they are in pages or not. */
 export async function bytesFrom(store: QueueSizes, { topic, queueId }: Queue, queueOffset = 0): Promise<number> {

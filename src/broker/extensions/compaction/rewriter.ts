@@ -2,7 +2,6 @@
  * Writes the pages of compacted queues, on the leader. Each page is one entry that atomically replaces the messages
  * that it was built from, so a crash or an election at any point leaves a complete queue.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import {
   decodeRecord,
@@ -11,26 +10,20 @@ import {
   recordQueueOffset,
   splitRecords,
 } from '../../../message/record.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import { type Command, type Proposals, RETENTION_OWNER } from '../../foundation/common/ports.ts'
+import { type Command, RETENTION_OWNER } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { Page } from './page-table.ts'
 import type { Survivors } from './survivors.ts'
 import { type CompactedQueue, compactionCommands, type CompactionTable, survivorDraft } from './table.ts'
 
-export interface RewriterDeps {
+export interface RewriterDeps extends Foundation {
   readonly compactionTable: CompactionTable
-  readonly survivors: Pick<Survivors, 'recordsOf'>
-  readonly store: Pick<MessageStore, 'topics' | 'queueIds' | 'queueBounds' | 'afterGap'>
-  readonly corruptMessages: Pick<CorruptMessages, 'pull'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly uniqueId: () => string
-  readonly clock: Clock
+  readonly survivors: Survivors
+  readonly corruptMessages: CorruptMessages
 }
 
 export interface Rewrite {

@@ -4,29 +4,20 @@ import { frameRecordsStart } from '../../../message/entry-frame.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { recordProperties, recordQueueOffset, recordSize, recordStoreTimestampMs } from '../../../message/record.ts'
 import { tagsCode } from '../../../message/tags-code.ts'
-import {
-  type MessageStore,
-  type OlderMessages,
-  type OlderRead,
-  type PullRequest,
-  type QueueRange,
-} from '../../../store/index.ts'
+import type { OlderMessages, OlderRead, PullRequest, QueueRange } from '../../../store/index.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
 import type { Page, PageTable } from './page-table.ts'
 import type { CompactionTable } from './table.ts'
 
-export interface PageReaderDeps {
-  readonly store: Pick<MessageStore, 'frameAt'>
-  readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
-  readonly leadership: Pick<Leadership, 'isReady'>
+export interface PageReaderDeps extends Foundation {
+  readonly corruptMessages: CorruptMessages
 }
 
 export interface SurvivorsDeps extends PageReaderDeps {
-  readonly store: Pick<MessageStore, 'frameAt' | 'afterGap'>
   readonly compactionTable: CompactionTable
 }
 

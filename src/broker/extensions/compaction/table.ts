@@ -41,7 +41,7 @@ export interface CompactedQueue extends Progress {
 export type Survivor = RecordDraft & { readonly queueOffset: number; readonly storeTimestampMs: number }
 
 export interface CompactionTableDeps extends Pick<TableDeps, 'applying'> {
-  readonly topics: Pick<Topics, 'get' | 'indexBy'>
+  readonly topics: Topics
 }
 
 const TABLE = 'compaction'

@@ -1,7 +1,6 @@
 /** Draining a broker group: refusing its writes, moving its scheduled messages, what remains, and its removal. */
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { whileEither } from '../../foundation/common/scopes.ts'
 import { DrainGuard, type DrainGuardDeps } from './guard.ts'
 import { groupHandlers, type GroupHandlersDeps } from './group-handlers.ts'
@@ -9,16 +8,15 @@ import { MovedTimers, type MovedTimersDeps } from './moved-timers.ts'
 import { Mover, type MoverDeps } from './mover.ts'
 import { drainOperations } from './operations.ts'
 import { stateHandlers, type StateHandlersDeps } from './state-handlers.ts'
-import { Successors, type SuccessorsDeps } from './successors.ts'
+import { Successors } from './successors.ts'
 import { DrainTable } from './table.ts'
 import { type UnreadDeps, soleSubscriptions, unreadMessages } from './unread.ts'
 
-export type DrainDeps = Pick<BasicDeps, 'listen'> &
-  Omit<DrainGuardDeps & SuccessorsDeps & MoverDeps & MovedTimersDeps & UnreadDeps, 'drainGuard' | 'successors'> & {
-    readonly writeGuards: Pick<WriteGuards, 'add'>
-    readonly queueLocations: Pick<QueueLocations, 'succession' | 'movedTimers'>
-    readonly drainTable: DrainTable
-  }
+export interface DrainDeps
+  extends Omit<DrainGuardDeps & MoverDeps & MovedTimersDeps & UnreadDeps, 'drainGuard' | 'successors'> {
+  readonly writeGuards: WriteGuards
+  readonly drainTable: DrainTable
+}
 
 export const drainFeature = defineFeature({
   directory: 'extensions/drain',

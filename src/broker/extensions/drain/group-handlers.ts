@@ -2,35 +2,23 @@
 import { sleep } from '../../../lib/clock.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { topicKind } from '../../../message/topic-name.ts'
-import type { Declared, Remainder } from '../../foundation/api/feature.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import type { Remainder } from '../../foundation/api/feature.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
-import { isWritable, type Topics } from '../../foundation/metadata/topics.ts'
+import { isWritable } from '../../foundation/metadata/topics.ts'
 import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { Admission } from '../../foundation/replication/admission.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import type { MovedTimers } from './moved-timers.ts'
 import type { DrainHandlers } from './operations.ts'
 import { drainCommands } from './table.ts'
 import { holdsClientMessages, isBroadcasting, type UnreadDeps } from './unread.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { MESSAGE_TYPE } from '../../../domain/topic-flags.ts'
 
 export interface GroupHandlersDeps extends UnreadDeps {
-  readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic'>
-  readonly cluster: Pick<Cluster, 'ownState' | 'sync'>
-  readonly declared: Pick<Declared, 'remains'>
-  readonly topics: Topics
   readonly movedTimers: MovedTimers
-  readonly outbox: Pick<Outbox, 'backlogOf'>
+  readonly outbox: Outbox
   /** Increases whenever a record is stored. */
   readonly arrivals: { readonly count: number }
-  readonly admission: Pick<Admission, 'count'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly identity: Pick<BrokerIdentity, 'clusterName' | 'brokerName'>
+  readonly admission: Admission
 }
 
 const LISTED_PER_KIND = 200

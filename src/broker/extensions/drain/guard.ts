@@ -5,17 +5,12 @@
 import { withoutStack } from '../../../lib/errors.ts'
 import { IS_DRAINING } from '../../../domain/draining.ts'
 import { isDlqTopic, isRetryTopic, MQTT_TOPIC, replyTopic, isTemporaryTopic } from '../../../message/topic-name.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { DrainTable } from './table.ts'
 
-export interface DrainGuardDeps {
-  readonly cluster: Pick<Cluster, 'ownState' | 'isLeaving'>
-  readonly drainTable: Pick<DrainTable, 'isClosed'>
-  readonly queueLocations: Pick<QueueLocations, 'isStatic'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName' | 'clusterName'>
+export interface DrainGuardDeps extends Foundation {
+  readonly drainTable: DrainTable
 }
 
 export class DrainGuard {

@@ -2,26 +2,20 @@
  * Keeps recall handles working after a drain has moved their messages. A handle names the group that accepted the
  * message.
  */
-import { type Clock, sleep } from '../../../lib/clock.ts'
+import { sleep } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { RecallTarget, TimerSchedule } from '../../messaging/schedule/timer-schedule.ts'
 import type { TimerLocator } from '../../foundation/metadata/queue-locations.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { drainOperations } from './operations.ts'
 import type { DrainTable } from './table.ts'
 
-export interface MovedTimersDeps {
-  readonly brokerGroups: Pick<BrokerGroups, 'namesIn' | 'get'>
-  readonly drainTable: Pick<DrainTable, 'movedUntilMs'>
-  readonly timers: Pick<TimerSchedule, 'recall'>
-  readonly outbox: Pick<Outbox, 'watchShipping'>
-  readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
-  readonly clock: Clock
+export interface MovedTimersDeps extends Foundation {
+  readonly drainTable: DrainTable
+  readonly timers: TimerSchedule
+  readonly outbox: Outbox
 }
 
 /** A recall usually asks the groups in two rounds, and both must fit within the 3 s timeout of a stock client. */

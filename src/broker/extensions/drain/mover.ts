@@ -3,44 +3,32 @@
  * role. It depends only on replicated state, so the next leader continues. It also moves the POP retries that a static
  * topic leaves behind.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { type Destination, draftFrom, realDestination } from '../../../message/real-destination.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import { isRetryTopic, RETRY_TOPIC_PREFIX } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { popRetryReaders, type RetryTables } from '../../messaging/consume/retry-topics.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import type { MessageHomes } from '../../messaging/outbox/homes.ts'
 import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { Pops } from '../../messaging/pop/pops.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { ScheduleServices } from '../../messaging/schedule/schedule-services.ts'
 import { KEEP } from '../../messaging/schedule/timer-schedule.ts'
 import type { DrainGuard } from './guard.ts'
 import type { Successors } from './successors.ts'
 import { drainCommands, type DrainTable } from './table.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import { subscribedTopicOf } from '../../../message/pop-retries.ts'
 
-export interface MoverDeps extends RetryTables {
-  readonly cluster: Pick<Cluster, 'ownState' | 'isMetadataGroup' | 'moveMetadata'>
+export interface MoverDeps extends Foundation, RetryTables {
   readonly drainTable: DrainTable
   readonly drainGuard: DrainGuard
   readonly successors: Successors
   readonly messageHomes: MessageHomes
-  readonly outbox: Pick<Outbox, 'backlogOf'>
-  readonly schedule: Pick<ScheduleServices, 'moveAll'>
-  readonly pops: Pick<Pops, 'expire'>
-  readonly offsets: Pick<ConsumerOffsets, 'get'>
-  readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly outbox: Outbox
+  readonly schedule: ScheduleServices
+  readonly pops: Pops
 }
 
 const TICK_MS = 500

@@ -3,23 +3,15 @@ import { errorMessage } from '../../../lib/errors.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import type { Remainder } from '../../foundation/api/feature.ts'
 import type { Operation } from '../../foundation/api/operation.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
-import { brokerGroupCommands, type BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import { brokerGroupCommands } from '../../foundation/cluster/broker-groups.ts'
 import type { BrokerGroupState } from '../../foundation/cluster/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { GroupTopics } from '../../management/health/group-topics.ts'
 import { type DrainHandlers, drainOperations } from './operations.ts'
 
-export interface StateHandlersDeps {
-  readonly cluster: Pick<Cluster, 'metadataGroup'>
-  readonly brokerGroups: Pick<BrokerGroups, 'get' | 'namesIn'>
-  readonly groupTopics: Pick<GroupTopics, 'get'>
-  readonly queueLocations: Pick<QueueLocations, 'staticQueues'>
-  readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly proposals: Pick<Proposals, 'command'>
+export interface StateHandlersDeps extends Foundation {
+  readonly groupTopics: GroupTopics
 }
 
 /** Long, because the inspected group goes through all of its topics and timers, and may wait for other groups. */

@@ -2,21 +2,11 @@
  * Finds the active groups that can take over the messages of a topic. It asks the groups rather than the name servers,
  * whose routes may also list groups of other clusters.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { javaHashCode } from '../../../message/tags-code.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import type { ResultOf } from '../../foundation/api/operation.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import type { BrokerGroupState } from '../../foundation/cluster/shapes.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { drainOperations, TOPICS_PER_CALL } from './operations.ts'
-
-export interface SuccessorsDeps {
-  readonly brokerGroups: Pick<BrokerGroups, 'namesIn' | 'get'>
-  readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
-  readonly clock: Pick<Clock, 'monotonicMs'>
-}
 
 export interface Findings {
   /** The response of each group, in the order of the `groups` argument of `ask`. */
@@ -27,14 +17,14 @@ export interface Findings {
 const FRESH_MS = 5_000
 
 export class Successors {
-  readonly #deps: SuccessorsDeps
+  readonly #deps: Foundation
   /** By topic, the groups that have it. */
   readonly #known = new Map<string, readonly string[]>()
   #responsive: readonly string[] = []
   #unreachable: readonly string[] = []
   #expiresMs = 0
 
-  constructor(deps: SuccessorsDeps) {
+  constructor(deps: Foundation) {
     this.#deps = deps
   }
 

@@ -1,23 +1,17 @@
 /** Counts the stored messages that some consumer group has yet to read, and the dead letters. */
 import { commandWord } from '../../../lib/command-word.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { DLQ_TOPIC_PREFIX, isDlqTopic, isRetryTopic, isSystemGroup, SystemTopic } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { Remainder } from '../../foundation/api/feature.ts'
-import { type ConsumerProgress, NO_GROUP } from '../../foundation/progress/consumer-progress.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { NO_GROUP } from '../../foundation/progress/consumer-progress.ts'
 import type { DrainGuard } from './guard.ts'
 import type { Successors } from './successors.ts'
 
-export interface UnreadDeps {
+export interface UnreadDeps extends Foundation {
   readonly drainGuard: DrainGuard
   readonly successors: Successors
-  readonly store: Pick<MessageStore, 'topics' | 'queueIds' | 'countIn'>
-  readonly progress: Pick<ConsumerProgress, 'expectsReaders' | 'allReaders' | 'nextOf' | 'durableSubscriptions'>
-  readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup'>
-  readonly clock: Clock
 }
 
 /**

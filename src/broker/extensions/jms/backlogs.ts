@@ -68,7 +68,7 @@ export interface QueueTake {
 }
 
 export interface BacklogsDeps {
-  readonly offsets: Pick<ConsumerOffsets, 'get' | 'move'>
+  readonly offsets: ConsumerOffsets
   readonly maxRedeliveries: (group: string) => number
   /** Consumers of the group may be able to take more. */
   readonly changed: (group: string) => void

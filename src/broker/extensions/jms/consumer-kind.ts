@@ -17,7 +17,7 @@ import type { DestinationsTable } from './destinations-table.ts'
  */
 const COMPARISONS_PER_UNIT = 2_000
 
-export function jmsConsumers(table: Pick<DestinationsTable, 'backlogs' | 'subscriptions'>, clock: Clock): ConsumerKind {
+export function jmsConsumers(table: DestinationsTable, clock: Clock): ConsumerKind {
   return {
     isTransient: isTemporaryTopic,
     *durableSubscriptions() {

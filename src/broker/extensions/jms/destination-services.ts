@@ -3,7 +3,6 @@
  * topics that they leave, and moves dead messages to their group's dead-letter topic.
  */
 import { oncePerTurn } from '../../../lib/clock.ts'
-import type { Log } from '../../../lib/log.ts'
 import { hasExpired, JmsProperty } from '../../../message/jms-properties.ts'
 import { decodeProperties, EditedProperties, PropertyName } from '../../../message/properties.ts'
 import { decodeRecord, type RecordDraft } from '../../../message/record.ts'
@@ -13,12 +12,7 @@ import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import { isTemporaryTopic } from '../../../message/topic-name.ts'
 import type { QueuePosition } from './shapes.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
 import { type Backlog, DEAD } from './backlogs.ts'
 import { JmsDispatcher, type JmsDispatcherDeps } from './dispatcher.ts'
@@ -26,23 +20,13 @@ import { destinationCommands, type DestinationsTable } from './destinations-tabl
 import { Leases } from './leases.ts'
 import { dropExcessDependents } from '../../foundation/limits/dependents.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import type { Placements } from '../protocol-state/placements.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface DestinationServicesDeps extends JmsDispatcherDeps, LeaseWatcherDeps {
-  readonly topics: Topics
-  readonly proposals: Proposals
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly autoCreate: AutoCreate
-  readonly owners: Pick<RowOwners, 'ownerOf' | 'excessOf'>
-  readonly corruptMessages: Pick<CorruptMessages, 'recordAt'>
-  readonly polls: Pick<LongPolls, 'wake'>
-  readonly stats: Pick<BrokerStats, 'delivered'>
-  readonly placements: Pick<Placements, 'holdingOf'>
-  readonly log: Log
-  readonly tasks: Pick<Tasks, 'define'>
+  readonly corruptMessages: CorruptMessages
+  readonly polls: LongPolls
+  readonly placements: Placements
 }
 
 /** About a minute. */

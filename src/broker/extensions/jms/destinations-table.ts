@@ -79,9 +79,9 @@ interface Attempt {
 }
 
 export interface DestinationsTableDeps {
-  readonly topics: Pick<Topics, 'has'>
-  readonly groups: Pick<SubscriptionGroups, 'get' | 'apply' | 'version' | 'budget'>
-  readonly offsets: Pick<ConsumerOffsets, 'get' | 'move' | 'growth'>
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly offsets: ConsumerOffsets
 }
 
 const TABLE = 'destinations'

@@ -2,17 +2,15 @@
 import { compileSelector, type Selector } from '../../../filter/jms-selector.ts'
 import { present } from '../../../lib/assert.ts'
 import { type Clock, nextTurn } from '../../../lib/clock.ts'
-import type { Random } from '../../../lib/prng.ts'
 import { hasExpired, JmsProperty } from '../../../message/jms-properties.ts'
 import { decodeProperties, type Properties } from '../../../message/properties.ts'
 import { recordBornTimestampMs, recordProperties, recordQueueOffset, recordSize } from '../../../message/record.ts'
 import { retryTopic } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Deliveries, QueuePosition, SubscriptionDefinition, TakeRequest } from './shapes.ts'
-import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
+import { chargedTo } from '../../foundation/common/ports.ts'
 import type { GroupReader } from '../../messaging/script-filters/group-reader.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
 import { type Pending, type QueueTake, reportedFailures } from './backlogs.ts'
 import { type Consumer, destinationCommands, type DestinationsTable } from './destinations-table.ts'
 import { groupOf } from './names.ts'
@@ -21,14 +19,9 @@ import { messageGroupKey, UNGROUPED } from './message-groups.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { MESSAGE_TYPE } from '../../../domain/topic-flags.ts'
 
-export interface JmsDispatcherDeps {
+export interface JmsDispatcherDeps extends Foundation {
   readonly table: DestinationsTable
-  readonly topics: Pick<Topics, 'get'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'numberingOf'>
-  readonly reader: Pick<GroupReader, 'pull'>
-  readonly random: Random
-  readonly clock: Clock
+  readonly reader: GroupReader
 }
 
 /** Decides about one message. `pass` leaves it for other consumers, and `drop` removes it for the whole group. */

@@ -1,10 +1,9 @@
 /** JMS queues, subscriptions and transactions, for the AMQP gateway (docs/client/jms.md). */
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
-import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
+import { offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import type { GroupSubscriptions } from '../../messaging/consume/group-subscriptions.ts'
 import { type Interceptor, intercept, type Operation } from '../../foundation/api/operation.ts'
 import { dataBytes } from '../../foundation/common/budgets.ts'
@@ -16,20 +15,16 @@ import { jmsOperations } from './operations.ts'
 import type { Holdings } from '../protocol-state/placement-holdings.ts'
 import { movableJmsState, type MovableJmsStateDeps } from './movable-state.ts'
 import { jmsConsumers } from './consumer-kind.ts'
-import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 
-export interface JmsDeps extends Pick<BasicDeps, 'listen'>, Omit<DestinationServicesDeps, 'table'> {
+export interface JmsDeps extends Omit<DestinationServicesDeps, 'table'> {
   readonly jmsTable: DestinationsTable
-  readonly progress: Pick<ConsumerProgress, 'register'>
-  readonly offsets: Pick<ConsumerOffsets, 'get'>
-  readonly queueLocations: Pick<QueueLocations, 'isStatic'>
-  readonly writeGuards: Pick<WriteGuards, 'afterMeasuring'>
+  readonly writeGuards: WriteGuards
 }
 
 export interface JmsTableDeps extends MovableJmsStateDeps {
   readonly holdings: Holdings
   readonly groupSubscriptions: GroupSubscriptions
-  readonly topicDependents: Pick<TopicDependents, 'add'>
+  readonly topicDependents: TopicDependents
 }
 
 function jmsInterceptors({ queueLocations, writeGuards }: JmsDeps): Interceptor[] {

@@ -1,6 +1,5 @@
 /** The operations on JMS destinations, their subscriptions and their transactions. */
 import { compileSelector } from '../../../filter/jms-selector.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { MESSAGE_TYPE, Perm } from '../../../domain/topic-flags.ts'
 import { draftLength } from '../../../message/batch-draft.ts'
 import {
@@ -11,31 +10,24 @@ import {
   topicNameError,
   isTemporaryTopic,
 } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { pollDeadline, type RequestContext } from '../../foundation/api/context.ts'
 import { DEFERRED } from '../../foundation/api/operation.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import { withAuthorizedOrigin } from '../../messaging/produce/returned-messages.ts'
 import { type JmsHandlers, jmsOperations } from './operations.ts'
 import { SubscriptionDefinition, TRANSACTION_BYTES_MAX, type TransactionRequest } from './shapes.ts'
 import type { SendRequest } from '../../foundation/api/shapes.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { scopedName } from '../../foundation/auth/scoped-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
+import { chargedTo } from '../../foundation/common/ports.ts'
 import type { OffsetInheritance } from '../../messaging/consume/offset-inheritance.ts'
-import type { GroupForbidden } from '../../foundation/metadata/group-forbidden.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import { isReadable, type TopicConfig, topicConfig, type Topics } from '../../foundation/metadata/topics.ts'
+import { isReadable, type TopicConfig, topicConfig } from '../../foundation/metadata/topics.ts'
 import { bornHost } from '../../messaging/produce/born-host.ts'
 import type { PreparedSend } from '../../messaging/produce/prepared-send.ts'
 import type { WritePath } from '../../messaging/produce/write-path.ts'
-import type { DeliveryThrottle } from '../../foundation/quotas/delivery-throttle.ts'
 import { whileClaimed } from '../../foundation/replication/claims.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { DestinationServices } from './destination-services.ts'
 import { type Conflict, type ConnectionLease, destinationCommands } from './destinations-table.ts'
 import { groupOf, homeOfSend } from './names.ts'
@@ -43,30 +35,14 @@ import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 import { assert } from '../../../lib/assert.ts'
 import type { MessageHomes } from '../../messaging/outbox/homes.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 
-export interface DestinationHandlersDeps {
-  readonly topics: Topics
-  readonly groups: SubscriptionGroups
-  readonly autoCreate: AutoCreate
+export interface DestinationHandlersDeps extends Foundation {
   readonly destinations: DestinationServices
-  readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
-  readonly authorizer: Authorizer
   readonly writePath: WritePath
-  readonly deliveryThrottle: DeliveryThrottle
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
-  readonly polls: Pick<LongPolls, 'hold'>
-  readonly stats: Pick<BrokerStats, 'got'>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'queueOffsetByTime'>
-  readonly inheritance: Pick<OffsetInheritance, 'isUndecided'>
-  readonly clock: Clock
+  readonly polls: LongPolls
+  readonly inheritance: OffsetInheritance
   readonly placements: Placements
-  readonly brokerGroups: Pick<BrokerGroups, 'get'>
-  readonly cluster: Pick<Cluster, 'ownState'>
-  readonly messageHomes: Pick<MessageHomes, 'handTo'>
-  readonly options: { readonly brokerPermission: number; readonly brokerName: string }
+  readonly messageHomes: MessageHomes
 }
 
 const asSingle = (send: SendRequest): SendRequest => ({ ...send, isBatch: false, sysFlag: 0 })

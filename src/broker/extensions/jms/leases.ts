@@ -1,21 +1,17 @@
 /** Tracks on the leader which leases are alive. A lease is replicated, but its renewals are not. */
-import type { Clock } from '../../../lib/clock.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { Command } from '../../foundation/common/ports.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { type ConnectionLease, destinationCommands, type DestinationsTable } from './destinations-table.ts'
 
-export interface LeasesDeps extends LeaseWatcherDeps {
+export interface LeasesDeps extends Foundation, LeaseWatcherDeps {
   readonly table: DestinationsTable
-  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'term'>
   /** Whether leases are being copied to this group. Their connections cannot renew them here yet. */
   readonly isReceiving: () => boolean
   /** Called four times per second, with the ids of the leases that have expired. */
   readonly checked: (expired: readonly string[]) => void
-  readonly clock: Clock
 }
 
 const CHECK_PERIOD_MS = 250

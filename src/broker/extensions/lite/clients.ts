@@ -1,18 +1,14 @@
 /**
  * Changes the subscriptions of lite consumers, and ends those of silent ones (RocketMQ LiteSubscriptionCtlProcessor).
  */
-import type { Clock } from '../../../lib/clock.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
 import { LiteAttribute } from '../../../domain/topic-flags.ts'
 import { liteKeyError, liteQueueName } from '../../../message/logical-queues.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { chargedTo } from '../../foundation/common/ports.ts'
 import { type Binding, checkedGroup, checkedParent, isWildcard, subscriptionRulesOf } from './groups.ts'
 import type { LiteKeys } from './keys.ts'
 import type { liteOperations, LiteStart } from './operations.ts'
@@ -23,19 +19,10 @@ import {
   subscriberId,
   subscriptionCommands,
 } from './subscriptions.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
-export interface LiteClientsDeps extends LeaseWatcherDeps {
+export interface LiteClientsDeps extends Foundation, LeaseWatcherDeps {
   readonly liteSubscriptions: LiteSubscriptions
-  readonly liteKeys: Pick<LiteKeys, 'offsetOf'>
-  readonly topics: Pick<Topics, 'get'>
-  readonly groups: Pick<SubscriptionGroups, 'get'>
-  readonly store: Pick<MessageStore, 'logical' | 'queueOffsetByTime'>
-  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
-  readonly clock: Clock
-  readonly options: { readonly liteSubscriptionCheckTimeoutMills: number }
-  readonly tasks: Pick<Tasks, 'define'>
+  readonly liteKeys: LiteKeys
 }
 
 const CHECK_PERIOD_MS = 1_000

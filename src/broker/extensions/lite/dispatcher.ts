@@ -7,10 +7,8 @@ import { oncePerTurn } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import { forEachPaced } from '../../../lib/pacing.ts'
 import { liteQueueName } from '../../../message/logical-queues.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { PopProposer } from '../../messaging/pop/pop-proposer.ts'
 import type { LiteCursors } from './cursors.ts'
 import type { Binding } from './groups.ts'
@@ -24,8 +22,6 @@ export interface DispatcherDeps extends ScanDeps {
   readonly liteCursors: LiteCursors
   readonly liteSubscriptions: LiteSubscriptions
   readonly liteProposer: PopProposer
-  readonly topics: Pick<Topics, 'get'>
-  readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds' | 'logical'>
   readonly polls: LongPolls
 }
 

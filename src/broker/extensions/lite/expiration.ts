@@ -8,20 +8,13 @@ import { liteQueueName, parseLiteQueueName } from '../../../message/logical-queu
 import { recordQueueId, recordQueueOffset } from '../../../message/record.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import { isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
+import { isLiteTopic } from '../../foundation/metadata/topics.ts'
 import { type Binding, boundTopicOf, expirationMinutesOf, isWildcard } from './groups.ts'
 import { liteChanges, liteCommands, prefixOf } from './keys.ts'
 import type { LiteProgress, LiteProgressDeps } from './progress.ts'
 
-export interface ExpirationDeps extends Omit<LiteProgressDeps, 'topics' | 'groups' | 'store'> {
+export interface ExpirationDeps extends LiteProgressDeps {
   readonly liteProgress: LiteProgress
-  readonly topics: Pick<Topics, 'all' | 'get'>
-  readonly groups: Pick<SubscriptionGroups, 'all' | 'get'>
-  readonly store: Pick<MessageStore, 'logical' | 'timeOfQueueOffset'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly options: { readonly minLiteTTl: number; readonly liteTtlCheckInterval: number }
 }
 
 type Page = ReturnType<MessageStore['logical']['list']>

@@ -1,11 +1,11 @@
 /** Consuming lite topics (RIP-83): one ordered queue for each key of a parent topic. */
-import { type BasicDeps, defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
+import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { PopProposer } from '../../messaging/pop/pop-proposer.ts'
-import { newVisibility, type VisibilityDeps } from '../../messaging/pop/invisibility.ts'
+import { newVisibility } from '../../messaging/pop/invisibility.ts'
 import { type Keeper, keeperOf } from '../../messaging/pop/recipients.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import { LiteClients, type LiteClientsDeps } from './clients.ts'
@@ -22,7 +22,6 @@ import { LitePops, type LitePopsDeps } from './pops.ts'
 import { LiteProgress, type LiteProgressDeps } from './progress.ts'
 import { type LiteReportsDeps, liteReports } from './reports.ts'
 import { LiteSubscriptions, subscriptionCommands } from './subscriptions.ts'
-import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 
 export interface LiteTableDeps extends TableDeps {
   readonly topics: Topics
@@ -30,15 +29,13 @@ export interface LiteTableDeps extends TableDeps {
   readonly offsets: ConsumerOffsets
 }
 
-type LiteDeps = BasicDeps &
-  KeyHomesDeps &
+type LiteDeps = KeyHomesDeps &
   KeyPlacementDeps &
-  VisibilityDeps & {
-    readonly writeGuards: Pick<WriteGuards, 'add'>
+  Omit<LitePopsDeps & LiteClientsDeps & LiteProgressDeps & ExpirationDeps, 'liteProposer' | 'liteProgress'> & {
+    readonly writeGuards: WriteGuards
     /** Each confirms and renews one kind of ordered pop when a gateway reports its live consumers (`recipients.ts`). */
     readonly popKeepers: Keeper[]
-    readonly progress: Pick<ConsumerProgress, 'register'>
-  } & Omit<LitePopsDeps & LiteClientsDeps & LiteProgressDeps & ExpirationDeps, 'liteProposer' | 'liteProgress'>
+  }
 
 /** Small, because a single change may hold 1,024 messages. */
 const PENDING_CHANGES_MAX = 20_000

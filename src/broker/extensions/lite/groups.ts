@@ -35,7 +35,7 @@ export function subscriptionRulesOf({ attributes }: SubscriptionGroup) {
 export type SubscriptionRules = ReturnType<typeof subscriptionRulesOf>
 
 /** Throws unless `name` is the parent of lite topics. The texts begin like RocketMQ's. */
-export function checkedParent(topics: Pick<Topics, 'get'>, name: string): TopicConfig {
+export function checkedParent(topics: Topics, name: string): TopicConfig {
   const topic = topics.get(name)
   if (topic === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `Topic [${name}] not exist.`)
   if (isLiteTopic(topic)) return topic
@@ -46,7 +46,7 @@ export function checkedParent(topics: Pick<Topics, 'get'>, name: string): TopicC
 }
 
 /** Throws unless the group is bound to `topic`, or without one to any topic. */
-export function checkedGroup(groups: Pick<SubscriptionGroups, 'get'>, name: string, topic?: string) {
+export function checkedGroup(groups: SubscriptionGroups, name: string, topic?: string) {
   const group = groups.get(name)
   const bound = boundTopicOf(group)
   if (group !== undefined && bound !== undefined && bound === (topic ?? bound)) return { config: group, topic: bound }

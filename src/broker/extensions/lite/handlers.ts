@@ -5,20 +5,16 @@ import { fail } from '../../foundation/api/broker-api.ts'
 import { pollDeadline, type RequestContext } from '../../foundation/api/context.ts'
 import { type Callback, DEFERRED, intercept, type RequestOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
-import type { SubscriptionGroup, SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import { type AccessDeps, checkPopAccess } from '../../messaging/pop/access.ts'
+import type { SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
+import { checkPopAccess } from '../../messaging/pop/access.ts'
 import { checkInvisibleTime } from '../../messaging/pop/ack.ts'
 import { LatestAttempts } from '../../messaging/pop/attempts.ts'
-import { newVisibility, type VisibilityDeps } from '../../messaging/pop/invisibility.ts'
+import { newVisibility } from '../../messaging/pop/invisibility.ts'
 import type { PopProposer } from '../../messaging/pop/pop-proposer.ts'
-import type { DeliveryThrottle } from '../../foundation/quotas/delivery-throttle.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
-import type { Clock } from '../../../lib/clock.ts'
-import type { TableDeps } from '../../foundation/api/feature.ts'
 import type { LiteClients } from './clients.ts'
 import type { Dispatcher } from './dispatcher.ts'
 import { checkedGroup, checkedParent, isWildcard } from './groups.ts'
@@ -28,19 +24,13 @@ import type { LitePops, Popped } from './pops.ts'
 import type { LiteProgress } from './progress.ts'
 import { subscriberId } from './subscriptions.ts'
 
-export interface LiteHandlersDeps extends AccessDeps, VisibilityDeps {
-  readonly liteKeys: Pick<LiteKeys, 'get'>
+export interface LiteHandlersDeps extends Foundation {
+  readonly liteKeys: LiteKeys
   readonly litePops: LitePops
   readonly liteClients: LiteClients
-  readonly liteProgress: Pick<LiteProgress, 'changed'>
+  readonly liteProgress: LiteProgress
   readonly liteProposer: PopProposer
-  readonly groups: Pick<SubscriptionGroups, 'get'>
-  readonly isFenced: TableDeps['isFenced']
   readonly polls: LongPolls
-  readonly deliveryThrottle: DeliveryThrottle
-  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
-  readonly stats: Pick<BrokerStats, 'got' | 'getMissed'>
-  readonly clock: Clock
 }
 
 interface PendingPop {

@@ -3,41 +3,24 @@
  * the group that has messages of the key, so nothing else is stored. Before a group stores the first message of a key,
  * it asks the topic's other groups whether they have the key.
  */
-import { type Clock, sleep } from '../../../lib/clock.ts'
+import { sleep } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { isLiteQueue } from '../../../message/logical-queues.ts'
 import { SystemTopic, topicKind } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { RequestOf, ResultOf } from '../../foundation/api/operation.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
-import type { FlushBarrier } from '../../foundation/cluster/flush-barrier.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { type Scope, whileSeveral, within } from '../../foundation/common/scopes.ts'
-import { isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { isLiteTopic } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
-import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
 import type { GroupTopics } from '../../management/health/group-topics.ts'
 import type { PreparedSend } from '../../messaging/produce/prepared-send.ts'
 import type { WriteGuard } from '../../messaging/produce/write-guards.ts'
 import type { Expiration } from './expiration.ts'
 import { liteOperations } from './operations.ts'
 
-export interface KeyHomesDeps {
-  readonly topics: Pick<Topics, 'get'>
-  readonly store: Pick<MessageStore, 'logical'>
-  readonly counters: Pick<QueueCounters, 'isListing'>
-  readonly brokerGroups: Pick<BrokerGroups, 'size' | 'namesIn'>
-  readonly groupTopics: Pick<GroupTopics, 'mayHave'>
-  readonly cluster: Pick<Cluster, 'isLeaving'>
-  readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly flushBarrier: Pick<FlushBarrier, 'before'>
-  readonly leadership: Pick<Leadership, 'term' | 'readBarrier'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName' | 'clusterName'>
-  readonly clock: Clock
+export interface KeyHomesDeps extends Foundation {
+  readonly groupTopics: GroupTopics
 }
 
 export interface Home {
@@ -63,12 +46,12 @@ const POLL_MS = 50
 export class KeyHomes implements Lifecycle, WriteGuard {
   readonly scope: Scope
   readonly #deps: KeyHomesDeps
-  readonly #expiration: Pick<Expiration, 'release'>
+  readonly #expiration: Expiration
   /** The claims by logical queue. They are valid only in the Raft term `#term`. */
   readonly #claims = new Map<string, Claim>()
   #term = 0
 
-  constructor(deps: KeyHomesDeps, expiration: Pick<Expiration, 'release'>) {
+  constructor(deps: KeyHomesDeps, expiration: Expiration) {
     this.#deps = deps
     this.#expiration = expiration
     const { brokerGroups, topics, identity } = deps

@@ -3,15 +3,14 @@
  * sent. Unless the key is here, finding its home takes a round trip. The message waits for that in the group's outbox
  * to itself, where it delays no other topic, and survives an election.
  */
-import { type Clock, sleep } from '../../../lib/clock.ts'
+import { sleep } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { liteQueueName } from '../../../message/logical-queues.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import { promised } from '../../foundation/api/broker-api.ts'
 import { intercept, type Interceptor, invoke, type ResultOf } from '../../foundation/api/operation.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { envelopesOf } from '../../messaging/outbox/envelope.ts'
 import type { MessageHomes } from '../../messaging/outbox/homes.ts'
 import { outboxOperations } from '../../messaging/outbox/operations.ts'
@@ -19,12 +18,9 @@ import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import { transactionOperations } from '../../messaging/transaction/operations.ts'
 import type { Home, KeyHomes } from './key-homes.ts'
 
-export interface KeyPlacementDeps {
-  readonly messageHomes: Pick<MessageHomes, 'homeOfKey'>
-  readonly outbox: Pick<Outbox, 'backlogOf' | 'watchShipping'>
-  readonly brokerGroups: Pick<BrokerGroups, 'namesIn'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
-  readonly clock: Clock
+export interface KeyPlacementDeps extends Foundation {
+  readonly messageHomes: MessageHomes
+  readonly outbox: Outbox
 }
 
 type HandedOver = ResultOf<typeof outboxOperations.receiveHandOver>

@@ -4,15 +4,13 @@
 import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
 import { WorkShares } from '../../../lib/fair-shares.ts'
 import { decodeSendParts } from '../../../message/send-parts.ts'
-import { type BrokerApi, callAsync, promised } from '../../foundation/api/broker-api.ts'
+import { callAsync, promised } from '../../foundation/api/broker-api.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import { intercept, type Interceptor, invoke, onlyWhile } from '../../foundation/api/operation.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import type { SendRequest, SendResult } from '../../foundation/api/shapes.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { whileSeveral } from '../../foundation/common/scopes.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import { produceOperations } from '../../messaging/produce/operations.ts'
@@ -20,13 +18,9 @@ import { sendEach } from '../../messaging/produce/send-many.ts'
 import type { WritePath } from '../../messaging/produce/write-path.ts'
 import { type Home, type KeyHomes, keysOf } from './key-homes.ts'
 
-export interface KeyRoutingDeps {
+export interface KeyRoutingDeps extends Foundation {
   readonly liteKeyHomes: KeyHomes
-  readonly brokerGroups: Pick<BrokerGroups, 'size'>
-  readonly writePath: Pick<WritePath, 'validator' | 'unknownOutcomes'>
-  readonly otherGroups: Pick<OtherGroups, 'onBehalf'>
-  readonly broker: BrokerApi
-  readonly identity: BrokerIdentity
+  readonly writePath: WritePath
 }
 
 /** Bounds the sends that wait for another group. */

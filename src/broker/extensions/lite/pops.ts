@@ -9,18 +9,14 @@ import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { PopRecipient } from '../../foundation/api/shapes.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Proposals, ResponseBacklog } from '../../foundation/common/ports.ts'
 import { deadLetterOf } from '../../messaging/delivery/dead-letters.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import type { SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
 import type { MessageHomes } from '../../messaging/outbox/homes.ts'
 import { listOf, numbersOf } from '../../messaging/pop/lists.ts'
 import { hasCompressedRecord, plainResponse } from '../../messaging/pop/plain-response.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { GroupReader } from '../../messaging/script-filters/group-reader.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { Dispatcher, type DispatcherDeps, type SharedLimits } from './dispatcher.ts'
 import { type Binding, isWildcard } from './groups.ts'
 import {
@@ -40,21 +36,12 @@ import type { KeyRow } from './key-row.ts'
 import type { LiteDelivery } from './operations.ts'
 import type { LiteMessage } from './scan.ts'
 import { rethrowBug } from '../../foundation/leases/lease-watcher.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import { evictFairly } from '../../../lib/evict-oldest.ts'
-import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 
 export interface LitePopsDeps extends DispatcherDeps {
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term' | 'readBarrier'>
-  readonly corruptMessages: Pick<CorruptMessages, 'pull' | 'isUnrecoverable' | 'recordSkipped'>
-  readonly reader: Pick<GroupReader, 'pull' | 'hasFilter'>
-  readonly autoCreate: Pick<AutoCreate, 'topic'>
-  readonly messageHomes: Pick<MessageHomes, 'place'>
-  readonly stats: Pick<BrokerStats, 'delivered'>
-  readonly owners: Pick<RowOwners, 'ownerOf'>
-  readonly responses: ResponseBacklog
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly corruptMessages: CorruptMessages
+  readonly reader: GroupReader
+  readonly messageHomes: MessageHomes
 }
 
 export interface Selection {

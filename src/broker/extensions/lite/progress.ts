@@ -4,37 +4,26 @@
  * those offsets safely without knowing about keys.
  */
 import { BufferLoan } from '../../../lib/buffer-pool.ts'
-import type { Log } from '../../../lib/log.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { listingsIn, liteQueueName } from '../../../message/logical-queues.ts'
 import { recordQueueOffset, splitRecords, type StoredMessage } from '../../../message/record.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { MessageState } from '../../foundation/progress/consumer-kind.ts'
-import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import { isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
+import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
+import { isLiteTopic } from '../../foundation/metadata/topics.ts'
 import type { PopProposer } from '../../messaging/pop/pop-proposer.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { LiteCursors } from './cursors.ts'
 import { type Binding, boundTopicOf, isWildcard } from './groups.ts'
 import { ACKED, failuresOf, keyOfId, type LiteKeys, liteChanges, prefixOf, remainingMsOf } from './keys.ts'
 import { keyIn, type ScanDeps } from './scan.ts'
 import type { LiteSubscriptions } from './subscriptions.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 
 export interface LiteProgressDeps extends ScanDeps {
   readonly liteKeys: LiteKeys
   readonly liteCursors: LiteCursors
   readonly liteSubscriptions: LiteSubscriptions
   readonly liteProposer: PopProposer
-  readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic' | 'size' | 'inLiteTopics'>
-  readonly topics: Pick<Topics, 'get'>
-  readonly groups: Pick<SubscriptionGroups, 'get'>
-  readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds' | 'countIn' | 'numberingOf' | 'logical'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly log: Log
-  readonly tasks: Pick<Tasks, 'every'>
 }
 
 /** The unconsumed messages of a key. */

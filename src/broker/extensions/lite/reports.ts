@@ -3,7 +3,6 @@ import { admitListing, collectPaced, forEachPaced } from '../../../lib/pacing.ts
 import { liteQueueName } from '../../../message/logical-queues.ts'
 import { recordQueueId, recordQueueOffset } from '../../../message/record.ts'
 import { isLiteTopic } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { LiteClients } from './clients.ts'
 import { boundGroups, type ExpirationDeps } from './expiration.ts'
 import { type Binding, checkedGroup, checkedParent, expirationMinutesOf, isWildcard } from './groups.ts'
@@ -13,10 +12,9 @@ import type { LitePops } from './pops.ts'
 import type { Behind } from './progress.ts'
 import { subscriberId } from './subscriptions.ts'
 
-export interface LiteReportsDeps extends Omit<ExpirationDeps, 'leadership'> {
+export interface LiteReportsDeps extends ExpirationDeps {
   readonly litePops: LitePops
   readonly liteClients: LiteClients
-  readonly leadership: Pick<Leadership, 'readBarrier'>
 }
 
 const TOP_DEFAULT = 20

@@ -3,18 +3,15 @@
  * even if they are in different queues.
  */
 import { BufferLoan } from '../../../lib/buffer-pool.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { listingsOf, liteQueueName } from '../../../message/logical-queues.ts'
 import { recordOffset, recordQueueId, recordQueueOffset, splitRecords } from '../../../message/record.ts'
-import type { MessageStore } from '../../../store/index.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import { PER_KEY_MAX } from './keys.ts'
 
-export interface ScanDeps {
-  readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds'>
-  readonly corruptMessages: Pick<CorruptMessages, 'pull'>
-  readonly clock: Clock
+export interface ScanDeps extends Foundation {
+  readonly corruptMessages: CorruptMessages
 }
 
 export interface LiteMessage {

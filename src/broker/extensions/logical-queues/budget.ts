@@ -3,21 +3,14 @@
  * message created it, and rejects the sends that would create more than the owner's share. A name is released with its
  * last message.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import type { MessagesDraft } from '../../../message/batch-draft.ts'
-import type { LogicalQueues } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import type { Budget, Ledger } from '../../foundation/limits/ledger.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import type { Budget } from '../../foundation/limits/ledger.ts'
 import { arrivalMs, ownerOfTopic, type TopicOwnerDeps } from '../../foundation/limits/topic-charges.ts'
-import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
+import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 
-export interface NameBudgetDeps extends TopicOwnerDeps {
-  readonly store: { readonly logical: Pick<LogicalQueues, 'usage' | 'growth'> }
-  readonly topics: Pick<Topics, 'has'>
-  readonly ledger: Pick<Ledger, 'budget' | 'isAdministrator'>
-  readonly clock: Pick<Clock, 'nowMs'>
-  readonly options: { readonly maxLogicalQueueBytes: number; readonly messageDelayLevel: readonly number[] }
-}
+export type NameBudgetDeps = Foundation & TopicOwnerDeps
 
 export interface ListedSend {
   readonly topic: TopicConfig | undefined

@@ -8,29 +8,17 @@ import { workMeter } from '../../../lib/pacing.ts'
 import { LiteAttribute } from '../../../domain/topic-flags.ts'
 import { isLiteQueue, isListable } from '../../../message/logical-queues.ts'
 import { isSystemGroup, MQTT_TOPIC } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
-import { type BasicDeps, defineFeature, type Remainder } from '../../foundation/api/feature.ts'
+import { defineFeature, type Remainder } from '../../foundation/api/feature.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import type { LimitedTopic, RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
+import type { LimitedTopic } from '../../foundation/metadata/topic-limits.ts'
 import { isCompacted, isLiteTopic } from '../../foundation/metadata/topics.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
-import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
-import type { StateMachine } from '../../foundation/replication/state-machine.ts'
 import { NameBudget, type NameBudgetDeps } from './budget.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
-export type LogicalQueueDeps = Pick<BasicDeps, 'listen' | 'clock'> & {
-  readonly tasks: Pick<Tasks, 'every'>
-} & NameBudgetDeps & {
-    readonly store: Pick<MessageStore, 'logical' | 'queueIds' | 'appliedIndex' | 'countIn'>
-    readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic'>
-    readonly machine: Pick<StateMachine, 'appliedIndex'>
-    readonly polls: Pick<LongPolls, 'arrived'>
-    readonly writeGuards: Pick<WriteGuards, 'chargeListings'>
-    readonly topicDependents: Pick<TopicDependents, 'add'>
-    readonly retentionPolicy: Pick<RetentionPolicy, 'addRule'>
-  }
+export interface LogicalQueueDeps extends NameBudgetDeps {
+  readonly polls: LongPolls
+  readonly writeGuards: WriteGuards
+}
 
 const PERIOD_MS = 2_000
 const QUEUES_PER_PAGE = 1_000

@@ -5,7 +5,6 @@
  */
 import { chunksOf } from '../../../lib/chunks.ts'
 import { assert } from '../../../lib/assert.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { arrayOf, type Guarded, isCount, isInteger, isString, shape, tupleOf } from '../../../lib/guards.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { isLmq } from '../../../message/logical-queues.ts'
@@ -19,11 +18,12 @@ import {
   defineCommands,
   growthIn,
 } from '../../foundation/common/commands.ts'
-import type { Command, Proposals, ReplicatedTable } from '../../foundation/common/ports.ts'
+import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { type ConsumerOffsets, offsetCommands, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts, RowTable } from '../../foundation/metadata/table-rows.ts'
 import { isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { DeliveryHistory } from '../../messaging/consume/delivery-history.ts'
 import { type ClosedTopics, isOpened, type Mirror, mirrorCommands } from './tables.ts'
 
@@ -33,7 +33,7 @@ export type QueueOffsets = ReadonlyMap<number, number>
 export interface CopiedOffsetsDeps {
   readonly offsets: ConsumerOffsets
   readonly closedTopics: ClosedTopics
-  readonly topics: Pick<Topics, 'get'>
+  readonly topics: Topics
 }
 
 /** What copying the offsets of one group in one topic changes. */
@@ -208,13 +208,9 @@ export class CopiedOffsets extends RowTable<Row> implements ReplicatedTable {
 const markReaders = ({ id, name }: Mirror, keys: readonly string[]): Command =>
   mirrorCommands.close({ kind: 'mirror', id, name }, keys)
 
-export interface CopiedOffsetsServiceDeps {
+export interface CopiedOffsetsServiceDeps extends Foundation {
   readonly copiedOffsets: CopiedOffsets
-  readonly offsets: Pick<ConsumerOffsets, 'get'>
-  readonly deliveryHistory: Pick<DeliveryHistory, 'applied'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly tasks: Pick<Tasks, 'every'>
-  readonly clock: Clock
+  readonly deliveryHistory: DeliveryHistory
 }
 
 const PRUNE_PERIOD_MS = 10_000

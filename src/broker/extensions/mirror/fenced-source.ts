@@ -3,7 +3,6 @@
  * them to clients, and hands their pending messages and POP state to the standby.
  */
 import { chunksOf } from '../../../lib/chunks.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { collectPaced, pace, workMeter } from '../../../lib/pacing.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { lruCache } from '../../../lib/lru-cache.ts'
@@ -11,16 +10,14 @@ import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { recordLength, writeRecord } from '../../../message/record-writer.ts'
 import { decodeRecord, decodeRecords, type StoredMessage } from '../../../message/record.ts'
 import { RETRY_TOPIC_PREFIX, retryTopic, SystemTopic } from '../../../message/topic-name.ts'
-import type { MessageStore, TimerIndex } from '../../../store/index.ts'
 import type { RequestOf, ResultOf } from '../../foundation/api/operation.ts'
 import { dataBytes } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { Command } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import { isRetryOf, type RetryTables } from '../../messaging/consume/retry-topics.ts'
-import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { type DelayLevels, delayQueueId, highestLevel } from '../../messaging/schedule/delay-levels.ts'
@@ -37,26 +34,16 @@ import { type ClosedTopics, mirrorCommands, MIRRORS_MAX, selects } from './table
 import { poppedTopicOf } from '../../../message/pop-retries.ts'
 import { popChanges, type PoppedBatches, popCommands } from '../../messaging/pop/popped-batches.ts'
 import { orderChanges } from '../../messaging/pop/ordered-pops.ts'
-import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 
-export interface FencedSourceDeps extends RetryTables {
-  readonly topics: Topics
-  readonly offsets: ConsumerOffsets
-  readonly progress: Pick<ConsumerProgress, 'allReaders'>
-  readonly poppedBatches: Pick<PoppedBatches, 'ofQueue' | 'ordered'>
+export interface FencedSourceDeps extends Foundation, RetryTables {
+  readonly poppedBatches: PoppedBatches
   readonly closedTopics: ClosedTopics
-  readonly queueHomes: Pick<QueueHomes, 'state' | 'isStatic'>
-  readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'queueIds' | 'recordAt'>
-  readonly timerIndex: Pick<TimerIndex, 'from'>
+  readonly queueHomes: QueueHomes
   readonly delayLevels: DelayLevels
   readonly delayOffsets: DelayOffsets
   readonly halfMessages: PendingHalfMessages
-  readonly schedule: Pick<ScheduleServices, 'moveAll' | 'transactions'>
-  readonly commits: Pick<OffsetCommits, 'flushed'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term' | 'readBarrier'>
-  readonly uniqueId: () => string
-  readonly clock: Clock
+  readonly schedule: ScheduleServices
+  readonly commits: OffsetCommits
 }
 
 const PAGE_BYTES = 1024 * 1024

@@ -10,17 +10,15 @@
  * source has lost, and continues after it.
  */
 import { GAP_STEP } from '../../../domain/queue-gaps.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { DELETE_RETENTION, DELETE_RETENTION_DEFAULT_MS } from '../../../domain/topic-flags.ts'
 import { decodeRecord, type StoredMessage } from '../../../message/record.ts'
-import { type MessageStore, Numbering } from '../../../store/index.ts'
+import { Numbering } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { isCompacted, isLiteTopic } from '../../foundation/metadata/topics.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
-import type { Queue, QueueCopier, QueueSpan } from '../../foundation/replication/queue-copier.ts'
-import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
+import type { Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import { type MirroredQueue, type QueueHistory, type Stop, stopOf } from './queue-history.ts'
 import { replaceQueue, type ReplaceQueueDeps } from './replace-queue.ts'
@@ -29,11 +27,7 @@ import { numberingIn, type SourceBounds, type SourcePage, unreadable } from './s
 import { mirrorCommands } from './tables.ts'
 
 export interface FollowerDeps extends ReplaceQueueDeps {
-  readonly store: Pick<MessageStore, 'queueBounds' | 'pull' | 'countIn' | 'numberingOf'>
-  readonly counters: Pick<QueueCounters, 'peek'>
-  readonly queueCopier: Pick<QueueCopier, 'append' | 'appendMerged' | 'canFollow' | 'exclusively'>
-  readonly retention: Pick<RetentionService, 'rejectsSends'>
-  readonly clock: Clock
+  readonly retention: RetentionService
 }
 
 /** How the source differs from the copy. The queue continues at `resumeAt` once its messages here are discarded. */

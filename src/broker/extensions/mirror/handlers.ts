@@ -1,23 +1,18 @@
 /** The handlers of the mirror operations, and what closed topics change in the operations of other features. */
 import { chunksOf } from '../../../lib/chunks.ts'
 import { present } from '../../../lib/assert.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { findingText, MIRROR_FINDINGS } from '../../../domain/migration-findings.ts'
 import type { SourceAccess } from '../../../domain/mirrors.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
-import type { Random } from '../../../lib/prng.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
 import { intercept, type Interceptor, type RequestOf } from '../../foundation/api/operation.ts'
-import type { StoredCredentials } from '../../foundation/auth/stored-credentials.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { Command } from '../../foundation/common/ports.ts'
 import { consumeOperations } from '../../messaging/consume/operations.ts'
-import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import { popOperations } from '../../messaging/pop/operations.ts'
 import { produceOperations } from '../../messaging/produce/operations.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
@@ -35,17 +30,11 @@ import type { MirrorRunner } from './runner.ts'
 export interface MirrorHandlerDeps
   extends Pick<TopicSyncDeps, 'closedTopics' | 'store' | 'topics'>,
     Omit<SourceFindingsDeps, 'store' | 'topics'> {
-  readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
-  readonly recoveries: Pick<Recoveries, 'nextOffset'>
+  readonly recoveries: Recoveries
   readonly mirrors: Mirrors
-  readonly storedCredentials: Pick<StoredCredentials, 'addTable' | 'checkStorable'>
   readonly mirrorRunner: MirrorRunner
   readonly fencedSource: FencedSource
-  readonly staticTopics: Pick<StaticTopics, 'live' | 'keys'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly random: Random
-  readonly clock: Clock
+  readonly staticTopics: StaticTopics
 }
 
 const LISTED_MAX = 20

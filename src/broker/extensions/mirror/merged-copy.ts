@@ -20,7 +20,7 @@ const firstOffsetOf = ({ messages }: Fetched): number => messages[0]?.offset ?? 
 const bytesOf = ({ messages }: Fetched): number => sumOf(messages, ({ size }) => size)
 
 export class MergedCopy {
-  readonly #copier: Pick<QueueCopier, 'append' | 'appendMerged' | 'canFollow' | 'exclusively'>
+  readonly #copier: QueueCopier
   readonly #session: MirrorSession
   readonly #followers: readonly QueueFollower[]
   readonly #turns = new Semaphore(1)
@@ -28,11 +28,7 @@ export class MergedCopy {
   #next: Promise<boolean> | undefined
 
   /** `followers` has one for each queue, and may grow. */
-  constructor(
-    copier: Pick<QueueCopier, 'append' | 'appendMerged' | 'canFollow' | 'exclusively'>,
-    session: MirrorSession,
-    followers: readonly QueueFollower[],
-  ) {
+  constructor(copier: QueueCopier, session: MirrorSession, followers: readonly QueueFollower[]) {
     this.#copier = copier
     this.#session = session
     this.#followers = followers

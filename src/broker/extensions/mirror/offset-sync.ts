@@ -4,17 +4,15 @@
  * a group that has consumed the copy here.
  */
 import { chunksOf } from '../../../lib/chunks.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { isCount } from '../../../lib/guards.ts'
 import type { MirrorProblem } from '../../../domain/mirrors.ts'
 import { collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { isLmq } from '../../../message/logical-queues.ts'
 import { isSystemGroup } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { isTransientFailure, localChanges, type LocalChangesDeps } from '../../management/definitions/local-changes.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import { type ConsumerOffsets, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
-import { subscriptionGroup, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import type { OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
+import { subscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { copiedOffsetCommands, type CopiedOffsets, planCopy } from './copied-offsets.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
@@ -22,13 +20,9 @@ import type { SourceOffsets } from './source.ts'
 import { type ClosedTopics } from './tables.ts'
 import { includes, type TopicSync } from './topic-sync.ts'
 
-export type OffsetSyncDeps = LocalChangesDeps & {
-  readonly groups: SubscriptionGroups
-  readonly offsets: ConsumerOffsets
-  readonly store: Pick<MessageStore, 'logical'>
+export interface OffsetSyncDeps extends LocalChangesDeps {
   readonly closedTopics: ClosedTopics
-  readonly copiedOffsets: Pick<CopiedOffsets, 'get'>
-  readonly clock: Clock
+  readonly copiedOffsets: CopiedOffsets
 }
 
 /** The offsets of one group in one topic of the source. */

@@ -12,7 +12,7 @@ import type { MirrorSession } from './session.ts'
 import type { SourceOffsets } from './source.ts'
 import { type QueueRows } from './tables.ts'
 import { poppedTopicOf, subscribedTopicOf } from '../../../message/pop-retries.ts'
-import { isRetryOf, type RetryTables } from '../../messaging/consume/retry-topics.ts'
+import { isRetryOf } from '../../messaging/consume/retry-topics.ts'
 
 export type Pending =
   /** `message` is a delayed or timer message as it is stored. */
@@ -56,7 +56,11 @@ export function isDestinedFor(isSelected: (topic: string) => boolean, message: R
  * The topic for which `group` gets a message of one of its retry topics. Undefined if that is another group's, or names
  * no topic.
  */
-export function retriedTopicOf(groups: RetryTables['groups'], group: string, message: RecordDraft): string | undefined {
+export function retriedTopicOf(
+  groups: { has(group: string): boolean },
+  group: string,
+  message: RecordDraft,
+): string | undefined {
   const popped = poppedTopicOf(message.topic, group)
   // Older RocketMQ brokers mark a POP retry with its time only.
   const has = (name: string): boolean => findProperty(message.properties, name) !== undefined

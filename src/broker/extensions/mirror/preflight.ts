@@ -21,14 +21,7 @@ export interface PreflightSource {
 
 const ACCESS_KEYS = ['aclEnable', 'authenticationEnabled', 'authorizationEnabled'] as const
 
-export type PreflightDestination = Pick<
-  BrokerOptions,
-  | (typeof ACCESS_KEYS)[number]
-  | 'fileReservedTime'
-  | 'messageDelayLevel'
-  | 'tls.server.mode'
-  | 'tls.server.need.client.auth'
->
+export type PreflightDestination = BrokerOptions
 
 /**
  * The settings under which RocketMQ keeps pending state in RocksDB, where neither a request nor a migration can read

@@ -4,43 +4,35 @@
  */
 import { chunksOf } from '../../../lib/chunks.ts'
 import { errorCode } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
 import { carriedText, type MirrorProblem, type MirrorProgress } from '../../../domain/mirrors.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { popRetryTopics } from '../../../message/pop-retries.ts'
 import { draftFrom, realDestination } from '../../../message/real-destination.ts'
 import { isRetryTopic, retryTopic } from '../../../message/topic-name.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
-import { clampQueueCount, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
+import { clampQueueCount, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { OffsetSync } from './offset-sync.ts'
 import { mirrorOperations } from './operations.ts'
 import { type Handover, isDestinedFor, type Pending, raftmqHandover, retriedTopicOf } from './pending.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import { describeSource, scan, type SourceOffsets } from './source.ts'
-import { Stager, type StagingDeps, stagingQueue, unstage } from './staging.ts'
+import { Stager, stagingQueue, unstage } from './staging.ts'
 import { StockHandover } from './stock-handover.ts'
 import { type ClosedTopics, isOpened, mirrorCommands, type PendingCount } from './tables.ts'
 import type { TopicSync } from './topic-sync.ts'
 import { PropertyName, setPropertyIfFits } from '../../../message/properties.ts'
-import type { FlushBarrier } from '../../foundation/cluster/flush-barrier.ts'
 
-export interface PromoterDeps extends StagingDeps {
-  readonly recoveries: Pick<Recoveries, 'newBase' | 'raise'>
-  readonly topics: Pick<Topics, 'get'>
+export interface PromoterDeps extends Foundation {
+  readonly recoveries: Recoveries
   readonly closedTopics: ClosedTopics
-  readonly offsets: ConsumerOffsets
   readonly positions: ConsumerPositions
-  readonly groups: Pick<SubscriptionGroups, 'get'>
-  readonly flushBarrier: Pick<FlushBarrier, 'before'>
-  readonly retention: Pick<RetentionService, 'settle'>
-  readonly log: Log
+  readonly retention: RetentionService
 }
 
 /** The part of a running mirror that a promotion uses. */

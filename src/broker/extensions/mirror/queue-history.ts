@@ -60,7 +60,7 @@ export class MirroredQueues extends RowTable<MirroredQueue> implements Replicate
   readonly name = TABLE
   readonly budget = perQueue
   readonly #byTopic = this.stored.indexBy(keyPart(0))
-  readonly #closedTopics: Pick<ClosedTopics, 'get'>
+  readonly #closedTopics: ClosedTopics
 
   constructor(closedTopics: ClosedTopics) {
     super(perQueue, { decode })
@@ -89,8 +89,8 @@ function decode(value: unknown): MirroredQueue {
 }
 
 export interface QueueHistoryDeps {
-  readonly mirroredQueues: Pick<MirroredQueues, 'ofTopic'>
-  readonly closedTopics: Pick<ClosedTopics, 'get' | 'topicsOf'>
+  readonly mirroredQueues: MirroredQueues
+  readonly closedTopics: ClosedTopics
 }
 
 /** The rows of one mirror on its leader. A change applies here at once, and is replicated by `save`. */

@@ -3,16 +3,15 @@
  * invalidated, because they would refer to different messages.
  */
 import { chunksOf } from '../../../lib/chunks.ts'
-import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
-import { isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
+import { isLiteTopic } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
 import type { MirrorSession } from './session.ts'
 import { mirrorCommands } from './tables.ts'
 
-export interface ReplaceQueueDeps {
-  readonly topics: Pick<Topics, 'get'>
-  readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic'>
+export interface ReplaceQueueDeps extends Foundation {
   readonly positions: ConsumerPositions
 }
 

@@ -1,34 +1,23 @@
 /** Starts and stops the mirrors of a broker group. */
 import { toError } from '../../../lib/errors.ts'
 import type { MirrorProgress } from '../../../domain/mirrors.ts'
-import type { Random } from '../../../lib/prng.ts'
-import type { MessageStore } from '../../../store/index.ts'
-import type { BasicDeps, Lifecycle } from '../../foundation/api/feature.ts'
+import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import type { MessageHomes } from '../../messaging/outbox/homes.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
-import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
-import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
 import type { CopiedOffsetsServiceDeps } from './copied-offsets.ts'
 import type { FencedSourceDeps } from './fenced-source.ts'
 import { RunningMirror, type RunningMirrorDeps } from './running-mirror.ts'
 import { reasonOf } from './session.ts'
 import type { Mirror } from './tables.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 
-export type MirrorDeps = Pick<BasicDeps, 'listen'> &
-  Omit<RunningMirrorDeps, 'mirrorTask' | 'fencedSource'> &
+export type MirrorDeps = Omit<RunningMirrorDeps, 'mirrorTask' | 'fencedSource'> &
   CopiedOffsetsServiceDeps &
   FencedSourceDeps & {
-    readonly random: Random
-    readonly tasks: Pick<Tasks, 'define'>
-    readonly messageHomes: Pick<MessageHomes, 'holdOf'>
-    readonly staticTopics: Pick<StaticTopics, 'live' | 'keys'>
-    readonly logHolds: Pick<LogHolds, 'addPin' | 'addSource'>
-    readonly writeGuards: Pick<WriteGuards, 'add'>
-    readonly topicDependents: Pick<TopicDependents, 'add'>
-    readonly store: Pick<MessageStore, 'oldestOffset'>
+    readonly messageHomes: MessageHomes
+    readonly staticTopics: StaticTopics
+    readonly writeGuards: WriteGuards
   }
 
 /** Runs each mirror while this node is the leader. */

@@ -1,22 +1,21 @@
 /**
  * One leader's connection to the source of a mirror. It ends with that leader's term, or when the definition changes.
  */
-import { type Clock, sleep } from '../../../lib/clock.ts'
+import { sleep } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import type { MirrorPhase } from '../../../domain/mirrors.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import type { RecordDraft } from '../../../message/record.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { Command } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { MirrorSource, OpenSource } from './source.ts'
 import { type Mirror, type MirrorChange, mirrorCommands, type Mirrors } from './tables.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
-export interface SessionDeps {
+export interface SessionDeps extends Foundation {
   readonly mirrors: Mirrors
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly openSource: OpenSource
-  readonly clock: Clock
   /** Shared by all mirrors. */
   readonly mirrorTask: Pick<Task, 'failed' | 'succeeded'>
 }

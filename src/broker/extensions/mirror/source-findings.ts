@@ -4,27 +4,19 @@ import { errorCode } from '../../../lib/errors.ts'
 import { type Finding, Findings } from '../../../domain/migration-findings.ts'
 import type { SourceAccess } from '../../../domain/mirrors.ts'
 import { dlqTopic } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { AclDetails, UserDetails } from '../../foundation/api/shapes.ts'
-import type { Acls, Policy } from '../../foundation/auth/acls.ts'
+import type { Policy } from '../../foundation/auth/acls.ts'
 import { parsePolicy } from '../../foundation/auth/handlers.ts'
-import type { Users } from '../../foundation/auth/users.ts'
-import type { BrokerOptions } from '../../foundation/config/options.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import { canonicalRow, keyParts } from '../../foundation/metadata/table-rows.ts'
-import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
-import { preflight, type PreflightDestination } from './preflight.ts'
+import type { TopicConfig } from '../../foundation/metadata/topics.ts'
+import { preflight } from './preflight.ts'
 import { describeSource, type MirrorSource, numberingIn, type OpenSource, type SourceOffsets } from './source.ts'
 import { selects } from './tables.ts'
 
-export interface SourceFindingsDeps {
-  readonly options: PreflightDestination & Pick<BrokerOptions, 'tls.enable'>
+export interface SourceFindingsDeps extends Foundation {
   readonly openSource: OpenSource
-  readonly nameServers: () => readonly string[]
-  readonly users: Pick<Users, 'get'>
-  readonly acls: Pick<Acls, 'get'>
-  readonly topics: Pick<Topics, 'get'>
-  readonly store: Pick<MessageStore, 'queueBounds'>
 }
 
 const READS_AT_A_TIME = 64

@@ -6,7 +6,6 @@
 import { createHash } from 'node:crypto'
 import { EARLY_QUEUE_ID, References, STAGED_REFERENCES } from '../../../old-formats/mirrors.ts'
 import { assert } from '../../../lib/assert.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import type { Guard } from '../../../lib/guards.ts'
 import { pace } from '../../../lib/pacing.ts'
@@ -16,10 +15,8 @@ import { draftFrom, realDestination } from '../../../message/real-destination.ts
 import { bodyCrc, decodeRecord, decodeRecords, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
 import { STOCK_TIMER_SLOT_MS } from '../../../message/stock-state.ts'
 import { isRetryTopic, STAGING_TOPIC_PREFIX, SystemTopic } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import type { Hold } from '../../foundation/progress/queue-holds.ts'
 import { enclosed } from '../../messaging/outbox/envelope.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
@@ -29,14 +26,6 @@ import { halfDraft, restarted } from '../../messaging/transaction/half-messages.
 import { dueMsOfTimer } from './closed-topic-timers.ts'
 import type { MirrorSession } from './session.ts'
 import { type Mirror, mirrorCommands, QueueRows } from './tables.ts'
-
-export interface StagingDeps {
-  readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'byKey' | 'localMin'>
-  readonly autoCreate: Pick<AutoCreate, 'topicWithQueues'>
-  readonly identity: Pick<BrokerIdentity, 'storeHost'>
-  readonly uniqueId: () => string
-  readonly clock: Clock
-}
 
 /** The `flag` of a staged record. */
 const Staged = { message: 0, unlessCopied: 1, queueRows: 2, references: STAGED_REFERENCES } as const
@@ -81,7 +70,7 @@ export class Stager {
   #deleted = 0
   /** The unacknowledged messages of the added rows, until `countPopped` has looked for their copies. */
   #popped: (Queue & { readonly queueOffsets: readonly number[] })[] = []
-  readonly #deps: StagingDeps
+  readonly #deps: Foundation
   readonly #session: MirrorSession
   readonly isDryRun: boolean
   readonly #identities = new Set<string>()
@@ -89,7 +78,7 @@ export class Stager {
   #bytes = 0
   #isRestarted = false
 
-  constructor(deps: StagingDeps, session: MirrorSession, isDryRun: boolean) {
+  constructor(deps: Foundation, session: MirrorSession, isDryRun: boolean) {
     this.isDryRun = isDryRun
     this.#deps = deps
     this.#session = session
@@ -202,7 +191,7 @@ function unacknowledgedIn(row: QueueRows['rows'][number]): readonly number[] {
 }
 
 /** Whether a message is missing between carried ones. */
-async function isGap(store: StagingDeps['store'], queue: Queue, queueOffset: number): Promise<boolean> {
+async function isGap(store: Foundation['store'], queue: Queue, queueOffset: number): Promise<boolean> {
   if (queueOffset >= store.localMin(queue.topic, queue.queueId)) return false
   const { slices } = await store.pull({ ...queue, queueOffset, maxCount: 1, maxBytes: 1 })
   return decodeRecords(Buffer.concat(slices))[0]?.queueOffset !== queueOffset
@@ -212,7 +201,7 @@ async function isGap(store: StagingDeps['store'], queue: Queue, queueOffset: num
  * The copies of the popped messages that a promotion has staged. The copied offsets have passed them, so nothing else
  * holds them until the promotion has moved their rows into place.
  */
-export async function* stagedHolds(deps: StagingDeps, mirror: Mirror): AsyncGenerator<Hold> {
+export async function* stagedHolds(deps: Foundation, mirror: Mirror): AsyncGenerator<Hold> {
   const queue = stagingQueue(mirror)
   const end = deps.store.queueBounds(queue.topic, queue.queueId)?.max ?? 0
   for await (const { records } of pagesOf(deps, queue, 0, end)) {
@@ -228,7 +217,7 @@ export async function* stagedHolds(deps: StagingDeps, mirror: Mirror): AsyncGene
 }
 
 /** Moves the staged messages to where they wait in this group. */
-export async function unstage(deps: StagingDeps, session: MirrorSession): Promise<void> {
+export async function unstage(deps: Foundation, session: MirrorSession): Promise<void> {
   const { store } = deps
   const queue = stagingQueue(session.mirror)
   /** `next` is the position in the staging queue after `records`. */
@@ -269,7 +258,7 @@ export async function unstage(deps: StagingDeps, session: MirrorSession): Promis
  * Yields the records in `[from, to)` in pages, skipping those that no longer exist. Retention may have deleted the
  * first ones while the promotion was being cancelled, after which only a forced promotion can get here.
  */
-async function* pagesOf({ store }: StagingDeps, queue: Queue, from: number, to: number) {
+async function* pagesOf({ store }: Foundation, queue: Queue, from: number, to: number) {
   for (let at = Math.max(from, store.queueBounds(queue.topic, queue.queueId)?.min ?? 0); at < to;) {
     const limits = { maxCount: Math.min(PAGE.maxCount, to - at), maxBytes: PAGE.maxBytes }
     const { slices, nextQueueOffset: next } = await store.pull({ ...queue, queueOffset: at, ...limits })
@@ -286,7 +275,7 @@ function parsed<Value>(guard: Guard<Value>, body: Buffer): Value {
 }
 
 /** Whether the source has delivered the timer message, or committed the half message, after it was read as pending. */
-async function isCopied({ store, clock }: StagingDeps, draft: RecordDraft): Promise<boolean> {
+async function isCopied({ store, clock }: Foundation, draft: RecordDraft): Promise<boolean> {
   const destination = realDestination(draft)
   const key = findProperty(draft.properties, PropertyName.UNIQ_KEY)
   const earliestMs = draft.topic === SystemTopic.timer ? dueMsOfTimer(draft) : draft.bornTimestampMs

@@ -124,10 +124,10 @@ export function selects(patterns: readonly string[], topic: string, isSystem = i
 }
 
 export interface ClosedTopicsDeps {
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
+  readonly featureLevel: FeatureLevel
   readonly queueState: QueueState
-  readonly topics: Pick<Topics, 'get'>
-  readonly poppedBatches: Pick<PoppedBatches, 'forgetQueue'>
+  readonly topics: Topics
+  readonly poppedBatches: PoppedBatches
 }
 
 const strings = arrayOf(isString)

@@ -7,7 +7,6 @@ import type { MirrorProblem } from '../../../domain/mirrors.ts'
 import { collectPaced, pace } from '../../../lib/pacing.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { topicNameError } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import {
   isTransientFailure,
   type LocalChanges,
@@ -16,7 +15,7 @@ import {
 } from '../../management/definitions/local-changes.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { canonicalRow } from '../../foundation/metadata/table-rows.ts'
-import { clampQueueCount, queuesOf, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
+import { clampQueueCount, queuesOf, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
 import type { FencedSource } from './fenced-source.ts'
@@ -29,12 +28,9 @@ import { type ClosedTopics, isOpened, mirrorCommands, selects } from './tables.t
 
 export type TopicSyncDeps = FollowerDeps &
   LocalChangesDeps & {
-    readonly topics: Topics
-    readonly store: FollowerDeps['store'] & Pick<MessageStore, 'queueIds'>
     readonly closedTopics: ClosedTopics
-    readonly staticTopics: Pick<StaticTopics, 'live'>
-    readonly fencedSource: Pick<FencedSource, 'retire'>
-    readonly fatal: (error: Error) => void
+    readonly staticTopics: StaticTopics
+    readonly fencedSource: FencedSource
   }
 
 const TOPICS_AT_A_TIME = 64

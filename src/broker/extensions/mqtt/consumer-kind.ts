@@ -8,7 +8,7 @@ import { sessionMember, shareMember } from './receivable.ts'
 import type { MqttTable, Session, Share } from './table.ts'
 
 export interface MqttConsumersDeps {
-  readonly mqttTable: Pick<MqttTable, 'sessions' | 'shares'>
+  readonly mqttTable: MqttTable
 }
 
 /** No consumer group can have this name. */

@@ -3,15 +3,13 @@
  * of them are scanned only once per `SCAN_INTERVAL_MS`. Between scans, only those that are due before the next one are
  * checked.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { forEachPaced } from '../../../lib/pacing.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { MqttTable, Session } from './table.ts'
 
-export interface DueSessionsDeps {
-  readonly table: Pick<MqttTable, 'sessions' | 'onDisconnected'>
+export interface DueSessionsDeps extends Foundation {
+  readonly table: MqttTable
   readonly dueAtMs: (session: Session) => number
-  readonly clock: Clock
-  readonly options: { readonly mqttMaxSessionExpirySeconds: number }
 }
 
 const SCAN_INTERVAL_MS = 60_000

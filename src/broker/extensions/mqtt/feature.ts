@@ -1,8 +1,7 @@
 /** MQTT sessions, shared subscriptions, retained messages and wills (docs/client/mqtt.md). */
-import { type BasicDeps, defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
+import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
 import { MQTT_TOPIC } from '../../../message/topic-name.ts'
 import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
-import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 import { MqttServices, type MqttServicesDeps } from './mqtt-services.ts'
@@ -10,17 +9,13 @@ import { mqttOperations } from './operations.ts'
 import { MqttTable } from './table.ts'
 import type { Holdings } from '../protocol-state/placement-holdings.ts'
 import { mqttConsumers, MQTT_SESSIONS } from './consumer-kind.ts'
-import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 import { receivableFilter } from './receivable.ts'
 
-type MqttDeps = BasicDeps &
-  Omit<MqttServicesDeps, 'table'> & {
-    readonly mqttTable: MqttTable
-    readonly progress: Pick<ConsumerProgress, 'register'>
-    readonly placements: Pick<Placements, 'holdingOf'>
-    readonly topicDependents: Pick<TopicDependents, 'add'>
-    readonly writeGuards: Pick<WriteGuards, 'afterMeasuring'>
-  }
+interface MqttDeps extends Omit<MqttServicesDeps, 'table'> {
+  readonly mqttTable: MqttTable
+  readonly placements: Placements
+  readonly writeGuards: WriteGuards
+}
 
 function whyTopicIsNeeded({ placements, mqttTable }: MqttDeps): string | undefined {
   const hasState = mqttTable.isInUse && placements.holdingOf('mqtt').state !== 'vacant'

@@ -2,21 +2,17 @@
  * On the leader: the gateways that hold MQTT connections. Each keeps a long poll open, which proves that it is alive
  * and carries events for its connections. A new leader answers the first poll with the full state.
  */
-import type { Clock } from '../../../lib/clock.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { MqttEvents } from './shapes.ts'
 import type { MqttTable, Owner } from './table.ts'
 
-export interface GatewayRegistryDeps extends LeaseWatcherDeps {
+export interface GatewayRegistryDeps extends Foundation, LeaseWatcherDeps {
   readonly table: MqttTable
-  readonly leadership: Pick<Leadership, 'term' | 'readBarrier'>
-  readonly polls: Pick<LongPolls, 'wait' | 'wake'>
+  readonly polls: LongPolls
   /** Called four times per second, with the gateways that hold sessions and have timed out. */
   readonly checked: (dead: readonly string[]) => void
-  readonly clock: Clock
-  readonly options: { readonly mqttNodeTimeoutMs: number }
 }
 
 interface Gateway {

@@ -12,7 +12,7 @@ const FILTER_LENGTH_MAX = 200
 
 export async function listSessions(
   { table, clock }: { readonly table: MqttTable; readonly clock: Clock },
-  rules: Pick<SessionRules, 'expiresAtMs'>,
+  rules: SessionRules,
   { search, offset, limit }: RequestOf<typeof mqttOperations.listMqttSessions>,
 ) {
   const part = search.toLowerCase()

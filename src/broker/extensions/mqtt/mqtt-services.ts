@@ -6,24 +6,21 @@ import { pollDeadline } from '../../foundation/api/context.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { DEFERRED } from '../../foundation/api/operation.ts'
 import { keysOf } from '../../foundation/common/scopes.ts'
-import type { StateMachine } from '../../foundation/replication/state-machine.ts'
 import type { MqttHandlers } from './operations.ts'
 import { hasIdempotencyKey, hasRecovered, type MqttAction } from './shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Admitted, WritePath } from '../../messaging/produce/write-path.ts'
 import type { Recoveries } from '../../messaging/consume/recoveries.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { DueSessions } from './expiry.ts'
 import { GatewayRegistry, type GatewayRegistryDeps } from './gateways.ts'
 import { listSessions } from './listing.ts'
 import { MqttQueue, type MqttQueueDeps } from './queue.ts'
 import { type Entry, Sequencer, type SequencerDeps } from './sequencer.ts'
 import { checkAction, SessionRules, type SessionRulesDeps, takenOver } from './sessions.ts'
-import { ShareDispatcher, type ShareDispatcherDeps } from './shares.ts'
+import { ShareDispatcher } from './shares.ts'
 import { deliveryBytes, sessionBytes } from './table.ts'
 import { isReserved } from './topics.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
-import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import { holdingCommands } from '../protocol-state/placement-holdings.ts'
 import type { Placements } from '../protocol-state/placements.ts'
@@ -31,15 +28,11 @@ import type { Task } from '../../foundation/tasks/task.ts'
 
 export type MqttServicesDeps = MqttQueueDeps &
   SequencerDeps &
-  Pick<ShareDispatcherDeps, 'tasks'> &
   Omit<GatewayRegistryDeps, 'checked'> &
   Omit<SessionRulesDeps, 'queue'> & {
-    readonly machine: Pick<StateMachine, 'appliedIndex'>
-    readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
     readonly writePath: WritePath
     readonly placements: Placements
-    readonly recoveries: Pick<Recoveries, 'latest'>
-    readonly owners: Pick<RowOwners, 'ownerOf'>
+    readonly recoveries: Recoveries
   }
 
 /**

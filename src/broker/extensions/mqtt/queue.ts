@@ -1,15 +1,13 @@
 /** The queue that holds all MQTT messages, and the operations that read it. */
-import type { Clock } from '../../../lib/clock.ts'
 import { pace, workMeter } from '../../../lib/pacing.ts'
 import { mqttNames, namesOfFilter } from '../../../message/mqtt-names.ts'
 import { MQTT_TOPIC } from '../../../message/topic-name.ts'
-import type { MessageStore, PullResult } from '../../../store/index.ts'
+import type { PullResult } from '../../../store/index.ts'
 import { pollDeadline } from '../../foundation/api/context.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import { topicConfig } from '../../foundation/metadata/topics.ts'
 import type { MqttHandlers } from './operations.ts'
 import { recordsIn } from './records.ts'
@@ -18,15 +16,11 @@ import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 import { recordQueueOffset } from '../../../message/record.ts'
 
-export interface MqttQueueDeps {
+export interface MqttQueueDeps extends Foundation {
   readonly table: MqttTable
-  readonly store: Pick<MessageStore, 'nextQueueOffset' | 'logical'>
-  readonly corruptMessages: Pick<CorruptMessages, 'pull' | 'isUnrecoverable' | 'recordSkipped'>
-  readonly autoCreate: Pick<AutoCreate, 'topic'>
-  readonly polls: Pick<LongPolls, 'wait'>
-  readonly placements: Pick<Placements, 'reading' | 'allows'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly clock: Clock
+  readonly corruptMessages: CorruptMessages
+  readonly polls: LongPolls
+  readonly placements: Placements
 }
 
 type Page = Pick<PullResult, 'slices' | 'nextQueueOffset'>

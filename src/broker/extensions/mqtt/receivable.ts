@@ -7,7 +7,7 @@ import type { RecordFilter } from '../../foundation/progress/queue-holds.ts'
 import type { MqttTable } from './table.ts'
 import { filterOfShare, FilterTree, isShared, plainFilter } from './topics.ts'
 
-type Tables = Pick<MqttTable, 'sessions' | 'shares'>
+type Tables = MqttTable
 
 /** The names of sessions and shared subscriptions as members of their reader (`IndependentMember`). */
 export const sessionMember = (clientId: string): string => `session ${clientId}`

@@ -4,15 +4,16 @@
  * changes that session. The requests of other clients do not wait for it, and those that arrive while the pipeline is
  * full share the next entry.
  */
-import { type Clock, oncePerTurn } from '../../../lib/clock.ts'
+import { oncePerTurn } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import { FairShares } from '../../../lib/fair-shares.ts'
 import { busy } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { SharedEntry, WritePath } from '../../messaging/produce/write-path.ts'
 import { type Change, mqttCommands } from './table.ts'
 import type { Growth } from '../../foundation/common/budgets.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import type { Reservation, RowOwners } from '../../foundation/limits/row-owners.ts'
+import type { Reservation } from '../../foundation/limits/row-owners.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 
 export interface Entry {
@@ -42,13 +43,9 @@ export interface Job {
   done(error: Error | undefined): void
 }
 
-export interface SequencerDeps {
-  readonly writePath: Pick<WritePath, 'openEntry'>
-  readonly owners: Pick<RowOwners, 'reserve'>
-  readonly placements: Pick<Placements, 'refusal'>
-  readonly clock: Clock
-  readonly fatal: (error: Error) => void
-  readonly options: { readonly maxInFlightBytes: number }
+export interface SequencerDeps extends Foundation {
+  readonly writePath: WritePath
+  readonly placements: Placements
 }
 
 const ENTRY_BYTES = 1 << 20

@@ -1,10 +1,8 @@
 /** The rules of MQTT sessions (MQTT 5 §3.1, §4.1, §4.3): what each request adds to a log entry. */
-import type { GroupSettings } from '../../foundation/settings/group-settings.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { SESSION_AGE_KEY } from '../../foundation/config/built-in-age.ts'
 import { assert } from '../../../lib/assert.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
-import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import { draftLength } from '../../../message/batch-draft.ts'
 import { PropertyName } from '../../../message/properties.ts'
 import type { Host } from '../../../message/record.ts'
@@ -14,13 +12,10 @@ import type { RequestOf } from '../../foundation/api/operation.ts'
 import { mqttOperations, onMqttTopic } from './operations.ts'
 import type { MqttAction, MqttMessage, MqttRejection } from './shapes.ts'
 import type { Permission } from '../../foundation/api/permissions.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { scopedName, unscopedName } from '../../foundation/auth/scoped-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
-import type { RowOwners } from '../../foundation/limits/row-owners.ts'
-import { isWritable, type Topics } from '../../foundation/metadata/topics.ts'
+import { isWritable } from '../../foundation/metadata/topics.ts'
 import { lastProperty } from '../../messaging/produce/sent-properties.ts'
 import { bornHost } from '../../messaging/produce/born-host.ts'
 import type { PreparedSend } from '../../messaging/produce/prepared-send.ts'
@@ -46,21 +41,10 @@ import { isReserved, isShared, isTopicFilter, isTopicName, matches, plainFilter 
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { TableRows } from '../../foundation/metadata/table-rows.ts'
 
-export interface SessionRulesDeps {
+export interface SessionRulesDeps extends Foundation {
   readonly table: MqttTable
-  readonly queue: Pick<MqttQueue, 'end'>
-  readonly topics: Pick<Topics, 'get'>
-  readonly authorizer: Pick<Authorizer, 'isEnforced' | 'require' | 'restrictedTopics' | 'scopeOf'>
-  readonly identity: Pick<BrokerIdentity, 'storeHost'>
-  readonly writePath: Pick<WritePath, 'validator' | 'throttle'>
-  readonly owners: Pick<RowOwners, 'headroomRefusal' | 'isCrowded'>
-  readonly groupSettings: Pick<GroupSettings, 'isBuiltIn'>
-  readonly warnings: Pick<RateLimitedLogger, 'warn'>
-  readonly uniqueId: () => string
-  readonly clock: Clock
-  readonly options: {
-    readonly mqttMaxSessionExpirySeconds: number
-  }
+  readonly queue: MqttQueue
+  readonly writePath: WritePath
 }
 
 const SUBSCRIPTIONS_MAX = 10_000

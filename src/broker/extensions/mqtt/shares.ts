@@ -2,24 +2,22 @@
  * On the leader: assigns the messages of each shared subscription (a *share*) to its connected members, round-robin
  * (MQTT 5 §4.8.2).
  */
-import { type Clock, nextTurn } from '../../../lib/clock.ts'
+import { nextTurn } from '../../../lib/clock.ts'
 import { forEachPaced, pace } from '../../../lib/pacing.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { MqttQueue } from './queue.ts'
 import { MqttRecord, recordsIn } from './records.ts'
 import type { Sequencer } from './sequencer.ts'
 import type { Change, MqttTable, Session, Share } from './table.ts'
 import { filterOfShare, matches, matchUnits, plainFilter } from './topics.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
-export interface ShareDispatcherDeps {
+export interface ShareDispatcherDeps extends Foundation {
   readonly table: MqttTable
   readonly queue: MqttQueue
   readonly sequencer: Sequencer
   /** Whether this node leads the group that holds the MQTT state. */
   readonly isActive: () => boolean
-  readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'define'>
 }
 
 interface Progress {

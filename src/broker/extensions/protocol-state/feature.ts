@@ -2,21 +2,15 @@
  * Records which broker group holds the MQTT state and which the JMS state. Each of the two is called a placement, and
  * exists once in a cluster. The feature `state-moves` moves them between groups.
  */
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import { Holdings, type HoldingsDeps } from './placement-holdings.ts'
 import { PLACEMENT_TABLE, PlacementTable } from './placement-table.ts'
 import { Placements, type PlacementsDeps } from './placements.ts'
 import { PLACEMENT_NAMES } from './shapes.ts'
 
-type ProtocolStateDeps = PlacementsDeps &
-  Pick<BasicDeps, 'listen' | 'clock'> & {
-    readonly placementTable: Pick<PlacementTable, 'unsupported'>
-    readonly cluster: Pick<Cluster, 'watch'>
-    readonly queueLocations: Pick<QueueLocations, 'singleTopics'>
-    readonly fatal: (error: Error) => void
-  }
+interface ProtocolStateDeps extends PlacementsDeps {
+  readonly placementTable: PlacementTable
+}
 
 /**
  * Stops a leader whose cluster has MQTT shards. Startup checks only the stored tables, but shards can also arrive

@@ -26,8 +26,8 @@ export type MovedRow = readonly [key: string, owner: string, value: unknown]
 export const QUEUE_ROW = '0'
 
 export interface HoldingsDeps {
-  readonly owners: Pick<TableDeps['owners'], 'chargeTo'>
-  readonly topics: Pick<Topics, 'get'>
+  readonly owners: TableDeps['owners']
+  readonly topics: Topics
 }
 
 /** State that can move between groups: rows of a table, and topics with one queue. */

@@ -1,21 +1,15 @@
 /** Tells features whether this group may serve the state of a placement, and otherwise which group does. */
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
 import type { TopicLocator } from '../../foundation/metadata/queue-locations.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { Holding, Holdings } from './placement-holdings.ts'
 import type { PlacementTable } from './placement-table.ts'
 import type { Holder, Placement, PlacementName } from './shapes.ts'
 
-export interface PlacementsDeps {
+export interface PlacementsDeps extends Foundation {
   readonly holdings: Holdings
-  readonly placementTable: Pick<PlacementTable, 'get'>
-  readonly cluster: Pick<Cluster, 'founder'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly topics: Pick<Topics, 'namesWithPrefix'>
-  readonly options: { readonly brokerName: string }
+  readonly placementTable: PlacementTable
 }
 
 /** A group whose state is sealed for a move still serves reads, so that clients stay connected. */

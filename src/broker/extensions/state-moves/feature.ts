@@ -1,8 +1,7 @@
 /** Moves the MQTT and JMS state of a cluster between groups (docs/operations/scaling.md). */
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import type { Holdings } from '../protocol-state/placement-holdings.ts'
 import { type MoveTargetDeps, moveTargetHandlers } from './move-target.ts'
 import { Mover, type MoverDeps } from './mover.ts'
@@ -12,15 +11,9 @@ import { PLACEMENT_NAMES } from '../protocol-state/shapes.ts'
 import { trusted } from '../../foundation/common/commands.ts'
 import { QueueState, type QueueStateDeps } from '../../messaging/queue-state/queue-state.ts'
 
-export type StateMoveDeps = Pick<BasicDeps, 'listen'> &
-  Omit<MoverDeps, 'queueState'> &
-  MoveTargetDeps &
-  QueueStateDeps & {
-    readonly brokerGroups: Pick<BrokerGroups, 'all'>
-    readonly queueCopier: QueueCopier
-  }
+export type StateMoveDeps = Omit<MoverDeps, 'queueState'> & MoveTargetDeps & QueueStateDeps
 
-function requireActive(brokerGroups: Pick<BrokerGroups, 'get'>, brokerName: string): void {
+function requireActive(brokerGroups: BrokerGroups, brokerName: string): void {
   const state = brokerGroups.get(brokerName)?.state
   if (state === 'active') return
   const reason = state === undefined ? 'is not a broker group of this cluster' : `is ${state}`

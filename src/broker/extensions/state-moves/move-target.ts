@@ -1,11 +1,9 @@
 /** The target's side of a move. It only stores what the source sends (`mover.ts`). */
 import { decodeRecords } from '../../../message/record.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Recoveries } from '../../messaging/consume/recoveries.ts'
-import { chargedTo, type Command, type Proposals } from '../../foundation/common/ports.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { chargedTo, type Command } from '../../foundation/common/ports.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import { holdingCommands, type Holdings } from '../protocol-state/placement-holdings.ts'
@@ -14,16 +12,11 @@ import type { Placements } from '../protocol-state/placements.ts'
 import { type Attempt, compareAttempts, type HoldingState, type PlacementName } from '../protocol-state/shapes.ts'
 import type { PlacementTable } from '../protocol-state/placement-table.ts'
 
-export interface MoveTargetDeps {
-  readonly recoveries: Pick<Recoveries, 'raise'>
+export interface MoveTargetDeps extends Foundation {
+  readonly recoveries: Recoveries
   readonly holdings: Holdings
   readonly placements: Placements
-  readonly placementTable: Pick<PlacementTable, 'get'>
-  readonly topics: Topics
-  readonly store: Pick<MessageStore, 'queueBounds'>
-  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly options: { readonly brokerName: string }
+  readonly placementTable: PlacementTable
 }
 
 export interface Move {

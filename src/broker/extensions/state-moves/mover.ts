@@ -7,18 +7,11 @@
  * and to record its end.
  */
 import { Alarm } from '../../../lib/alarm.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { Command } from '../../foundation/common/ports.ts'
 import { dropExcessDependents } from '../../foundation/limits/dependents.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import type { RowOwners } from '../../foundation/limits/row-owners.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import { type Holding, holdingCommands } from '../protocol-state/placement-holdings.ts'
 import { stateMoveOperations } from './operations.ts'
@@ -26,21 +19,10 @@ import { PLACEMENT_TABLE, placementCommands, type PlacementTable } from '../prot
 import { PLACEMENT_NAMES, type PlacementName } from '../protocol-state/shapes.ts'
 import { forEachTopic, StateCopy, type StateCopyDeps } from './state-copy.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface MoverDeps extends StateCopyDeps {
   readonly placementTable: PlacementTable
-  readonly cluster: Pick<Cluster, 'isMetadataGroup' | 'watch' | 'call'>
-  readonly brokerGroups: Pick<BrokerGroups, 'name' | 'get' | 'namesIn'>
-  readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
-  readonly owners: Pick<RowOwners, 'ownerOf' | 'excessOf'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly options: { readonly brokerName: string }
-  readonly clock: Clock
-  readonly log: Log
-  readonly tasks: Pick<Tasks, 'define'>
 }
 
 interface Progress {

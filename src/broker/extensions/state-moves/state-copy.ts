@@ -3,32 +3,22 @@
  * pages.
  */
 import { Semaphore } from '../../../lib/semaphore.ts'
-import type { MessageStore } from '../../../store/index.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Recoveries } from '../../messaging/consume/recoveries.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
-import type { RowOwners } from '../../foundation/limits/row-owners.ts'
-import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
+import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import { holdingCommands, type Holdings, type MovedRow, QUEUE_ROW } from '../protocol-state/placement-holdings.ts'
 import { stateMoveOperations } from './operations.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 import type { Move } from './move-target.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import type { QueueState } from '../../messaging/queue-state/queue-state.ts'
 
-export interface StateCopyDeps {
-  readonly recoveries: Pick<Recoveries, 'baseToHandOver'>
+export interface StateCopyDeps extends Foundation {
+  readonly recoveries: Recoveries
   readonly holdings: Holdings
   readonly placements: Placements
-  readonly topics: Topics
-  readonly queueState: Pick<QueueState, 'rows'>
-  readonly store: Pick<MessageStore, 'queueBounds'>
-  readonly owners: Pick<RowOwners, 'ownerOf'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly clock: Clock
+  readonly queueState: QueueState
 }
 
 /** Applying a page takes a few milliseconds. */

@@ -3,19 +3,16 @@
 import { isDeepStrictEqual } from 'node:util'
 import { commandWord } from '../../../lib/command-word.ts'
 import { Alarm } from '../../../lib/alarm.ts'
-import { type Clock, sleep } from '../../../lib/clock.ts'
+import { sleep } from '../../../lib/clock.ts'
 import { SetMap } from '../../../lib/set-map.ts'
 import { reservedNameError } from '../../../message/logical-queues.ts'
 import { MQTT_TOPIC, topicKind, topicNameError } from '../../../message/topic-name.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { alterAttributes, checkAttributeChanges, topicAttributes } from '../../foundation/metadata/attributes.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import {
   type StaticTopicDescription,
@@ -31,28 +28,17 @@ import {
   TARGETS_PER_ENTRY,
 } from './static-topics.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import { chargedTo } from '../../foundation/common/ports.ts'
 import { type TopicConfig, topicConfig } from '../../foundation/metadata/topics.ts'
-import { limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
-import type { Tasks, PeriodicTask } from '../../foundation/tasks/tasks.ts'
+import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import { MESSAGE_TYPE } from '../../../domain/topic-flags.ts'
 
-export interface DefinitionsDeps {
+export interface DefinitionsDeps extends Foundation {
   readonly staticTopics: StaticTopics
-  readonly brokerGroups: Pick<BrokerGroups, 'get' | 'namesIn'>
-  readonly cluster: Pick<Cluster, 'isMetadataGroup' | 'watch'>
-  readonly otherGroups: Pick<OtherGroups, 'call'>
   /** The groups that the name servers list for a topic; undefined if none responds. */
   readonly brokersOf: (topic: string) => Promise<readonly string[] | undefined>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly identity: Pick<BrokerIdentity, 'clusterName' | 'brokerName'>
-  readonly options: { readonly enableMixedMessageType: boolean }
-  readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
-  readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'define' | 'every'>
 }
 
 type Update = RequestOf<typeof operations.updateStaticTopic>

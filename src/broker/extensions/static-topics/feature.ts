@@ -2,15 +2,14 @@
  * Static topics: a fixed number of queues, each of which can move between broker groups (docs/operations/scaling.md).
  */
 
+import type { Foundation } from '../../foundation/foundation.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
 import { deleteLocalTopic, type TopicDeletionDeps } from '../../management/admin/topics.ts'
 import { callAsync } from '../../foundation/api/broker-api.ts'
-import { defineFeature, type BasicDeps } from '../../foundation/api/feature.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
-import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
 import { onlyWhile } from '../../foundation/api/operation.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import { definitionHandlers, type DefinitionsDeps, Deletions, describe, Evacuation } from './definitions.ts'
@@ -20,19 +19,11 @@ import { receiverHandlers, type ReceiverDeps } from './receiver.ts'
 import { Reconciler, type ReconcilerDeps } from './reconciler.ts'
 import { type InterceptorDeps, QueueRouter, type QueueRouterDeps, staticTopicInterceptors } from './routing.ts'
 import { StaticTopics } from './static-topics.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
 
-export type StaticTopicDeps = Omit<ReconcilerDeps, 'deleteHere'> &
-  DefinitionsDeps &
-  QueueRouterDeps &
-  TopicDeletionDeps & { readonly cluster: Pick<Cluster, 'call'> }
+export type StaticTopicDeps = Omit<ReconcilerDeps, 'deleteHere'> & DefinitionsDeps & QueueRouterDeps & TopicDeletionDeps
 
-export interface StatusDeps extends Pick<ReconcilerDeps, 'staticTopics' | 'queueHomes' | 'topics'> {
-  readonly store: ReconcilerDeps['store']
+export interface StatusDeps extends Foundation, Pick<ReconcilerDeps, 'staticTopics' | 'queueHomes' | 'topics'> {
   readonly staticReconciler: Reconciler
-  readonly topicDependents: Pick<TopicDependents, 'ask'>
-  readonly cluster: Pick<Cluster, 'sync'>
-  readonly retentionPolicy: Pick<RetentionPolicy, 'ageProblem'>
 }
 
 /** The size of a page of `listStaticTopics`, in rows. A topic has one row, and one for each queue. */
@@ -43,15 +34,13 @@ export const staticTopicFeature = defineFeature({
   directory: 'extensions/static-topics',
   requires: ['extensions/drain'],
   operations: staticTopicOperations,
-  tables(
-    deps: Omit<QueueHomesDeps, 'staticTopics'> & { readonly queueLocations: Pick<QueueLocations, 'staticQueues'> },
-  ) {
+  tables(deps: Omit<QueueHomesDeps, 'staticTopics'> & { readonly queueLocations: QueueLocations }) {
     const staticTopics = new StaticTopics()
     const queueHomes = new QueueHomes({ ...deps, staticTopics })
     deps.queueLocations.staticQueues = queueHomes
     return { staticTopics, queueHomes }
   },
-  services(deps: Pick<BasicDeps, 'listen'> & StaticTopicDeps) {
+  services(deps: StaticTopicDeps) {
     const { listen } = deps
     listen(new Evacuation(deps))
     listen(new Deletions(deps))

@@ -4,37 +4,24 @@
  * the next leader continues where this one stopped.
  */
 
-import type { Clock } from '../../../lib/clock.ts'
-import type { Log } from '../../../lib/log.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { Operation, RequestOf } from '../../foundation/api/operation.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Recoveries } from '../../messaging/consume/recoveries.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import { dataBytes } from '../../foundation/common/budgets.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import { ROWS_PER_PAGE, type Move, staticTopicOperations as operations } from './operations.ts'
 import { type Holding, type QueueHomes, queueHomeCommands } from './queue-homes.ts'
 import type { OffsetRow, QueueRow } from '../../messaging/queue-state/queue-state.ts'
 import { keyOfQueue, type StaticTopics } from './static-topics.ts'
-import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { Command } from '../../foundation/common/ports.ts'
 
-export interface QueueMoveDeps {
-  readonly recoveries: Pick<Recoveries, 'baseToHandOver'>
+export interface QueueMoveDeps extends Foundation {
+  readonly recoveries: Recoveries
   readonly staticTopics: StaticTopics
   readonly queueHomes: QueueHomes
-  readonly queueCopier: QueueCopier
-  readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly commits: Pick<OffsetCommits, 'flushed'>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'localMin'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly uniqueId: () => string
-  readonly clock: Clock
-  readonly log: Log
+  readonly commits: OffsetCommits
 }
 
 /**

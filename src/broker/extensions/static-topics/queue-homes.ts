@@ -32,7 +32,7 @@ import type {
 export interface QueueHomesDeps extends QueueStateDeps {
   readonly topics: Topics
   readonly staticTopics: StaticTopics
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
+  readonly featureLevel: FeatureLevel
 }
 
 export const QUEUE_HOMES_TABLE = 'queueHomes'

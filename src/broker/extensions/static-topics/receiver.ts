@@ -3,34 +3,26 @@
 import { DEDUPLICATION_WINDOW } from '../../../domain/topic-flags.ts'
 import { decodeRecords } from '../../../message/record.ts'
 import { brokerError, queueMoved } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Recoveries } from '../../messaging/consume/recoveries.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { Command } from '../../foundation/common/ports.ts'
 import type { Deduplicator } from '../../messaging/deduplication/deduplicator.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
-import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
-import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
 import type { TimerSchedule } from '../../messaging/schedule/timer-schedule.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { DrainTable } from '../drain/table.ts'
 import type { Move, StaticTopicHandlers } from './operations.ts'
 import { type Holding, type QueueHomes, queueHomeCommands } from './queue-homes.ts'
 import { keyOfQueue, type StaticTopics } from './static-topics.ts'
-import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
 
-export interface ReceiverDeps {
-  readonly recoveries: Pick<Recoveries, 'raise'>
+export interface ReceiverDeps extends Foundation {
+  readonly recoveries: Recoveries
   readonly staticTopics: StaticTopics
   readonly queueHomes: QueueHomes
-  readonly queueCopier: QueueCopier
-  readonly drainTable: Pick<DrainTable, 'isClosed'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly counters: Pick<QueueCounters, 'peek'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly timers: Pick<TimerSchedule, 'recall'>
-  readonly deduplicator: Pick<Deduplicator, 'recallReceipt'>
-  readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
-  readonly retention: Pick<RetentionService, 'rejectsSends'>
+  readonly drainTable: DrainTable
+  readonly timers: TimerSchedule
+  readonly deduplicator: Deduplicator
+  readonly retention: RetentionService
 }
 
 type Steps = 'recallStaticMessage' | 'openQueueCopy' | 'copyQueueRecords' | 'copyQueueState' | 'activateQueue'

@@ -5,12 +5,8 @@
 
 import { Alarm } from '../../../lib/alarm.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import { MoveTurns } from './turns.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
@@ -21,22 +17,12 @@ import { keyOfQueue, STATIC_TOPICS_TABLE, type StaticQueue } from './static-topi
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command } from '../../foundation/common/ports.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface ReconcilerDeps extends QueueMoveDeps {
-  readonly cluster: Pick<Cluster, 'watch' | 'call' | 'beforeServing'>
-  readonly brokerGroups: Pick<BrokerGroups, 'get'>
-  readonly topics: Topics
-  readonly polls: Pick<LongPolls, 'wakeAll'>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'queueIds' | 'localMin' | 'countIn'>
-  readonly owners: Pick<RowOwners, 'ownerOf'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
+  readonly polls: LongPolls
   /** Deletes the topic in this group only. */
   readonly deleteHere: (topic: string) => Promise<unknown>
-  readonly tasks: Pick<Tasks, 'define'>
 }
 
 type Step = () => Promise<unknown>

@@ -6,37 +6,31 @@
 
 import { commandWord } from '../../../lib/command-word.ts'
 import { present } from '../../../lib/assert.ts'
-import { type Clock, oncePerTurn } from '../../../lib/clock.ts'
+import { oncePerTurn } from '../../../lib/clock.ts'
 import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
 import { WorkShares } from '../../../lib/fair-shares.ts'
 import { isObject } from '../../../lib/guards.ts'
-import type { Random } from '../../../lib/prng.ts'
 import { RESPONSE_DEADLINE_MS } from '../../../domain/wait-limits.ts'
 import { recordQueueId, recordQueueOffset } from '../../../message/record.ts'
 import { decodeSendParts } from '../../../message/send-parts.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import { SenderTerms } from '../../foundation/cluster/sender-terms.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import type { PullRequest } from '../../foundation/api/shapes.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { consumeOperations } from '../../messaging/consume/operations.ts'
 import { drainOperations } from '../drain/operations.ts'
 import { Retrier } from '../../foundation/forwarding/retrier.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
-import type { GroupForbidden } from '../../foundation/metadata/group-forbidden.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import { ACKS_MAX } from '../../messaging/pop/ack.ts'
 import { popOperations } from '../../messaging/pop/operations.ts'
 import { produceOperations } from '../../messaging/produce/operations.ts'
 import { sendEach } from '../../messaging/produce/send-many.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import { decodeRecallHandle } from '../../messaging/schedule/recall-handle.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import { transactionOperations } from '../../messaging/transaction/operations.ts'
 import { HERE, MOVING, QUEUE_HOMES_TABLE, type QueueHomes } from './queue-homes.ts'
 import {
@@ -49,8 +43,7 @@ import {
 import { staticTopicOperations } from './operations.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { brokerError, queueMoved } from '../../foundation/common/errors.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
+import type { Command } from '../../foundation/common/ports.ts'
 import {
   type Callback,
   type CallOutcome,
@@ -60,21 +53,14 @@ import {
   intercept,
   type Interceptor,
   invoke,
-  type LeadershipState,
   needsLeader,
   type Operation,
   type ResultOf,
 } from '../../foundation/api/operation.ts'
-import { type BrokerApi, callAsync, fail, promised } from '../../foundation/api/broker-api.ts'
+import { callAsync, fail, promised } from '../../foundation/api/broker-api.ts'
 
-export interface QueueRouterDeps {
-  readonly queueHomes: Pick<QueueHomes, 'placeOf' | 'holding' | 'closesQueue'>
-  readonly cluster: Pick<Cluster, 'watch'>
-  readonly otherGroups: Pick<OtherGroups, 'onBehalf'>
-  readonly leadership: LeadershipState & Pick<Leadership, 'term' | 'readBarrier'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
-  readonly clock: Clock
-  readonly random: Random
+export interface QueueRouterDeps extends Foundation {
+  readonly queueHomes: QueueHomes
 }
 
 interface RouteOptions<Request, Result> {
@@ -207,14 +193,6 @@ export interface InterceptorDeps extends QueueRouterDeps {
   readonly queueHomes: QueueHomes
   readonly staticTopics: StaticTopics
   readonly queueRouter: QueueRouter
-  readonly cluster: Pick<Cluster, 'watch' | 'call'>
-  readonly brokerGroups: Pick<BrokerGroups, 'namesIn'>
-  readonly clients: Pick<Clients, 'subscription'>
-  readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
-  readonly otherGroups: Pick<OtherGroups, 'onBehalf' | 'call'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly broker: BrokerApi
-  readonly identity: Pick<BrokerIdentity, 'brokerName' | 'storeHost'>
 }
 
 const RECALL_MS = 1_500

@@ -1,13 +1,8 @@
 /** Tiered storage: topics that outlive the log in an object store (docs/operations/retention.md). */
 import { commandWord } from '../../../lib/command-word.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
-import type { MessageStore } from '../../../store/index.ts'
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
-import type { BackupStores } from '../../foundation/backup-stores/table.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import type { Backups } from '../../foundation/maintenance/backups.ts'
-import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
-import type { Peers } from '../../foundation/peers/peers.ts'
-import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
 import { manifestCommands, ManifestTable, TieredTopics } from './manifest.ts'
 import { tierOperations } from './operations.ts'
 import { PageCache } from './page-cache.ts'
@@ -17,19 +12,9 @@ import { TierService, type TierServiceDeps } from './service.ts'
 import { beginCommand } from './session.ts'
 import { ACTIVITIES, StoreAccess, type TierReport } from './report.ts'
 
-export type TierDeps = Omit<TierServiceDeps & RemoteDeps, 'remote'> &
-  Pick<BasicDeps, 'listen'> & {
-    readonly store: Pick<MessageStore, 'addOlderMessages' | 'countIn'>
-    readonly backups: Pick<Backups, 'beforeOpen' | 'findExternal'>
-    readonly backupStores: Pick<BackupStores, 'sinceMs' | 'all'>
-    readonly logHolds: Pick<LogHolds, 'addPin'>
-    readonly retentionPolicy: Pick<RetentionPolicy, 'extend'>
-    readonly peers: Pick<Peers, 'handle' | 'sendRequest' | 'ids'>
-    readonly options: {
-      readonly tierCacheBytes: number
-      readonly tierBackupHoldHours: number
-    }
-  }
+export interface TierDeps extends Omit<TierServiceDeps & RemoteDeps, 'remote'> {
+  readonly backups: Backups
+}
 
 /** The peer RPC that returns a member's `StoreAccess`. */
 const METHOD = 'tier'

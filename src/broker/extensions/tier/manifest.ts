@@ -165,9 +165,9 @@ export class ManifestTable extends RowTable<Manifest> implements ReplicatedTable
   readonly name = TABLE
   readonly budget = { exempt: 'it has one row' }
   readonly #topics: TieredTopics
-  readonly #backupStores: Pick<BackupStores, 'sinceMs'>
+  readonly #backupStores: BackupStores
 
-  constructor(topics: TieredTopics, backupStores: Pick<BackupStores, 'sinceMs'>) {
+  constructor(topics: TieredTopics, backupStores: BackupStores) {
     super({ exempt: 'it has one row' }, { decode: (value) => checked(Manifest, value) })
     this.#topics = topics
     this.#backupStores = backupStores

@@ -2,16 +2,14 @@
  * A bounded cache of verified pages in front of the object store. At most 16 requests to the store run at a time. One
  * owner may have only 8 running or next in line, so a consumer that replays old messages cannot starve the others.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { busy } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { type ObjectRef, PAGE_BYTES, pageCount } from './objects.ts'
 import type { Remote } from './remote.ts'
 
-export interface PageCacheDeps {
-  readonly remote: Pick<Remote, 'pages'>
-  readonly options: { readonly tierCacheBytes: number }
-  readonly clock: Pick<Clock, 'monotonicMs'>
+export interface PageCacheDeps extends Foundation {
+  readonly remote: Remote
 }
 
 /** Consecutive pages that are fetched, and evicted, together. */

@@ -3,9 +3,8 @@
  * more, because they lie below their queue's floor or their topic was deleted. Objects are never modified. A change
  * writes new ones up to the root, and leaves the old ones to the garbage collection (`claims.ts`).
  */
-import type { MessageStore } from '../../../store/index.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { recordOffset, recordSize } from '../../../message/record.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { catalogOf } from './catalog.ts'
 import { seriesOf, type TieredTopics } from './manifest.ts'
 import { bodyStart, CHILDREN_MAX, type Entry, type ObjectRef } from './objects.ts'
@@ -13,12 +12,10 @@ import { isDamagedObject, type Remote } from './remote.ts'
 import type { Session } from './session.ts'
 import { childrenOf, directoryOf, type Read } from './tree.ts'
 
-export interface PrunerDeps {
-  readonly tieredTopics: Pick<TieredTopics, 'get' | 'all'>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'numberingOf'>
+export interface PrunerDeps extends Foundation {
+  readonly tieredTopics: TieredTopics
   readonly periodMs: (topic: string) => number
-  readonly remote: Pick<Remote, 'read' | 'failed'>
-  readonly clock: Pick<Clock, 'nowMs'>
+  readonly remote: Remote
 }
 
 /** A sweep commits what it has after this many rewritten packs. */

@@ -3,7 +3,6 @@
  * `BROKER_TIER_UNAVAILABLE`, so the consumer retries at the same offset. The read continues in the background and fills
  * the cache.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { lruCache } from '../../../lib/lru-cache.ts'
 import { FairShares } from '../../../lib/fair-shares.ts'
@@ -34,7 +33,6 @@ import {
   type KeyPage,
   type KeyQuery,
   matchesKey,
-  type MessageStore,
   type OlderMessages,
   type OlderRead,
   type PullRequest,
@@ -43,6 +41,7 @@ import {
   keyMatchUnits,
 } from '../../../store/index.ts'
 import { brokerError, busy } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type Scope, within } from '../../foundation/common/scopes.ts'
 import { type ManifestTable, seriesOf, type TieredTopics } from './manifest.ts'
@@ -69,14 +68,11 @@ import {
   type Read,
 } from './tree.ts'
 
-export interface TierReaderDeps {
-  readonly manifest: Pick<ManifestTable, 'roots'>
-  readonly tieredTopics: Pick<TieredTopics, 'get' | 'has'>
-  readonly store: Pick<MessageStore, 'logStart' | 'numberingOf'>
+export interface TierReaderDeps extends Foundation {
+  readonly manifest: ManifestTable
+  readonly tieredTopics: TieredTopics
   readonly cache: PageCache
-  readonly remote: Pick<Remote, 'failed'>
-  readonly options: { readonly tierCacheBytes: number }
-  readonly clock: Clock
+  readonly remote: Remote
 }
 
 /** One queue, as the manifest had it when a read began. */

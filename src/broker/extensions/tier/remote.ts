@@ -4,13 +4,12 @@
  */
 import { setMaxListeners } from 'node:events'
 import { hasTraces } from '../../../old-formats/tier.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { defineErrors, errorCode, errorMessage } from '../../../lib/errors.ts'
 import { lruCache } from '../../../lib/lru-cache.ts'
 import { pace, workMeter } from '../../../lib/pacing.ts'
-import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import type { ByteRange, ObjectStore, ObjectStoreDeps } from '../../../object-store/object-store.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { ManifestTable, TieredTopics } from './manifest.ts'
 import {
   claimsDirectory,
@@ -32,13 +31,10 @@ export const tierErrors = defineErrors({
   },
 })
 
-export interface RemoteDeps {
-  readonly manifest: Pick<ManifestTable, 'current' | 'roots'>
-  readonly tieredTopics: Pick<TieredTopics, 'hasStarted'>
+export interface RemoteDeps extends Foundation {
+  readonly manifest: ManifestTable
+  readonly tieredTopics: TieredTopics
   readonly openObjectStore: (url: string, options: Omit<ObjectStoreDeps, 'clock'>) => Promise<ObjectStore>
-  readonly options: { readonly tierUrl: string | undefined }
-  readonly clock: Clock
-  readonly warnings: RateLimitedLogger
 }
 
 /** A pack of 8 MiB needs a link of 2.3 Mbit/s to arrive in this time. */

@@ -3,7 +3,6 @@
  * uploaded again, and the new packs replace that range in all trees. The replacement is a single change of the
  * manifest, so no message is without an object at any time.
  */
-import type { LogStartTable } from '../../foundation/metadata/log-start-table.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { catalogOf } from './catalog.ts'
 import { CHILDREN_MAX, type ObjectRef } from './objects.ts'
@@ -14,8 +13,7 @@ import { childrenOf, directoryOf, type Read } from './tree.ts'
 import { stepBytes, type UploaderDeps, writePacks } from './uploader.ts'
 
 export interface RepairDeps extends UploaderDeps {
-  readonly remote: Pick<Remote, 'read' | 'confirm'>
-  readonly logStart: Pick<LogStartTable, 'offset'>
+  readonly remote: Remote
 }
 
 /**

@@ -5,17 +5,14 @@
  */
 import { sleep } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { isSystemTopic } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command } from '../../foundation/common/ports.ts'
-import { type LimitedTopic, limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
-import { isCompacted, isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
+import { type LimitedTopic, limitsOf } from '../../foundation/metadata/topic-limits.ts'
+import { isCompacted, isLiteTopic } from '../../foundation/metadata/topics.ts'
 import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
-import type { LogStartTable } from '../../foundation/metadata/log-start-table.ts'
 import { collectGarbage, otherClaims } from './claims.ts'
 import type { Change, ManifestTable, TieredTopics } from './manifest.ts'
 import { claimsDirectory, type ObjectRef } from './objects.ts'
@@ -26,20 +23,11 @@ import { Session, type SessionDeps, TOPICS_PER_CHANGE } from './session.ts'
 import type { Claim } from './stored-claim.ts'
 import { nextUpload, sealedOffset, type UploaderDeps, uploadStep } from './uploader.ts'
 import { Verifier } from './verifier.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface TierServiceDeps extends SessionDeps, Pick<UploaderDeps, 'state' | 'corruptMessages'> {
   readonly manifest: ManifestTable
   readonly tieredTopics: TieredTopics
-  readonly topics: Pick<Topics, 'get' | 'all' | 'name'>
-  readonly retentionPolicy: Pick<RetentionPolicy, 'logAgeMs' | 'maxAgeMs'>
-  readonly store: UploaderDeps['store'] &
-    Pick<MessageStore, 'logStart' | 'queueIds' | 'queueBounds' | 'localMin' | 'oldestOffset' | 'numberingOf'>
-  readonly logStart: Pick<LogStartTable, 'offset'>
-  readonly options: UploaderDeps['options'] & { readonly tierUrl: string | undefined; readonly maxUnflushedMs: number }
-  readonly log: Log
-  readonly tasks: Pick<Tasks, 'define' | 'every'>
 }
 
 const TICK_MS = 1_000

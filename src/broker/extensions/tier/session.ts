@@ -1,14 +1,12 @@
 /** One epoch of the manifest (`manifest.ts`), in which a leader writes objects and commits them. */
 import { present } from '../../../lib/assert.ts'
 import { BufferPool } from '../../../lib/buffer-pool.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import type { Random } from '../../../lib/prng.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { Command } from '../../foundation/common/ports.ts'
 import { fixedLimits } from '../../foundation/config/fixed-limits.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { claimOf, writeClaim } from './claims.ts'
 import { type Change, type Manifest, manifestCommands, type ManifestTable } from './manifest.ts'
 import { objectKey, type ObjectRef, storedLength } from './objects.ts'
@@ -16,16 +14,9 @@ import { type Draft, PackBuilder, type Spend } from './pack-builder.ts'
 import type { Remote } from './remote.ts'
 import type { Claim } from './stored-claim.ts'
 
-export interface SessionDeps {
-  readonly manifest: Pick<ManifestTable, 'current'>
+export interface SessionDeps extends Foundation {
+  readonly manifest: ManifestTable
   readonly remote: Remote
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  /** `clusterId` identifies this group's log. */
-  readonly replica: { readonly clusterId: string | null }
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
-  readonly random: Random
-  readonly clock: Clock
 }
 
 /**

@@ -8,9 +8,9 @@ import { frameOffset, frameRecordCount, frameRecordsStart } from '../../../messa
 import { isLost } from '../../../message/lost-entry.ts'
 import { recordOffset, recordQueueId, recordSize, recordSysFlag, recordTopic } from '../../../message/record.ts'
 import { takesQueueOffset } from '../../../message/sys-flag.ts'
-import type { CommitLog, MessageStore } from '../../../store/index.ts'
+import type { CommitLog } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { FixedLimits } from '../../foundation/config/fixed-limits.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import { type Change, seriesOf, type TieredTopics } from './manifest.ts'
 import { CHILDREN_MAX, type ObjectRef } from './objects.ts'
@@ -18,14 +18,12 @@ import type { PackBuilder } from './pack-builder.ts'
 import type { Session } from './session.ts'
 import { messagesInRecord, plainRecordSize } from '../../../message/batch-record.ts'
 
-export interface UploaderDeps {
-  readonly tieredTopics: Pick<TieredTopics, 'get' | 'all'>
+export interface UploaderDeps extends Foundation {
+  readonly tieredTopics: TieredTopics
   readonly state: {
-    readonly log: Pick<CommitLog, 'start' | 'segments' | 'frameAt' | 'frameInMemory' | 'corruptRanges'>
+    readonly log: CommitLog
   }
-  readonly store: Pick<MessageStore, 'endOffset' | 'isQueued'>
-  readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable'>
-  readonly options: Pick<FixedLimits, 'tierPackBytes'>
+  readonly corruptMessages: CorruptMessages
   /** How long the messages of a topic are kept. */
   readonly periodMs: (topic: string) => number
 }

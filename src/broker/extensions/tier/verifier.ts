@@ -5,20 +5,16 @@
  * A scan reads the objects completely, in the order of the log. It can take long, so each answer covers what has been
  * read so far, after a quick check that those objects are still there.
  */
-import type { LogStartTable } from '../../foundation/metadata/log-start-table.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import { type Clock, sleep } from '../../../lib/clock.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { sleep } from '../../../lib/clock.ts'
 import type { ManifestTable } from './manifest.ts'
 import { type ObjectRef, pageCount } from './objects.ts'
 import { isDamagedObject, type Remote } from './remote.ts'
 import { childrenOf } from './tree.ts'
 
-export interface VerifierDeps {
-  readonly manifest: Pick<ManifestTable, 'roots'>
-  readonly remote: Pick<Remote, 'read' | 'pages' | 'verify' | 'isSuspect' | 'confirm' | 'failed' | 'succeeded'>
-  readonly logStart: Pick<LogStartTable, 'offset'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly clock: Clock
+export interface VerifierDeps extends Foundation {
+  readonly manifest: ManifestTable
+  readonly remote: Remote
   /** Called when objects with messages before `end` are missing or corrupt. */
   readonly onMissing: (end: number) => void
 }

@@ -1,33 +1,18 @@
 /** What a topic holds in this group: its queues, their sizes and their oldest messages. */
-import type { Clock } from '../../../lib/clock.ts'
 import { lruCache } from '../../../lib/lru-cache.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Command } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { CompactedContents } from '../compaction/contents.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
-import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
+import { READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
 
-export interface ContentsDeps {
-  readonly store: Pick<
-    MessageStore,
-    | 'queueIds'
-    | 'timeOfQueueOffset'
-    | 'bytesBefore'
-    | 'appendedBytes'
-    | 'olderPart'
-    | 'queueOffsetAt'
-    | 'units'
-    | 'gapsIn'
-    | 'endOffset'
-  >
-  readonly compactedContents: Pick<CompactedContents, 'isCompacted' | 'versionOf' | 'bytesOf' | 'oldest'>
-  readonly progress: Pick<ConsumerProgress, 'spans'>
-  readonly clock: Clock
+export interface ContentsDeps extends Foundation {
+  readonly compactedContents: CompactedContents
 }
 
 /** A span that reached to the end of its queue when it was created. */

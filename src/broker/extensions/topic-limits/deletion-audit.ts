@@ -3,31 +3,23 @@
  * setting, which has an entry of its own.
  */
 import { Alarm } from '../../../lib/alarm.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import type { Auditor } from '../../foundation/audit/auditor.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Unconsumed } from './deletions.ts'
-
-export interface DeletionAuditDeps {
-  readonly auditor: Pick<Auditor, 'note'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly clock: Clock
-}
 
 /** A disk may stay full for months, so later deletions are added up for this long. */
 const PERIOD_MS = 3_600_000
 const NAMED_MAX = 3
 
 export class DeletionAudit implements Lifecycle {
-  readonly #deps: DeletionAuditDeps
+  readonly #deps: Foundation
   readonly #alarm: Alarm
   /** By `topic@group`. */
   readonly #named = new Map<string, number>()
   #messages = 0
   #nextMs = -Infinity
 
-  constructor(deps: DeletionAuditDeps) {
+  constructor(deps: Foundation) {
     this.#deps = deps
     this.#alarm = new Alarm(deps.clock, () => this.#flush())
   }

@@ -45,11 +45,11 @@ export class Deletions extends RowTable<Row> implements ReplicatedTable {
   readonly budget = exemption
   /** Called while an entry is applied. */
   onDeleted: (cause: Cause, unconsumed: Unconsumed) => void = () => {}
-  readonly #owners: Pick<RowOwners, 'ownerOf'>
+  readonly #owners: RowOwners
   readonly #byTopic = this.stored.indexBy(keyPart(0))
   readonly #byGroup = this.stored.indexBy(keyPart(1))
 
-  constructor(owners: Pick<RowOwners, 'ownerOf'>) {
+  constructor(owners: RowOwners) {
     super(exemption, { decode })
     this.#owners = owners
   }

@@ -2,38 +2,28 @@
  * Applies the maximum age of a topic to the retries of its messages. A retry queue mixes topics and ages, so a floor
  * cannot remove them. Instead the node that serves a read skips them, and has the leader count them as deleted.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { lruCache } from '../../../lib/lru-cache.ts'
 import { poppedTopicOf, subscribedTopicOf } from '../../../message/pop-retries.ts'
 import { recordOffset, recordProperties, recordQueueOffset, recordStoreTimestampMs } from '../../../message/record.ts'
 import { retryTopic } from '../../../message/topic-name.ts'
-import type { MessageStore, PullRequest, PullResult } from '../../../store/index.ts'
-import { type BrokerApi, callAsync } from '../../foundation/api/broker-api.ts'
+import type { PullRequest, PullResult } from '../../../store/index.ts'
+import { callAsync } from '../../foundation/api/broker-api.ts'
 import { ForwardedSession } from '../../foundation/api/context.ts'
 import type { Condition } from '../../foundation/common/scopes.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import { firstStoreMs, type Read, type RetryFilter } from '../../messaging/delivery/retry-ages.ts'
 import type { Floors } from './floors.ts'
 import { COUNTED_RETRIES_MAX, topicLimitOperations } from './operations.ts'
 import { type Remover, unsettledStep } from './remover.ts'
 
-export interface ExpiredRetriesDeps {
-  readonly floors: Pick<Floors, 'whileAny'>
-  readonly topics: Pick<Topics, 'get'>
-  readonly offsets: Pick<ConsumerOffsets, 'get'>
-  readonly remover: Pick<Remover, 'count'>
-  readonly retention: Pick<RetentionService, 'nowMs'>
-  readonly store: Pick<MessageStore, 'clockSteps'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'view'>
-  readonly forwarder: BrokerApi
-  readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'every'>
+export interface ExpiredRetriesDeps extends Foundation {
+  readonly floors: Floors
+  readonly remover: Remover
+  readonly retention: RetentionService
 }
 
 const REPORT_PERIOD_MS = 2_000

@@ -1,17 +1,15 @@
 /** Limits per topic: maximum age and size, backlog limits and purges, and the counts of deleted unconsumed messages. */
 import { assert } from '../../../lib/assert.ts'
 import { tupleOf } from '../../../lib/guards.ts'
-import type { MessageStore } from '../../../store/index.ts'
-import { type BasicDeps, defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
+import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { LogStartTable } from '../../foundation/metadata/log-start-table.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
 import type { RetryExpiry } from '../../messaging/delivery/retry-ages.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import type { QueueFloors } from '../../foundation/metadata/queue-floors.ts'
 import { Contents, type ContentsDeps } from './contents.ts'
-import { DeletionAudit, type DeletionAuditDeps } from './deletion-audit.ts'
+import { DeletionAudit } from './deletion-audit.ts'
 import { DeletionLog } from './deletion-log.ts'
 import { Cause, CAUSES, Deletions, Unconsumed } from './deletions.ts'
 import { ExpiredRetries, type ExpiredRetriesDeps } from './expired-retries.ts'
@@ -25,9 +23,7 @@ import { guardRejectingLimits, type LimitPermissionsDeps } from './permissions.t
 import { Remover, type RemoverDeps } from './remover.ts'
 import { Reports, type ReportsDeps } from './reports.ts'
 
-export type TopicLimitDeps = BasicDeps &
-  ContentsDeps &
-  DeletionAuditDeps &
+export type TopicLimitDeps = ContentsDeps &
   LimitPermissionsDeps &
   PendingCountsDeps &
   Omit<
@@ -35,11 +31,8 @@ export type TopicLimitDeps = BasicDeps &
     'contents' | 'gates' | 'logGuard' | 'pendingCounts' | 'remover'
   > & {
     readonly retryExpiry: RetryExpiry
-    readonly store: MessageStore
     readonly retention: RetentionService
-    readonly logHolds: Pick<LogHolds, 'addSource'>
-    readonly writeGuards: Pick<WriteGuards, 'room'>
-    readonly queueFloors: QueueFloors
+    readonly writeGuards: WriteGuards
   }
 
 const isLogDeletion = tupleOf<[Cause, Unconsumed]>(Cause, Unconsumed)

@@ -35,8 +35,8 @@ interface Row {
 }
 
 export interface FloorsDeps extends Pick<TableDeps, 'applying' | 'isQueueClosed'> {
-  readonly topics: Pick<Topics, 'has' | 'indexBy'>
-  readonly deletions: Pick<Deletions, 'add'>
+  readonly topics: Topics
+  readonly deletions: Deletions
 }
 
 interface QueueStart {

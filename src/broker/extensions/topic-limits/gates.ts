@@ -4,44 +4,29 @@
  * measurements, the gate adds the messages that are stored or in flight, so concurrent sends cannot exceed a limit
  * together. Delayed and half messages count from their send on.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { withoutStack } from '../../../lib/errors.ts'
 import { TOPIC_IS_FULL } from '../../../domain/topic-flags.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { Claim } from '../../messaging/deduplication/deduplicator.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
-import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
-import {
-  type Release,
-  type ReleaseDeps,
-  releaseWhenApplied,
-  type RoomGuard,
-} from '../../messaging/produce/write-guards.ts'
+import type { TopicConfig } from '../../foundation/metadata/topics.ts'
+import { type Release, releaseWhenApplied, type RoomGuard } from '../../messaging/produce/write-guards.ts'
 import { keysOf, type Scope } from '../../foundation/common/scopes.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { Contents } from './contents.ts'
 import type { Amount, PendingCounts } from './pending.ts'
 import type { Floors } from './floors.ts'
-import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 import { protectedGroups } from './unconsumed.ts'
 import type { TopicUsage } from '../../foundation/quotas/write-throttle.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
-export interface GatesDeps extends ReleaseDeps {
-  readonly floors: Pick<Floors, 'scopeOf' | 'versionOf'>
-  readonly topics: Pick<Topics, 'get'>
+export interface GatesDeps extends Foundation {
+  readonly floors: Floors
   readonly contents: Contents
-  readonly pendingCounts: Pick<PendingCounts, 'of' | 'whenCounted'>
-  readonly progress: ConsumerProgress
-  readonly retention: Pick<RetentionService, 'nowMs'>
-  readonly store: Pick<MessageStore, 'queueIds' | 'nextQueueOffset' | 'appendedBytes' | 'numberingOf'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
-  readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'define'>
+  readonly pendingCounts: PendingCounts
+  readonly retention: RetentionService
 }
 
 type Limit = 'age' | 'bytes' | 'backlog'

@@ -1,50 +1,39 @@
 /** Purges and reports, and what limits change in the operations of other features. */
 import { commandWord } from '../../../lib/command-word.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { pace } from '../../../lib/pacing.ts'
 import { parseRemoteProperties } from '../../../lib/properties.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
 import { decodeRecord, recordQueueId, recordQueueOffset, recordTopic } from '../../../message/record.ts'
 import { isSendForbidden, SystemTopic } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
-import { type BrokerApi, callAsync, promised } from '../../foundation/api/broker-api.ts'
+import { callAsync, promised } from '../../foundation/api/broker-api.ts'
 import { AGE_KEY, inFileSyntax } from '../../foundation/config/built-in-age.ts'
 import type { RequestContext, Ticket } from '../../foundation/api/context.ts'
 import { type Handlers, intercept, type Interceptor, invoke, type RequestOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { consumeOperations } from '../../messaging/consume/operations.ts'
-import { retriesOfTopic, retryReaders, type RetryTables } from '../../messaging/consume/retry-topics.ts'
+import { retriesOfTopic, retryReaders } from '../../messaging/consume/retry-topics.ts'
 import { hoursOf } from '../../foundation/metadata/topic-limits.ts'
-import { queuesOf, type Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { queuesOf } from '../../foundation/metadata/topics.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
 import type { Contents } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import { largestCounts } from './deletions.ts'
 import type { LogGuard } from './log-guard.ts'
 import type { topicLimitOperations, TopicStorage } from './operations.ts'
-import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
+import { READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import { countUnconsumed } from './unconsumed.ts'
 import type { Remover } from './remover.ts'
 import type { Reports } from './reports.ts'
 
-export interface TopicLimitHandlersDeps {
-  readonly topics: Topics
-  readonly groups: RetryTables['groups']
-  readonly staticTopics: Pick<StaticTopics, 'queuesOf'>
+export interface TopicLimitHandlersDeps extends Foundation {
+  readonly staticTopics: StaticTopics
   readonly contents: Contents
-  readonly progress: ConsumerProgress
   readonly remover: Remover
   readonly logGuard: LogGuard
   readonly reports: Reports
-  readonly store: Pick<MessageStore, 'byKey' | 'isVisible' | 'queueBounds' | 'queueOffsetAt'>
-  readonly isQueueClosed: (topic: string, queueId: number) => boolean
-  readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly options: { readonly fileReservedTime: number }
-  readonly broker: BrokerApi
-  readonly clock: Clock
 }
 
 type Purge = RequestOf<typeof topicLimitOperations.purgeTopic> & { readonly ticket: Ticket | undefined }

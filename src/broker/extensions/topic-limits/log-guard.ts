@@ -2,29 +2,21 @@
  * Connects topic limits to the retention of the log: which part of the log they require it to keep, and which
  * unconsumed messages it deletes.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import type { MessageStore } from '../../../store/index.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { readerKey } from '../../foundation/maintenance/held-messages.ts'
 import type { LogDeletion } from '../../foundation/maintenance/retention-service.ts'
-import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { Contents } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import { type Cause, largestCounts, type Unconsumed } from './deletions.ts'
 import type { Floors } from './floors.ts'
-import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
+import { READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import { countUnconsumed, protectedGroups } from './unconsumed.ts'
 import { HeldQueue, type Hold, type HoldQuery } from '../../foundation/progress/queue-holds.ts'
 
-export interface LogGuardDeps {
-  readonly floors: Pick<Floors, 'topicsThat'>
-  readonly topics: Pick<Topics, 'get' | 'version'>
+export interface LogGuardDeps extends Foundation {
+  readonly floors: Floors
   readonly contents: Contents
-  readonly progress: ConsumerProgress
-  readonly retentionPolicy: RetentionPolicy
-  readonly store: Pick<MessageStore, 'topics' | 'queueOffsetAt'>
-  readonly clock: Clock
 }
 
 export class LogGuard {

@@ -5,17 +5,13 @@
  * Every node counts them as it applies entries, so a new leader has nothing to read. It reads the pending messages only
  * after it has started or installed a snapshot, and when another topic gets such a limit.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { deliveredBytes, realDestination } from '../../../message/real-destination.ts'
 import { decodeRecord, type StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import type { MessageStore, TimerIndex } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { StateMachine } from '../../foundation/replication/state-machine.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import { delayQueueId } from '../../messaging/schedule/delay-levels.ts'
 import { delayCommands, type DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
 import { pendingMessages, type PendingRecordsDeps } from '../../messaging/schedule/pending-records.ts'
@@ -23,15 +19,9 @@ import { timerCommands } from '../../messaging/schedule/timer-removals.ts'
 import { halfMessageCommands } from '../../messaging/transaction/pending-half-messages.ts'
 import type { Floors } from './floors.ts'
 
-export type PendingCountsDeps = PendingRecordsDeps & {
-  readonly floors: Pick<Floors, 'topicsThat' | 'scopeOf'>
-  readonly topics: Pick<Topics, 'version'>
-  readonly store: Pick<MessageStore, 'onPending'>
-  readonly timerIndex: Pick<TimerIndex, 'watch'>
-  readonly delayOffsets: Pick<DelayOffsets, 'all'>
-  readonly machine: Pick<StateMachine, 'epoch'>
-  readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'every'>
+export interface PendingCountsDeps extends PendingRecordsDeps {
+  readonly floors: Floors
+  readonly delayOffsets: DelayOffsets
 }
 
 export interface Amount {

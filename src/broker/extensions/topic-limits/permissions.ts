@@ -2,23 +2,20 @@
  * A request names only the attributes that change, so whether it touches a limit that rejects sends depends on the
  * topic.
  */
+import type { Foundation } from '../../foundation/foundation.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import { onCluster, type Permission } from '../../foundation/api/permissions.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { type Definitions, keyOf, mergeChanges } from '../../management/definitions/definitions-table.ts'
 import { definitionOperations } from '../../management/definitions/operations.ts'
 import { alterAttributes, type AttributeChanges } from '../../foundation/metadata/attributes.ts'
 import { changesProtection } from '../../foundation/metadata/topic-limits.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
 import { staticTopicOperations } from '../static-topics/operations.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
 
-export interface LimitPermissionsDeps {
-  readonly authorizer: Pick<Authorizer, 'addRequirement'>
-  readonly topics: Pick<Topics, 'get'>
-  readonly staticTopics: Pick<StaticTopics, 'live'>
-  readonly definitions: Pick<Definitions, 'get'>
+export interface LimitPermissionsDeps extends Foundation {
+  readonly staticTopics: StaticTopics
+  readonly definitions: Definitions
 }
 
 /**

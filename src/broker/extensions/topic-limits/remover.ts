@@ -1,38 +1,27 @@
 /** Raises floors on the leader: for the limits that discard messages, and for purges. */
 import { Alarm } from '../../../lib/alarm.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { CLOCK_SKEW_MS, type MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
-import { limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
-import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
+import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { Contents, Tail } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
 import type { Cause, Unconsumed } from './deletions.ts'
 import { floorCommands, type Floors, type Raise } from './floors.ts'
-import { type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
+import { READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import { countUnconsumed, protectedGroups } from './unconsumed.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
-export interface RemoverDeps {
+export interface RemoverDeps extends Foundation {
   readonly floors: Floors
-  readonly topics: Pick<Topics, 'get' | 'all' | 'version'>
   readonly contents: Contents
-  readonly progress: ConsumerProgress
-  readonly retentionPolicy: RetentionPolicy
   /** Its time does not follow a wall clock that jumps ahead. */
-  readonly retention: Pick<RetentionService, 'nowMs' | 'hasBuiltInAge'>
-  readonly store: Pick<MessageStore, 'queueOffsetByTime' | 'queueOffsetAt' | 'clockSteps' | 'olderPart'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'define'>
+  readonly retention: RetentionService
 }
 
 interface Schedule {
@@ -324,7 +313,7 @@ export class Remover implements Lifecycle {
  * once that entry has.
  */
 export function unsettledStep(
-  { clockSteps }: Pick<MessageStore, 'clockSteps'>,
+  { clockSteps }: MessageStore,
   nowMs: number,
   cutoffMs: number,
 ): MessageStore['clockSteps'][number] | undefined {

@@ -1,35 +1,29 @@
 /** Describes what topics hold, and predicts which unconsumed messages will be deleted. */
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { pace } from '../../../lib/pacing.ts'
-import type { MessageStore } from '../../../store/index.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
-import { limitsOf, type RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
-import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
+import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
+import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import type { Contents } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import { CAUSES, type Deleted, type Deletions } from './deletions.ts'
 import type { Gates } from './gates.ts'
 import type { LogGuard } from './log-guard.ts'
 import type { RetentionReport, TopicStorage } from './operations.ts'
-import { type Backlog, type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
+import { type Backlog, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import type { PendingCounts } from './pending.ts'
 import { protectedGroups } from './unconsumed.ts'
 import type { DiskForecast } from '../../foundation/maintenance/disk-forecast.ts'
 
-export interface ReportsDeps {
-  readonly topics: Pick<Topics, 'get'>
+export interface ReportsDeps extends Foundation {
   readonly deletions: Deletions
   readonly contents: Contents
-  readonly progress: ConsumerProgress
   readonly gates: Gates
-  readonly pendingCounts: Pick<PendingCounts, 'of'>
+  readonly pendingCounts: PendingCounts
   readonly logGuard: LogGuard
-  readonly retentionPolicy: RetentionPolicy
-  readonly retention: Pick<RetentionService, 'nowMs' | 'threatenedOffset' | 'blocker' | 'hasBuiltInAge' | 'isExposed'>
-  readonly diskForecast: Pick<DiskForecast, 'measure'>
-  readonly store: Pick<MessageStore, 'topics' | 'queueOffsetAt' | 'afterGap'>
-  readonly clock: Clock
+  readonly retention: RetentionService
+  readonly diskForecast: DiskForecast
 }
 
 type Threat = RetentionReport['threatened'][number]

@@ -11,7 +11,7 @@ export const protectedGroups = (progress: ConsumerProgress, topic: LimitedTopic)
 
 /** The counts for the entry that deletes `spans`. */
 export async function countUnconsumed(
-  { progress, contents }: { readonly progress: ConsumerProgress; readonly contents: Pick<Contents, 'messagesIn'> },
+  { progress, contents }: { readonly progress: ConsumerProgress; readonly contents: Contents },
   topic: string,
   spans: readonly Span[],
 ): Promise<Unconsumed> {

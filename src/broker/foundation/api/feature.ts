@@ -78,7 +78,7 @@ export type Cascades = Required<Omit<TableListener, 'forgetTopic' | 'queueRestar
 export interface TableDeps {
   readonly cascades: Cascades
   /** The table of owners, which is complete before the first entry is applied. */
-  readonly owners: Pick<RowOwners, 'chargeTo' | 'ownerOf' | 'isAboveAverage'>
+  readonly owners: RowOwners
   readonly isQueueClosed: IsQueueClosed
   /** See `ReplicatedTable.isFenced`. */
   readonly isFenced: (topic: string, group: string) => boolean

@@ -22,16 +22,16 @@ import type { Tasks } from '../tasks/tasks.ts'
 import type { Task } from '../tasks/task.ts'
 
 export interface AuditorDeps {
-  readonly authorizer: Pick<Authorizer, 'allows' | 'verifiesUser' | 'onDenied'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'isReadOnly'>
+  readonly authorizer: Authorizer
+  readonly proposals: Proposals
+  readonly leadership: Leadership
   readonly forwarder: BrokerApi
   readonly identity: BrokerIdentity
   readonly options: { readonly nodeId: string }
   readonly clock: Clock
   readonly log: Log
   readonly warnings: RateLimitedLogger
-  readonly tasks: Pick<Tasks, 'define'>
+  readonly tasks: Tasks
 }
 
 /**

@@ -10,8 +10,8 @@ import { auditCommands, AuditTable } from './table.ts'
 
 export interface AuditHandlerDeps {
   readonly auditEntries: AuditTable
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly proposals: Proposals
+  readonly leadership: Leadership
   readonly clock: Clock
 }
 

@@ -13,12 +13,12 @@ import type { Leadership } from '../replication/leadership.ts'
 import type { Tasks } from '../tasks/tasks.ts'
 
 export interface AccessLeaseDeps {
-  readonly cluster: Pick<Cluster, 'metadataGroup' | 'membership'>
+  readonly cluster: Cluster
   /** Whether at least half of the name servers respond, and none of them lists a leader of one of these groups. */
   readonly areLeaderless: (brokerNames: readonly string[]) => Promise<boolean>
-  readonly leadership: Pick<Leadership, 'view'>
-  readonly peers: Pick<Peers, 'handle' | 'sendRequest'>
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly leadership: Leadership
+  readonly peers: Peers
+  readonly tasks: Tasks
   readonly clock: Clock
   readonly log: Log
   readonly options: {

@@ -28,12 +28,12 @@ import { parseResource, type Resource } from '../../../domain/acl-resource.ts'
 import { forMessage, forSharedTopic, mayReachOthers, needsMessageCheck } from './contained-topics.ts'
 
 export interface AuthorizerDeps {
-  readonly users: Pick<Users, 'get'>
-  readonly acls: Pick<Acls, 'get'>
+  readonly users: Users
+  readonly acls: Acls
   /** Present with `aclEnable=true`. */
   readonly plainAcl?: { readonly current: PlainAcl } | undefined
-  readonly accessLease?: Pick<AccessLease, 'isExpired'>
-  readonly authThrottle: Pick<AuthThrottle, 'record'>
+  readonly accessLease?: AccessLease
+  readonly authThrottle: AuthThrottle
   readonly options: {
     readonly brokerClusterName: string
     readonly authorizationEnabled: boolean

@@ -24,10 +24,10 @@ import { ownerOf } from '../limits/owner.ts'
 export interface AccessAdminDeps {
   readonly users: Users
   readonly acls: Acls
-  readonly storedCredentials: Pick<StoredCredentials, 'checkStorable' | 'mayRead'>
-  readonly cluster: Pick<Cluster, 'propagation'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'readBarrier' | 'isReady' | 'term'>
+  readonly storedCredentials: StoredCredentials
+  readonly cluster: Cluster
+  readonly proposals: Proposals
+  readonly leadership: Leadership
   readonly options: Readonly<
     Record<'exposeUserPasswords' | 'authenticationEnabled' | 'authorizationEnabled' | 'aclEnable', boolean>
   >

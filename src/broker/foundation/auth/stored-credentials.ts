@@ -19,9 +19,9 @@ import type { Authorizer } from './authorizer.ts'
 import type { Users } from './users.ts'
 
 export interface StoredCredentialsDeps {
-  readonly users: Pick<Users, 'get' | 'size'>
-  readonly authorizer: Pick<Authorizer, 'verifiesUser'>
-  readonly authThrottle: Pick<AuthThrottle, 'verify'>
+  readonly users: Users
+  readonly authorizer: Authorizer
+  readonly authThrottle: AuthThrottle
   readonly clusterSecret?: ClusterSecret | undefined
   /** Whether another host can act as a node without proving anything. */
   readonly acceptsAnyNode?: boolean | undefined

@@ -11,7 +11,7 @@ import { backupStoreCommands, BackupStores, STORES_MAX } from './table.ts'
 
 export interface BackupStoreDeps {
   readonly backupStores: BackupStores
-  readonly proposals: Pick<Proposals, 'command'>
+  readonly proposals: Proposals
 }
 
 export const backupStoreFeature = defineFeature({

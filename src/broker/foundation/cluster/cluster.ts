@@ -23,11 +23,11 @@ import { isBug } from '../tasks/failures.ts'
 import type { FlushBarrier } from './flush-barrier.ts'
 
 export interface ClusterDeps extends ClusterMembershipDeps {
-  readonly leadership: Pick<Leadership, 'isReady' | 'term' | 'view' | 'readBarrier'>
+  readonly leadership: Leadership
   readonly broker: BrokerApi
-  readonly flushBarrier: Pick<FlushBarrier, 'beforeCall'>
+  readonly flushBarrier: FlushBarrier
   readonly fatal: (error: Error) => void
-  readonly tasks: Pick<Tasks, 'define'>
+  readonly tasks: Tasks
 }
 
 /** `keys` is undefined after a snapshot, which may have changed any row. */

@@ -13,9 +13,9 @@ import type { GroupMode } from '../metadata/group-mode.ts'
 import { clusterCommands } from './cluster-state.ts'
 
 export interface FlushBarrierDeps {
-  readonly mode: Pick<GroupMode, 'current'>
+  readonly mode: GroupMode
   readonly replica: { flushCommitted(): boolean }
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly proposals: Proposals
 }
 
 export class FlushBarrier {

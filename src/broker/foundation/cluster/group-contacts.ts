@@ -7,8 +7,8 @@ import { clusterOperations } from './operations.ts'
 import type { GroupStatus } from './shapes.ts'
 
 export interface GroupContactsDeps {
-  readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
+  readonly otherGroups: OtherGroups
+  readonly identity: BrokerIdentity
   readonly clock: Clock
 }
 

@@ -13,9 +13,9 @@ import { PAGE_ROWS } from './shared-tables.ts'
 
 export interface MetadataCopierDeps {
   readonly clusterState: ClusterState
-  readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
+  readonly otherGroups: OtherGroups
+  readonly proposals: Proposals
+  readonly identity: BrokerIdentity
   readonly log: Log
 }
 

@@ -8,10 +8,10 @@ import type { BrokerGroups } from './broker-groups.ts'
 import type { GroupAddresses } from './shapes.ts'
 
 export interface OwnAddressesDeps {
-  readonly brokerGroups: Pick<BrokerGroups, 'get'>
+  readonly brokerGroups: BrokerGroups
   readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'members'> }
   readonly peers: PeerServices
-  readonly identity: Pick<BrokerIdentity, 'brokerName' | 'address'>
+  readonly identity: BrokerIdentity
   readonly nameServers: () => readonly string[]
 }
 

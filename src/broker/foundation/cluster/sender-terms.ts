@@ -12,11 +12,11 @@ const SENDERS_MAX = 4_096
  * has done since, such as committing a higher offset.
  */
 export class SenderTerms {
-  readonly #clock: Pick<Clock, 'monotonicMs'>
+  readonly #clock: Clock
   /** By broker group, the highest term in which it has passed a request on. */
   readonly #senders = lruCache<string, { readonly term: number; readonly untilMs: number }>(SENDERS_MAX)
 
-  constructor(clock: Pick<Clock, 'monotonicMs'>) {
+  constructor(clock: Clock) {
     this.#clock = clock
   }
 

@@ -49,8 +49,19 @@ export interface Lifetime {
   onEnd(cleanUp: () => void): void
 }
 
+/** The part of `Proposals` that tables get. They exist before the node has opened its log. */
+export interface TableProposals {
+  /** Like `command`, but atomically appends records in the same entry (send-back, delayed delivery and so on). */
+  commandWithRecords(
+    command: Command,
+    drafts: readonly MessagesDraft[],
+    receipt?: SendReceipt,
+    owner?: string,
+  ): Promise<readonly Stored[]>
+}
+
 /** Proposes Raft entries. Every change to replicated state goes through this interface. */
-export interface Proposals {
+export interface Proposals extends TableProposals {
   /**
    * The error that `records` would return now for a proposal of at least `bytes`, such as `BROKER_NOT_LEADER` or
    * `BROKER_BUSY`. Call it before decoding a request, so that an overloaded node sheds load cheaply. Capacity is shared
@@ -74,13 +85,6 @@ export interface Proposals {
    * with `BROKER_LIMIT_EXCEEDED`.
    */
   command<Result>(command: Command<Result>): Promise<Result>
-  /** Like `command`, but atomically appends records in the same entry (send-back, delayed delivery and so on). */
-  commandWithRecords(
-    command: Command,
-    drafts: readonly MessagesDraft[],
-    receipt?: SendReceipt,
-    owner?: string,
-  ): Promise<readonly Stored[]>
 }
 
 /**

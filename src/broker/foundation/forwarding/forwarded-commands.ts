@@ -16,8 +16,8 @@ import type { Forwarder } from './forwarder.ts'
 
 export interface ForwardedCommandsDeps {
   readonly local: Proposals
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly forwarder: Pick<Forwarder, 'serve' | 'forward'>
+  readonly leadership: Leadership
+  readonly forwarder: Forwarder
 }
 
 export const proposeCommand = operationOf('proposeCommand', {

@@ -48,16 +48,16 @@ import { lateError } from './late-requests.ts'
 export interface ForwarderDeps {
   readonly ownId: string
   readonly leadership: LeadershipState
-  readonly locator: Pick<LeaderLocator, 'current' | 'onChange'>
-  readonly peers: Pick<Peers, 'request' | 'handle'>
+  readonly locator: LeaderLocator
+  readonly peers: Peers
   /** The operations of this build, by name. */
   readonly operations: ReadonlyMap<string, Operation>
   readonly featureLevel: LevelGate
   /** Mentioned when no leader is found, because elections take longer on full disks. */
   readonly isDiskFull: () => boolean
   readonly clock: Clock
-  readonly groupClock: Pick<GroupClock, 'local' | 'offsetOf'>
-  readonly arrivals: Pick<Arrivals, 'term'>
+  readonly groupClock: GroupClock
+  readonly arrivals: Arrivals
   /** Throws `BROKER_UNAUTHENTICATED` unless the `proof` of the principal is valid. */
   readonly verify: (context: RequestContext) => void
   /** The longest wait for a response. */

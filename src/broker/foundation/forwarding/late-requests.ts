@@ -11,7 +11,7 @@ import { brokerError } from '../common/errors.ts'
 
 /** The process that is about to execute a call or pass it on. */
 export interface Receiver {
-  readonly clock: Pick<Clock, 'monotonicMs'>
+  readonly clock: Clock
   /** See `Arrivals.term`. */
   readonly term: number
   readonly isLeader: boolean

@@ -32,7 +32,7 @@ const Report = shape({
 export type Report = Guarded<typeof Report>
 
 export interface FitnessReportsDeps {
-  readonly peers: Pick<Peers, 'ids' | 'handle' | 'request' | 'isConnected' | 'isReachable'>
+  readonly peers: Peers
   readonly own: () => Report
   /** A clock that stands still while this process is paused. */
   readonly nowMs: () => number

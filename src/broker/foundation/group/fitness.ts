@@ -29,12 +29,12 @@ import type { SlowDisk } from './slow-disk.ts'
 import { SlowLeader } from './slow-leader.ts'
 
 export interface FitnessDeps extends NameServerReachDeps {
-  readonly options: Pick<BrokerOptions, 'raftElectionTimeoutMaxMs' | 'raftMaxInflightBytes' | 'slowDiskLimitMs'>
+  readonly options: BrokerOptions
   readonly state: {
-    readonly slowDisk: Pick<SlowDisk, 'isSlow' | 'isTooSlow' | 'flushMs' | 'processPaused'>
+    readonly slowDisk: SlowDisk
     readonly reserve: { readonly isReleased: boolean }
     readonly isDiskFull: boolean
-    readonly log: Pick<CommitLog, 'byteLength'>
+    readonly log: CommitLog
   }
   /**
    * Counts the writes of Raft's term and vote. On an idle node they may be the only disk writes, and so the only way to
@@ -47,11 +47,11 @@ export interface FitnessDeps extends NameServerReachDeps {
   readonly balancerChecks: () => number
   /** See `LogBacklog.isStarved`. */
   readonly areProposalsStarved: () => boolean
-  readonly machine: Pick<StateMachine, 'appliedIndex' | 'committedIndex'>
-  readonly replica: Pick<Replica<unknown>, 'status' | 'transferLeadership' | 'setHealth'>
-  readonly leadership: Pick<Leadership, 'view' | 'isReady' | 'isServing' | 'isAlone' | 'isStale' | 'onChange'>
-  readonly peers: FitnessReportsDeps['peers'] & Pick<Peers, 'sendRequest' | 'dialFailureOf' | 'ignoreRaftOf'>
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly machine: StateMachine
+  readonly replica: Replica<unknown>
+  readonly leadership: Leadership
+  readonly peers: FitnessReportsDeps['peers'] & Peers
+  readonly tasks: Tasks
   readonly clock: Clock
   readonly log: Log
 }

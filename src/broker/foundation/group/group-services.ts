@@ -63,9 +63,9 @@ export interface GroupServicesDeps
   readonly log: Log
   readonly leadership: Leadership
   readonly configuration: LiveConfiguration
-  readonly declared: Pick<Declared, 'transfers'>
+  readonly declared: Declared
   readonly fatal: (error: Error) => void
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly tasks: Tasks
 }
 
 /** How long a shutdown waits for in-flight proposals, and then for the loss report on early acknowledgements. */

@@ -14,12 +14,12 @@ import type { SlaveJoins } from './slave-joins.ts'
 
 export interface GroupHandlersDeps {
   readonly identity: BrokerIdentity
-  readonly group: Pick<GroupServices, 'transferLeadership'> & {
-    readonly promotions: Pick<PromotionCheck, 'verify'>
-    readonly slaves: Pick<SlaveJoins, 'join'>
+  readonly group: GroupServices & {
+    readonly promotions: PromotionCheck
+    readonly slaves: SlaveJoins
   }
   readonly replica: { acceptUntrustedVotes(voters: readonly string[]): void }
-  readonly members: Pick<Members, 'list' | 'change'>
+  readonly members: Members
 }
 
 /** A master whose slaves have ephemeral disks may have removed tens of thousands of ids. */

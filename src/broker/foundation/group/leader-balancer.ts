@@ -14,7 +14,7 @@ export interface LeaderBalancerDeps {
   /** Transfers leadership to the first of these nodes that is caught up. */
   readonly prefer: (nodeIds: readonly string[]) => Promise<void>
   readonly options: { readonly brokerName: string; readonly raftBalanceLeaders: boolean }
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly tasks: Tasks
 }
 
 const PERIOD_MS = 5_000

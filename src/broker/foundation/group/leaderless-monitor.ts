@@ -12,10 +12,10 @@ import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
 
 export interface LeaderlessMonitorDeps {
   readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'term' | 'leader' | 'members' | 'progress'> }
-  readonly peers: Pick<Peers, 'isConnected'>
+  readonly peers: Peers
   readonly clock: Clock
   readonly log: Log
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly tasks: Tasks
 }
 
 const PERIOD_MS = 1_000

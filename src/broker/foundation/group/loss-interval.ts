@@ -8,7 +8,7 @@ import { CLOCK_TOLERANCE_MS } from '../peers/group-clock.ts'
 
 /** What a new leader knows when it becomes ready. */
 export interface Election {
-  readonly log: Pick<CommitLog, 'state' | 'timestampAt'>
+  readonly log: CommitLog
   /** The last term with a declaration. The leaders after it may have failed before they could declare their losses. */
   readonly declaredTerm: number
   /** After an offline recovery, the last entry that is known to be committed and intact. Otherwise Infinity. */

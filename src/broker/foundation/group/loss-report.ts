@@ -24,8 +24,8 @@ export type Exposure = Pick<Loss, 'maxBytes' | 'isUnclean'>
 
 export interface LossReportDeps {
   readonly ownId: string
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Leadership
+  readonly proposals: Proposals
   readonly early: { readonly value: EarlyTerm; save(value: EarlyTerm): Promise<void> }
   readonly lost: Pick<LostMessages, 'resolvePending' | 'count'>
   /** Resolves when all pending log truncations have completed. */
@@ -36,10 +36,10 @@ export interface LossReportDeps {
   readonly interval: () => LossInterval
   /** The duration of this node's `EarlyLease`. */
   readonly leaseMs: number
-  readonly losses: Pick<Losses, 'all' | 'declared'>
+  readonly losses: Losses
   /** Called once the declaration is committed or found unnecessary (`Replica.lossReported`). */
   readonly onDeclared: () => void
-  readonly clock: Pick<Clock, 'after'>
+  readonly clock: Clock
   readonly log: Log
   readonly fatal: (error: Error) => void
 }

@@ -23,7 +23,7 @@ export interface MembersDeps {
     status(): ReplicaStatus
     transferLeadership(to: string): Promise<void>
   }
-  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly leadership: Leadership
   /** Peer addresses from this node's configuration file, used for members that have no address in the log. */
   readonly configuredAddresses: ReadonlyMap<string, string>
   /** True in a master/slave group: only the master votes, and slaves join dynamically instead of being configured. */
@@ -62,7 +62,7 @@ interface Waiter {
 
 export class Members {
   /** Set when the node's services have started. */
-  fitness: Pick<Fitness, 'isFit' | 'isCaughtUp'> | undefined
+  fitness: Fitness | undefined
   readonly #deps: MembersDeps
   readonly #waiters = new Set<Waiter>()
   #current: MembershipEntry | undefined

@@ -22,16 +22,16 @@ import type { Leadership } from '../replication/leadership.ts'
 
 export interface ModeSwitchDeps {
   readonly table: GroupMode
-  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly leadership: Leadership
   readonly replica: { setFlushPolicy(policy: FlushPolicy): void }
-  readonly proposals: Pick<Proposals, 'command'>
+  readonly proposals: Proposals
   /** The initial mode, proposed if this node leads a group that has none yet. */
   readonly initialMode: Mode
   /** The mode in this node's configuration file. Keys that the file omits are not compared. */
   readonly file: Partial<Mode>
   /** Whether to use sync flush while one more member failure would lose the quorum. */
   readonly flushWhenPeerDown: boolean
-  readonly clock: Pick<Clock, 'after'>
+  readonly clock: Clock
   readonly log: Log
 }
 

@@ -15,12 +15,12 @@ export interface PreferredLeaderDeps {
   readonly ownId: string
   /** In order of preference. Empty means no preference. */
   readonly preferred: readonly string[]
-  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly leadership: Leadership
   readonly replica: { status(): ReplicaStatus; transferLeadership(to: string): Promise<void> }
-  readonly fitness: Pick<Fitness, 'isFit' | 'isChosenLeader'>
+  readonly fitness: Fitness
   readonly clock: Clock
   readonly log: Log
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly tasks: Tasks
 }
 
 const PERIOD_MS = 1_000

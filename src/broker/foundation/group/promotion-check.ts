@@ -16,9 +16,9 @@ import { fromPeer } from '../peers/peer-wire.ts'
 import type { PeerServices } from '../peers/peers.ts'
 
 export interface PromotionCheckDeps {
-  readonly options: Pick<BrokerOptions, 'advertised' | 'stableAddress'>
+  readonly options: BrokerOptions
   /** Undefined if this node has no certificate files. */
-  readonly certificates: Pick<CertificateFiles, 'current'> | undefined
+  readonly certificates: CertificateFiles | undefined
   readonly peers: PeerServices
   readonly clock: Clock
 }

@@ -11,12 +11,12 @@ import { brokerError } from '../common/errors.ts'
 import type { MemberList, Members } from './members.ts'
 
 export interface SlaveJoinsDeps {
-  readonly members: Pick<Members, 'list' | 'change'>
+  readonly members: Members
   /** The group's cluster id. */
   readonly clusterId: () => string | null
   /** False in a Raft group, where an operator adds members. */
   readonly isMaster: boolean
-  readonly clock: Pick<Clock, 'monotonicMs'>
+  readonly clock: Clock
 }
 
 export interface Slave {

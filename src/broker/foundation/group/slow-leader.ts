@@ -11,7 +11,7 @@ import type { Peers } from '../peers/peers.ts'
 import type { FitnessReports } from './fitness-reports.ts'
 
 export interface SlowLeaderDeps {
-  readonly peers: Pick<Peers, 'ignoreRaftOf'>
+  readonly peers: Peers
   readonly log: Log
 }
 

@@ -18,7 +18,7 @@ import { type LeaseSilences, type Silence, silenceCommands } from './silences.ts
 export interface LeaseWatcherDeps {
   readonly leaseSilences: LeaseSilences
   /** Never forwards to another node, because a record states what this leader has observed. */
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly proposals: Proposals
   readonly clock: Clock
 }
 

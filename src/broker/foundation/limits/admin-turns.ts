@@ -22,7 +22,7 @@ const rowsOf = (request: unknown): number =>
     : 0
 
 export class AdminTurns {
-  readonly #clock: Pick<Clock, 'endOfTurn'>
+  readonly #clock: Clock
   /** A semaphore for each owner that has a change running. */
   readonly #turns = new Map<string, Semaphore>()
 
@@ -32,7 +32,7 @@ export class AdminTurns {
    */
   readonly #largeTurns = new Map<string, Semaphore>()
 
-  constructor(clock: Pick<Clock, 'endOfTurn'>) {
+  constructor(clock: Clock) {
     this.#clock = clock
   }
 

@@ -4,8 +4,8 @@ import { chargedTo, type Proposals } from '../common/ports.ts'
 import type { RowOwners } from './row-owners.ts'
 
 export interface DependentsDeps {
-  readonly owners: Pick<RowOwners, 'excessOf'>
-  readonly proposals: Pick<Proposals, 'command'>
+  readonly owners: RowOwners
+  readonly proposals: Proposals
 }
 
 /** Enough `drop` entries to empty full tables. More are needed only while clients keep adding rows. */

@@ -6,8 +6,8 @@ import { BROKER_OWNER } from './owner.ts'
 import type { RowOwners } from './row-owners.ts'
 
 export interface TopicOwnerDeps {
-  readonly ledger: Pick<Ledger, 'isAdministrator'>
-  readonly owners: Pick<RowOwners, 'ownerOf'>
+  readonly ledger: Ledger
+  readonly owners: RowOwners
 }
 
 /** Longer than the checks of a transaction take by default. */

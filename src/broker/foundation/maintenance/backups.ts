@@ -57,9 +57,9 @@ export interface ExternalMessages {
 export interface BackupDeps {
   /** `barrier` resolves when everything that was committed before its call is applied. */
   readonly openBackup: (request: BackupRequest, barrier: () => Promise<unknown>) => Promise<BackupSource>
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
-  readonly storedCredentials: Pick<StoredCredentials, 'exist' | 'checkReadable'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
+  readonly featureLevel: FeatureLevel
+  readonly storedCredentials: StoredCredentials
+  readonly leadership: Leadership
   readonly identity: BrokerIdentity
   readonly clock: Clock
   readonly options: Readonly<Record<'authenticationEnabled', boolean>>

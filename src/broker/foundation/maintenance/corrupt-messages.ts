@@ -14,8 +14,8 @@ import type { BrokerStats } from '../stats/broker-stats.ts'
 export interface CorruptMessagesDeps {
   /** Whether this node has the only copy of the log. */
   readonly isOnlyCopy: () => boolean
-  readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'afterGap' | 'numberingOf'>
-  readonly stats: Pick<BrokerStats, 'add'>
+  readonly store: MessageStore
+  readonly stats: BrokerStats
   readonly clock: Clock
   readonly log: Log
 }

@@ -25,8 +25,8 @@ export interface CorruptionRepairDeps {
     read(first: number, last: number, maxBytes: number): EntryBytes | undefined | Promise<EntryBytes | undefined>
     repairEntries(entries: EntryBytes): Promise<void>
   }
-  readonly lost: Pick<LostEntries, 'check' | 'prune'>
-  readonly peers: PeerServices & Pick<Peers, 'ids'>
+  readonly lost: LostEntries
+  readonly peers: PeerServices & Peers
   readonly replica: {
     status(): Pick<ReplicaStatus, 'id' | 'appliedIndex' | 'commitIndex'> & {
       readonly members: Pick<Membership, 'voters'>
@@ -34,7 +34,7 @@ export interface CorruptionRepairDeps {
     setHealth(change: Pick<NodeHealth, 'corruptFrom' | 'unrepairableIndex'>): void
   }
   readonly logger: Log
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly tasks: Tasks
 }
 
 const METHOD = 'entries'

@@ -24,10 +24,9 @@ import {
 import { WriteLimits, type WriteLimitsDeps } from './write-limits.ts'
 
 export interface DiskAdmissionDeps extends DiskReportsDeps {
-  readonly state: DiskReportsDeps['state'] &
-    Pick<WriteLimitsDeps, 'store' | 'reserve'> & { readonly log: Pick<CommitLog, 'end' | 'isDiskFull'> }
-  readonly table: Pick<LogStartTable, 'offset' | 'name'>
-  readonly auditor: Pick<Auditor, 'isExecuting'>
+  readonly state: DiskReportsDeps['state'] & Pick<WriteLimitsDeps, 'store' | 'reserve'> & { readonly log: CommitLog }
+  readonly table: LogStartTable
+  readonly auditor: Auditor
   readonly options: () => DiskOptions
   readonly logger: Log
 }

@@ -42,15 +42,15 @@ export const Forecast = shape({
 export type Forecast = Guarded<typeof Forecast>
 
 export interface DiskForecastDeps {
-  readonly retention: Pick<RetentionService, 'outlook' | 'blocker' | 'retryForcedDeletion'>
-  readonly offsets: Pick<ConsumerOffsets, 'get'>
+  readonly retention: RetentionService
+  readonly offsets: ConsumerOffsets
   readonly heldMessages: HeldMessages
-  readonly logHolds: Pick<LogHolds, 'lowestPin' | 'carrier' | 'rewrittenSizes'>
-  readonly logStart: Pick<LogStartTable, 'offset'>
-  readonly store: Pick<MessageStore, 'endOffset'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
+  readonly logHolds: LogHolds
+  readonly logStart: LogStartTable
+  readonly store: MessageStore
+  readonly identity: BrokerIdentity
   readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly tasks: Tasks
 }
 
 interface Sample extends Pick<Forecast, 'keptBytes' | 'capacityBytes'> {

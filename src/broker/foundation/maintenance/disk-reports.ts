@@ -6,10 +6,10 @@ import { isNodeDisks, type KnownDisks, type NodeDisks } from './group-disks.ts'
 
 export interface DiskReportsDeps {
   readonly state: {
-    readonly log: Pick<CommitLog, 'start'>
-    readonly store: Pick<MessageStore, 'reusableBytes' | 'unwrittenBytes'>
-    readonly directory: Pick<DataDirectory, 'space'>
-    readonly reserve: Pick<SpaceReserve, 'owedBytes'>
+    readonly log: CommitLog
+    readonly store: MessageStore
+    readonly directory: DataDirectory
+    readonly reserve: SpaceReserve
   }
   readonly peers: PeerServices
 }

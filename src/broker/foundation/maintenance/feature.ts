@@ -26,7 +26,7 @@ export type MaintenanceDeps = BasicDeps &
       CorruptionRepairDeps['replica'],
       'setHealth'
     >
-    readonly groupSettings: Pick<GroupSettings, 'isKnown' | 'hasBuiltInAge'>
+    readonly groupSettings: GroupSettings
     readonly logStart: LogStartTable
     readonly logHolds: LogHolds
     readonly options: BrokerOptions

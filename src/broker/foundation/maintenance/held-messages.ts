@@ -12,23 +12,12 @@ import type { Queue } from '../replication/queue-copier.ts'
 import type { CarriedSpan, LogHolds } from './log-holds.ts'
 
 export interface HeldMessagesDeps {
-  readonly store: Pick<
-    MessageStore,
-    | 'queueBounds'
-    | 'localMin'
-    | 'oldestOffset'
-    | 'units'
-    | 'afterGap'
-    | 'queueOffsetAt'
-    | 'bytesBefore'
-    | 'pull'
-    | 'endOffset'
-  >
-  readonly readerHolds: Pick<ReaderHolds, 'holds'>
-  readonly logHolds: Pick<LogHolds, 'holds' | 'carrier'>
-  readonly retentionPolicy: Pick<RetentionPolicy, 'keeperOf'>
-  readonly topics: Pick<Topics, 'get'>
-  readonly clock: Pick<Clock, 'endOfTurn'>
+  readonly store: MessageStore
+  readonly readerHolds: ReaderHolds
+  readonly logHolds: LogHolds
+  readonly retentionPolicy: RetentionPolicy
+  readonly topics: Topics
+  readonly clock: Clock
 }
 
 /** The circumstances that decide which holds apply. */

@@ -14,13 +14,13 @@ import { fromPeer } from '../peers/peer-wire.ts'
 
 export interface LogStartMoverDeps {
   readonly state: {
-    readonly log: Pick<CommitLog, 'start' | 'segments' | 'dropBefore'>
-    readonly store: Pick<MessageStore, 'logStart' | 'endOffset' | 'moveLogStart' | 'deletableOffset'>
+    readonly log: CommitLog
+    readonly store: MessageStore
   }
   /** Whether a snapshot is being installed. Nothing else may modify the log during that time. */
   readonly isInstallingSnapshot: () => boolean
-  readonly table: Pick<LogStartTable, 'offset'>
-  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly table: LogStartTable
+  readonly leadership: Leadership
   readonly peers: PeerServices
   readonly status: () => Pick<ReplicaStatus, 'leader'>
   /** On the leader: whether a quorum without `peer` has space for new entries. */

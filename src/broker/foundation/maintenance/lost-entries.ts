@@ -13,8 +13,8 @@ import type { CorruptRange, CommitLog, MessageStore } from '../../../store/index
 import { LOST_AFTER_MS } from './corrupt-messages.ts'
 
 export interface LostEntriesDeps {
-  readonly log: Pick<CommitLog, 'corruptRanges' | 'recheck' | 'markLost'>
-  readonly store: Pick<MessageStore, 'messagesIn'>
+  readonly log: CommitLog
+  readonly store: MessageStore
   readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'role' | 'appliedIndex' | 'members'> }
   readonly clock: Clock
   readonly logger: Log

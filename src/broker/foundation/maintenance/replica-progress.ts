@@ -14,7 +14,7 @@ import { type Silence, silenceCommands } from '../leases/silences.ts'
 import type { Leadership } from '../replication/leadership.ts'
 
 export interface ReplicaProgressDeps extends Omit<LeaseWatcherDeps, 'clock'> {
-  readonly leadership: Pick<Leadership, 'term'>
+  readonly leadership: Leadership
 }
 
 type Status = Pick<ReplicaStatus, 'members' | 'progress'>

@@ -10,14 +10,11 @@ import type { LogStartMover } from './log-start-mover.ts'
 
 export interface ReserveManagerDeps {
   readonly state: {
-    readonly log: Pick<CommitLog, 'start' | 'end' | 'segments' | 'isDiskFull' | 'pendingBytes' | 'retryNow'>
-    readonly directory: Pick<DataDirectory, 'space'>
-    readonly reserve: Pick<
-      SpaceReserve,
-      'isReleased' | 'stepBytes' | 'grow' | 'release' | 'releaseStep' | 'whileReclaiming'
-    >
+    readonly log: CommitLog
+    readonly directory: DataDirectory
+    readonly reserve: SpaceReserve
   }
-  readonly mover: Pick<LogStartMover, 'offset' | 'isSpared' | 'queryLeader' | 'move' | 'whenIdle'>
+  readonly mover: LogStartMover
   /** Whether retention has failed for lack of space outside the log. */
   readonly isOutOfSpace: () => boolean
   /** Whether any segment would be deleted if there were space to do so. */

@@ -59,31 +59,22 @@ import { SegmentClearer } from './segment-clearer.ts'
 
 export interface RetentionServiceDeps extends ReplicaProgressDeps {
   readonly state: {
-    readonly log: Pick<
-      CommitLog,
-      'start' | 'end' | 'flushed' | 'segments' | 'dropBefore' | 'isDiskFull' | 'pendingBytes' | 'retryNow'
-    >
-    readonly store: Pick<
-      MessageStore,
-      'logStart' | 'endOffset' | 'moveLogStart' | 'deletableOffset' | 'reusableBytes' | 'unwrittenBytes' | 'clockSteps'
-    >
-    readonly directory: Pick<DataDirectory, 'space'>
-    readonly reserve: Pick<
-      SpaceReserve,
-      'isReleased' | 'stepBytes' | 'owedBytes' | 'grow' | 'release' | 'releaseStep' | 'whileReclaiming'
-    >
+    readonly log: CommitLog
+    readonly store: MessageStore
+    readonly directory: DataDirectory
+    readonly reserve: SpaceReserve
   }
   /** Whether a snapshot is being installed. Nothing else may modify the log during that time. */
   readonly isInstallingSnapshot: () => boolean
-  readonly table: Pick<LogStartTable, 'offset' | 'name'>
-  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly groupSettings: Pick<GroupSettings, 'isKnown'>
+  readonly table: LogStartTable
+  readonly proposals: Proposals
+  readonly leadership: Leadership
+  readonly groupSettings: GroupSettings
   readonly peers: PeerServices
   readonly logHolds: LogHolds
-  readonly auditor: Pick<Auditor, 'isExecuting'>
-  readonly heldMessages: Pick<HeldMessages, 'select' | 'oldest' | 'bytesOf' | 'ofAwayReaders'>
-  readonly owners: Pick<RowOwners, 'ownerOf'>
+  readonly auditor: Auditor
+  readonly heldMessages: HeldMessages
+  readonly owners: RowOwners
   /** The current leader and, on the leader, the followers' progress. */
   readonly status: () => Pick<ReplicaStatus, 'leader' | 'members' | 'progress'>
   /** Notifies Raft that a prefix of the log was deleted. */
@@ -92,7 +83,7 @@ export interface RetentionServiceDeps extends ReplicaProgressDeps {
   readonly logger: Log
   readonly fatal: (error: Error) => void
   readonly options: () => DiskOptions
-  readonly tasks: Pick<Tasks, 'define' | 'every'>
+  readonly tasks: Tasks
 }
 
 /** A move of the log start between two CommitLog offsets. `isForced`: a full disk is the cause, and not an age. */

@@ -13,11 +13,11 @@ import type { CarryPlan, LogHolds } from './log-holds.ts'
 import { endsUpTo, type ObservedLog, type RetentionPlan } from './retention-plan.ts'
 
 export interface SegmentClearerDeps {
-  readonly state: { readonly log: Pick<CommitLog, 'segments'>; readonly store: Pick<MessageStore, 'logStart'> }
-  readonly table: Pick<LogStartTable, 'offset'>
-  readonly heldMessages: Pick<HeldMessages, 'select' | 'oldest' | 'bytesOf'>
+  readonly state: { readonly log: CommitLog; readonly store: MessageStore }
+  readonly table: LogStartTable
+  readonly heldMessages: HeldMessages
   readonly logHolds: LogHolds
-  readonly admission: Pick<DiskAdmission, 'headroom' | 'limits'>
+  readonly admission: DiskAdmission
   readonly clock: Clock
 }
 

@@ -20,9 +20,9 @@ import type { DiskHeadroom } from './disk-headroom.ts'
 
 export interface WriteLimitsDeps {
   readonly endOffset: () => number
-  readonly headroom: Pick<DiskHeadroom, 'limitOffset'>
-  readonly store: Pick<MessageStore, 'logStart'>
-  readonly reserve: Pick<SpaceReserve, 'isReleased' | 'stepBytes'>
+  readonly headroom: DiskHeadroom
+  readonly store: MessageStore
+  readonly reserve: SpaceReserve
 }
 
 /** Fractions of the minimum headroom. The broker's own messages may always use the first, and must leave it too. */

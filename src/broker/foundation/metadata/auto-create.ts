@@ -14,7 +14,7 @@ import { clampQueueCount, type TopicConfig, type Topics, topicConfig } from './t
 export interface AutoCreateDeps {
   readonly topics: Topics
   readonly groups: SubscriptionGroups
-  readonly proposals: Pick<Proposals, 'command'>
+  readonly proposals: Proposals
   /** See `RowOwners.checkRoom`. */
   readonly checkRoom: (commands: readonly Command[]) => void
   readonly options: { readonly autoCreateTopicEnable: boolean; readonly autoCreateSubscriptionGroup: boolean }

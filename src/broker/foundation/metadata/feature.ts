@@ -46,9 +46,7 @@ export const metadataFeature = defineFeature({
     }
   },
   services: (
-    deps: Omit<AutoCreateDeps, 'checkRoom'> &
-      NamespacesDeps &
-      RetentionPolicyDeps & { readonly owners: Pick<RowOwners, 'checkRoom'> },
+    deps: Omit<AutoCreateDeps, 'checkRoom'> & NamespacesDeps & RetentionPolicyDeps & { readonly owners: RowOwners },
   ) => ({
     autoCreate: new AutoCreate({ ...deps, checkRoom: (commands) => deps.owners.checkRoom(commands) }),
     namespaces: new Namespaces(deps),

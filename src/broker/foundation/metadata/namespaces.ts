@@ -25,9 +25,9 @@ import type { Topics } from './topics.ts'
 export interface NamespacesDeps {
   readonly topics: Topics
   readonly groups: SubscriptionGroups
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
-  readonly owners: Pick<RowOwners, 'ownerOf'>
-  readonly proposals: Pick<Proposals, 'command'>
+  readonly featureLevel: FeatureLevel
+  readonly owners: RowOwners
+  readonly proposals: Proposals
   readonly identity: BrokerIdentity
   readonly options: { readonly msgTraceTopicName: string }
 }

@@ -5,7 +5,7 @@
 import { assert } from '../../../lib/assert.ts'
 import { command, commandGrowth, commandHandlers, defineCommands } from '../common/commands.ts'
 import { arrayOf, isString } from '../../../lib/guards.ts'
-import type { Proposals, ReplicatedTable } from '../common/ports.ts'
+import type { TableProposals, ReplicatedTable } from '../common/ports.ts'
 import { sumOf, type TableBudget, textBytes } from '../common/budgets.ts'
 import { keyPart, keyParts, RowTable } from './table-rows.ts'
 
@@ -16,7 +16,7 @@ export interface LockedQueue {
 
 export interface QueueLocksDeps {
   /** Never forwards to another node, because grants depend on this node's view of the leases. */
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly proposals: TableProposals
 }
 
 /** What this node knows about the lease of a lock in its current term. A lock that is granted again gets a new one. */
@@ -108,7 +108,7 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
     return this.#liveHolder(key) === clientId && !this.#acquiring.has(key)
   }
 
-  /** Acquires those of the locks that are free. Rejects like `Proposals.command`. */
+  /** Acquires those of the locks that are free. Rejects like `TableProposals.command`. */
   async acquire(group: string, clientId: string, queues: readonly LockedQueue[], owner: string): Promise<void> {
     const wanted = queues.filter((queue) => {
       const key = keyOf(group, queue)

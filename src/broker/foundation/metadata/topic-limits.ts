@@ -104,7 +104,7 @@ export interface Keeper {
 
 export interface RetentionPolicyDeps {
   readonly options: { readonly fileReservedTime: number }
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
+  readonly identity: BrokerIdentity
 }
 
 /** Returns what is wrong with a topic's new attributes and how to correct it, or undefined. */

@@ -123,7 +123,7 @@ export function isLiteTopic({ attributes }: Pick<TopicConfig, 'attributes'>): bo
  * What a consumer may read under this name: a topic, or a light message queue, which needs no definition and has one
  * queue.
  */
-export function consumableTopic(topics: Pick<Topics, 'get'>, name: string): TopicConfig | undefined {
+export function consumableTopic(topics: Topics, name: string): TopicConfig | undefined {
   return topics.get(name) ?? (isLightQueue(name) ? topicConfig(name, queues(1)) : undefined)
 }
 
@@ -139,7 +139,7 @@ export function isWritable(topic: TopicConfig): boolean {
  * Routes a pending message by its topic's current configuration. Returns undefined if the topic was deleted. If its
  * queue is no longer readable, the message goes to a readable one, the same for all messages of that queue.
  */
-export function toReadableQueue(topics: Pick<Topics, 'get'>, message: RecordDraft): RecordDraft | undefined {
+export function toReadableQueue(topics: Topics, message: RecordDraft): RecordDraft | undefined {
   const topic = topics.get(message.topic)
   if (topic === undefined) return undefined
   const { readQueueNums } = topic

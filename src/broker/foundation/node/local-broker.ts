@@ -24,12 +24,12 @@ export interface LocalBrokerDeps {
   readonly featureLevel: LevelGate
   readonly authorizer: Authorizer
   readonly namespaces: Namespaces
-  readonly cluster: Pick<Cluster, 'run'>
-  readonly flushBarrier: Pick<FlushBarrier, 'guardHandler'>
-  readonly stats: Pick<BrokerStats, 'rejected'>
-  readonly auditor: Pick<Auditor, 'run'>
-  readonly tickets: Pick<Tickets, 'admit'>
-  readonly clock: Pick<Clock, 'endOfTurn'>
+  readonly cluster: Cluster
+  readonly flushBarrier: FlushBarrier
+  readonly stats: BrokerStats
+  readonly auditor: Auditor
+  readonly tickets: Tickets
+  readonly clock: Clock
 }
 
 /** Does not forward: the caller checks `dispositionOf` first, as `Forwarder` does. */

@@ -19,7 +19,7 @@ export interface GroupClockDeps {
   readonly log: Log
 }
 
-type ClockPeers = Pick<Peers, 'handle' | 'request' | 'onHello' | 'onOpened' | 'isConnected' | 'isReachable'>
+type ClockPeers = Peers
 
 /** The range in which the offset of a peer's clock lies, given the delay of the network. */
 interface Reading {

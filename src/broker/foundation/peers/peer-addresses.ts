@@ -6,7 +6,7 @@ import { formatAddress, parseAddress } from '../config/options-values.ts'
 import type { PeerAddress } from './peer-link.ts'
 import type { PeerMembers } from './peers.ts'
 
-type AddressOptions = Pick<BrokerOptions, 'role' | 'nodeId' | 'peers' | 'dialPeers'>
+type AddressOptions = BrokerOptions
 
 export class PeerAddresses {
   readonly #options: AddressOptions
@@ -120,6 +120,6 @@ export class PeerAddresses {
 }
 
 /** The members' advertised peer addresses (`host:port`) from this node's configuration file. */
-export function configuredPeerAddresses({ peers }: Pick<BrokerOptions, 'peers'>): ReadonlyMap<string, string> {
+export function configuredPeerAddresses({ peers }: BrokerOptions): ReadonlyMap<string, string> {
   return new Map(peers.map((advertised) => [advertised.id, formatAddress(advertised)]))
 }

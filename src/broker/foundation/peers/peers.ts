@@ -68,7 +68,7 @@ const CLOCK_SKEW_WARN_MS = 5_000
 const HELLOS_MAX = 256
 
 /** The RPC interface that a service uses to call its counterpart on other nodes. */
-export type PeerServices = Pick<Peers, 'handle' | 'sendRequest'>
+export type PeerServices = Peers
 
 export class Peers {
   readonly #deps: PeersDeps

@@ -26,11 +26,11 @@ export interface Absentee {
 }
 
 export interface AbsencesDeps {
-  readonly leaseSilences: Pick<LeaseSilences, 'silentMs' | 'ids'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'term'>
-  readonly tasks: Pick<Tasks, 'every'>
-  readonly clock: Pick<Clock, 'monotonicMs' | 'endOfTurn'>
+  readonly leaseSilences: LeaseSilences
+  readonly proposals: Proposals
+  readonly leadership: Leadership
+  readonly tasks: Tasks
+  readonly clock: Clock
 }
 
 /** In the table `leaseSilences`. */

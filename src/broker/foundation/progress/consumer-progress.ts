@@ -29,16 +29,16 @@ import type { Hold, RecordFilter } from './queue-holds.ts'
 import type { Span, SubscriptionMatches } from './subscription-matches.ts'
 
 export interface ConsumerProgressDeps {
-  readonly offsets: Pick<ConsumerOffsets, 'get' | 'groupsOfTopic'>
-  readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'subscription' | 'hasMixedSubscriptions'>
-  readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds' | 'countIn' | 'logical'>
+  readonly offsets: ConsumerOffsets
+  readonly clients: Clients
+  readonly store: MessageStore
   /** Whether a connected consumer has the permissions to read a topic. */
   readonly mayConsume: (registrant: Registrant, reader: TopicGroup) => boolean
-  readonly matches: Pick<SubscriptionMatches, 'count'>
+  readonly matches: SubscriptionMatches
   readonly isQueueClosed: IsQueueClosed
-  readonly identity: Pick<BrokerIdentity, 'clusterName'>
-  readonly options: Pick<BrokerOptions, 'msgTraceTopicName'>
-  readonly clock: Pick<Clock, 'endOfTurn'>
+  readonly identity: BrokerIdentity
+  readonly options: BrokerOptions
+  readonly clock: Clock
 }
 
 /**

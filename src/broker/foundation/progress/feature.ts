@@ -11,7 +11,7 @@ type ProgressDeps = Pick<BasicDeps, 'listen'> &
   SubscriptionMatchesDeps &
   Omit<ReaderHoldsDeps, 'progress'> &
   Omit<ConsumerProgressDeps, 'matches' | 'mayConsume'> &
-  Pick<AuthorizerDeps, 'plainAcl'> & { readonly authorizer: Pick<Authorizer, 'allows'> }
+  Pick<AuthorizerDeps, 'plainAcl'> & { readonly authorizer: Authorizer }
 
 export const progressFeature = defineFeature({
   directory: 'foundation/progress',

@@ -14,8 +14,8 @@ import { type Absence, firstOf, type Hold, type HoldQuery, type RecordFilter } f
 
 export interface ReaderHoldsDeps extends AbsencesDeps {
   readonly progress: ConsumerProgress
-  readonly offsets: Pick<ConsumerOffsets, 'all' | 'ofTopic'>
-  readonly store: Pick<MessageStore, 'topics' | 'queueIds' | 'queueBounds' | 'logStart' | 'queueOffsetAt' | 'logical'>
+  readonly offsets: ConsumerOffsets
+  readonly store: MessageStore
 }
 
 type Spend = ReturnType<typeof workMeter>

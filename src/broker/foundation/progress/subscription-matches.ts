@@ -16,8 +16,8 @@ import { restartedQueue } from '../replication/queue-restarts.ts'
 import type { Subscription } from '../sessions/subscription.ts'
 
 export interface SubscriptionMatchesDeps {
-  readonly store: Pick<MessageStore, 'units' | 'pull' | 'olderPart' | 'countIn' | 'gapsIn' | 'afterGap'>
-  readonly clock: Pick<Clock, 'endOfTurn' | 'monotonicMs'>
+  readonly store: MessageStore
+  readonly clock: Clock
 }
 
 /** The queue offsets `[min, max)` of a queue. */

@@ -12,8 +12,8 @@ import { WriteThrottle } from './write-throttle.ts'
 
 export interface QuotaDeps extends Pick<BasicDeps, 'listen'>, Omit<DeliveryThrottleDeps, 'meters'> {
   readonly quotas: QuotaTable
-  readonly cluster: Pick<Cluster, 'watch'>
-  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly cluster: Cluster
+  readonly leadership: Leadership
 }
 
 export const quotaFeature = defineFeature({

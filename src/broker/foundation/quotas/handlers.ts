@@ -13,10 +13,10 @@ import { checkOnly } from '../api/edits.ts'
 import { quotaCommands, type QuotaTable } from './quota-table.ts'
 
 export interface QuotaHandlersDeps {
-  readonly quotas: Pick<QuotaTable, 'page' | 'exists'>
-  readonly cluster: Pick<Cluster, 'propagation'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'readBarrier' | 'isReady'>
+  readonly quotas: QuotaTable
+  readonly cluster: Cluster
+  readonly proposals: Proposals
+  readonly leadership: Leadership
 }
 
 const PAGE_ROWS = 2_000

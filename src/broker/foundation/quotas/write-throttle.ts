@@ -18,7 +18,7 @@ import type { QuotaTable } from './quota-table.ts'
 import { TopicConnections } from './topic-connections.ts'
 
 export interface WriteThrottleDeps {
-  readonly quotas: Pick<QuotaTable, 'hasAny' | 'limitOf'>
+  readonly quotas: QuotaTable
   readonly meters: Meters
   readonly clock: Clock
 }

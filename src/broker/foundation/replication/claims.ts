@@ -7,11 +7,11 @@ import { errorCode } from '../../../lib/errors.ts'
 import type { Leadership } from './leadership.ts'
 
 export class Claims<Key> {
-  readonly #leadership: Pick<Leadership, 'term'>
+  readonly #leadership: Leadership
   #term = -1
   #keys = new Set<Key>()
 
-  constructor(leadership: Pick<Leadership, 'term'>) {
+  constructor(leadership: Leadership) {
     this.#leadership = leadership
   }
 

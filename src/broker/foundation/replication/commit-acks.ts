@@ -6,7 +6,7 @@ import type { InFlightEntry } from './proposal-flight.ts'
 export interface CommitAcksDeps {
   /** Entries proposed but not yet applied, by index. */
   readonly flights: Pick<TransitMap<number, InFlightEntry>, 'get' | 'first'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly leadership: Leadership
 }
 
 /**

@@ -16,7 +16,7 @@ import type { InFlightEntry, ProposalItem } from './proposal-flight.ts'
 export interface EarlyAcksDeps {
   /** Entries proposed but not yet resolved, in index order. */
   readonly flights: Pick<TransitMap<number, InFlightEntry>, 'get' | 'first'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly leadership: Leadership
   readonly replication: () => 'sync' | 'async'
   /**
    * Whether this node has durably recorded that it acknowledges early in this term (`early-ack-file.ts`), and holds

@@ -17,14 +17,13 @@ export interface EarlyLeaseDeps {
   /** Called when the lease is held again after it had expired. */
   readonly acquired: () => void
   readonly durationMs: number
-  readonly clock: Pick<Clock, 'monotonicMs' | 'after'>
+  readonly clock: Clock
 }
 
 const RENEWALS_PER_DURATION = 5
 
 /** A leader without a quorum steps down after this time anyway, so the lease delays no send of a healthy group. */
-export const earlyLeaseMsOf = (options: Pick<BrokerOptions, 'raftElectionTimeoutMaxMs'>): number =>
-  options.raftElectionTimeoutMaxMs
+export const earlyLeaseMsOf = (options: BrokerOptions): number => options.raftElectionTimeoutMaxMs
 
 export class EarlyLease {
   readonly #deps: EarlyLeaseDeps

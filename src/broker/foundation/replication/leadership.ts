@@ -18,7 +18,7 @@ export interface LeadershipDeps {
   readonly whenApplied: (index: number) => Promise<void>
   /** A slave never leads, and has no node to forward to while its master is down. */
   readonly isSlave: boolean
-  readonly clock: Pick<Clock, 'monotonicMs'>
+  readonly clock: Clock
   readonly electionTimeoutMaxMs: number
 }
 

@@ -27,8 +27,8 @@ export interface AdmissionOptions extends LogBacklogOptions {
 }
 
 export interface ProposalAdmissionDeps {
-  readonly leadership: Pick<Leadership, 'isReady' | 'isReadOnly'>
-  readonly owners: Pick<RowOwners, 'admit'>
+  readonly leadership: Leadership
+  readonly owners: RowOwners
   /** The error for a command that is malformed, or that the group's feature level does not allow yet. */
   readonly formatError: (command: Command) => Error | undefined
   readonly isQueueClosed: IsQueueClosed
@@ -50,7 +50,7 @@ export interface ProposalAdmissionDeps {
 
 /** What has been admitted and is not resolved yet. */
 interface Load {
-  readonly queue: Pick<ProposalQueue, 'bytes'>
+  readonly queue: ProposalQueue
   readonly flights: { readonly bytes: number }
   readonly backlog: LogBacklog
   readonly sharing: LogSharing

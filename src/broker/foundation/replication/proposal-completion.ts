@@ -14,7 +14,7 @@ import { notLeader, outcomeUnknown } from './proposal-outcomes.ts'
 import { CommitAcks } from './commit-acks.ts'
 
 export interface ProposalCompletionDeps extends Omit<EarlyAcksDeps, 'flights' | 'bounds'> {
-  readonly leadership: Pick<Leadership, 'isReady' | 'isReadOnly' | 'term'>
+  readonly leadership: Leadership
   readonly clock: Clock
   readonly options: EarlyAcksDeps['bounds']
 }

@@ -70,11 +70,11 @@ export interface ProposalsDeps extends ProposalAdmissionDeps {
     /** Immediately replicates and writes the entries proposed in this turn. */
     flush(): void
   }
-  readonly leadership: Pick<Leadership, 'isReady' | 'isReadOnly' | 'term'>
+  readonly leadership: Leadership
   readonly counters: QueueCounters
   readonly replication: () => 'sync' | 'async'
   readonly mayBegin: EarlyAcksDeps['mayBegin']
-  readonly gate: Pick<EarlyGate, 'isClosed' | 'close'>
+  readonly gate: EarlyGate
   /** Called just before a command is proposed, to start any requirement that applies from its log position on. */
   readonly proposing: (command: Command) => void
   /** Whether requests have lately been waiting for this node's CPU. */

@@ -55,11 +55,11 @@ export const CopyPosition = shape({
 export type CopyPosition = Guarded<typeof CopyPosition>
 
 export interface QueueCopierDeps {
-  readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'afterGap'>
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
-  readonly counters: Pick<QueueCounters, 'peek'>
-  readonly proposals: Pick<Proposals, 'records'>
-  readonly identity: Pick<BrokerIdentity, 'storeHost'>
+  readonly store: MessageStore
+  readonly featureLevel: FeatureLevel
+  readonly counters: QueueCounters
+  readonly proposals: Proposals
+  readonly identity: BrokerIdentity
 }
 
 /**

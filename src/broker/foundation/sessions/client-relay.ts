@@ -19,9 +19,9 @@ import type { Member, ClientLocation } from './member.ts'
 export interface ClientRelayDeps {
   readonly ownId: string
   readonly clients: Clients
-  readonly locator: Pick<LeaderLocator, 'current'>
-  readonly leadership: Pick<Leadership, 'isServing'>
-  readonly peers: PeerServices & Pick<Peers, 'ids' | 'notify'>
+  readonly locator: LeaderLocator
+  readonly leadership: Leadership
+  readonly peers: PeerServices & Peers
 }
 
 const RelayedEvent = shape({ connectionId: isCount, event: ClientEvent })

@@ -25,13 +25,13 @@ import { ownerOf } from '../limits/owner.ts'
 
 export interface ClientSessionsDeps {
   readonly clients: Clients
-  readonly relay: Pick<ClientRelay, 'checkBacklog' | 'locationOf' | 'reportToLeader' | 'notify'>
+  readonly relay: ClientRelay
   readonly autoCreate: AutoCreate
   readonly topics: Topics
   readonly groups: SubscriptionGroups
-  readonly proposals: Pick<Proposals, 'command'>
+  readonly proposals: Proposals
   /** A slave whose master is unreachable notifies its consumers itself. */
-  readonly leadership: Pick<Leadership, 'isReady' | 'isAlone' | 'isReadOnly'>
+  readonly leadership: Leadership
   readonly clock: Clock
   readonly options: {
     readonly notifyConsumerIdsChangedEnable: boolean

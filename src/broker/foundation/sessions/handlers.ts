@@ -14,9 +14,9 @@ import {
 } from './subscription.ts'
 
 export interface SessionHandlersDeps {
-  readonly sessions: Pick<ClientSessions, 'heartbeat' | 'unregister'>
-  readonly clients: Pick<Clients, 'clientIds' | 'filtersOf' | 'passQueue'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly sessions: ClientSessions
+  readonly clients: Clients
+  readonly leadership: Leadership
   readonly options: { readonly enablePropertyFilter: boolean }
 }
 

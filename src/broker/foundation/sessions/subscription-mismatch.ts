@@ -21,7 +21,7 @@ const TEXT_MAX = 256
  * heartbeat.
  */
 export function findMismatchedTopics(
-  clients: Pick<Clients, 'clientIds' | 'consumerGroup'>,
+  clients: Clients,
   { clientId, consumers, withoutSubscriptions }: Heartbeat,
 ): readonly string[] {
   if (withoutSubscriptions) return []

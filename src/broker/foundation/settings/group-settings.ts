@@ -28,12 +28,12 @@ import { type FileSurvey, settingCommands, type SettingsTable } from '../metadat
 export interface GroupSettingsDeps extends Pick<MemberFilesDeps, 'peers'> {
   readonly clock: Clock
   readonly settingsTable: SettingsTable
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
-  readonly configuration: Pick<LiveConfiguration, 'file' | 'options' | 'adopt'>
-  readonly replica: Pick<Replica<Draft>, 'status'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly featureLevel: FeatureLevel
+  readonly configuration: LiveConfiguration
+  readonly replica: Replica<Draft>
+  readonly leadership: Leadership
+  readonly proposals: Proposals
+  readonly tasks: Tasks
   readonly log: Log
 }
 

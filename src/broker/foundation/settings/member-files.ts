@@ -5,9 +5,9 @@ import { type FileSetting, isValidSetting, type LiveConfiguration } from '../con
 import type { Peers } from '../peers/peers.ts'
 
 export interface MemberFilesDeps {
-  readonly configuration: Pick<LiveConfiguration, 'file'>
-  readonly peers: Pick<Peers, 'ids' | 'handle' | 'request' | 'onOpened'>
-  readonly clock: Pick<Clock, 'monotonicMs'>
+  readonly configuration: LiveConfiguration
+  readonly peers: Peers
+  readonly clock: Clock
   readonly changed: () => void
 }
 

@@ -113,7 +113,7 @@ export interface BrokerStatsDeps {
   readonly budget: Budget
   /** Recorded by the layers below. */
   readonly latencies?: { readonly commit: Histogram; readonly fsync: Histogram }
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly tasks: Tasks
 }
 
 export class BrokerStats {

@@ -6,8 +6,8 @@ import { BrokerStats, type BrokerStatsDeps } from './broker-stats.ts'
 
 export interface StatsDeps extends Pick<BasicDeps, 'listen' | 'clock'>, Pick<BrokerStatsDeps, 'latencies' | 'tasks'> {
   readonly options: { readonly brokerClusterName: string }
-  readonly budgets: Pick<RegistryBudgets, 'statistics'>
-  readonly leadership: Pick<Leadership, 'view'>
+  readonly budgets: RegistryBudgets
+  readonly leadership: Leadership
 }
 
 export const statsFeature = defineFeature({

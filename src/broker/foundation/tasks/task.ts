@@ -7,8 +7,8 @@ import type { Leadership } from '../replication/leadership.ts'
 import { failureKind } from './failures.ts'
 
 export interface TaskDeps {
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly clock: Pick<Clock, 'after' | 'every' | 'monotonicMs'>
+  readonly leadership: Leadership
+  readonly clock: Clock
   readonly log: Log
   /** Stops the node. */
   readonly fatal: (error: Error) => void

@@ -22,12 +22,12 @@ import type { BrokerIdentity } from '../common/identity.ts'
 import type { Leadership } from '../replication/leadership.ts'
 
 export interface TicketsDeps {
-  readonly leadership: Pick<Leadership, 'term'>
-  readonly clusterState: Pick<ClusterState, 'position'>
+  readonly leadership: Leadership
+  readonly clusterState: ClusterState
   readonly state: { readonly log: { readonly end: { readonly offset: number } } }
-  readonly identity: Pick<BrokerIdentity, 'clusterName'>
+  readonly identity: BrokerIdentity
   readonly random: Random
-  readonly clock: Pick<Clock, 'monotonicMs'>
+  readonly clock: Clock
   readonly log: Log
 }
 

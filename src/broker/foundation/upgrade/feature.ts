@@ -13,7 +13,7 @@ import { upgradeOperations } from './operations.ts'
 
 export interface UpgradeDeps extends Pick<BasicDeps, 'listen' | 'proposals'> {
   readonly featureLevel: FeatureLevel
-  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly leadership: Leadership
   readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'members'> }
   readonly peers: PeerServices
   /** Makes earlier builds refuse the data directory. */

@@ -4,28 +4,16 @@
  */
 import { decodeOffsetMessageId, isOfTopic } from '../../../message/message-id.ts'
 import { decodeRecord } from '../../../message/record.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Member } from '../../foundation/sessions/member.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { toConsume } from '../../foundation/api/permissions.ts'
 import type { ClientInfo, GatewayConnection } from '../../foundation/api/shapes.ts'
-import { type Authorizer, consumedTopic } from '../../foundation/auth/authorizer.ts'
+import { consumedTopic } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { ClientRelay } from '../../foundation/sessions/client-relay.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 
-export interface ClientAdminDeps {
-  readonly authorizer: Authorizer
-  readonly topics: Topics
-  readonly groups: SubscriptionGroups
-  readonly clients: Pick<Clients, 'consumer' | 'consumers' | 'consumerGroup' | 'producers' | 'producerGroups'>
-  readonly relay: Pick<ClientRelay, 'query'>
-  readonly store: Pick<MessageStore, 'anyRecordAt' | 'isVisible'>
-  readonly identity: BrokerIdentity
+export interface ClientAdminDeps extends Foundation {
   readonly gateways?: { connections(): Iterable<GatewayConnection> }
 }
 

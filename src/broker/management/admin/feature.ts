@@ -5,28 +5,25 @@ import { defineFeature } from '../../foundation/api/feature.ts'
 import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { retryReaders, type RetryTables } from '../../messaging/consume/retry-topics.ts'
 import { intercept } from '../../foundation/api/operation.ts'
-import type { Tickets } from '../../foundation/tickets/tickets.ts'
 import { consumeOperations } from '../../messaging/consume/operations.ts'
 import { type ClientAdminDeps, clientAdminHandlers } from './clients.ts'
 import { type GroupAdminDeps, groupAdminHandlers } from './groups.ts'
-import { type ListDeletionDeps, listDeletionHandlers } from './list-deletions.ts'
+import { listDeletionHandlers } from './list-deletions.ts'
 import { lookupByPull, type MessageAdminDeps, messageAdminHandlers } from './messages.ts'
 import { type NodeAdminDeps, nodeAdminHandlers } from './node.ts'
 import { type OffsetAdminDeps, offsetAdminHandlers } from './offsets.ts'
 import { adminOperations } from './operations.ts'
 import { pendingMessageHandlers, type PendingMessagesDeps } from './pending-messages.ts'
 import { type TopicAdminDeps, topicAdminHandlers } from './topics.ts'
-import { type UsageAdminDeps, usageAdminHandlers } from './usage.ts'
+import { usageAdminHandlers } from './usage.ts'
 
 type AdminDeps = ClientAdminDeps &
   TopicAdminDeps &
   GroupAdminDeps &
-  ListDeletionDeps &
   OffsetAdminDeps &
   MessageAdminDeps &
   PendingMessagesDeps &
-  UsageAdminDeps &
-  NodeAdminDeps & { readonly tickets: Pick<Tickets, 'admit'> }
+  NodeAdminDeps
 
 const { commitOffset } = consumeOperations
 

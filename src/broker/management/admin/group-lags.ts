@@ -1,33 +1,19 @@
 /** The topics of a consumer group, and its lag in each of them. */
-import type { Clock } from '../../../lib/clock.ts'
 import type { workMeter } from '../../../lib/pacing.ts'
 import { isLightQueue } from '../../../message/logical-queues.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import type { IsQueueClosed } from '../../foundation/common/ports.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import { consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
-import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { consumableTopic } from '../../foundation/metadata/topics.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import { oldestMsOf } from '../metrics/consumer-lag.ts'
 import { QUEUE_UNITS } from './listing.ts'
-
-export interface GroupLagDeps {
-  readonly progress: Pick<ConsumerProgress, 'lagOf' | 'retryTopicsOf'>
-  readonly topics: Pick<Topics, 'get'>
-  readonly offsets: Pick<ConsumerOffsets, 'topicsOfGroup'>
-  readonly clients: Pick<Clients, 'consumerGroup'>
-  readonly store: Pick<MessageStore, 'queueIds' | 'queueBounds' | 'numberingOf' | 'timeOfQueueOffset'>
-  readonly isQueueClosed: IsQueueClosed
-  readonly clock: Pick<Clock, 'nowMs'>
-}
 
 /**
  * The topics to report for a group: `only` if it is given, and otherwise the topics with committed offsets and their
  * POP retry topics. If the group is online, topics that it no longer subscribes to are left out.
  */
-export function consumedTopics({ offsets, clients, progress }: GroupLagDeps, group: string, only = ''): string[] {
+export function consumedTopics({ offsets, clients, progress }: Foundation, group: string, only = ''): string[] {
   const { subscriptions, messageModel } = clients.consumerGroup(group) ?? {}
   // A broadcasting group commits no offsets.
   const known = messageModel === 'BROADCASTING' ? [...(subscriptions?.keys() ?? [])] : offsets.topicsOfGroup(group)
@@ -38,18 +24,15 @@ export function consumedTopics({ offsets, clients, progress }: GroupLagDeps, gro
   return [...new Set([...consumed, ...consumed.flatMap((topic) => progress.retryTopicsOf({ topic, group }))])]
 }
 
-export function queueCountOf({ topics }: GroupLagDeps, names: readonly string[]): number {
+export function queueCountOf({ topics }: Foundation, names: readonly string[]): number {
   return names.reduce((sum, name) => sum + (consumableTopic(topics, name)?.readQueueNums ?? 0), 0)
 }
 
-export const messagesIn = (store: Pick<MessageStore, 'countIn'>, topic: string, spans: readonly Span[]): number =>
+export const messagesIn = (store: MessageStore, topic: string, spans: readonly Span[]): number =>
   sumOf(spans, ({ queueId, min, max }) => store.countIn(topic, queueId, min, max))
 
 /** Grows by one with each message in the topic's queues. It is comparable only with other readings of this node. */
-export function storedIn(
-  { store, isQueueClosed }: Pick<GroupLagDeps, 'store' | 'isQueueClosed'>,
-  topic: string,
-): number {
+export function storedIn({ store, isQueueClosed }: Pick<Foundation, 'store' | 'isQueueClosed'>, topic: string): number {
   const queueIds = isLightQueue(topic) ? [0] : store.queueIds(topic)
   return sumOf(queueIds, (id) =>
     isQueueClosed(topic, id) ? 0 : store.numberingOf(topic, id).count(0, store.queueBounds(topic, id)?.max ?? 0),
@@ -58,7 +41,7 @@ export function storedIn(
 
 /** The result of `getConsumerLags`. */
 export async function lagsOf(
-  deps: GroupLagDeps,
+  deps: Foundation,
   group: string,
   names: readonly string[],
   spend: ReturnType<typeof workMeter>,

@@ -1,64 +1,35 @@
 /** Subscription group administration and consumer progress (RocketMQ AdminBrokerProcessor). */
-import { type Clock, nextTurn } from '../../../lib/clock.ts'
+import { nextTurn } from '../../../lib/clock.ts'
 import { admitListing, collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { isLightQueue } from '../../../message/logical-queues.ts'
 import { groupNameError, topicNameError } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import { withChanges } from '../../foundation/api/edits.ts'
 import { onGroup, onSubscription } from '../../foundation/api/permissions.ts'
 import type { GroupProgress } from '../../foundation/api/shapes.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import { chargedTo, type IsQueueClosed, type Proposals } from '../../foundation/common/ports.ts'
+import { chargedTo } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import type { PullOffsets } from '../../messaging/consume/pull-offsets.ts'
 import { retriesOfGroup } from '../../messaging/consume/retry-topics.ts'
 import { checkAttributeChanges, groupAttributes } from '../../foundation/metadata/attributes.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
-import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import { type GroupForbidden, forbiddenCommands } from '../../foundation/metadata/group-forbidden.ts'
-import {
-  groupNotFound,
-  type SubscriptionGroup,
-  type SubscriptionGroups,
-} from '../../foundation/metadata/subscription-groups.ts'
-import { checkQueueCount, consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
-import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
+import { forbiddenCommands } from '../../foundation/metadata/group-forbidden.ts'
+import { groupNotFound, type SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
+import { checkQueueCount, consumableTopic } from '../../foundation/metadata/topics.ts'
 import { Underway } from '../../foundation/replication/underway.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { type DependentsDeps, dropExcessDependents } from '../../foundation/limits/dependents.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { consumedTopics, lagsOf, queueCountOf } from './group-lags.ts'
 import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
 
-export interface GroupAdminDeps extends DependentsDeps {
-  readonly progress: Pick<ConsumerProgress, 'lagOf' | 'firstUnacknowledged' | 'nextOf' | 'retryTopicsOf'>
-  readonly authorizer: Pick<Authorizer, 'allows' | 'require'>
-  readonly topics: Topics
-  readonly groups: SubscriptionGroups
-  readonly offsets: ConsumerOffsets
-  readonly pullOffsets: Pick<PullOffsets, 'get' | 'forget'>
-  readonly positions: Pick<ConsumerPositions, 'deletionCommand'>
-  readonly commits: Pick<OffsetCommits, 'forget' | 'pending'>
-  readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'subscription'>
-  readonly autoCreate: AutoCreate
-  readonly isQueueClosed: IsQueueClosed
-  readonly forbidden: GroupForbidden
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'term' | 'isReady' | 'readBarrier' | 'reportBarrier'>
-  readonly store: Pick<
-    MessageStore,
-    'queueIds' | 'queueBounds' | 'numberingOf' | 'countIn' | 'offsetAfter' | 'timeOfQueueOffset'
-  >
-  readonly stats: Pick<BrokerStats, 'tps'>
-  readonly identity: BrokerIdentity
-  readonly clock: Pick<Clock, 'endOfTurn' | 'nowMs'>
+export interface GroupAdminDeps extends Foundation, DependentsDeps {
+  readonly pullOffsets: PullOffsets
+  readonly positions: ConsumerPositions
+  readonly commits: OffsetCommits
 }
 
 /** The budgets whose rows remain when a group is deleted without its offsets. */

@@ -5,21 +5,16 @@
 import { realDestination } from '../../../message/real-destination.ts'
 import { decodeRecord, recordQueueId, type StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import type { KeyCursor, KeyPage, KeyQuery, MessageStore } from '../../../store/index.ts'
+import type { KeyCursor, KeyPage, KeyQuery } from '../../../store/index.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { IsQueueClosed } from '../../foundation/common/ports.ts'
 import type { PendingHalfMessages } from '../../messaging/transaction/pending-half-messages.ts'
 import { idOf, SCHEDULE_TOPICS, Search, type SearchDeps } from '../message-status/search.ts'
 import { adminOperations } from './operations.ts'
 
-export type KeyPageDeps = SearchDeps & {
-  readonly authorizer: Authorizer
-  readonly store: Pick<MessageStore, 'pageByKey' | 'endOffset'>
-  readonly halfMessages: Pick<PendingHalfMessages, 'isPending'>
-  readonly isQueueClosed: IsQueueClosed
+export interface KeyPageDeps extends SearchDeps {
+  readonly halfMessages: PendingHalfMessages
 }
 
 type Page = KeyPage<KeyCursor>

@@ -2,19 +2,14 @@
  * Deletes several topics or groups (RocketMQ AdminBrokerProcessor). Each deletion is a call of the single operation, so
  * it has the same rules and its own entry in the audit log.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { pace, UNITS_PER_TURN } from '../../../lib/pacing.ts'
-import { type BrokerApi, callAsync } from '../../foundation/api/broker-api.ts'
+import { callAsync } from '../../foundation/api/broker-api.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
 import { DELETIONS_PER_TURN } from './usage.ts'
 
-export interface ListDeletionDeps {
-  readonly broker: BrokerApi
-  readonly clock: Clock
-}
-
-export function listDeletionHandlers({ broker, clock }: ListDeletionDeps) {
+export function listDeletionHandlers({ broker, clock }: Foundation) {
   return {
     async deleteTopics({ topics }, context) {
       const names = distinct(topics, 'topic')

@@ -18,7 +18,7 @@ export const QUEUE_UNITS = 5
 export async function pageOf<Row>(
   table: { readonly names: Pick<readonly string[], 'length' | 'slice'>; get(name: string): Row | undefined },
   { name = '', from = 0, count }: RequestOf<typeof adminOperations.listTopics>,
-  clock: Pick<Clock, 'endOfTurn'>,
+  clock: Clock,
 ): Promise<{ readonly rows: readonly Row[]; readonly total: number }> {
   const names = name === '' ? table.names : [name].filter((only) => table.get(only) !== undefined)
   const total = names.length

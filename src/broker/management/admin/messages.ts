@@ -5,7 +5,6 @@ import { isOfTopic } from '../../../message/message-id.ts'
 import { withStoreHost } from '../../../message/record-writer.ts'
 import { decodeRecord, type Host, splitRecords } from '../../../message/record.ts'
 import { TOOLS_GROUP } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { promised } from '../../foundation/api/broker-api.ts'
 import { intercept, type Interceptor, invoke } from '../../foundation/api/operation.ts'
 import type { PullResult } from '../../foundation/api/shapes.ts'
@@ -13,20 +12,14 @@ import { consumeOperations } from '../../messaging/consume/operations.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
 import { originalTopic } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import { isAbandoned } from '../../foundation/api/context.ts'
 import { keyPageOf, type KeyPageDeps } from './key-pages.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 
-export type MessageAdminDeps = KeyPageDeps & {
-  readonly clients: Pick<Clients, 'subscription'>
-  readonly store: Pick<MessageStore, 'byKey' | 'anyRecordAt' | 'isVisible' | 'queueBounds' | 'entries'>
-  readonly leadership: Pick<Leadership, 'reportBarrier'>
+export interface MessageAdminDeps extends KeyPageDeps {
   /** The address that routes list as the master of this group, if it is known. */
   readonly masterHost: () => Promise<Host | undefined>
-  readonly options: { readonly defaultQueryMaxNum: number }
 }
 
 const QUEUE_ENTRIES_MAX = 10_000

@@ -1,21 +1,16 @@
 /** Configuration and status of this node. */
 import { ADDRESS_KEYS } from '../../../domain/server-keys.ts'
 import type { ResultOf } from '../../foundation/api/operation.ts'
-import type { StoredCredentials } from '../../foundation/auth/stored-credentials.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { type LiveConfiguration, shownSettings } from '../../foundation/config/live-configuration.ts'
+import { shownSettings } from '../../foundation/config/live-configuration.ts'
 import { flushOf } from '../../foundation/config/mode.ts'
 import type { GroupServices } from '../../foundation/group/group-services.ts'
-import type { GroupSettings } from '../../foundation/settings/group-settings.ts'
 import { type RuntimeTableDeps, type NodeRuntime, runtimeTable } from '../metrics/runtime-table.ts'
 import type { AdminHandlers, adminOperations } from './operations.ts'
 
 export interface NodeAdminDeps extends RuntimeTableDeps {
-  readonly configuration: Pick<LiveConfiguration, 'text' | 'version' | 'update'>
-  readonly storedCredentials: Pick<StoredCredentials, 'exist' | 'checkReadable'>
-  readonly groupSettings: Pick<GroupSettings, 'change' | 'fileChanged'>
   readonly nodeRuntime: () => Promise<NodeRuntime>
-  readonly group: Pick<GroupServices, 'changeMode'>
+  readonly group: GroupServices
   readonly metadataDigest: () => Promise<ResultOf<typeof adminOperations.getMetadataDigest>>
 }
 

@@ -1,52 +1,29 @@
 /** Resets, copies and inspects consumer offsets (RocketMQ AdminBrokerProcessor, Broker2Client.resetOffset). */
 import type { Ticket } from '../../foundation/api/context.ts'
 import { admitListing, collectPaced, workMeter } from '../../../lib/pacing.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { isLightQueue, parseLiteQueueName } from '../../../message/logical-queues.ts'
 import { isRetryTopic } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import { chargedTo, type IsQueueClosed, type Proposals } from '../../foundation/common/ports.ts'
+import { chargedTo } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { DeliveryHistory } from '../../messaging/consume/delivery-history.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import { offsetTableOf, type QueueOffsets } from '../../messaging/consume/offset-reset-notifier.ts'
 import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
-import { type ConsumerOffsets, offsetCommands, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import { consumableTopic, topicConfig, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { offsetCommands, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
+import { consumableTopic, topicConfig, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { QUEUE_UNITS } from './listing.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
 
-export interface OffsetAdminDeps {
-  readonly authorizer: Pick<Authorizer, 'require'>
-  readonly topics: Topics
-  readonly groups: SubscriptionGroups
-  readonly autoCreate: Pick<AutoCreate, 'all' | 'groupOrDefault'>
-  readonly offsets: ConsumerOffsets
-  readonly isQueueClosed: IsQueueClosed
+export interface OffsetAdminDeps extends Foundation {
   readonly delayOffsets: DelayOffsets
-  readonly commits: Pick<OffsetCommits, 'pending'>
-  readonly deliveryHistory: Pick<DeliveryHistory, 'interrupt'>
-  readonly positions: Pick<ConsumerPositions, 'reset' | 'notifier'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
-  readonly clients: Pick<Clients, 'consumers' | 'consumerGroup'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'readBarrier' | 'reportBarrier'>
-  readonly store: Pick<
-    MessageStore,
-    'queueBounds' | 'offsetAfter' | 'queueOffsetAt' | 'queueOffsetByTime' | 'timeOfQueueOffset'
-  >
-  readonly clock: Clock
-  readonly options: { readonly useServerSideResetOffset: boolean }
+  readonly commits: OffsetCommits
+  readonly deliveryHistory: DeliveryHistory
+  readonly positions: ConsumerPositions
 }
 
 type Reset = RequestOf<typeof adminOperations.resetOffsets> & { readonly ticket: Ticket | undefined }
@@ -101,7 +78,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
           `Consumer not online, so can not reset offset, Group: ${group} Topic: ${topic} Timestamp: ${request.timestampMs}`,
         )
       }
-      return offsetTableOf(identity, topic, targets)
+      return offsetTableOf(identity.brokerName, topic, targets)
     },
 
     async cloneOffsets({ fromGroup, group, topic: only = '', offline }, context) {

@@ -2,11 +2,10 @@
 import { realDestination } from '../../../message/real-destination.ts'
 import { decodeRecord, type StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import { isCorruption, type MessageStore, type TimerIndex } from '../../../store/index.ts'
+import { isCorruption } from '../../../store/index.ts'
 import type { ResultOf } from '../../foundation/api/operation.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { type DelayLevels, delayQueueId, highestLevel } from '../../messaging/schedule/delay-levels.ts'
 import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
 import { checkTimesOf, beginMsOf } from '../../messaging/transaction/half-messages.ts'
@@ -14,14 +13,10 @@ import type { PendingHalfMessages } from '../../messaging/transaction/pending-ha
 import { onTopic } from '../../foundation/api/permissions.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
 
-export interface PendingMessagesDeps {
-  readonly authorizer: Authorizer
-  readonly store: Pick<MessageStore, 'recordAt' | 'queueBounds' | 'queueIds' | 'units' | 'queueOffsetByTime'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly timerIndex: Pick<TimerIndex, 'due' | 'dueAfter'>
+export interface PendingMessagesDeps extends Foundation {
   readonly delayLevels: DelayLevels
   readonly delayOffsets: DelayOffsets
-  readonly halfMessages: Pick<PendingHalfMessages, 'next'>
+  readonly halfMessages: PendingHalfMessages
 }
 
 /** The place of a message in the list: a time, and the CommitLog offset. */

@@ -1,5 +1,4 @@
 /** Topic administration (RocketMQ AdminBrokerProcessor). */
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { reservedNameError } from '../../../message/logical-queues.ts'
 import {
@@ -9,46 +8,23 @@ import {
   topicNameError,
   topicsNamedAfter,
 } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
+import { chargedTo } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import { retriesOfTopic } from '../../messaging/consume/retry-topics.ts'
 import { alterAttributes, checkAttributeChanges, topicAttributes } from '../../foundation/metadata/attributes.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import { checkQueueCount, consumableTopic, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
+import { checkQueueCount, consumableTopic, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { type DependentsDeps, dropExcessDependents } from '../../foundation/limits/dependents.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
 import type { AdminHandlers } from './operations.ts'
-import type { RetentionPolicy } from '../../foundation/metadata/topic-limits.ts'
-import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { MESSAGE_TYPE } from '../../../domain/topic-flags.ts'
 
-export interface TopicAdminDeps extends DependentsDeps {
-  readonly topics: Topics
-  readonly groups: SubscriptionGroups
-  readonly offsets: ConsumerOffsets
-  readonly commits: Pick<OffsetCommits, 'flushed'>
-  readonly clients: Pick<Clients, 'consumerGroups'>
-  readonly positions: Pick<ConsumerPositions, 'deletionCommand'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'term' | 'reportBarrier'>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'countIn' | 'timeOfQueueOffset'>
-  readonly stats: Pick<BrokerStats, 'tps'>
-  readonly identity: BrokerIdentity
-  readonly topicDependents: Pick<TopicDependents, 'ask'>
-  readonly retentionPolicy: Pick<RetentionPolicy, 'check'>
-  readonly clock: Clock
-  readonly queueLocations: Pick<QueueLocations, 'mappingOf' | 'staticQueuesOf'>
-  readonly options: { readonly enableMixedMessageType: boolean }
+export interface TopicAdminDeps extends Foundation, DependentsDeps {
+  readonly commits: OffsetCommits
+  readonly positions: ConsumerPositions
 }
 
 export type TopicDeletionDeps = DependentsDeps &

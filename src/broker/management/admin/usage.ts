@@ -1,25 +1,12 @@
 /** Reports the usage of the budgets, and lists and deletes the rows of any replicated table that clients can grow. */
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { forEachPaced, pace, UNITS_PER_TURN } from '../../../lib/pacing.ts'
-import { callAsync, type BrokerApi } from '../../foundation/api/broker-api.ts'
+import { callAsync } from '../../foundation/api/broker-api.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
-import type { Declared } from '../../foundation/api/feature.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Ledger } from '../../foundation/limits/ledger.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { OwnedRow } from '../../foundation/common/budgets.ts'
-import type { RowOwners } from '../../foundation/limits/row-owners.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
-
-export interface UsageAdminDeps {
-  readonly ledger: Pick<Ledger, 'usage'>
-  readonly owners: Pick<RowOwners, 'rowsOf' | 'has'>
-  readonly declared: Declared
-  readonly broker: BrokerApi
-  readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly clock: Clock
-}
 
 const PAGE_ROWS = 1_000
 /** The total length of the keys on a page, in characters. The key of one retained message can have 65,535. */
@@ -27,7 +14,7 @@ const PAGE_LENGTH = 1 << 20
 /** A deletion may cascade, so few of them start in one turn. */
 export const DELETIONS_PER_TURN = 25
 
-export function usageAdminHandlers({ ledger, owners, declared, broker, leadership, clock }: UsageAdminDeps) {
+export function usageAdminHandlers({ ledger, owners, declared, broker, leadership, clock }: Foundation) {
   function deletionOf(budget: string): (key: string, context: RequestContext) => Promise<unknown> {
     const deletion = declared.rowDeletion(budget)
     if (deletion === 'topic') {

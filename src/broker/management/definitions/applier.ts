@@ -3,45 +3,25 @@
  * therefore stays in effect until the definition changes again.
  */
 import { Alarm } from '../../../lib/alarm.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
 import { lruCache } from '../../../lib/lru-cache.ts'
-import type { Log } from '../../../lib/log.ts'
 import { forEachPaced } from '../../../lib/pacing.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
-import type { ClusterState } from '../../foundation/cluster/cluster-state.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { topicCommands } from '../../foundation/metadata/topics.ts'
 import { groupCommands } from '../../foundation/metadata/subscription-groups.ts'
 import { scriptFilterCommands } from '../../messaging/script-filters/table.ts'
 import type { Command } from '../../foundation/common/ports.ts'
-import type { RowOwners } from '../../foundation/limits/row-owners.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { type Applied, type AppliedChange, appliedCommands, type AppliedDefinitions } from './applied-table.ts'
 import { type Definitions, keyOf, kindOf, KINDS, memberOf, nameOf, variantOf } from './definitions-table.ts'
 import { isTransientFailure, type LocalChanges, localChanges, type LocalChangesDeps } from './local-changes.ts'
 import { definitionOperations, type Outcome } from './operations.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
 export interface ApplierDeps extends LocalChangesDeps {
   readonly definitions: Definitions
   readonly appliedDefinitions: AppliedDefinitions
-  readonly cluster: Cluster
-  readonly clusterState: Pick<ClusterState, 'position' | 'generation'>
-  readonly brokerGroups: BrokerGroups
-  readonly queueLocations: Pick<QueueLocations, 'staticConfigOf'>
-  readonly owners: Pick<RowOwners, 'ownerOf'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
-  readonly clock: Clock
-  readonly log: Log
-  readonly tasks: Pick<Tasks, 'define'>
 }
 
 const BATCH_KEYS = 64

@@ -3,11 +3,9 @@
  * deletions.
  */
 import { errorCode, toError } from '../../../lib/errors.ts'
-import type { Random } from '../../../lib/prng.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { ResultOf } from '../../foundation/api/operation.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import type { BrokerGroupRow } from '../../foundation/cluster/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { chargedTo, type Command } from '../../foundation/common/ports.ts'
@@ -18,13 +16,9 @@ import { Underway } from '../../foundation/replication/underway.ts'
 import type { ApplierDeps, DefinitionApplier } from './applier.ts'
 import { type Definition, definitionCommands, latestOf, memberOf } from './definitions-table.ts'
 import { definitionOperations, type DefinitionResult, type Outcome } from './operations.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 
-export interface DefinerDeps extends ApplierDeps {
-  readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly random: Random
-  readonly tasks: Pick<Tasks, 'define' | 'every'>
-}
+export type DefinerDeps = ApplierDeps
 
 export interface Defined {
   readonly config: object

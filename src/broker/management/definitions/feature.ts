@@ -3,7 +3,7 @@ import { isLightQueue, reservedNameError } from '../../../message/logical-queues
 import { groupNameError, isRetryTopic, topicNameError } from '../../../message/topic-name.ts'
 import { adminOperations } from '../admin/operations.ts'
 import { callAsync } from '../../foundation/api/broker-api.ts'
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import type { Handlers } from '../../foundation/api/operation.ts'
 import type { BrokerGroupRow } from '../../foundation/cluster/shapes.ts'
 import { withChanges } from '../../foundation/api/edits.ts'
@@ -27,7 +27,7 @@ import {
 import { configOf, unaudited } from './local-changes.ts'
 import { definitionOperations, type ExistingTopic } from './operations.ts'
 
-export interface DefinitionDeps extends DefinerDeps, Pick<BasicDeps, 'listen'> {}
+export type DefinitionDeps = DefinerDeps
 
 export const definitionFeature = defineFeature({
   directory: 'management/definitions',

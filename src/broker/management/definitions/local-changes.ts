@@ -5,30 +5,22 @@ import { errorCode } from '../../../lib/errors.ts'
 import { isObject } from '../../../lib/guards.ts'
 import { tryParseJson } from '../../../lib/json.ts'
 import { FIXED_ATTRIBUTES } from '../../../domain/topic-flags.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { adminOperations } from '../admin/operations.ts'
-import { type BrokerApi, callAsync } from '../../foundation/api/broker-api.ts'
+import { callAsync } from '../../foundation/api/broker-api.ts'
 import { ForwardedSession } from '../../foundation/api/context.ts'
 import { invalidRequest, type Operation } from '../../foundation/api/operation.ts'
-import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
+import { chargedTo } from '../../foundation/common/ports.ts'
 import { consumeOperations } from '../../messaging/consume/operations.ts'
 import type { AttributeChanges, Attributes } from '../../foundation/metadata/attributes.ts'
-import { requestModeCommands, type RequestModes } from '../../foundation/metadata/request-modes.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
+import { requestModeCommands } from '../../foundation/metadata/request-modes.ts'
 import { scriptFilterOperations } from '../../messaging/script-filters/operations.ts'
 import type { ScriptFilters } from '../../messaging/script-filters/table.ts'
 import { failureKind } from '../../foundation/tasks/failures.ts'
-import type { Tickets } from '../../foundation/tickets/tickets.ts'
 import { type Kind, mergeChanges, type Variant } from './definitions-table.ts'
 
-export interface LocalChangesDeps {
-  readonly topics: Pick<Topics, 'get' | 'has' | 'name'>
-  readonly groups: Pick<SubscriptionGroups, 'get' | 'has' | 'name'>
-  readonly requestModes: Pick<RequestModes, 'get'>
-  readonly scriptFilters: Pick<ScriptFilters, 'get' | 'name'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly broker: BrokerApi
-  readonly tickets: Pick<Tickets, 'admit'>
+export interface LocalChangesDeps extends Foundation {
+  readonly scriptFilters: ScriptFilters
 }
 
 /** `owner` is charged for what is created. */

@@ -1,11 +1,5 @@
 /** When consumer groups got their first member, so that nobody is blamed for the time in which a backlog had none. */
-import type { Clock } from '../../../lib/clock.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
-
-export interface ArrivalsDeps {
-  readonly clients: Pick<Clients, 'onGroupChanged' | 'consumerGroup'>
-  readonly clock: Pick<Clock, 'nowMs'>
-}
+import type { Foundation } from '../../foundation/foundation.ts'
 
 interface Arrival {
   readonly atMs: number
@@ -19,7 +13,7 @@ const GROUPS_MAX = 5_000
 export class Arrivals {
   readonly #byGroup = new Map<string, Arrival>()
 
-  constructor({ clients, clock }: ArrivalsDeps) {
+  constructor({ clients, clock }: Foundation) {
     clients.onGroupChanged((group) => {
       const isPresent = clients.consumerGroup(group) !== undefined
       const known = this.#byGroup.get(group)

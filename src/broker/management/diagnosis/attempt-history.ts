@@ -3,25 +3,14 @@
  * lag does not show it. The nodes tell each other their counts: followers serve pulls too, and the next leader needs
  * the failures that this one has seen.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { arrayOf, isCount, isString, tupleOf } from '../../../lib/guards.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { fromPeer } from '../../foundation/peers/peer-wire.ts'
-import type { Peers } from '../../foundation/peers/peers.ts'
-import type { BrokerStats, StatName } from '../../foundation/stats/broker-stats.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import type { StatName } from '../../foundation/stats/broker-stats.ts'
 import type { Attempts } from './decide.ts'
-
-export interface AttemptHistoryDeps {
-  readonly stats: Pick<BrokerStats, 'sums'>
-  readonly groups: Pick<SubscriptionGroups, 'has'>
-  readonly peers: Pick<Peers, 'ids' | 'handle' | 'notify'>
-  readonly tasks: Pick<Tasks, 'every'>
-  readonly clock: Pick<Clock, 'endOfTurn' | 'monotonicMs'>
-}
 
 interface Period {
   readonly endMs: number
@@ -42,13 +31,13 @@ const Counts = arrayOf(
 )
 
 export class AttemptHistory {
-  readonly #deps: AttemptHistoryDeps
+  readonly #deps: Foundation
   /** By group, oldest first. The first period has a failure. */
   readonly #periods = new Map<string, Period[]>()
   /** The statistics of this node at the last sample, by name and key. */
   readonly #totals = new Map<StatName, ReadonlyMap<string, number>>()
 
-  constructor(deps: AttemptHistoryDeps) {
+  constructor(deps: Foundation) {
     this.#deps = deps
     deps.peers.handle(METHOD, (_from, meta) => {
       for (const row of fromPeer(Counts, meta, 'counts of attempts')) this.#add(...row)

@@ -8,7 +8,6 @@ import {
   urgencyOf,
   WAIT_LIMIT_MS,
 } from '../../../domain/group-diagnosis.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { decodeRecord } from '../../../message/record.ts'
@@ -16,10 +15,9 @@ import { isSystemGroup, RESEND_GROUP } from '../../../message/topic-name.ts'
 import { isAbandoned, type RequestContext } from '../../foundation/api/context.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import { onGroup, onSubscription } from '../../foundation/api/permissions.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import type { MemberOffsets } from '../../messaging/broadcasting/member-offsets.ts'
 import { unlessBug } from '../message-status/witnesses.ts'
@@ -27,12 +25,9 @@ import { decide } from './decide.ts'
 import type { FactFinder, Inquiry } from './facts.ts'
 import { DIAGNOSED_GROUPS_MAX, diagnosisOperations } from './operations.ts'
 
-export interface DiagnoserDeps {
-  readonly authorizer: Pick<Authorizer, 'allows' | 'allowsMessage'>
-  readonly groups: Pick<SubscriptionGroups, 'all'>
-  readonly memberOffsets: Pick<MemberOffsets, 'refresh' | 'lagsOf'>
-  readonly corruptMessages: Pick<CorruptMessages, 'recordAt'>
-  readonly clock: Clock
+export interface DiagnoserDeps extends Foundation {
+  readonly memberOffsets: MemberOffsets
+  readonly corruptMessages: CorruptMessages
 }
 
 const LISTED_MAX = 100
@@ -43,9 +38,9 @@ const operation = diagnosisOperations.diagnoseGroups
 
 export class Diagnoser {
   readonly #deps: DiagnoserDeps
-  readonly #facts: Pick<FactFinder, 'of' | 'topicsOf'>
+  readonly #facts: FactFinder
 
-  constructor(deps: DiagnoserDeps, facts: Pick<FactFinder, 'of' | 'topicsOf'>) {
+  constructor(deps: DiagnoserDeps, facts: FactFinder) {
     this.#deps = deps
     this.#facts = facts
   }

@@ -1,18 +1,11 @@
 /** Collects what the leader knows about consumer groups, for `decide`. */
 import { LiteAttribute, Perm } from '../../../domain/topic-flags.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import type { workMeter } from '../../../lib/pacing.ts'
 import { isRetryTopic } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import type { GroupForbidden } from '../../foundation/metadata/group-forbidden.ts'
-import type { QueueLocks } from '../../foundation/metadata/queue-locks.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import { type Backlog, type ConsumerProgress, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
+import { type Backlog, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import { mismatchesAmong } from '../../foundation/sessions/subscription-mismatch.ts'
 import type { DeliveryHistory } from '../../messaging/consume/delivery-history.ts'
 import type { PoppedBatches } from '../../messaging/pop/popped-batches.ts'
@@ -23,22 +16,11 @@ import type { Arrivals } from './arrivals.ts'
 import type { AttemptHistory } from './attempt-history.ts'
 import type { GroupFacts, QueueFacts, StallFacts } from './decide.ts'
 
-export interface FactsDeps {
-  readonly offsets: Pick<ConsumerOffsets, 'topicsOfGroup'>
-  readonly topics: Pick<Topics, 'get'>
-  readonly groups: Pick<SubscriptionGroups, 'get'>
-  readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
-  readonly locks: Pick<QueueLocks, 'holderOf'>
-  readonly poppedBatches: Pick<PoppedBatches, 'inFlight' | 'ordered'>
-  readonly progress: Pick<ConsumerProgress, 'lagOf' | 'nextOf' | 'hasOwnPosition' | 'retryTopicsOf' | 'isFiltered'>
-  readonly deliveryHistory: Pick<DeliveryHistory, 'unchangedSinceMs'>
-  readonly witnesses: Pick<Witnesses, 'of' | 'clientAt'>
-  readonly clients: Pick<Clients, 'consumerGroup' | 'clientIds' | 'filtersOf' | 'mixedSubscriptions'>
-  readonly store: Pick<MessageStore, 'timeOfQueueOffset'>
-  readonly trafficHistory: Pick<TrafficHistory, 'trend' | 'motionOf'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
-  readonly clock: Pick<Clock, 'nowMs'>
-  readonly options: { readonly popInflightMessageThreshold: number; readonly brokerPermission: number }
+export interface FactsDeps extends Foundation {
+  readonly poppedBatches: PoppedBatches
+  readonly deliveryHistory: DeliveryHistory
+  readonly witnesses: Witnesses
+  readonly trafficHistory: TrafficHistory
 }
 
 export interface Inquiry {
@@ -56,10 +38,10 @@ const WITNESSES_MAX = 1_024
 
 export class FactFinder {
   readonly #deps: FactsDeps
-  readonly #attempts: Pick<AttemptHistory, 'of'>
-  readonly #arrivals: Pick<Arrivals, 'firstAfter'>
+  readonly #attempts: AttemptHistory
+  readonly #arrivals: Arrivals
 
-  constructor(deps: FactsDeps, attempts: Pick<AttemptHistory, 'of'>, arrivals: Pick<Arrivals, 'firstAfter'>) {
+  constructor(deps: FactsDeps, attempts: AttemptHistory, arrivals: Arrivals) {
     this.#deps = deps
     this.#attempts = attempts
     this.#arrivals = arrivals

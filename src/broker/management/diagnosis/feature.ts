@@ -1,31 +1,21 @@
 /** The state of each consumer group (docs/operations/message-status.md#consumer-groups). It has no replicated state. */
 import { CONSUMER_GROUP_STATES } from '../../../domain/group-diagnosis.ts'
 import { admitListing } from '../../../lib/pacing.ts'
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import { onCluster } from '../../foundation/api/permissions.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { QUEUE_UNITS } from '../admin/listing.ts'
-import { Arrivals, type ArrivalsDeps } from './arrivals.ts'
-import { AttemptHistory, type AttemptHistoryDeps } from './attempt-history.ts'
+import { Arrivals } from './arrivals.ts'
+import { AttemptHistory } from './attempt-history.ts'
 import { Diagnoser, type DiagnoserDeps } from './diagnoser.ts'
 import { FactFinder, type FactsDeps } from './facts.ts'
 import { DIAGNOSED_GROUPS_MAX, diagnosisOperations } from './operations.ts'
-import { StateGauge, type StateGaugeDeps } from './state-gauge.ts'
+import { StateGauge } from './state-gauge.ts'
 
-type DiagnosisDeps = ArrivalsDeps &
-  AttemptHistoryDeps &
-  FactsDeps &
-  DiagnoserDeps &
-  StateGaugeDeps &
-  Pick<BasicDeps, 'listen'>
+type DiagnosisDeps = FactsDeps & DiagnoserDeps
 
-export interface DiagnosisHandlerDeps extends Pick<BasicDeps, 'clock'> {
+export interface DiagnosisHandlerDeps extends Foundation {
   readonly diagnoser: Diagnoser
-  readonly authorizer: Pick<Authorizer, 'require'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly identity: Pick<BrokerIdentity, 'clusterName'>
 }
 
 export const diagnosisFeature = defineFeature({

@@ -1,16 +1,9 @@
 /** The states of all consumer groups, for the metrics. They are decided only while this node leads and is scraped. */
 import { type ConsumerGroupState, urgencyOf } from '../../../domain/group-diagnosis.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import type { Sample } from '../../../net/metrics/exposition.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
-
-export interface StateGaugeDeps {
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly tasks: Pick<Tasks, 'every'>
-  readonly clock: Pick<Clock, 'monotonicMs'>
-}
+import type { Foundation } from '../../foundation/foundation.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 
 interface GroupState {
   readonly group: string
@@ -24,13 +17,13 @@ const SCRAPED_WITHIN_MS = 600_000
 const SERIES_MAX = 10_000
 
 export class StateGauge implements Lifecycle {
-  readonly #deps: StateGaugeDeps
+  readonly #deps: Foundation
   readonly #task: PeriodicTask
   #states: readonly GroupState[] = []
   #periodMs = PERIOD_MS
   #scrapedMs = -Infinity
 
-  constructor(deps: StateGaugeDeps, decideAll: () => AsyncIterable<GroupState>) {
+  constructor(deps: Foundation, decideAll: () => AsyncIterable<GroupState>) {
     this.#deps = deps
     const isDue = (): boolean => deps.clock.monotonicMs() - this.#scrapedMs < SCRAPED_WITHIN_MS
     const spec = {

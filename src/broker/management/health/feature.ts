@@ -3,28 +3,16 @@
  * hold.
  */
 import type { Sample } from '../../../net/metrics/exposition.ts'
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
-import type { ClusterState } from '../../foundation/cluster/cluster-state.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import { groupTopicCommands, GroupTopics } from './group-topics.ts'
 import { healthOperations } from './operations.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import { OtherConsumers, type OtherConsumersDeps } from './other-consumers.ts'
+import { OtherConsumers } from './other-consumers.ts'
 import { TopicReporter, type TopicReporterDeps } from './topic-reporter.ts'
 
-export type HealthDeps = TopicReporterDeps &
-  OtherConsumersDeps &
-  Pick<BasicDeps, 'listen'> & {
-    readonly cluster: Cluster
-    readonly leadership: Pick<Leadership, 'isReady'>
-    readonly brokerGroups: BrokerGroups
-    readonly clusterState: Pick<ClusterState, 'position'>
-    readonly offsets: Pick<ConsumerOffsets, 'all' | 'size'>
-    /** The name servers with which this node has tried to register. */
-    readonly nameServerStates: () => readonly { readonly address: string; readonly isReachable: boolean }[]
-  }
+export interface HealthDeps extends TopicReporterDeps {
+  /** The name servers with which this node has tried to register. */
+  readonly nameServerStates: () => readonly { readonly address: string; readonly isReachable: boolean }[]
+}
 
 const KEYS_PER_PAGE = 5_000
 

@@ -3,25 +3,11 @@
  * yet to read all of its messages here, which the lag metrics must show. Nothing is asked unless the metrics are
  * scraped.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { forEachPaced } from '../../../lib/pacing.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { healthOperations } from './operations.ts'
-
-export interface OtherConsumersDeps {
-  readonly brokerGroups: Pick<BrokerGroups, 'namesIn'>
-  readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly topics: Pick<Topics, 'has'>
-  readonly offsets: Pick<ConsumerOffsets, 'ofTopic'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
-  readonly clock: Clock
-}
 
 const REFRESH_MS = 30_000
 const RETRY_MS = 5_000
@@ -31,12 +17,12 @@ const WAIT_MS = 500
 const KEYS_MAX = 10_000
 
 export class OtherConsumers {
-  readonly #deps: OtherConsumersDeps
+  readonly #deps: Foundation
   /** By `topic@group`, the broker group that has the offsets. */
   #found = new Map<string, string>()
   #dueMs = -Infinity
 
-  constructor(deps: OtherConsumersDeps) {
+  constructor(deps: Foundation) {
     this.#deps = deps
   }
 

@@ -1,29 +1,16 @@
 /** Keeps this group's row of `GroupTopics` up to date. Runs on the leader, and only if the cluster has other groups. */
 import { isDeepStrictEqual } from 'node:util'
 import { Alarm } from '../../../lib/alarm.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { topicKind } from '../../../message/topic-name.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
-import type { Cluster } from '../../foundation/cluster/cluster.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { type GroupTopics, LISTED_TOPICS_MAX, type TopicList } from './group-topics.ts'
 import { healthOperations } from './operations.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
-export interface TopicReporterDeps {
-  readonly topics: Pick<Topics, 'all' | 'version'>
-  readonly groupTopics: Pick<GroupTopics, 'get'>
-  readonly queueLocations: Pick<QueueLocations, 'staticConfigOf' | 'staticQueuesOf'>
-  readonly brokerGroups: Pick<BrokerGroups, 'size'>
-  readonly cluster: Pick<Cluster, 'call' | 'isServing' | 'watch' | 'onServingChange'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName' | 'clusterName'>
-  readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'define'>
+export interface TopicReporterDeps extends Foundation {
+  readonly groupTopics: GroupTopics
 }
 
 /**

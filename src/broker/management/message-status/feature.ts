@@ -14,27 +14,14 @@ import type { RequestContext } from '../../foundation/api/context.ts'
 import { defineFeature } from '../../foundation/api/feature.ts'
 import type { Handlers } from '../../foundation/api/operation.ts'
 import { onGroup, onTopic, type Permission } from '../../foundation/api/permissions.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import { GroupStates, type GroupStatesDeps } from './group-states.ts'
 import { statusOperations } from './operations.ts'
 import { Search, type SearchDeps } from './search.ts'
 import { type KeySearch, locate, type StagesDeps } from './stages.ts'
 import { Witnesses, type WitnessesDeps } from './witnesses.ts'
 
-type StatusDeps = SearchDeps &
-  StagesDeps &
-  GroupStatesDeps & {
-    readonly clients: Pick<Clients, 'consumerGroups'>
-    readonly authorizer: Pick<Authorizer, 'allows' | 'allowsMessage'>
-    readonly topics: Pick<Topics, 'namesWithPrefix'>
-    readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic'>
-    readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
-  }
+type StatusDeps = SearchDeps & StagesDeps & GroupStatesDeps
 
 /** The work of checking a permission (`pacing.ts`). */
 const CHECK_UNITS = 5

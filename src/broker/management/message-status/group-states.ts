@@ -5,7 +5,6 @@
  * A consumer returns a failed message before it commits. So the group's position is always read first, and the search
  * for copies follows.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { pace } from '../../../lib/pacing.ts'
 import { popRetryTopics, retriedTopic } from '../../../message/pop-retries.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
@@ -20,13 +19,8 @@ import {
   RESEND_HELD_GROUP,
   retryTopic,
 } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { MessageState } from '../../foundation/progress/consumer-kind.ts'
-import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import { parseSubscription } from '../../foundation/sessions/subscription.ts'
 import type { DeliveryHistory, Witness } from '../../messaging/consume/delivery-history.ts'
 import { FilterCache } from '../../messaging/consume/filter-cache.ts'
@@ -36,18 +30,11 @@ import type { PoppedBatches } from '../../messaging/pop/popped-batches.ts'
 import { type Found, idOf, isSurvivor, retryIdOf, SCHEDULE_TOPICS, type Search } from './search.ts'
 import { type Position, unlessBug, type Witnesses } from './witnesses.ts'
 
-export interface GroupStatesDeps {
-  readonly offsets: Pick<ConsumerOffsets, 'get' | 'isMoved'>
-  readonly groups: Pick<SubscriptionGroups, 'get' | 'has'>
-  readonly poppedBatches: Pick<PoppedBatches, 'holding' | 'inFlight' | 'ordered'>
-  readonly progress: Pick<ConsumerProgress, 'stateOf'>
-  readonly deliveryHistory: Pick<DeliveryHistory, 'holders'>
-  readonly witnesses: Pick<Witnesses, 'of' | 'clientAt'>
-  readonly clients: Pick<Clients, 'consumerGroup'>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'countIn' | 'isQueued' | 'logStart'>
-  readonly messageHomes: Pick<MessageHomes, 'homeOfRetries'>
-  readonly queueLocations: Pick<QueueLocations, 'isStatic'>
-  readonly clock: Clock
+export interface GroupStatesDeps extends Foundation {
+  readonly poppedBatches: PoppedBatches
+  readonly deliveryHistory: DeliveryHistory
+  readonly witnesses: Witnesses
+  readonly messageHomes: MessageHomes
 }
 
 /**

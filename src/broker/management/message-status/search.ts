@@ -1,22 +1,19 @@
 /** The lookups of one request in the key index, which share a time limit. */
-import type { Clock } from '../../../lib/clock.ts'
 import { pace } from '../../../lib/pacing.ts'
-import { timerKeyHash, type MessageStore, type TimerIndex } from '../../../store/index.ts'
+import { timerKeyHash } from '../../../store/index.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { decodeRecord, type StoredMessage } from '../../../message/record.ts'
 import { SysFlag } from '../../../message/sys-flag.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import { isAbandoned, type RequestContext } from '../../foundation/api/context.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { DelayLevels } from '../../messaging/schedule/delay-levels.ts'
 import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
 
-export interface SearchDeps {
-  readonly store: Pick<MessageStore, 'byKey'>
-  readonly timerIndex: Pick<TimerIndex, 'withHash'>
+export interface SearchDeps extends Foundation {
   readonly delayLevels: DelayLevels
-  readonly delayOffsets: Pick<DelayOffsets, 'get'>
-  readonly clock: Clock
+  readonly delayOffsets: DelayOffsets
 }
 
 export interface Lookup {

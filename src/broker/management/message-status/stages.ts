@@ -2,30 +2,21 @@
  * Finds messages by key or ID, and how far each has come on its way to its topic. A half message or a scheduled message
  * ends in the same entry that stores its successor, so one that has ended and has no successor was not delivered.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { encodeOffsetMessageId } from '../../../message/message-id.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
 import type { MessageStatus } from '../../../message/status.ts'
 import { SysFlag, transactionType } from '../../../message/sys-flag.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import type { IsQueueClosed } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { beginMsOf, checkTimesOf } from '../../messaging/transaction/half-messages.ts'
 import type { PendingHalfMessages } from '../../messaging/transaction/pending-half-messages.ts'
 import { type Found, idOf, isSurvivor, SCHEDULE_TOPICS, type Search } from './search.ts'
 
-export interface StagesDeps {
-  readonly store: Pick<MessageStore, 'queueBounds' | 'isQueued' | 'logStart' | 'localMin' | 'afterGap'>
-  readonly corruptMessages: Pick<CorruptMessages, 'recordAt'>
-  readonly halfMessages: Pick<PendingHalfMessages, 'isPending'>
-  readonly queueLocations: Pick<QueueLocations, 'homeOf' | 'activeSuccession' | 'movedTimers'>
-  readonly isQueueClosed: IsQueueClosed
-  readonly identity: BrokerIdentity
-  readonly clock: Clock
+export interface StagesDeps extends Foundation {
+  readonly corruptMessages: CorruptMessages
+  readonly halfMessages: PendingHalfMessages
 }
 
 export interface Located {

@@ -14,19 +14,12 @@ import {
   shape,
   tupleOf,
 } from '../../../lib/guards.ts'
-import type { MessageStore } from '../../../store/index.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import type { Peers } from '../../foundation/peers/peers.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import type { DeliveryHistory, Witness } from '../../messaging/consume/delivery-history.ts'
 
-export interface WitnessesDeps {
-  readonly deliveryHistory: Pick<DeliveryHistory, 'witness' | 'resetIndex'>
-  readonly peers: Pick<Peers, 'ids' | 'handle' | 'sendRequest'>
-  readonly store: Pick<MessageStore, 'appliedIndex'>
-  readonly leadership: Pick<Leadership, 'term'>
-  readonly clients: Pick<Clients, 'consumerGroup'>
+export interface WitnessesDeps extends Foundation {
+  readonly deliveryHistory: DeliveryHistory
 }
 
 export interface Position extends GroupQueue {

@@ -10,32 +10,15 @@ import type { AuthRejection } from '../../../net/auth-throttle.ts'
 import { exposition, histogramSamples, type Metric, type Sample } from '../../../net/metrics/exposition.ts'
 import { usedRatio } from '../../../store/index.ts'
 import type { MetricFamily } from '../../foundation/api/feature.ts'
-import type { BrokerOptions } from '../../foundation/config/options.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import type { Member } from '../../foundation/sessions/member.ts'
 import type { BrokerStats, StatName } from '../../foundation/stats/broker-stats.ts'
-import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import { type ConsumerLag, type ConsumerLagDeps, consumerLags } from './consumer-lag.ts'
 import type { NodeRuntime } from './runtime-table.ts'
-import type { BudgetUsage, Ledger } from '../../foundation/limits/ledger.ts'
+import type { BudgetUsage } from '../../foundation/limits/ledger.ts'
 
 export interface BrokerMetricsDeps extends ConsumerLagDeps {
-  readonly owners: Pick<RowOwners, 'ownerOf'>
-  readonly stats: Pick<BrokerStats, 'sums' | 'latencies' | 'rejections' | 'busyRejections' | 'elections'>
-  readonly clients: Pick<Clients, 'producerGroups' | 'producers' | 'consumerGroups' | 'consumerGroup'>
-  readonly topics: Pick<Topics, 'all' | 'get'>
-  readonly groups: Pick<SubscriptionGroups, 'all'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly ledger: Pick<Ledger, 'usage'>
   readonly authFailures: Readonly<Record<AuthRejection, number>>
   readonly nodeRuntime: () => Promise<NodeRuntime>
-  readonly options: Pick<
-    BrokerOptions,
-    'brokerPermission' | 'brokerClusterName' | 'brokerName' | 'nodeId' | 'metricsLabel'
-  >
 }
 
 interface Scrape {

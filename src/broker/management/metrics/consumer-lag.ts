@@ -1,19 +1,14 @@
 /** Consumer lag per group and topic (RocketMQ ConsumerLagCalculator). */
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { isLiteQueue } from '../../../message/logical-queues.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
-import type { Backlog, ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
+import type { Backlog } from '../../foundation/progress/consumer-progress.ts'
 import type { OtherConsumers } from '../health/other-consumers.ts'
 
-export interface ConsumerLagDeps {
-  readonly progress: Pick<ConsumerProgress, 'lagOf' | 'retryTopicsOf'>
-  readonly store: Pick<MessageStore, 'timeOfQueueOffset'>
-  readonly offsets: Pick<ConsumerOffsets, 'all' | 'ofTopic'>
-  readonly otherConsumers: Pick<OtherConsumers, 'keys'>
-  readonly clock: Pick<Clock, 'endOfTurn'>
+export interface ConsumerLagDeps extends Omit<Foundation, 'listen' | 'broker'> {
+  readonly otherConsumers: OtherConsumers
 }
 
 export interface ConsumerLag {

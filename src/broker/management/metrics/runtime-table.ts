@@ -5,7 +5,8 @@
 import { PROTOCOL_VERSION } from '../../../domain/client-versions.ts'
 import { BOUNDS_MS, quantileMs } from '../../../lib/histogram.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import { type DiskSpace, type MessageStore, usedRatio } from '../../../store/index.ts'
+import { type DiskSpace, usedRatio } from '../../../store/index.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import type { Admission } from '../../foundation/replication/admission.ts'
 import { delayQueueId } from '../../messaging/schedule/delay-levels.ts'
@@ -39,12 +40,10 @@ export interface NodeRuntime {
   readonly more: Readonly<Record<string, string>>
 }
 
-export interface RuntimeTableDeps {
-  readonly stats: BrokerStats
-  readonly admission: Pick<Admission, 'count' | 'max'>
-  readonly polls: Pick<LongPolls, 'readerCount'>
+export interface RuntimeTableDeps extends Foundation {
+  readonly admission: Admission
+  readonly polls: LongPolls
   readonly delayOffsets: DelayOffsets
-  readonly store: Pick<MessageStore, 'queueBounds'>
 }
 
 const VERSION = 'V5_3_3'

@@ -1,12 +1,12 @@
 /** Durability modes that end by themselves, for measuring a running group. Their state is in the table of the mode. */
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import { ModeKeeper, type ModeKeeperDeps } from './keeper.ts'
 import { temporaryModeOperations } from './operations.ts'
 
 export const temporaryModeFeature = defineFeature({
   directory: 'management/temporary-mode',
   operations: temporaryModeOperations,
-  services: (deps: ModeKeeperDeps & Pick<BasicDeps, 'listen'>) => ({ modeKeeper: deps.listen(new ModeKeeper(deps)) }),
+  services: (deps: ModeKeeperDeps) => ({ modeKeeper: deps.listen(new ModeKeeper(deps)) }),
   handlers: ({ modeKeeper }) => ({
     checkTemporaryMode: (request) => modeKeeper.check(request),
     beginTemporaryMode: (request) => modeKeeper.begin(request),

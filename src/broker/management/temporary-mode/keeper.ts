@@ -6,29 +6,19 @@
  * it, on its monotonic clock. Any later leader therefore ends the mode at once, and no election, restart, restored
  * backup or wrong clock can prolong it.
  */
-import type { Clock } from '../../../lib/clock.ts'
-import type { Log } from '../../../lib/log.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { RequestOf, ResultOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
-import { type GroupMode, isModeCommand, modeCommands } from '../../foundation/metadata/group-mode.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Command } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { isModeCommand, modeCommands } from '../../foundation/metadata/group-mode.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import type { temporaryModeOperations } from './operations.ts'
 
-export interface ModeKeeperDeps {
-  readonly mode: Pick<GroupMode, 'temporary'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term' | 'readBarrier'>
-  readonly stats: Pick<BrokerStats, 'sums' | 'tps'>
-  readonly writeGuards: Pick<WriteGuards, 'add'>
-  readonly tasks: Pick<Tasks, 'every'>
-  readonly clock: Clock
-  readonly log: Log
+export interface ModeKeeperDeps extends Foundation {
+  readonly writeGuards: WriteGuards
 }
 
 type Operations = typeof temporaryModeOperations

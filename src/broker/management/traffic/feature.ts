@@ -1,23 +1,16 @@
 /** The rates and lags that the console lists and charts. */
 import { admitListing, workMeter } from '../../../lib/pacing.ts'
 import { dlqTopic } from '../../../message/topic-name.ts'
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import { onGroup, onSubscription, onTopic } from '../../foundation/api/permissions.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
-import { consumedTopics, type GroupLagDeps, lagsOf, messagesIn, queueCountOf } from '../admin/group-lags.ts'
+import { consumedTopics, lagsOf, messagesIn, queueCountOf } from '../admin/group-lags.ts'
 import { QUEUE_UNITS } from '../admin/listing.ts'
 import { trafficOperations } from './operations.ts'
 import { TrafficHistory, type TrafficHistoryDeps } from './traffic-history.ts'
 
-export type TrafficDeps = GroupLagDeps &
-  TrafficHistoryDeps & {
-    readonly trafficHistory: TrafficHistory
-    readonly authorizer: Pick<Authorizer, 'allows' | 'require'>
-    readonly clients: Pick<Clients, 'clientIds'>
-    readonly leadership: Pick<Leadership, 'readBarrier'>
-  }
+export interface TrafficDeps extends TrafficHistoryDeps {
+  readonly trafficHistory: TrafficHistory
+}
 
 /** The topics and queues that one summary of groups examines. */
 const SUMMARY_COST_MAX = 50_000
@@ -30,7 +23,7 @@ const toView = (group: string, names: readonly string[]) =>
 export const trafficFeature = defineFeature({
   directory: 'management/traffic',
   operations: trafficOperations,
-  services: (deps: TrafficHistoryDeps & Pick<BasicDeps, 'listen'>) => ({
+  services: (deps: TrafficHistoryDeps) => ({
     trafficHistory: deps.listen(new TrafficHistory(deps)),
   }),
   handlers(deps: TrafficDeps) {

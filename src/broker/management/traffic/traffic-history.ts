@@ -2,33 +2,17 @@
  * The recent rates and lags of all topics and consumer groups. Every node derives them from its own replica and keeps
  * them in memory, so a new leader has the history from before its election.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { LiteAttribute } from '../../../domain/topic-flags.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
 import { type Backlog, type ConsumerProgress, NO_GROUP } from '../../foundation/progress/consumer-progress.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
-import { type GroupLagDeps, messagesIn, storedIn } from '../admin/group-lags.ts'
+import { messagesIn, storedIn } from '../admin/group-lags.ts'
 import { oldestMsOf } from '../metrics/consumer-lag.ts'
 
-export interface TrafficHistoryDeps extends Pick<GroupLagDeps, 'isQueueClosed'> {
-  readonly topics: Pick<Topics, 'all'>
-  readonly groups: Pick<SubscriptionGroups, 'get'>
-  readonly progress: Pick<ConsumerProgress, 'allReaders' | 'spans' | 'lagOf' | 'backlogs' | 'retryTopicsOf' | 'nextOf'>
-  readonly store: Pick<
-    MessageStore,
-    'queueIds' | 'queueBounds' | 'numberingOf' | 'countIn' | 'timeOfQueueOffset' | 'localMin'
-  >
-  readonly leadership: Pick<Leadership, 'isReady' | 'view'>
-  readonly tasks: Pick<Tasks, 'every'>
-  readonly clock: Pick<Clock, 'endOfTurn' | 'nowMs' | 'monotonicMs'>
-}
+export type TrafficHistoryDeps = Foundation
 
 const HISTORY_MS = 15 * 60_000
 const PERIOD_MS = 10_000

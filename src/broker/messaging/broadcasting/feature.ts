@@ -1,19 +1,12 @@
 /** The members of broadcasting groups, which count as readers of their topics while they are not connected. */
 import { LEVEL_OF } from '../../../domain/feature-levels.ts'
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 import { MemberOffsets, type MemberOffsetsDeps } from './member-offsets.ts'
 import { BroadcastMembers, type BroadcastMembersDeps } from './members.ts'
 import { broadcastCommands, BroadcastTable } from './table.ts'
 
-export type BroadcastingDeps = Pick<BasicDeps, 'listen'> &
-  BroadcastMembersDeps &
-  MemberOffsetsDeps & {
-    readonly progress: Pick<ConsumerProgress, 'register'>
-    readonly proposals: Pick<Proposals, 'command'>
-  }
+export type BroadcastingDeps = BroadcastMembersDeps & MemberOffsetsDeps
 
 export const broadcastingFeature = defineFeature({
   directory: 'messaging/broadcasting',

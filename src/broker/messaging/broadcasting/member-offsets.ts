@@ -3,28 +3,18 @@
  * pulls run up to a thousand messages per queue ahead of their handlers, so they are asked.
  */
 import type { MemberLag } from '../../../domain/group-diagnosis.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { isRetryTopic, isSystemGroup, STATIC_BROKER_NAME } from '../../../message/topic-name.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
-import type { ClientRelay } from '../../foundation/sessions/client-relay.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import type { Member } from '../../foundation/sessions/member.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { PullOffsets } from '../consume/pull-offsets.ts'
 import type { BroadcastTable } from './table.ts'
 
-export interface MemberOffsetsDeps {
-  readonly broadcastTable: Pick<BroadcastTable, 'get'>
-  readonly clients: Pick<Clients, 'consumerGroup' | 'consumerGroups' | 'consumers' | 'onGroupChanged'>
-  readonly relay: Pick<ClientRelay, 'query'>
-  readonly pullOffsets: Pick<PullOffsets, 'get' | 'ofMember'>
-  readonly progress: Pick<ConsumerProgress, 'spans' | 'backlogs'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
-  readonly tasks: Pick<Tasks, 'every'>
-  readonly clock: Pick<Clock, 'endOfTurn'>
+export interface MemberOffsetsDeps extends Foundation {
+  readonly broadcastTable: BroadcastTable
+  readonly pullOffsets: PullOffsets
 }
 
 interface Answer {

@@ -3,23 +3,14 @@
  * a reader. A connected member holds messages through its group (`ConsumerKind.receivedOf`).
  */
 import { allows } from '../../../domain/feature-levels.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { isSystemGroup } from '../../../message/topic-name.ts'
-import type { Log } from '../../../lib/log.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
-import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
+import { chargedTo } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { IndependentMember } from '../../foundation/progress/consumer-kind.ts'
-import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
-import type { ReaderHolds } from '../../foundation/progress/reader-holds.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { PullOffsets } from '../consume/pull-offsets.ts'
 import {
   broadcastCommands,
@@ -30,20 +21,9 @@ import {
   type Positions,
 } from './table.ts'
 
-export interface BroadcastMembersDeps {
+export interface BroadcastMembersDeps extends Foundation {
   readonly broadcastTable: BroadcastTable
-  readonly clients: Pick<Clients, 'consumerGroup' | 'consumerGroups' | 'onGroupChanged'>
-  readonly pullOffsets: Pick<PullOffsets, 'ofMember'>
-  readonly progress: Pick<ConsumerProgress, 'isConnected'>
-  readonly readerHolds: Pick<ReaderHolds, 'absences'>
-  readonly topics: Pick<Topics, 'has'>
-  readonly store: Pick<MessageStore, 'queueIds'>
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly tasks: Pick<Tasks, 'every'>
-  readonly clock: Clock
-  readonly log: Log
+  readonly pullOffsets: PullOffsets
 }
 
 /** A member that is connected, or has left since it was last recorded. */

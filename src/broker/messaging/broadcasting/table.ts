@@ -45,9 +45,9 @@ export class BroadcastTable extends RowTable<Positions> implements ReplicatedTab
   }
   readonly #byTopic = this.stored.indexBy(keyPart(0), 'topic')
   readonly #byGroup = this.stored.indexBy(keyPart(1), 'group')
-  readonly #topics: Pick<Topics, 'has'>
+  readonly #topics: Topics
 
-  constructor(topics: Pick<Topics, 'has'>) {
+  constructor(topics: Topics) {
     super({ name: 'broadcastMembers', bytes: ({ length }) => ROW_BYTES + QUEUE_BYTES * length }, { decode })
     this.#topics = topics
   }

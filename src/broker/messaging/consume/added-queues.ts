@@ -27,9 +27,9 @@ import { type Growth, NO_GROWTH, sumOf, type TableBudget, totalGrowth } from '..
 import type { GroupSubscriptions } from './group-subscriptions.ts'
 
 export interface AddedQueuesDeps {
-  readonly topics: Pick<Topics, 'get'>
-  readonly groups: Pick<SubscriptionGroups, 'apply' | 'budget'>
-  readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic' | 'startAtBeginning' | 'growth'>
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly offsets: ConsumerOffsets
   readonly groupSubscriptions: GroupSubscriptions
 }
 

@@ -4,33 +4,16 @@ import { isRetryTopic, STATIC_BROKER_NAME } from '../../../message/topic-name.ts
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import type { QueueRef } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
-import { type RequestModes, type RequestMode, requestModeCommands } from '../../foundation/metadata/request-modes.ts'
-import { isReadable, type Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
+import { chargedTo } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { type RequestMode, requestModeCommands } from '../../foundation/metadata/request-modes.ts'
+import { isReadable } from '../../foundation/metadata/topics.ts'
 import type { ConsumeHandlers, consumeOperations } from './operations.ts'
 import type { TopicQueues } from './topic-queues.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 
-export interface AssignmentDeps {
-  readonly topics: Topics
-  readonly autoCreate: Pick<AutoCreate, 'all' | 'groupOrDefault'>
-  readonly requestModes: RequestModes
-  readonly topicQueues: Pick<TopicQueues, 'of'>
-  readonly queueLocations: Pick<QueueLocations, 'staticConfigOf'>
-  readonly brokerGroups: Pick<BrokerGroups, 'namesIn'>
-  readonly clients: Pick<Clients, 'clientIds' | 'filtersOf'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly options: {
-    readonly serverLoadBalancerEnable: boolean
-    readonly defaultMessageRequestMode: RequestMode['mode']
-    readonly defaultPopShareQueueNum: number
-  }
+export interface AssignmentDeps extends Foundation {
+  readonly topicQueues: TopicQueues
 }
 
 type Strategy = (queues: readonly QueueRef[], clients: readonly string[], index: number) => QueueRef[]

@@ -2,19 +2,16 @@
  * The `ConsumerKind` of pull and push consumers: their progress beyond the committed offsets, and the groups that read
  * each retry topic.
  */
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { ConsumerKind } from '../../foundation/progress/consumer-kind.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import type { OffsetCommits } from './offset-commits.ts'
 import type { PullOffsets } from './pull-offsets.ts'
 import { isSharedRetryTopic, retryReaders, type RetryTables } from './retry-topics.ts'
 import { popRetryTopics } from '../../../message/pop-retries.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 
-export interface PullConsumersDeps extends RetryTables {
-  readonly offsets: Pick<ConsumerOffsets, 'ofTopic' | 'isMoved'>
-  readonly commits: Pick<OffsetCommits, 'pending'>
-  readonly pullOffsets: Pick<PullOffsets, 'slowestOf'>
-  readonly clients: Pick<Clients, 'consumerGroup'>
+export interface PullConsumersDeps extends Foundation, RetryTables {
+  readonly commits: OffsetCommits
+  readonly pullOffsets: PullOffsets
 }
 
 export function pullConsumers(deps: PullConsumersDeps): ConsumerKind {

@@ -5,59 +5,38 @@
  */
 import { LanguageCode } from '../../../domain/client-versions.ts'
 import { allows } from '../../../domain/feature-levels.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { isCount, isNumber, isString, shape } from '../../../lib/guards.ts'
 import { isLiteQueue } from '../../../message/logical-queues.ts'
 import { TOOLS_GROUP } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { ClientSession, RequestContext } from '../../foundation/api/context.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Command, TopicQueueCount } from '../../foundation/common/ports.ts'
-import type { LeaderLocator } from '../../foundation/group/leader-locator.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { BROKER_OWNER, ownerOf } from '../../foundation/limits/owner.ts'
-import type { RegistryBudgets } from '../../foundation/limits/registries.ts'
-import {
-  type ConsumerOffsets,
-  type GroupQueue,
-  offsetCommands,
-  type OffsetCommit,
-} from '../../foundation/metadata/consumer-offsets.ts'
-import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
+import { type GroupQueue, offsetCommands, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
 import { fromPeer } from '../../foundation/peers/peer-wire.ts'
-import type { PeerServices } from '../../foundation/peers/peers.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Member } from '../../foundation/sessions/member.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
 import { type Caller, committerOf, type Fence, limitOf, mayCommit, mayPull, type Reader } from './fences.ts'
 import { GroupQueueMap } from './group-queue-map.ts'
 import type { GroupOffset, OffsetCommits, OwnedOffset } from './offset-commits.ts'
-import { OffsetResetNotifier, type OffsetResetNotifierDeps } from './offset-reset-notifier.ts'
+import { OffsetResetNotifier } from './offset-reset-notifier.ts'
 import type { PullOffsets } from './pull-offsets.ts'
 import type { Recoveries } from './recoveries.ts'
 import type { ReusedOffsets } from './reused-offsets.ts'
 import type { DeletedQueues } from './stale-range-table.ts'
 import { queueKey, RANGES_MAX, type StaleRanges, topicKey } from './stale-ranges.ts'
 
-export interface ConsumerPositionsDeps extends OffsetResetNotifierDeps {
+export interface ConsumerPositionsDeps extends Foundation {
   readonly deletedQueues: DeletedQueues
   readonly ranges: StaleRanges
-  readonly recoveries: Pick<Recoveries, 'nextOffset'>
-  readonly reused: Pick<ReusedOffsets, 'all' | 'prepare' | 'safePosition' | 'returning'>
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'isCurrent' | 'isCatchingUp'>
-  readonly topics: Pick<Topics, 'commands' | 'version'>
-  readonly offsets: Pick<ConsumerOffsets, 'get' | 'isMoved'>
-  readonly commits: Pick<OffsetCommits, 'pending' | 'forget'>
-  readonly pullOffsets: Pick<PullOffsets, 'get' | 'forget'>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'queueIds'>
-  readonly polls: Pick<LongPolls, 'wakeAll'>
-  readonly budgets: Pick<RegistryBudgets, 'offsetResets'>
-  readonly peers: PeerServices
-  readonly locator: Pick<LeaderLocator, 'current'>
-  readonly clock: Clock
+  readonly recoveries: Recoveries
+  readonly reused: ReusedOffsets
+  readonly commits: OffsetCommits
+  readonly pullOffsets: PullOffsets
+  readonly polls: LongPolls
 }
 
 type Connection = Pick<ClientSession, 'remoteHost' | 'remotePort'>

@@ -5,28 +5,20 @@
  * This is kept in memory only, as a few ranges for each queue, and decides nothing but reports. It may omit deliveries,
  * but must never keep one that the group's offset has jumped over.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { recordQueueOffset, splitRecords } from '../../../message/record.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { Command } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Budget } from '../../foundation/limits/ledger.ts'
-import type { RowOwners } from '../../foundation/limits/row-owners.ts'
-import { type ConsumerOffsets, type GroupQueue, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { type GroupQueue, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
 import type { Subscription } from '../../foundation/sessions/subscription.ts'
 import type { GroupReader } from '../script-filters/group-reader.ts'
 import { GroupQueueMap } from './group-queue-map.ts'
 
-export interface DeliveryHistoryDeps {
-  readonly offsets: Pick<ConsumerOffsets, 'get' | 'ofTopic'>
-  readonly owners: Pick<RowOwners, 'ownerOf'>
-  readonly reader: Pick<GroupReader, 'hasFilter'>
-  readonly store: Pick<MessageStore, 'appliedIndex' | 'queueBounds'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly clock: Pick<Clock, 'nowMs'>
+export interface DeliveryHistoryDeps extends Foundation {
+  readonly reader: GroupReader
 }
 
 export interface Reader {

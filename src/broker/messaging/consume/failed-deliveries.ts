@@ -5,14 +5,8 @@
 import { createHash } from 'node:crypto'
 import { type LruCache, lruCache } from '../../../lib/lru-cache.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { ConsumeHandlers, consumeOperations } from './operations.ts'
-
-export interface FailedDeliveriesDeps {
-  readonly authorizer: Pick<Authorizer, 'scopeOf'>
-  readonly clients: Pick<Clients, 'consumer'>
-}
 
 type Request = RequestOf<typeof consumeOperations.countDelivery>
 
@@ -35,10 +29,7 @@ interface Entry {
 const USERS_MAX = 64
 const MESSAGES_PER_USER_MAX = 2_048
 
-export function failedDeliveryHandlers({
-  authorizer,
-  clients,
-}: FailedDeliveriesDeps): Pick<ConsumeHandlers, 'countDelivery'> {
+export function failedDeliveryHandlers({ authorizer, clients }: Foundation): Pick<ConsumeHandlers, 'countDelivery'> {
   const entriesByUser = lruCache<string, LruCache<string, Entry>>(USERS_MAX)
 
   function apply({ deliveries, starts }: Entry, { step, group, clientId, instance }: Request): void {

@@ -1,19 +1,15 @@
 /** Pull consumers: pulls, offsets and their resets, queue locks and assignments. */
-import { type BasicDeps, defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
+import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
-import type { RegistryBudgets } from '../../foundation/limits/registries.ts'
-import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
+import { offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { ClientRelay } from '../../foundation/sessions/client-relay.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import { addedQueueCommands, AddedQueues, type AddedQueuesDeps } from './added-queues.ts'
 import { type AssignmentDeps, assignmentHandlers } from './assignment.ts'
 import { ConsumerPositions, type ConsumerPositionsDeps } from './consumer-positions.ts'
 import { DeliveryHistory, type DeliveryHistoryDeps } from './delivery-history.ts'
 import { DeletedQueues } from './stale-range-table.ts'
-import { type FailedDeliveriesDeps, failedDeliveryHandlers } from './failed-deliveries.ts'
+import { failedDeliveryHandlers } from './failed-deliveries.ts'
 import { LockLeases, type LockLeasesDeps, type QueueLockDeps, queueLockHandlers } from './locks.ts'
 import { OffsetCommits, type OffsetCommitsDeps } from './offset-commits.ts'
 import { OffsetInheritance, type OffsetInheritanceDeps } from './offset-inheritance.ts'
@@ -26,40 +22,31 @@ import { RecoveryTable } from './recovery-table.ts'
 import { ReusedOffsets, type ReusedOffsetsDeps } from './reused-offsets.ts'
 import { StaleRanges, type StaleRangesDeps } from './stale-ranges.ts'
 import { TopicQueues, type TopicQueuesDeps } from './topic-queues.ts'
-import { TruncatedQueues, type TruncatedQueuesDeps } from './truncated-queues.ts'
+import { TruncatedQueues } from './truncated-queues.ts'
 import { pullConsumers, type PullConsumersDeps } from './consumer-kind.ts'
-import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 import { GroupSubscriptions } from './group-subscriptions.ts'
 
-type ConsumeDeps = Pick<BasicDeps, 'listen'> &
-  OffsetInheritanceDeps &
+type ConsumeDeps = OffsetInheritanceDeps &
   LockLeasesDeps &
   DeliveryHistoryDeps &
-  Pick<TruncatedQueuesDeps, 'store' | 'log'> &
   StaleRangesDeps &
   ReusedOffsetsDeps &
   Omit<RecoveriesDeps, 'ranges' | 'reused'> &
   Omit<ConsumerPositionsDeps, 'commits' | 'pullOffsets' | 'recoveries' | 'ranges' | 'reused'> &
   Omit<PullConsumersDeps, 'commits' | 'pullOffsets'> &
-  Omit<OffsetCommitsDeps, 'options'> &
+  Omit<OffsetCommitsDeps, 'limits'> &
   Omit<TopicQueuesDeps, 'brokerName'> & {
-    readonly offsets: ConsumerOffsets
-    readonly progress: Pick<ConsumerProgress, 'register'>
-    readonly polls: Pick<LongPolls, 'wake'>
-    readonly clients: Pick<Clients, 'onGroupChanged'>
-    readonly relay: Pick<ClientRelay, 'reportPullOffsets' | 'onPullOffsets'>
-    readonly budgets: Pick<RegistryBudgets, 'deliveries' | 'pullOffsets'>
-    readonly leadership: Pick<Leadership, 'term'>
+    readonly polls: LongPolls
   }
 
-const OFFSET_COMMIT_OPTIONS = { periodMs: 200, maxPending: 200_000 }
+const OFFSET_COMMIT_LIMITS = { periodMs: 200, maxPending: 200_000 }
 
 function consumeServices(deps: ConsumeDeps) {
   const { listen, leadership, budgets, relay, options } = deps
   const ranges = new StaleRanges(deps)
   const reused = listen(new ReusedOffsets(deps))
   const recoveries = listen(new Recoveries({ ...deps, ranges, reused }))
-  const commits = listen(new OffsetCommits({ ...deps, options: OFFSET_COMMIT_OPTIONS }))
+  const commits = listen(new OffsetCommits({ ...deps, limits: OFFSET_COMMIT_LIMITS }))
   const inheritance = listen(new OffsetInheritance(deps))
   const report: PullOffsetsDeps['report'] = (positions) => relay.reportPullOffsets(positions)
   const pullOffsets = listen(new PullOffsets({ ...deps, budget: budgets.pullOffsets, report }))
@@ -93,13 +80,13 @@ export const consumeFeature = defineFeature({
   directory: 'messaging/consume',
   operations: consumeOperations,
   extensionPoints: () => ({ groupSubscriptions: new GroupSubscriptions() }),
-  tables: (deps: AddedQueuesDeps & Pick<TableDeps, 'applying'> & { readonly topics: Pick<Topics, 'has'> }) => ({
+  tables: (deps: AddedQueuesDeps & Pick<TableDeps, 'applying'> & { readonly topics: Topics }) => ({
     addedQueues: new AddedQueues(deps),
     deletedQueues: new DeletedQueues(deps),
     recoveryTable: new RecoveryTable(deps),
   }),
   services: consumeServices,
-  handlers: (deps: PullDeps & OffsetHandlersDeps & QueueLockDeps & AssignmentDeps & FailedDeliveriesDeps) => ({
+  handlers: (deps: PullDeps & OffsetHandlersDeps & QueueLockDeps & AssignmentDeps) => ({
     ...pullHandlers(deps),
     ...offsetHandlers(deps),
     ...queueLockHandlers(deps),

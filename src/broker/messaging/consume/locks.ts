@@ -4,20 +4,15 @@ import { groupNameError } from '../../../message/topic-name.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { QueueRef } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
-import type { LockedQueue, LockLease, QueueLocks } from '../../foundation/metadata/queue-locks.ts'
-import { consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { LockedQueue, LockLease } from '../../foundation/metadata/queue-locks.ts'
+import { consumableTopic } from '../../foundation/metadata/topics.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { ConsumeHandlers } from './operations.ts'
 
-export interface LockLeasesDeps extends LeaseWatcherDeps {
-  readonly locks: QueueLocks
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly tasks: Pick<Tasks, 'define'>
-}
+export type LockLeasesDeps = Foundation & LeaseWatcherDeps
 
 /** RocketMQ rocketmq.broker.rebalance.lockMaxLiveTime. */
 const LEASE_MS = 60_000
@@ -121,11 +116,8 @@ export class LockLeases implements Lifecycle {
   }
 }
 
-export interface QueueLockDeps {
-  readonly topics: Pick<Topics, 'get'>
-  readonly locks: Pick<QueueLocks, 'unlock'>
-  readonly lockLeases: Pick<LockLeases, 'lock'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
+export interface QueueLockDeps extends Foundation {
+  readonly lockLeases: LockLeases
 }
 
 export function queueLockHandlers({

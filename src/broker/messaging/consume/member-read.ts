@@ -39,7 +39,7 @@ export const MEMBER_READ_MESSAGES_MAX = 256
 
 /** Undefined in the usual case: whatever this member skips, no other one wants. */
 export function memberRead(
-  clients: Pick<Clients, 'filtersOf'>,
+  clients: Clients,
   { topic, group, queueId }: GroupQueue,
   { member: { clientId, otherFilters = '' }, subscription }: Reading,
   isOutdated = false,

@@ -4,13 +4,12 @@
  * proposed at most one period after it arrives, and before a leadership transfer. A request that waits for its commit
  * is not delayed by the period: it goes into the command after the one in flight.
  */
-import { type Clock, oncePerTurn, sleep, type Timer } from '../../../lib/clock.ts'
+import { oncePerTurn, sleep, type Timer } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
-import { type ConsumerOffsets, offsetCommands, type GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { offsetCommands, type GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
 import { brokerError, busy } from '../../foundation/common/errors.ts'
 import { topicGroupKey } from '../../foundation/common/group-keys.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
 import { FairShares } from '../../../lib/fair-shares.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 
@@ -56,12 +55,8 @@ interface Batch {
 /** Keeps a command below `COMMAND_BYTES_MAX`, even if each offset is a new row with names of the maximum length. */
 const OFFSETS_PER_COMMAND = 10_000
 
-export interface OffsetCommitsDeps {
-  readonly offsets: Pick<ConsumerOffsets, 'get'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term' | 'onChange'>
-  readonly clock: Clock
-  readonly options: {
+export interface OffsetCommitsDeps extends Foundation {
+  readonly limits: {
     /** Minimum interval between commands for which no request waits. */
     readonly periodMs: number
     /**
@@ -202,7 +197,7 @@ export class OffsetCommits {
   }
 
   #hasRoom(owner = BROKER_OWNER): boolean {
-    return this.#shares.fits(owner, 1, this.#deps.options.maxPending)
+    return this.#shares.fits(owner, 1, this.#deps.limits.maxPending)
   }
 
   #takeWaiting(): Waiter[] {
@@ -211,7 +206,7 @@ export class OffsetCommits {
   }
 
   #wait(done: Done, queue?: GroupQueue, owner = BROKER_OWNER): void {
-    if (!this.#waitingShares.fits(owner, 1, this.#deps.options.maxPending)) {
+    if (!this.#waitingShares.fits(owner, 1, this.#deps.limits.maxPending)) {
       throw busy(
         `too many requests are waiting for an offset commit (${this.#waiting.length}); retry later`,
         'pendingRequests',
@@ -273,7 +268,7 @@ export class OffsetCommits {
     this.#pending = new Map()
     this.#shares = new FairShares()
     this.#inFlight = rows
-    this.#nextFlushMs = this.#deps.clock.monotonicMs() + this.#deps.options.periodMs
+    this.#nextFlushMs = this.#deps.clock.monotonicMs() + this.#deps.limits.periodMs
     const term = this.#term
     let failure: Error | undefined
     /** By `topic@group`. */

@@ -3,36 +3,20 @@
  * (`added-queues.ts`). Until they are recorded, a group without an offset starts at the beginning of those queues.
  */
 import { Alarm } from '../../../lib/alarm.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
 import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { consumeOperations } from './operations.ts'
 import type { TopicConsumer } from './topic-consumer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
 import { type AddedQueues, addedQueueCommands } from './added-queues.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
-export interface OffsetInheritanceDeps {
-  readonly addedQueues: Pick<AddedQueues, 'has' | 'hasQueue' | 'topics'>
-  readonly topics: Pick<Topics, 'get'>
+export interface OffsetInheritanceDeps extends Foundation {
+  readonly addedQueues: AddedQueues
   /** The names of the broker groups that have the topic; undefined if no name server responds. */
   readonly brokersOf: (topic: string) => Promise<readonly string[] | undefined>
-  readonly otherGroups: Pick<OtherGroups, 'call' | 'refusalOf'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly autoCreate: Pick<AutoCreate, 'retryTopic'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly clock: Clock
-  readonly log: Log
-  readonly options: { readonly brokerName: string; readonly autoCreateSubscriptionGroup: boolean }
-  readonly tasks: Pick<Tasks, 'define'>
 }
 
 const RETRY_MS = 1_000

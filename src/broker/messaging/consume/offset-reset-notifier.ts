@@ -5,27 +5,15 @@
 import { STATIC_BROKER_NAME } from '../../../message/topic-name.ts'
 import type { ClientEvent } from '../../foundation/api/context.ts'
 import type { OffsetTable } from '../../foundation/api/shapes.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
-import type { RequestModes } from '../../foundation/metadata/request-modes.ts'
-import type { ClientRelay } from '../../foundation/sessions/client-relay.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
-
-export interface OffsetResetNotifierDeps {
-  readonly clients: Pick<Clients, 'consumers' | 'consumerGroup' | 'consumerGroups' | 'subscription'>
-  readonly relay: Pick<ClientRelay, 'notify'>
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
-  readonly queueLocations: Pick<QueueLocations, 'isStatic'>
-  readonly requestModes: Pick<RequestModes, 'get'>
-}
+import type { Foundation } from '../../foundation/foundation.ts'
 
 export type QueueOffsets = ReadonlyMap<number, number>
 type Reset = Pick<Extract<ClientEvent, { kind: 'offsetReset' }>, 'topic' | 'group' | 'timestampMs' | 'force'>
 
 export class OffsetResetNotifier {
-  readonly #deps: OffsetResetNotifierDeps
+  readonly #deps: Foundation
 
-  constructor(deps: OffsetResetNotifierDeps) {
+  constructor(deps: Foundation) {
     this.#deps = deps
   }
 
@@ -51,7 +39,7 @@ export class OffsetResetNotifier {
   notify({ topic, group, timestampMs, force }: Reset, targets: QueueOffsets): void {
     const { clients, relay, identity, queueLocations } = this.#deps
     const brokerName = queueLocations.isStatic(topic) ? STATIC_BROKER_NAME : identity.brokerName
-    const reset = { topic, group, timestampMs, force, offsets: offsetTableOf({ brokerName }, topic, targets) }
+    const reset = { topic, group, timestampMs, force, offsets: offsetTableOf(brokerName, topic, targets) }
     for (const member of clients.consumers(group)) {
       relay.notify(member, { kind: 'offsetReset', ...reset, language: member.language })
     }
@@ -65,10 +53,6 @@ export class OffsetResetNotifier {
   }
 }
 
-export function offsetTableOf(
-  { brokerName }: Pick<BrokerIdentity, 'brokerName'>,
-  topic: string,
-  offsets: QueueOffsets,
-): OffsetTable {
+export function offsetTableOf(brokerName: string, topic: string, offsets: QueueOffsets): OffsetTable {
   return [...offsets].map(([queueId, offset]) => [{ brokerName, queueId, topic }, offset])
 }

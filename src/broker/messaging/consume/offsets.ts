@@ -2,17 +2,13 @@
  * Consumer offsets and queue positions (RocketMQ ConsumerManageProcessor, AdminBrokerProcessor). Reads are linearizable
  * and cover committed messages only, so a consumer can safely start at any offset that they return.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { isLightQueue } from '../../../message/logical-queues.ts'
 import { retryTopic } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { fail } from '../../foundation/api/broker-api.ts'
 import { DEFERRED } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import { type Topics, TOPIC_QUEUES_MAX } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { TOPIC_QUEUES_MAX } from '../../foundation/metadata/topics.ts'
 import type { ConsumerPositions } from './consumer-positions.ts'
 import type { DeliveryHistory } from './delivery-history.ts'
 import type { OffsetCommits } from './offset-commits.ts'
@@ -21,27 +17,19 @@ import type { ConsumeHandlers } from './operations.ts'
 import type { ReusedOffsets } from './reused-offsets.ts'
 import type { TruncatedQueues } from './truncated-queues.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
-import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import type { GroupSubscriptions } from './group-subscriptions.ts'
 
 /** Keeps a response well below the frame limit and the timeout of a relayed call. */
 const CONSUMERS_PER_PAGE = 2_000
 
-export interface OffsetHandlersDeps {
-  readonly topics: Topics
-  readonly groups: SubscriptionGroups
-  readonly offsets: ConsumerOffsets
+export interface OffsetHandlersDeps extends Foundation {
   readonly commits: OffsetCommits
-  readonly owners: Pick<RowOwners, 'ownerOf'>
-  readonly inheritance: Pick<OffsetInheritance, 'isUndecided'>
+  readonly inheritance: OffsetInheritance
   readonly groupSubscriptions: GroupSubscriptions
-  readonly deliveryHistory: Pick<DeliveryHistory, 'interrupt'>
-  readonly positions: Pick<ConsumerPositions, 'asking' | 'isStaleCommit'>
-  readonly reusedOffsets: Pick<ReusedOffsets, 'prepare'>
-  readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
-  readonly clock: Pick<Clock, 'nowMs'>
-  readonly store: Pick<MessageStore, 'isRecentQueue' | 'queueBounds' | 'queueOffsetByTime' | 'earliestTime'>
+  readonly deliveryHistory: DeliveryHistory
+  readonly positions: ConsumerPositions
+  readonly reusedOffsets: ReusedOffsets
+  readonly truncatedQueues: TruncatedQueues
 }
 
 export function offsetHandlers(deps: OffsetHandlersDeps) {

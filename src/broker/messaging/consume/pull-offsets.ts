@@ -5,10 +5,10 @@
  * As in RocketMQ, this is kept in memory only: a new leader learns the positions from the next pulls. A follower that
  * serves pulls reports its positions to the leader in batches.
  */
-import type { Clock, Timer } from '../../../lib/clock.ts'
+import type { Timer } from '../../../lib/clock.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Budget } from '../../foundation/limits/ledger.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { GroupQueueMap, type QueueScope } from './group-queue-map.ts'
 import type { GroupOffset } from './offset-commits.ts'
 
@@ -22,10 +22,8 @@ interface Position extends GroupOffset {
   readonly maxQueueOffset?: number
 }
 
-export interface PullOffsetsDeps {
+export interface PullOffsetsDeps extends Foundation {
   readonly budget: Budget
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly clock: Pick<Clock, 'after'>
   /** Sends positions to the leader. Delivery is best effort. */
   readonly report: (positions: readonly GroupOffset[]) => void
 }

@@ -4,14 +4,12 @@
  * and runs again.
  */
 import { BufferLoan } from '../../../lib/buffer-pool.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { GAP_STEP } from '../../../domain/queue-gaps.ts'
 import { Perm } from '../../../domain/topic-flags.ts'
 import { recordOffset } from '../../../message/record.ts'
 import { topicNameError } from '../../../message/topic-name.ts'
 import {
   emptyResult,
-  type MessageStore,
   type PullRequest as StorePull,
   type PullResult as StoreResult,
   type PullStatus,
@@ -21,17 +19,11 @@ import { type RequestContext, pollDeadline } from '../../foundation/api/context.
 import { type Callback, DEFERRED } from '../../foundation/api/operation.ts'
 import type { PullRequest, PullResult } from '../../foundation/api/shapes.ts'
 import { brokerError, busy } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { LongPoll, LongPolls } from '../delivery/long-polls.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import type { GroupForbidden } from '../../foundation/metadata/group-forbidden.ts'
-import { type SubscriptionGroups, type SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
-import { consumableTopic, isReadable, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
-import type { DeliveryThrottle } from '../../foundation/quotas/delivery-throttle.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import type { SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
+import { consumableTopic, isReadable, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import {
   type Subscription,
   checkExpressionType,
@@ -39,10 +31,7 @@ import {
   parseSubscription,
   isTagExpression,
 } from '../../foundation/sessions/subscription.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
-import type { Members } from '../../foundation/group/members.ts'
-import type { ResponseBacklog } from '../../foundation/common/ports.ts'
 import type { ConsumerPositions } from './consumer-positions.ts'
 import type { DeliveryHistory } from './delivery-history.ts'
 import { FilterCache } from './filter-cache.ts'
@@ -57,44 +46,15 @@ import type { TruncatedQueues } from './truncated-queues.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import { LEADER_ID } from '../../../domain/rocketmq-constants.ts'
 
-export interface PullDeps {
-  readonly topics: Topics
-  readonly groups: SubscriptionGroups
-  readonly autoCreate: AutoCreate
-  readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
-  readonly clients: Pick<Clients, 'subscription' | 'consumerGroup' | 'filtersOf'>
-  readonly store: Pick<MessageStore, 'endOffset' | 'queueBounds' | 'localMin' | 'countIn'>
+export interface PullDeps extends Foundation {
   readonly polls: LongPolls
-  readonly pullOffsets: Pick<PullOffsets, 'record' | 'recordMember' | 'lastMaxQueueOffset'>
-  readonly deliveryHistory: Pick<DeliveryHistory, 'record'>
-  readonly positions: Pick<
-    ConsumerPositions,
-    'checkPull' | 'isStaleCommit' | 'isFenced' | 'ignoresRedirect' | 'limitOf'
-  >
-  readonly recoveries: Pick<Recoveries, 'nextOffset' | 'suspectLost'>
-  readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
-  readonly offsets: Pick<ConsumerOffsets, 'get'>
-  readonly commits: Pick<OffsetCommits, 'isOpen' | 'offer' | 'pending'>
-  readonly reader: Pick<GroupReader, 'pull' | 'hasFilter'>
-  readonly deliveryThrottle: DeliveryThrottle
-  readonly members: Pick<Members, 'followerFor'>
-  /** Whether too many response bytes are waiting to be written to clients. */
-  readonly responses: ResponseBacklog
-  readonly leadership: Pick<Leadership, 'isReady' | 'isCatchingUp'>
-  readonly identity: BrokerIdentity
-  readonly stats: Pick<BrokerStats, 'got' | 'getMissed' | 'started' | 'finished'>
-  readonly clock: Clock
-  readonly options: {
-    readonly brokerPermission: number
-    readonly enablePropertyFilter: boolean
-    readonly maxHeldPulls: number
-    readonly longPollingEnable: boolean
-    readonly shortPollingTimeMills: number
-    readonly maxTransferBytesOnMessageInMemory: number
-    readonly maxTransferCountOnMessageInMemory: number
-    readonly slaveReadEnable: boolean
-    readonly slowPullBytes: number
-  }
+  readonly pullOffsets: PullOffsets
+  readonly deliveryHistory: DeliveryHistory
+  readonly positions: ConsumerPositions
+  readonly recoveries: Recoveries
+  readonly truncatedQueues: TruncatedQueues
+  readonly commits: OffsetCommits
+  readonly reader: GroupReader
 }
 
 /** A validated pull that is running or parked. */

@@ -7,36 +7,24 @@
  */
 import { allows } from '../../../domain/feature-levels.ts'
 import { GAP_STEP } from '../../../domain/queue-gaps.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { isLiteQueue } from '../../../message/logical-queues.ts'
 import { isBookkeepingTopic } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
-import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
+import type { Command } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { topicCommands } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
-import type { QueueCounters } from '../../foundation/replication/queue-counters.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import { type Recovery, recoveryCommands, type RecoveryTable } from './recovery-table.ts'
 import type { ReusedOffsets } from './reused-offsets.ts'
 import { deletedQueueCommands, type DeletedQueues, RESTORED_KEY } from './stale-range-table.ts'
 import { type StaleRanges, topicKey } from './stale-ranges.ts'
 
-export interface RecoveriesDeps {
+export interface RecoveriesDeps extends Foundation {
   readonly recoveryTable: RecoveryTable
-  readonly deletedQueues: Pick<DeletedQueues, 'get'>
-  readonly ranges: Pick<StaleRanges, 'add' | 'lastOfTopic'>
-  readonly reused: Pick<ReusedOffsets, 'all' | 'recovered'>
-  readonly counters: Pick<QueueCounters, 'continuation'>
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term' | 'onChange'>
-  readonly replica: { status(): { readonly electedUncleanly: boolean } }
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly store: Pick<MessageStore, 'endOffset' | 'topics' | 'queueIds' | 'nextQueueOffset'>
-  readonly tasks: Pick<Tasks, 'every'>
-  readonly clock: Clock
+  readonly deletedQueues: DeletedQueues
+  readonly ranges: StaleRanges
+  readonly reused: ReusedOffsets
 }
 
 const HOUR_MS = 3_600_000

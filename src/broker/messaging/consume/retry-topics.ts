@@ -19,8 +19,8 @@ import type { Topics } from '../../foundation/metadata/topics.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 
 export interface RetryTables {
-  readonly topics: Pick<Topics, 'has' | 'namesWithPrefix'>
-  readonly groups: Pick<SubscriptionGroups, 'has'>
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
 }
 
 type RecordFilter = (record: Buffer) => boolean
@@ -58,7 +58,7 @@ export function popRetryDestination(tables: RetryTables, topic: string, group: s
  * POP retry names its group in ORIGIN_GROUP; any other record belongs to the group whose send-back topic this is.
  */
 export function ownRetries(
-  groups: Pick<SubscriptionGroups, 'has'>,
+  groups: SubscriptionGroups,
   { topic, group }: { readonly topic: string; readonly group: string },
   filter?: RecordFilter,
 ): RecordFilter | undefined {
@@ -71,7 +71,7 @@ export function ownRetries(
 
 /** Whether `group` gets a message of one of its retry topics; see `ownRetries`. */
 export function isRetryOf(
-  groups: Pick<SubscriptionGroups, 'has'>,
+  groups: { has(group: string): boolean },
   group: string,
   message: Pick<RecordDraft, 'topic' | 'properties'>,
 ): boolean {
@@ -88,11 +88,7 @@ export function isRetryOf(
 }
 
 /** The retry topics to delete with `topic` (RocketMQ clearRetryTopicWhenDeleteTopic). */
-export async function retriesOfTopic(
-  tables: RetryTables,
-  topic: string,
-  clock: Pick<Clock, 'endOfTurn'>,
-): Promise<string[]> {
+export async function retriesOfTopic(tables: RetryTables, topic: string, clock: Clock): Promise<string[]> {
   const retries: string[] = []
   const visit = (name: string): void => {
     if (!name.endsWith(topic)) return

@@ -6,15 +6,13 @@
  * A recovery is one row of `DeletedQueues`, however many queues there are.
  */
 import { allows } from '../../../domain/feature-levels.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { isLmq } from '../../../message/logical-queues.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
-import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
+import type { Command } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { lossCommands } from '../../foundation/metadata/losses.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { Recovery } from './recovery-table.ts'
 import {
   deletedQueueCommands,
@@ -26,14 +24,8 @@ import {
   RETURN_PREFIX,
 } from './stale-range-table.ts'
 
-export interface ReusedOffsetsDeps {
+export interface ReusedOffsetsDeps extends Foundation {
   readonly deletedQueues: DeletedQueues
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly store: Pick<MessageStore, 'endOffset' | 'logStart' | 'queueBounds' | 'queueOffsetAt' | 'queueOffsetByTime'>
-  readonly tasks: Pick<Tasks, 'every'>
-  readonly clock: Clock
-  readonly options: { readonly fileReservedTime: number }
 }
 
 const HOUR_MS = 3_600_000

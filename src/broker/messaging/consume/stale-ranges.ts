@@ -6,12 +6,12 @@
  * No range is dropped for lack of room. The range of a group's queue (`topic@group@queueId`) is merged into that of
  * its topic (`topic@@`), and that into the range of all topics whose names share a hash (`@@hash`).
  */
-import { type Clock, nextTurn } from '../../../lib/clock.ts'
+import { nextTurn } from '../../../lib/clock.ts'
 import { javaHashCode } from '../../../message/tags-code.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
-import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import {
   deletedQueueCommands,
   type DeletedQueues,
@@ -21,12 +21,8 @@ import {
   widened,
 } from './stale-range-table.ts'
 
-export interface StaleRangesDeps {
+export interface StaleRangesDeps extends Foundation {
   readonly deletedQueues: DeletedQueues
-  readonly offsets: Pick<ConsumerOffsets, 'get'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly tasks: Pick<Tasks, 'every'>
-  readonly clock: Clock
 }
 
 /**

@@ -1,20 +1,18 @@
 /** The queues of a topic across all broker groups, according to the name servers (RocketMQ TopicRouteInfoManager). */
-import type { Clock } from '../../../lib/clock.ts'
 import { Perm } from '../../../domain/topic-flags.ts'
 import { isLightQueue } from '../../../message/logical-queues.ts'
 import type { QueueRef } from '../../foundation/api/shapes.ts'
-import { clampQueueCount, consumableTopic, isReadable, type Topics } from '../../foundation/metadata/topics.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { clampQueueCount, consumableTopic, isReadable } from '../../foundation/metadata/topics.ts'
 
-export interface TopicQueuesDeps {
+export interface TopicQueuesDeps extends Foundation {
   /** The topic's queues in each broker group; undefined if no name server responds. */
   readonly lookUpRoute: (
     topic: string,
   ) => Promise<
     readonly { readonly brokerName: string; readonly perm: number; readonly readQueueNums: number }[] | undefined
   >
-  readonly topics: Pick<Topics, 'get'>
   readonly brokerName: string
-  readonly clock: Clock
 }
 
 const CACHE_TTL_MS = 3_000

@@ -3,8 +3,7 @@
  * was elected from incomplete logs: a warning tells operators that consumers have handled messages which no longer
  * exist.
  */
-import type { Log } from '../../../lib/log.ts'
-import type { MessageStore } from '../../../store/index.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 
 export interface TruncatedQueue {
   readonly topic: string
@@ -18,11 +17,9 @@ export interface TruncatedQueue {
   readonly end: number
 }
 
-export interface TruncatedQueuesDeps {
+export interface TruncatedQueuesDeps extends Foundation {
   /** Whether this node was elected with votes from nodes whose logs may have lost entries. */
   readonly isElectedUncleanly: () => boolean
-  readonly store: Pick<MessageStore, 'nextQueueOffset' | 'offsetAfter'>
-  readonly log: Log
 }
 
 const QUEUES_MAX = 100

@@ -10,9 +10,8 @@ import type { SendId } from '../../../message/send-id.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { SendReceipt, Stored } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { type MessageKey, recallDigest } from './message-key.ts'
 import type { StoredSend } from './producer-sessions.ts'
 import { NO_RECORD, type Receipt, type ReceiptKey, type ReceiptRun, type SendsTable } from './sends-table.ts'
@@ -23,12 +22,9 @@ export interface OpenTransactions {
   isPending(queueOffset: number): boolean
 }
 
-export interface DeduplicatorDeps {
-  readonly table: Pick<SendsTable, 'sessions' | 'windows'>
+export interface DeduplicatorDeps extends Foundation {
+  readonly table: SendsTable
   readonly halfMessages: OpenTransactions
-  readonly leadership: Pick<Leadership, 'term'>
-  readonly clock: Pick<Clock, 'nowMs'>
-  readonly options: { readonly deduplicationMaxKeys: number }
 }
 
 /** One message or one batch. */

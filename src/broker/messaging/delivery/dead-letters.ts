@@ -19,7 +19,7 @@ export interface Failure {
   readonly popTimeMs?: number | undefined
 }
 
-type TopicCreator = Pick<AutoCreate, 'topic'>
+type TopicCreator = AutoCreate
 
 /** The group's dead-letter topic, which is created if necessary. */
 export function deadLetterTopic(

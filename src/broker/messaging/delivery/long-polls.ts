@@ -3,13 +3,13 @@
  * poll is resumed at most once: when it is woken, when its time is up, after a change of leadership, or when its topic
  * is deleted.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { MessageFilter } from '../../foundation/api/shapes.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { BROKER_OWNER, ownerOf, type OwnerSource } from '../../foundation/limits/owner.ts'
-import { POLL_BYTES, type RegistryBudgets } from '../../foundation/limits/registries.ts'
+import { POLL_BYTES } from '../../foundation/limits/registries.ts'
 import { expressionBytes } from '../../foundation/sessions/subscription.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import { pace } from '../../../lib/pacing.ts'
 
 interface Waiting {
@@ -44,12 +44,6 @@ interface Competitor extends Waiting {
 
 export type LongPoll = Reader | Competitor
 
-export interface LongPollsDeps {
-  readonly budgets: Pick<RegistryBudgets, 'longPolls'>
-  readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'every'>
-}
-
 interface Held {
   readonly poll: LongPoll
   readonly dueMs: number
@@ -77,7 +71,7 @@ const RESUME_UNITS = 20
 const sweepOf = (timeMs: number): number => Math.floor(timeMs / SWEEP_PERIOD_MS)
 
 export class LongPolls implements Lifecycle {
-  readonly #deps: LongPollsDeps
+  readonly #deps: Foundation
   readonly #byTopic = new Map<string, Polls>()
   /** By the period in which they are due, so that a sweep does not scan thousands of idle polls. */
   readonly #bySweep = new Map<number, Set<Held>>()
@@ -86,7 +80,7 @@ export class LongPolls implements Lifecycle {
   #readerCount = 0
   #isClosed = false
 
-  constructor(deps: LongPollsDeps) {
+  constructor(deps: Foundation) {
     this.#deps = deps
     this.#task = deps.tasks.every({ name: 'long-poll-expiry', periodMs: SWEEP_PERIOD_MS }, () => this.#sweep())
   }

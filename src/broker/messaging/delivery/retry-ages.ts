@@ -39,11 +39,7 @@ export function firstStoreMs(message: Pick<StoredMessage, 'topic' | 'properties'
 }
 
 /** Adds the age of `message` to the `properties` of its retry. For a dead letter, the age restarts. */
-export function withAge(
-  properties: EditedProperties,
-  message: StoredMessage,
-  topics: Pick<Topics, 'get'>,
-): EditedProperties {
+export function withAge(properties: EditedProperties, message: StoredMessage, topics: Topics): EditedProperties {
   const topic = isDlqTopic(message.topic) ? undefined : topics.get(subscribedTopicOf(message) ?? '')
   if (topic === undefined || limitsOf(topic).maxAgeMs === undefined) return properties
   return properties.withIfFits(PropertyName.FIRST_STORE_MS, String(firstStoreMs(message)))

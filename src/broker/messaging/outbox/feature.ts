@@ -1,14 +1,13 @@
 /** Hands messages that the broker writes itself to another broker group, exactly once and in order. */
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
-import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
-import { MessageHomes, type MessageHomesDeps } from './homes.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { MessageHomes } from './homes.ts'
 import { Inbox, type InboxDeps } from './inbox.ts'
 import { outboxOperations } from './operations.ts'
 import { Outbox, type OutboxDeps } from './outbox.ts'
 import { OutboxTable } from './table.ts'
 
-export type OutboxFeatureDeps = Pick<BasicDeps, 'listen'> &
-  Omit<MessageHomesDeps & OutboxDeps & InboxDeps, 'messageHomes'> & { readonly logHolds: Pick<LogHolds, 'addSource'> }
+export type OutboxFeatureDeps = Foundation & Omit<OutboxDeps & InboxDeps, 'messageHomes'>
 
 export const outboxFeature = defineFeature({
   directory: 'messaging/outbox',

@@ -4,17 +4,10 @@
  */
 import type { RecordDraft } from '../../../message/record.ts'
 import { isRetryTopic, isSendForbidden } from '../../../message/topic-name.ts'
-import { type Topics, toReadableQueue } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { toReadableQueue } from '../../foundation/metadata/topics.ts'
 import { enclosed } from './envelope.ts'
 import { popOriginOf } from '../../../message/pop-retries.ts'
-
-export interface MessageHomesDeps {
-  readonly queueLocations: Pick<QueueLocations, 'homeOf' | 'activeSuccession'>
-  readonly topics: Pick<Topics, 'get'>
-  readonly leadership: Pick<Leadership, 'term'>
-}
 
 export class MessageHomes {
   /**
@@ -28,9 +21,9 @@ export class MessageHomes {
    * itself.
    */
   homeOfKey: (message: RecordDraft) => string | undefined = () => undefined
-  readonly #deps: MessageHomesDeps
+  readonly #deps: Foundation
 
-  constructor(deps: MessageHomesDeps) {
+  constructor(deps: Foundation) {
     this.#deps = deps
   }
 

@@ -7,16 +7,8 @@ import type { RecordDraft } from '../../../message/record.ts'
 import { isRetryTopic, SystemTopic } from '../../../message/topic-name.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import { brokerError, busy } from '../../foundation/common/errors.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { SlaveAcks } from '../../foundation/replication/slave-acks.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
-import type { StateMachine } from '../../foundation/replication/state-machine.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { type Envelope, envelopesOf, isAfter } from './envelope.ts'
 import type { MessageHomes } from './homes.ts'
 import { OneProposalEach } from './one-proposal-each.ts'
@@ -24,19 +16,9 @@ import type { outboxOperations } from './operations.ts'
 import { outboxCommands, type OutboxTable } from './table.ts'
 import { popOriginOf } from '../../../message/pop-retries.ts'
 
-export interface InboxDeps {
+export interface InboxDeps extends Foundation {
   readonly outboxTable: OutboxTable
   readonly messageHomes: MessageHomes
-  readonly queueLocations: Pick<QueueLocations, 'succession'>
-  readonly topics: Pick<Topics, 'has'>
-  readonly autoCreate: Pick<AutoCreate, 'topicWithQueues'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  /** Present on a SYNC_MASTER. */
-  readonly slaveAcks: Pick<SlaveAcks, 'confirm'> | undefined
-  readonly machine: Pick<StateMachine, 'appliedIndex'>
-  readonly stats: Pick<BrokerStats, 'delivered'>
-  readonly identity: Pick<BrokerIdentity, 'storeHost'>
 }
 
 export class Inbox {

@@ -6,10 +6,10 @@ import type { Leadership } from '../../foundation/replication/leadership.ts'
  * it is applied or the term ends, because a second one would store the same messages again.
  */
 export class OneProposalEach {
-  readonly #leadership: Pick<Leadership, 'term'>
+  readonly #leadership: Leadership
   readonly #pending = new Map<string, { readonly term: number; readonly isApplied: () => boolean }>()
 
-  constructor(leadership: Pick<Leadership, 'term'>) {
+  constructor(leadership: Leadership) {
     this.#leadership = leadership
   }
 

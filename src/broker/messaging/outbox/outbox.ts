@@ -3,38 +3,22 @@
  * time, and forgets them once the target has stored them. A batch is repeated after any failure; the target recognizes
  * it (`inbox.ts`). A target that was restored from a backup gets again what it lacks, as far as the log still has it.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import type { MessageStore } from '../../../store/index.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
-import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import { busy } from '../../foundation/common/errors.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { type Envelope, envelopesOf, outboxTopic, targetOf } from './envelope.ts'
 import type { MessageHomes } from './homes.ts'
 import { OneProposalEach } from './one-proposal-each.ts'
 import { outboxOperations } from './operations.ts'
 import { outboxCommands, type OutboxTable } from './table.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { Hold } from '../../foundation/progress/queue-holds.ts'
 
-export interface OutboxDeps {
+export interface OutboxDeps extends Foundation {
   readonly outboxTable: OutboxTable
   readonly messageHomes: MessageHomes
-  readonly store: Pick<MessageStore, 'queueBounds' | 'topics'>
-  readonly corruptMessages: Pick<CorruptMessages, 'pull'>
-  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
-  readonly brokerGroups: Pick<BrokerGroups, 'get'>
-  readonly otherGroups: Pick<OtherGroups, 'call'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  /** `clusterId` identifies this group's log. */
-  readonly replica: { readonly clusterId: string | null }
-  readonly identity: Pick<BrokerIdentity, 'brokerName'>
-  readonly tasks: Pick<Tasks, 'every'>
-  readonly clock: Pick<Clock, 'monotonicMs'>
+  readonly corruptMessages: CorruptMessages
 }
 
 export interface OutboxBacklog {

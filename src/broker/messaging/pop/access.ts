@@ -1,21 +1,11 @@
 /** The settings of the broker, the topic and the group that can forbid a pop, with RocketMQ's error texts. */
 import { Perm } from '../../../domain/topic-flags.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
-import type { GroupForbidden } from '../../foundation/metadata/group-forbidden.ts'
-import { consumableTopic, isReadable, type Topics } from '../../foundation/metadata/topics.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { consumableTopic, isReadable } from '../../foundation/metadata/topics.ts'
 import type { PopQueue } from './pop-queue.ts'
 
-export interface AccessDeps {
-  readonly topics: Topics
-  readonly autoCreate: Pick<AutoCreate, 'groupOrDefault'>
-  readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
-  readonly identity: BrokerIdentity
-  readonly options: { readonly brokerPermission: number }
-}
-
-export function checkPopAccess(deps: AccessDeps, { topic: name, group: groupName, queueId }: PopQueue): void {
+export function checkPopAccess(deps: Foundation, { topic: name, group: groupName, queueId }: PopQueue): void {
   const { topics, identity, options } = deps
   if ((options.brokerPermission & Perm.read) === 0) {
     throw brokerError('BROKER_NO_PERMISSION', `the broker[${identity.ip}] pop message is forbidden`)

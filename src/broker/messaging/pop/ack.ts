@@ -4,21 +4,19 @@
  * effect, but only after this node has confirmed that it is still the leader.
  */
 import { Batches } from '../../../lib/batches.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import {
   BATCH_ACK_MESSAGES_MAX,
   POPPED_BATCH_MESSAGES_MAX,
   STOCK_POP_MESSAGES_MAX,
 } from '../../../message/pop-limits.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import type { Receipt } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Recoveries } from '../consume/recoveries.ts'
 import type { TruncatedQueues } from '../consume/truncated-queues.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
-import { consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
+import { consumableTopic } from '../../foundation/metadata/topics.ts'
 import { pace, workMeter } from '../../../lib/pacing.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { DeliveryHistory } from '../consume/delivery-history.ts'
@@ -30,26 +28,21 @@ import { orderChanges } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
 import { orderedAckKey, type PopPositions } from './positions.ts'
 import type { Prefetch } from './prefetch.ts'
-import { newVisibility, type VisibilityDeps } from './invisibility.ts'
+import { newVisibility } from './invisibility.ts'
 import type { PopRenewals } from './renewals.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 
-export interface AckDeps extends VisibilityDeps {
-  readonly topics: Topics
+export interface AckDeps extends Foundation {
   readonly poppedBatches: PoppedBatches
   readonly proposer: PopProposer
   readonly acks: AcksInFlight
-  readonly popPositions: Pick<PopPositions, 'isUnblocking'>
+  readonly popPositions: PopPositions
   readonly popRenewals: PopRenewals
-  readonly prefetch: Pick<Prefetch, 'settled'>
-  readonly deliveryHistory: Pick<DeliveryHistory, 'holders' | 'acknowledged'>
+  readonly prefetch: Prefetch
+  readonly deliveryHistory: DeliveryHistory
   readonly polls: LongPolls
-  readonly recoveries: Pick<Recoveries, 'latest'>
-  readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly store: Pick<MessageStore, 'queueBounds'>
-  readonly clock: Clock
-  readonly options: { readonly popInflightMessageThreshold: number }
+  readonly recoveries: Recoveries
+  readonly truncatedQueues: TruncatedQueues
 }
 
 /** Entries in one batch. */

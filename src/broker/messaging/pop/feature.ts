@@ -1,9 +1,7 @@
 /** POP consumers: popped batches, acknowledgements and redelivery. */
-import { type BasicDeps, defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
+import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { Claims } from '../../foundation/replication/claims.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
 import { type AckDeps, ackHandlers } from './ack.ts'
 import { AcksInFlight } from './acks-in-flight.ts'
 import { PopProposer } from './pop-proposer.ts'
@@ -18,20 +16,14 @@ import { Prefetch } from './prefetch.ts'
 import { PopRevival, type PopRevivalDeps } from './revival.ts'
 import { type Keeper, keeperOf } from './recipients.ts'
 import { PopRenewals, type PopRenewalsDeps } from './renewals.ts'
-import type { ConsumerProgress } from '../../foundation/progress/consumer-progress.ts'
 import type { IsPopClosed } from './pop-queue.ts'
 
-type PopDeps = BasicDeps &
-  PopRetentionDeps &
+type PopDeps = PopRetentionDeps &
   Omit<
     PopsDeps & PopPositionsDeps & PopRevivalDeps & PopRenewalsDeps,
     'isPopClosed' | 'proposer' | 'claims' | 'acks' | 'positions'
   > & {
-    readonly progress: Pick<ConsumerProgress, 'register'>
     readonly polls: PopHandlersDeps['polls']
-    readonly leadership: Pick<Leadership, 'term'>
-    readonly isFenced: TableDeps['isFenced']
-    readonly logHolds: Pick<LogHolds, 'addSource'>
   }
 
 const PENDING_CHANGES_MAX = 100_000

@@ -1,5 +1,4 @@
 /** Pop, peek and long polling (RocketMQ PopMessageProcessor, PeekMessageProcessor, NotificationProcessor). */
-import type { Clock } from '../../../lib/clock.ts'
 import { pace } from '../../../lib/pacing.ts'
 import {
   EXTRA_POP_QUEUE_IDS,
@@ -8,29 +7,19 @@ import {
   STOCK_POP_MESSAGES_MAX,
 } from '../../../message/pop-limits.ts'
 import { popRetryTopics } from '../../../message/pop-retries.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { fail } from '../../foundation/api/broker-api.ts'
 import { type RequestContext, pollDeadline } from '../../foundation/api/context.ts'
 import { type Callback, DEFERRED } from '../../foundation/api/operation.ts'
 import type { PopResult, PopRequest } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import type { IsQueueClosed } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { FilterCache } from '../consume/filter-cache.ts'
 import type { LongPoll, LongPolls } from '../delivery/long-polls.ts'
 import type { GroupReader } from '../script-filters/group-reader.ts'
 import type { PullOffsets } from '../consume/pull-offsets.ts'
 import { ownRetries } from '../consume/retry-topics.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import type { GroupForbidden } from '../../foundation/metadata/group-forbidden.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import { consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
-import type { DeliveryThrottle } from '../../foundation/quotas/delivery-throttle.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
+import { consumableTopic } from '../../foundation/metadata/topics.ts'
 import { type Subscription, parseSubscription } from '../../foundation/sessions/subscription.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { checkPopAccess } from './access.ts'
 import { checkInvisibleTime } from './ack.ts'
 import { LatestAttempts } from './attempts.ts'
@@ -43,27 +32,13 @@ import { CONSUMER_EVENT, EXTRA_POP_EVENT, NEXT_POP_MS, type Prefetch, type Prefe
 import { ownerOf, type OwnerSource } from '../../foundation/limits/owner.ts'
 import { WaitingConsumers, type WaitingPop } from './waiting-consumers.ts'
 
-export interface PopHandlersDeps {
-  readonly topics: Topics
-  readonly groups: Pick<SubscriptionGroups, 'has'>
-  readonly autoCreate: AutoCreate
-  readonly offsets: ConsumerOffsets
-  readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
-  readonly clients: Pick<Clients, 'filtersOf'>
+export interface PopHandlersDeps extends Foundation {
   readonly pops: Pops
   readonly prefetch: Prefetch
-  readonly poppedBatches: Pick<PoppedBatches, 'get'>
-  readonly isQueueClosed: IsQueueClosed
+  readonly poppedBatches: PoppedBatches
   readonly polls: LongPolls
-  readonly deliveryThrottle: DeliveryThrottle
-  readonly pullOffsets: Pick<PullOffsets, 'record'>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'countIn'>
-  readonly reader: Pick<GroupReader, 'pull'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly stats: Pick<BrokerStats, 'got' | 'getMissed'>
-  readonly identity: BrokerIdentity
-  readonly clock: Clock
-  readonly options: { readonly brokerPermission: number; readonly maxTransferBytesOnMessageInMemory: number }
+  readonly pullOffsets: PullOffsets
+  readonly reader: GroupReader
 }
 
 /** Immediate retries of a pop that reads messages but finds none to deliver. */

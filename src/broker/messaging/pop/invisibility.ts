@@ -10,7 +10,7 @@
  */
 import type { Clock } from '../../../lib/clock.ts'
 import { allows } from '../../../domain/feature-levels.ts'
-import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 
 /** A change of one message's invisible time, as the log has it. */
 export interface NewVisibility {
@@ -20,15 +20,10 @@ export interface NewVisibility {
   readonly invisibleMs?: number | undefined
 }
 
-export interface VisibilityDeps {
-  readonly clock: Pick<Clock, 'nowMs'>
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
-}
-
-export type InvisibilityClock = Pick<Clock, 'nowMs' | 'monotonicMs'>
+export type InvisibilityClock = Clock
 
 /** The change that hides a message of the pop at `popTimeMs` for `invisibleMs` from now. */
-export function newVisibility(deps: VisibilityDeps, popTimeMs: number, invisibleMs: number): NewVisibility {
+export function newVisibility(deps: Foundation, popTimeMs: number, invisibleMs: number): NewVisibility {
   const visibleMs = Math.max(deps.clock.nowMs(), popTimeMs) + invisibleMs
   return allows(deps.featureLevel.current, 'invisibleDurations') ? { visibleMs, invisibleMs } : { visibleMs }
 }

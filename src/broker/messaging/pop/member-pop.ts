@@ -18,14 +18,14 @@ interface Stop {
 }
 
 export class MemberPop {
-  readonly #clients: Pick<Clients, 'filtersOf'>
+  readonly #clients: Clients
   readonly #request: PopRequest
   readonly #reading: Reading
   readonly #departures: number | undefined
   /** By `queueKey`: where the last read of each queue has stopped. */
   #stops: Map<string, Stop> | undefined
 
-  constructor(clients: Pick<Clients, 'filtersOf'>, request: PopRequest, reading: Reading) {
+  constructor(clients: Clients, request: PopRequest, reading: Reading) {
     this.#clients = clients
     this.#request = request
     this.#reading = reading
@@ -63,7 +63,7 @@ export class MemberPop {
   }
 
   /** Call it once the pop has released its queues. */
-  wakeOthers(polls: Pick<LongPolls, 'wake'>): void {
+  wakeOthers(polls: LongPolls): void {
     for (const { queue, wantedBy } of this.#stops?.values() ?? []) {
       // Of the pops for single queues, that of queue 0 reads the retries.
       const own = queue.topic === this.#request.topic ? queue.queueId : 0

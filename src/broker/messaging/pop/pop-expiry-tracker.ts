@@ -8,11 +8,11 @@ import { collectPaced } from '../../../lib/pacing.ts'
 import type { PoppedBatch } from './popped-batches.ts'
 
 export class PopExpiryTracker {
-  readonly #clock: Pick<Clock, 'nowMs' | 'monotonicMs' | 'endOfTurn'>
+  readonly #clock: Clock
   /** When each pop or its latest renewal was first seen (monotonic), and how old it was then. */
   #seen = new Map<string, { readonly sinceMs: number; readonly ageMs: number; readonly invisibleMs: number }>()
 
-  constructor(clock: Pick<Clock, 'nowMs' | 'monotonicMs' | 'endOfTurn'>) {
+  constructor(clock: Clock) {
     this.#clock = clock
   }
 

@@ -2,12 +2,12 @@
  * Combines the changes that pops and acknowledgements make in one event loop turn into one log entry for each owner.
  */
 import { assert } from '../../../lib/assert.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { busy } from '../../foundation/common/errors.ts'
 import type { Change } from '../../foundation/common/commands.ts'
-import type { Command, Proposals } from '../../foundation/common/ports.ts'
+import type { Command } from '../../foundation/common/ports.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { FairShares } from '../../../lib/fair-shares.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 
 interface Pending {
@@ -18,9 +18,7 @@ interface Pending {
   readonly reject: (error: unknown) => void
 }
 
-export interface PopProposerDeps {
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly clock: Clock
+export interface PopProposerDeps extends Foundation {
   /** The maximum number of pending changes, shared fairly among their senders. Further changes get `BROKER_BUSY`. */
   readonly maxPending: number
   /** The command that applies a list of changes and returns their results. */

@@ -2,23 +2,18 @@
  * Keeps retention from deleting a popped message while it is invisible. Unless it is acknowledged, it must be read from
  * its queue again for redelivery.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import type { IsQueueClosed } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { HoldSource } from '../../foundation/maintenance/log-holds.ts'
 import { isLmq } from '../../../message/logical-queues.ts'
 import { recordQueueId, recordQueueOffset, recordTopic } from '../../../message/record.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { Hold, HoldQuery } from '../../foundation/progress/queue-holds.ts'
 import type { PoppedBatches } from './popped-batches.ts'
 import type { PopQueue } from './pop-queue.ts'
 import { READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 
-export interface PopRetentionDeps {
+export interface PopRetentionDeps extends Foundation {
   readonly poppedBatches: PoppedBatches
-  readonly isQueueClosed: IsQueueClosed
-  readonly store: { readonly logical: Pick<MessageStore['logical'], 'read'> }
-  readonly clock: Pick<Clock, 'nowMs' | 'endOfTurn'>
 }
 
 /** An ordered pop is redelivered from its own queue, so a consumer needs time to pop it again once it is visible. */

@@ -5,17 +5,16 @@
  * popped batch is rejected and its messages are not delivered.
  */
 import { BufferLoan } from '../../../lib/buffer-pool.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { evictFairly } from '../../../lib/evict-oldest.ts'
 import { FIXED_SIZES } from '../../../lib/fixed-sizes.ts'
-import type { Random } from '../../../lib/prng.ts'
 import { MESSAGE_TYPE, PRIORITY_FACTOR } from '../../../domain/topic-flags.ts'
 import { POPPED_BATCH_MESSAGES_MAX } from '../../../message/pop-limits.ts'
 import { popRetryTopics } from '../../../message/pop-retries.ts'
 import { recordQueueOffset, recordSize, splitRecords } from '../../../message/record.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import type { MessageStore, PullRequest } from '../../../store/index.ts'
+import type { PullRequest } from '../../../store/index.ts'
 import type { PopRecipient, PoppedQueue } from '../../foundation/api/shapes.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { GroupReader } from '../script-filters/group-reader.ts'
 import type { DeliveryHistory, Reader } from '../consume/delivery-history.ts'
 import { MEMBER_READ_MESSAGES_MAX } from '../consume/member-read.ts'
@@ -23,8 +22,7 @@ import type { OffsetInheritance } from '../consume/offset-inheritance.ts'
 import { ownRetries } from '../consume/retry-topics.ts'
 import { rethrowBug } from '../../foundation/leases/lease-watcher.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import { consumableTopic, type Topics } from '../../foundation/metadata/topics.ts'
+import { consumableTopic } from '../../foundation/metadata/topics.ts'
 import type { Claims } from '../../foundation/replication/claims.ts'
 import type { PopProposer } from './pop-proposer.ts'
 import { poppedBatchKey, type PoppedBatches, popChanges } from './popped-batches.ts'
@@ -34,32 +32,17 @@ import { hasCompressedRecord, plainResponse } from './plain-response.ts'
 import { type IsPopClosed, type PopQueue, queueKey } from './pop-queue.ts'
 import type { PopPositions } from './positions.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
-import type { ResponseBacklog } from '../../foundation/common/ports.ts'
 
-export interface PopsDeps {
+export interface PopsDeps extends Foundation {
   readonly poppedBatches: PoppedBatches
   readonly positions: PopPositions
-  readonly topics: Pick<Topics, 'get'>
-  readonly groups: Pick<SubscriptionGroups, 'has' | 'get'>
   readonly proposer: PopProposer
-  readonly deliveryHistory: Pick<DeliveryHistory, 'record' | 'holders'>
+  readonly deliveryHistory: DeliveryHistory
   readonly isPopClosed: IsPopClosed
-  readonly inheritance: Pick<OffsetInheritance, 'isUndecided'>
+  readonly inheritance: OffsetInheritance
   /** Queues that a pop is currently reading, by `queueKey`. */
   readonly claims: Claims<string>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'numberingOf' | 'isRecentQueue'>
-  readonly reader: Pick<GroupReader, 'pull' | 'hasFilter'>
-  /** Backpressure from responses that are waiting to be written; see `RemotingServer`. */
-  readonly responses: ResponseBacklog
-  readonly random: Random
-  readonly clock: Clock
-  readonly options: {
-    readonly maxTransferBytesOnMessageInMemory: number
-    readonly popInflightMessageThreshold: number
-    readonly popFromRetryProbability: number
-    readonly popFromRetryProbabilityForPriority: number
-    readonly priorityOrderAsc: boolean
-  }
+  readonly reader: GroupReader
 }
 
 export interface PopRequest {

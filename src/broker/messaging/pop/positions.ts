@@ -4,16 +4,15 @@
  * has the offset that it expects, so after a wrong forecast it is rejected, and delivers nothing.
  */
 import { assert } from '../../../lib/assert.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { AcksInFlight } from './acks-in-flight.ts'
 import type { PoppedBatches } from './popped-batches.ts'
 import { keyOf } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
 
-export interface PopPositionsDeps {
-  readonly offsets: Pick<ConsumerOffsets, 'get'>
-  readonly poppedBatches: Pick<PoppedBatches, 'inFlight' | 'ordered'>
-  readonly acks: Pick<AcksInFlight, 'has'>
+export interface PopPositionsDeps extends Foundation {
+  readonly poppedBatches: PoppedBatches
+  readonly acks: AcksInFlight
 }
 
 /** An unordered pop of one queue. */

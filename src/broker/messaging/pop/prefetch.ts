@@ -6,19 +6,18 @@
  * A consumer's window, the number of messages that it may hold, is the number that it has settled in about the last
  * half second. This is an estimate in memory, which decides only who gets a message.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { evictFairly } from '../../../lib/evict-oldest.ts'
 import { FIXED_SIZES } from '../../../lib/fixed-sizes.ts'
 import { EXTRA_POP_QUEUE_IDS, STOCK_POP_MESSAGES_MAX } from '../../../message/pop-limits.ts'
 import type { ClientSession, RequestContext } from '../../foundation/api/context.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { LongPolls } from '../delivery/long-polls.ts'
 import type { PoppedBatch } from './popped-batches.ts'
 import type { PopQueue } from './pop-queue.ts'
 
-export interface PrefetchDeps {
-  readonly polls: Pick<LongPolls, 'wake'>
-  readonly clock: Pick<Clock, 'monotonicMs'>
+export interface PrefetchDeps extends Foundation {
+  readonly polls: LongPolls
 }
 
 /** The unsettled messages that a consumer received in one period. */

@@ -3,7 +3,7 @@
  * writes the message to the group's retry topic and removes it from its popped batch. After a failover the next leader
  * finds the remaining popped batches, so each expiry causes exactly one redelivery, with little extra delay.
  */
-import { type Clock, nextTurn } from '../../../lib/clock.ts'
+import { nextTurn } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { EditedProperties, PropertyName } from '../../../message/properties.ts'
@@ -12,45 +12,29 @@ import { incrementReconsumeTimes } from '../../../message/reconsume-times.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
 import { withRequiredProperty } from '../../../message/retry-properties.ts'
 import { isRetryTopic } from '../../../message/topic-name.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { popRetryDestination, type RetryTables } from '../consume/retry-topics.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import type { MessageHomes } from '../outbox/homes.ts'
 import { type Claims, whileClaimed } from '../../foundation/replication/claims.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { withRetryTopic } from '../delivery/dead-letters.ts'
 import { withAge } from '../delivery/retry-ages.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { AcksInFlight } from './acks-in-flight.ts'
 import { type PoppedBatch, type PoppedBatches, popCommands } from './popped-batches.ts'
 import { PopExpiryTracker } from './pop-expiry-tracker.ts'
-import type { RowOwners } from '../../foundation/limits/row-owners.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { IsPopClosed } from './pop-queue.ts'
 
-export interface PopRevivalDeps extends RetryTables {
-  readonly topics: RetryTables['topics'] & Pick<Topics, 'get'>
+export interface PopRevivalDeps extends Foundation, RetryTables {
   readonly poppedBatches: PoppedBatches
   /** The popped batches of a closed queue are redelivered by its next home. */
   readonly isPopClosed: IsPopClosed
-  readonly owners: Pick<RowOwners, 'ownerOf'>
   /** Redeliveries that this leader has proposed, by `messageKey`. */
   readonly claims: Claims<string>
   /** Messages with an acknowledgement in flight are not redelivered. */
-  readonly acks: Pick<AcksInFlight, 'has'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly corruptMessages: Pick<CorruptMessages, 'recordAt'>
-  readonly store: Pick<MessageStore, 'localMin'>
-  readonly autoCreate: Pick<AutoCreate, 'topicWithQueues'>
-  readonly messageHomes: Pick<MessageHomes, 'place'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly stats: Pick<BrokerStats, 'delivered' | 'failed'>
-  readonly clock: Clock
-  readonly options: { readonly enableRetryTopicV2: boolean; readonly useSeparateRetryQueue: boolean }
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly acks: AcksInFlight
+  readonly corruptMessages: CorruptMessages
+  readonly messageHomes: MessageHomes
 }
 
 interface DueMessage {

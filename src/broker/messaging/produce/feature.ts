@@ -1,7 +1,6 @@
 /** The write path, and the operations that store messages through it. */
 import { defineFeature } from '../../foundation/api/feature.ts'
 import { Admission } from '../../foundation/replication/admission.ts'
-import type { StateMachine } from '../../foundation/replication/state-machine.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import { produceOperations } from './operations.ts'
 import { type RecallDeps, recallHandlers } from './recall.ts'
@@ -12,10 +11,8 @@ import { type SendDeps, sendHandlers } from './send.ts'
 import { WritePath, type WritePathDeps } from './write-path.ts'
 import { WriteGuards } from './write-guards.ts'
 
-type ProduceDeps = Omit<WritePathDeps, 'admission' | 'appliedIndex'> & {
-  readonly retention: Pick<RetentionService, 'rejectsSends'>
-  readonly machine: Pick<StateMachine, 'appliedIndex'>
-  readonly options: { readonly maxWaitingSends: number }
+interface ProduceDeps extends Omit<WritePathDeps, 'admission' | 'appliedIndex'> {
+  readonly retention: RetentionService
 }
 
 export const produceFeature = defineFeature({

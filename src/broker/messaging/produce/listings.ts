@@ -26,7 +26,7 @@ export function acceptListings(
   topic: TopicConfig,
   properties: Map<string, string>,
   isPassedOn: boolean,
-  queueLocations: Pick<QueueLocations, 'isStatic'>,
+  queueLocations: QueueLocations,
 ): string[] {
   const { topicName } = topic
   // In a system topic the names are not authorized, so they are removed. Otherwise a dead letter of the message would

@@ -1,25 +1,17 @@
 /** Cancels a timer message before it is due (RocketMQ RecallMessageProcessor). */
-import type { Clock } from '../../../lib/clock.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Deduplicator } from '../deduplication/deduplicator.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
 import { decodeRecallHandle } from '../schedule/recall-handle.ts'
 import type { TimerSchedule } from '../schedule/timer-schedule.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import type { ProduceHandlers } from './operations.ts'
 import type { WritePath } from './write-path.ts'
 
-export interface RecallDeps {
-  readonly topics: Topics
-  readonly writePath: Pick<WritePath, 'throttle'>
-  readonly timers: Pick<TimerSchedule, 'recall'>
-  readonly queueLocations: Pick<QueueLocations, 'movedTimers'>
-  readonly deduplicator: Pick<Deduplicator, 'recallReceipt'>
-  readonly identity: BrokerIdentity
-  readonly clock: Clock
-  readonly options: { readonly recallMessageEnable: boolean; readonly timerMaxDelaySec: number }
+export interface RecallDeps extends Foundation {
+  readonly writePath: WritePath
+  readonly timers: TimerSchedule
+  readonly deduplicator: Deduplicator
 }
 
 const RECALL_USAGE = { topic: undefined, messages: 1, bytes: 0 }

@@ -2,7 +2,6 @@
  * Replies to request messages (RocketMQ ReplyMessageProcessor). A reply is pushed to the waiting producer, through
  * whichever node holds its connection, and then stored.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { offsetMessageIds } from '../../../message/message-id.ts'
 import { encodeProperties, parseProperties, type Properties, PropertyName } from '../../../message/properties.ts'
 import { SysFlag } from '../../../message/sys-flag.ts'
@@ -10,11 +9,8 @@ import { isRetryTopic } from '../../../message/topic-name.ts'
 import type { ClientSession, RequestContext } from '../../foundation/api/context.ts'
 import { toSend } from '../../foundation/api/permissions.ts'
 import type { SendRequest } from '../../foundation/api/shapes.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import type { ClientRelay } from '../../foundation/sessions/client-relay.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { removeUntrusted } from '../../../message/trust.ts'
 import { type ProduceHandlers, produceOperations } from './operations.ts'
 import { parseReplyAddress } from './reply-address.ts'
@@ -22,14 +18,8 @@ import { bornHost } from './born-host.ts'
 import type { WritePath } from './write-path.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 
-export interface ReplyDeps {
-  readonly authorizer: Pick<Authorizer, 'allows'>
+export interface ReplyDeps extends Foundation {
   readonly writePath: WritePath
-  readonly clients: Pick<Clients, 'producer'>
-  readonly relay: Pick<ClientRelay, 'query'>
-  readonly identity: BrokerIdentity
-  readonly clock: Clock
-  readonly options: { readonly storeReplyMessageEnable: boolean }
 }
 
 /** A reply is delivered at once, so its stored copy is neither delayed nor transactional. */

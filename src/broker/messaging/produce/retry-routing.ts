@@ -2,25 +2,18 @@
 import { PropertyName } from '../../../message/properties.ts'
 import { isRetryTopic, sendBackGroupOf } from '../../../message/topic-name.ts'
 import type { SendRequest } from '../../foundation/api/shapes.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { popRetryDestination } from '../consume/retry-topics.ts'
 import { deadLetterTopic } from '../delivery/dead-letters.ts'
 import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
-import type { QueueLocks } from '../../foundation/metadata/queue-locks.ts'
-import { groupNotFound, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import type { TopicConfig, Topics } from '../../foundation/metadata/topics.ts'
+import { groupNotFound } from '../../foundation/metadata/subscription-groups.ts'
+import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import { isFromConsumer } from './returned-messages.ts'
 import { lastProperty } from './sent-properties.ts'
 
-export interface RetryRoutingDeps {
-  readonly topics: Topics
-  readonly groups: SubscriptionGroups
-  readonly locks: Pick<QueueLocks, 'isGroupLocked'>
-  readonly options: { readonly enableRetryTopicV2: boolean }
-}
-
 /** A message is dead-lettered when it has been retried too often, or its group consumes in order. */
 export async function retryOrDeadLetter(
-  deps: RetryRoutingDeps,
+  deps: Foundation,
   request: SendRequest,
   topic: TopicConfig,
   autoCreate: AutoCreate,
@@ -43,7 +36,7 @@ export async function retryOrDeadLetter(
  * The POP retry topic for a resent dead letter that its group had popped, because most POP consumers do not read
  * `%RETRY%group`.
  */
-function popRetryTopic(deps: RetryRoutingDeps, properties: string, group: string): string | undefined {
+function popRetryTopic(deps: Foundation, properties: string, group: string): string | undefined {
   const origin = lastProperty(properties, PropertyName.RETRY_TOPIC)
   if (origin === undefined || lastProperty(properties, PropertyName.FIRST_POP_TIME) === undefined) return undefined
   if (isRetryTopic(origin) || !deps.topics.has(origin)) return undefined

@@ -21,11 +21,7 @@ export const isFromConsumer = ({ reconsumeTimes = 0, maxReconsumeTimes }: SendRe
   reconsumeTimes > 0 || maxReconsumeTimes !== undefined
 
 /** Restricts the origin of a returned message, as described above. Any other send is returned unchanged. */
-export function withAuthorizedOrigin(
-  request: SendRequest,
-  requester: Requester,
-  authorizer: Pick<Authorizer, 'isEnforced' | 'allows'>,
-): SendRequest {
+export function withAuthorizedOrigin(request: SendRequest, requester: Requester, authorizer: Authorizer): SendRequest {
   if (!isReturn(request) || !authorizer.isEnforced) return request
   const { topic } = request
   const group = isRetryTopic(topic) ? sendBackGroupOf(topic) : topic.slice(DLQ_TOPIC_PREFIX.length)

@@ -2,9 +2,7 @@
  * Redelivers a message that a consumer failed to process (RocketMQ AbstractSendMessageProcessor.consumerSendMsgBack).
  * It goes to the group's retry topic with a growing delay, and to the dead-letter topic once the retries are exhausted.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { pace } from '../../../lib/pacing.ts'
-import type { Random } from '../../../lib/prng.ts'
 import { FIRST_RETRY_LEVEL } from '../../../domain/rocketmq-constants.ts'
 import { Perm, TopicFlag } from '../../../domain/topic-flags.ts'
 import { isNamedBy } from '../../../message/message-id.ts'
@@ -12,23 +10,17 @@ import { findProperty, PropertyName, removeProperty } from '../../../message/pro
 import { copyUnits, draftFrom } from '../../../message/real-destination.ts'
 import { incrementReconsumeTimes } from '../../../message/reconsume-times.ts'
 import { decodeRecord, type StoredMessage, type RecordDraft } from '../../../message/record.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import { toConsume, onTopic } from '../../foundation/api/permissions.ts'
-import { type Authorizer, consumedTopic } from '../../foundation/auth/authorizer.ts'
+import { consumedTopic } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { deadLetterOf, deadLetterTopic, failureProperties } from '../delivery/dead-letters.ts'
 import { withAge } from '../delivery/retry-ages.ts'
-import { type AutoCreate, retryTopicConfig } from '../../foundation/metadata/auto-create.ts'
-import {
-  groupNotFound,
-  type SubscriptionGroup,
-  type SubscriptionGroups,
-} from '../../foundation/metadata/subscription-groups.ts'
-import { isWritable, type TopicConfig, type Topics } from '../../foundation/metadata/topics.ts'
+import { retryTopicConfig } from '../../foundation/metadata/auto-create.ts'
+import { groupNotFound, type SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
+import { isWritable, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { type DelayLevels, delayedIfFits } from '../schedule/delay-levels.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { PoppedBatches } from '../pop/popped-batches.ts'
 import { isDlqTopic, retryTopic } from '../../../message/topic-name.ts'
 import type { Requester } from '../../foundation/api/context.ts'
@@ -36,20 +28,10 @@ import { type ProduceHandlers, produceOperations } from './operations.ts'
 import type { WritePath } from './write-path.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 
-export interface SendBackDeps {
-  readonly authorizer: Authorizer
-  readonly autoCreate: AutoCreate
-  readonly topics: Pick<Topics, 'get'>
-  readonly groups: Pick<SubscriptionGroups, 'has'>
-  readonly poppedBatches: Pick<PoppedBatches, 'popTimeOf'>
-  readonly store: Pick<MessageStore, 'anyRecordAt' | 'isVisible'>
-  readonly writePath: Pick<WritePath, 'writeCopy'>
+export interface SendBackDeps extends Foundation {
+  readonly poppedBatches: PoppedBatches
+  readonly writePath: WritePath
   readonly delayLevels: DelayLevels
-  readonly stats: Pick<BrokerStats, 'sentBack'>
-  readonly identity: BrokerIdentity
-  readonly random: Random
-  readonly clock: Pick<Clock, 'endOfTurn'>
-  readonly options: { readonly brokerPermission: number }
 }
 
 export function sendBackHandlers(deps: SendBackDeps): Pick<ProduceHandlers, 'sendBack'> {

@@ -4,7 +4,6 @@
  */
 import { Buffer } from 'node:buffer'
 import { createHash } from 'node:crypto'
-import type { Random } from '../../../lib/prng.ts'
 import { Perm } from '../../../domain/topic-flags.ts'
 import type { BatchRange } from '../../../message/batch.ts'
 import {
@@ -39,10 +38,8 @@ import { checkMessageType } from '../../foundation/metadata/message-types.ts'
 import { isBatchQueue, isCompacted, isLiteTopic, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { type ScheduledMessages, TIMER_PROPERTIES } from '../schedule/scheduled-messages.ts'
 import { halfDraft } from '../transaction/half-messages.ts'
-import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { BROKER_SYS_FLAGS, propertiesFrom, removeUntrusted, type Sender } from '../../../message/trust.ts'
 import { JmsProperty } from '../../../message/jms-properties.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { acceptListings } from './listings.ts'
 import { isReturn } from './returned-messages.ts'
 import { decompressed } from './batch-work.ts'
@@ -54,19 +51,7 @@ import { BATCH_BODY_FLAGS, BatchValidator, isBatchRecord, mayPack } from './batc
 import { TopicResolver, type TopicResolverDeps } from './topic-resolver.ts'
 
 export interface SendValidatorDeps extends TopicResolverDeps {
-  readonly queueLocations: Pick<QueueLocations, 'isStatic' | 'writeRefusal'>
-  readonly scheduledMessages: Pick<ScheduledMessages, 'schedule'>
-  readonly random: Random
-  readonly clock: Pick<Clock, 'nowMs'>
-  /** Generates the UNIQ_KEY of a message that has none. */
-  readonly uniqueId: () => string
-  readonly options: {
-    readonly maxMessageSize: number
-    readonly brokerPermission: number
-    readonly rejectTransactionMessage: boolean
-    readonly enableTopicMessageTypeCheck: boolean
-    readonly enableRetryTopicV2: boolean
-  }
+  readonly scheduledMessages: ScheduledMessages
 }
 
 const anyOf = (names: readonly string[]): RegExp => new RegExp(`(?:^|\u0002)(?:${names.join('|')})\u0001`)

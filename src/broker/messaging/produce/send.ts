@@ -1,6 +1,5 @@
 /** Stores one message or one batch (RocketMQ SendMessageProcessor). */
 import { assert } from '../../../lib/assert.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { offsetMessageIds } from '../../../message/message-id.ts'
 import { parseSendId, type SendId } from '../../../message/send-id.ts'
@@ -8,16 +7,13 @@ import { sendBackGroupOf, isRetryTopic, MQTT_TOPIC } from '../../../message/topi
 import { fail } from '../../foundation/api/broker-api.ts'
 import type { RequestContext, Requester } from '../../foundation/api/context.ts'
 import { type Callback, DEFERRED } from '../../foundation/api/operation.ts'
-import type { OtherGroups } from '../../foundation/api/other-groups.ts'
 import type { SendRequest, SendResult } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
 import { toSend } from '../../foundation/api/permissions.ts'
-import type { Namespaces } from '../../foundation/metadata/namespaces.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { isBatchQueue, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { encodeRecallHandle } from '../schedule/recall-handle.ts'
-import type { QueueLocations, Succession } from '../../foundation/metadata/queue-locations.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
+import type { Succession } from '../../foundation/metadata/queue-locations.ts'
 import { type ProduceHandlers, produceOperations } from './operations.ts'
 import { isFromConsumer, isReturn } from './returned-messages.ts'
 import { withReplyAddress } from './reply-address.ts'
@@ -26,24 +22,13 @@ import type { WritePath } from './write-path.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { WriteGuards } from './write-guards.ts'
 import { allows } from '../../../domain/feature-levels.ts'
-import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
 import { withUser } from '../transaction/half-messages.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { PreparedSend } from './prepared-send.ts'
 import { withAuthorizedOrigin } from './returned-messages.ts'
 
-export interface SendDeps {
-  readonly authorizer: Pick<Authorizer, 'isEnforced' | 'allows' | 'scopeOf'>
-  readonly featureLevel: Pick<FeatureLevel, 'current'>
-  readonly namespaces: Pick<Namespaces, 'admit'>
+export interface SendDeps extends Foundation {
   readonly writePath: WritePath
-  readonly stats: Pick<BrokerStats, 'failed'>
-  readonly writeGuards: Pick<WriteGuards, 'mayRefuseNew'>
-  readonly queueLocations: Pick<QueueLocations, 'homeOfTopic' | 'activeSuccession'>
-  readonly otherGroups: Pick<OtherGroups, 'onBehalf'>
-  readonly identity: BrokerIdentity
-  readonly clock: Clock
-  readonly options: { readonly maxMessageSize: number; readonly proposalTimeoutMs: number }
+  readonly writeGuards: WriteGuards
 }
 
 export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {

@@ -11,20 +11,17 @@ import { SysFlag } from '../../../message/sys-flag.ts'
 import { isRetryTopic, sendBackGroupOf, topicNameError } from '../../../message/topic-name.ts'
 import type { SendRequest } from '../../foundation/api/shapes.ts'
 import { brokerError, busy } from '../../foundation/common/errors.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type AutoCreate, retryTopicConfig } from '../../foundation/metadata/auto-create.ts'
 import { checkRetryTopicGroup } from '../../foundation/metadata/subscription-groups.ts'
 import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import type { WriteGuards } from './write-guards.ts'
 import type { PreparedSend } from './prepared-send.ts'
-import { type RetryRoutingDeps, retryOrDeadLetter } from './retry-routing.ts'
+import { retryOrDeadLetter } from './retry-routing.ts'
 
-export interface TopicResolverDeps extends RetryRoutingDeps {
-  readonly autoCreate: AutoCreate
-  readonly writeGuards: Pick<WriteGuards, 'refusal'>
-  readonly identity: BrokerIdentity
-  readonly options: RetryRoutingDeps['options'] & { readonly maxMessageSize: number }
+export interface TopicResolverDeps extends Foundation {
+  readonly writeGuards: WriteGuards
 }
 
 /** Both throw for a send that must be rejected. */

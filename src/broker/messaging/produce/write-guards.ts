@@ -8,8 +8,8 @@ import { promised } from '../../foundation/api/broker-api.ts'
 import { type Interceptor, intercept, invoke, type Operation } from '../../foundation/api/operation.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { TopicUsage } from '../../foundation/quotas/write-throttle.ts'
-import type { StateMachine } from '../../foundation/replication/state-machine.ts'
 import type { Claim } from '../deduplication/deduplicator.ts'
 import type { PreparedSend } from './prepared-send.ts'
 
@@ -19,14 +19,9 @@ import type { PreparedSend } from './prepared-send.ts'
  */
 export type Release = (outcome?: number | Error) => void
 
-export interface ReleaseDeps {
-  readonly machine: Pick<StateMachine, 'whenApplied'>
-  readonly replica: { status(): { readonly lastIndex: number } }
-}
-
 /** Calls `end` once the store has the write, or never will. */
 export const releaseWhenApplied =
-  (deps: ReleaseDeps, end: () => void): Release =>
+  (deps: Foundation, end: () => void): Release =>
   (outcome) => {
     // An entry that has timed out may still commit.
     const index = errorCode(outcome) === 'BROKER_OUTCOME_UNKNOWN' ? deps.replica.status().lastIndex : outcome

@@ -11,9 +11,7 @@
  * `write` runs steps 2 to 5. Writes that share an entry with a command run them through `admit` and `openEntry`.
  */
 import { present } from '../../../lib/assert.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
-import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import { draftLength, draftMessages, plainDraftLength } from '../../../message/batch-draft.ts'
 import { FRAME_RECORDS_MAX } from '../../../message/entry-frame.ts'
 import { isLiteQueue } from '../../../message/logical-queues.ts'
@@ -24,17 +22,15 @@ import { fail } from '../../foundation/api/broker-api.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import { toSend } from '../../foundation/api/permissions.ts'
 import type { SendStatus } from '../../foundation/api/shapes.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { AckWhen, Command, Proposals, Stored } from '../../foundation/common/ports.ts'
+import type { AckWhen, Command, Stored } from '../../foundation/common/ports.ts'
 import type { Claim, Deduplicator, SendOutcome, SendPlan } from '../deduplication/deduplicator.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { TopicUsage, WriteThrottle } from '../../foundation/quotas/write-throttle.ts'
 import type { Admission } from '../../foundation/replication/admission.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { busy, outcomeUnknown } from '../../foundation/replication/proposal-outcomes.ts'
-import type { SlaveAckResult, SlaveAcks } from '../../foundation/replication/slave-acks.ts'
-import { type BrokerStats, putCountsOf } from '../../foundation/stats/broker-stats.ts'
+import type { SlaveAckResult } from '../../foundation/replication/slave-acks.ts'
+import { putCountsOf } from '../../foundation/stats/broker-stats.ts'
 import type { CopyWriter } from '../transaction/handlers.ts'
 import type { PendingBudgets } from '../schedule/pending-budgets.ts'
 import { countListings } from './listings.ts'
@@ -42,27 +38,15 @@ import { produceOperations } from './operations.ts'
 import { SendValidator, type SendValidatorDeps } from './send-validator.ts'
 import type { PreparedSend } from './prepared-send.ts'
 import { UnknownOutcomes } from './unknown-outcomes.ts'
-import { type Release, type ReleaseDeps, releaseWhenApplied, type WriteGuards } from './write-guards.ts'
+import { type Release, releaseWhenApplied, type WriteGuards } from './write-guards.ts'
 
-export type WritePathDeps = SendValidatorDeps &
-  ReleaseDeps & {
-    readonly proposals: Pick<Proposals, 'records' | 'commandWithRecords' | 'admissionError'>
-    readonly admission: Admission
-    readonly throttle: WriteThrottle
-    readonly writeGuards: WriteGuards
-    readonly pendingBudgets: Pick<PendingBudgets, 'admit'>
-    readonly authorizer: Pick<Authorizer, 'require'>
-    readonly deduplicator: Pick<Deduplicator, 'begin'>
-    readonly leadership: Pick<Leadership, 'readBarrier'>
-    /** Present on a SYNC_MASTER. */
-    readonly slaveAcks: Pick<SlaveAcks, 'confirm'> | undefined
-    readonly appliedIndex: () => number
-    readonly stats: Pick<BrokerStats, 'put' | 'putFailed' | 'started' | 'finished'>
-    readonly warnings: Pick<RateLimitedLogger, 'warn'>
-    readonly clock: Clock
-    /** After `proposalTimeoutMs`, writes that are still pending fail with `BROKER_OUTCOME_UNKNOWN`. */
-    readonly options: { readonly proposalTimeoutMs: number }
-  }
+export interface WritePathDeps extends SendValidatorDeps {
+  readonly admission: Admission
+  readonly writeGuards: WriteGuards
+  readonly pendingBudgets: PendingBudgets
+  readonly deduplicator: Deduplicator
+  readonly appliedIndex: () => number
+}
 
 export interface Write {
   readonly requester: RequestContext

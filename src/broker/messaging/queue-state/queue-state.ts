@@ -37,14 +37,14 @@ import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { QueueFloors } from '../../foundation/metadata/queue-floors.ts'
 
 export interface QueueStateDeps {
-  readonly topics: Pick<Topics, 'get'>
-  readonly groups: Pick<SubscriptionGroups, 'get' | 'apply'>
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
   readonly offsets: ConsumerOffsets
   readonly queueFloors: QueueFloors
   readonly locks: QueueLocks
   readonly poppedBatches: PoppedBatches
-  readonly sends: Pick<SendsTable, 'sessions' | 'windows'>
-  readonly owners: Pick<RowOwners, 'chargeTo' | 'ownerOf'>
+  readonly sends: SendsTable
+  readonly owners: RowOwners
 }
 
 const owner = field.name

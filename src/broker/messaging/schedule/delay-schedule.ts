@@ -3,33 +3,26 @@
  * messages and the new offset share one entry, so a failover neither repeats nor skips a delivery.
  */
 import { BufferLoan } from '../../../lib/buffer-pool.ts'
-import { type Clock, nowMsFor } from '../../../lib/clock.ts'
+import { nowMsFor } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { recordLength } from '../../../message/record-writer.ts'
 import { decodeRecord, type RecordDraft, recordSize, type StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import { MessageAgeTracker, type MessageStore, type PullRequest, type PullResult } from '../../../store/index.ts'
-import { type Proposals, RETENTION_OWNER } from '../../foundation/common/ports.ts'
+import { MessageAgeTracker, type PullRequest, type PullResult } from '../../../store/index.ts'
+import { RETENTION_OWNER } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { MessageHomes } from '../outbox/homes.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { deliveredDraft, delayQueueId, type DelayLevels, highestLevel } from './delay-levels.ts'
 import { delayCommands, type DelayOffsets } from './delay-offsets.ts'
 import { timerDraft } from './timer-messages.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 
-export interface DelayScheduleDeps {
-  readonly offsets: DelayOffsets
-  readonly store: Pick<MessageStore, 'queueBounds' | 'pull' | 'queueIds'>
-  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly messageHomes: Pick<MessageHomes, 'place'>
-  readonly stats: Pick<BrokerStats, 'delivered'>
+export interface DelayScheduleDeps extends Foundation {
+  readonly delayOffsets: DelayOffsets
+  readonly messageHomes: MessageHomes
   readonly levels: DelayLevels
-  readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'lostRunLength' | 'recordSkipped'>
-  readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly corruptMessages: CorruptMessages
 }
 
 interface Level {
@@ -134,17 +127,18 @@ export class DelaySchedule {
 
   #isUnresolved(level: Level): boolean {
     const { unresolved } = level
-    if (unresolved !== undefined && this.#deps.offsets.get(level.level) >= unresolved.next) level.unresolved = undefined
+    if (unresolved !== undefined && this.#deps.delayOffsets.get(level.level) >= unresolved.next)
+      level.unresolved = undefined
     return level.unresolved !== undefined
   }
 
   /** The next queueOffset to deliver, or undefined if no message is pending. */
   #nextOf(level: Level): number | undefined {
-    const { store, offsets, clock } = this.#deps
+    const { store, delayOffsets, clock } = this.#deps
     const bounds = store.queueBounds(SystemTopic.schedule, delayQueueId(level.level))
     level.seen.observe(bounds?.max ?? 0, clock.monotonicMs())
     if (bounds === undefined) return undefined
-    const from = Math.max(offsets.get(level.level), bounds.min)
+    const from = Math.max(delayOffsets.get(level.level), bounds.min)
     return from < bounds.max ? from : undefined
   }
 

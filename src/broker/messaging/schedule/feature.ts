@@ -1,20 +1,16 @@
 /**
  * Delay levels, timers and the checks of pending transactions. All have pending messages that retention must rewrite.
  */
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
-import type { LogHolds } from '../../foundation/maintenance/log-holds.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import { DelayOffsets } from './delay-offsets.ts'
 import { ScheduleServices, type ScheduleServicesDeps } from './schedule-services.ts'
 import { TimerRemovals } from './timer-removals.ts'
 import { PendingBudgets, type PendingBudgetsDeps } from './pending-budgets.ts'
 import { ScheduleCounts, type ScheduleCountsDeps } from './schedule-counts.ts'
 
-type ScheduleDeps = BasicDeps &
-  ScheduleServicesDeps &
+type ScheduleDeps = ScheduleServicesDeps &
   Omit<PendingBudgetsDeps, 'delayLevels'> &
-  Omit<ScheduleCountsDeps, 'delayLevels' | 'timers'> & {
-    readonly logHolds: Pick<LogHolds, 'addRewritten'>
-  }
+  Omit<ScheduleCountsDeps, 'delayLevels' | 'timers'>
 
 export const scheduleFeature = defineFeature({
   directory: 'messaging/schedule',

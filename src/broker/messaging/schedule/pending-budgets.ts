@@ -13,20 +13,13 @@ import type { RecordDraft } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import type { DataDirectory } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import type { Budget, Ledger } from '../../foundation/limits/ledger.ts'
+import type { Budget } from '../../foundation/limits/ledger.ts'
 import { ownerOfTopic, type TopicOwnerDeps } from '../../foundation/limits/topic-charges.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import { pendingMessages, type PendingRecordsDeps } from './pending-records.ts'
 
 export interface PendingBudgetsDeps extends TopicOwnerDeps, PendingRecordsDeps {
-  readonly topics: Pick<Topics, 'has'>
-  readonly ledger: Pick<Ledger, 'budget' | 'isAdministrator'>
-  readonly state: { readonly directory: Pick<DataDirectory, 'space'> }
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly tasks: Pick<Tasks, 'every'>
-  readonly options: { readonly maxPendingMessageBytes: number }
+  readonly state: { readonly directory: DataDirectory }
 }
 
 type Kind = 'scheduledMessages' | 'openTransactions'

@@ -1,20 +1,17 @@
 /** Reads the delayed, timer and half messages that have not reached their topics. */
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { decodeRecord, type StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import { isCorruption, type MessageStore, type TimerIndex } from '../../../store/index.ts'
+import { isCorruption } from '../../../store/index.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
 import { type DelayLevels, delayQueueId, highestLevel } from './delay-levels.ts'
 import type { DelayOffsets } from './delay-offsets.ts'
 
-export interface PendingRecordsDeps {
-  readonly store: Pick<MessageStore, 'recordAt' | 'queueBounds' | 'queueIds' | 'units' | 'endOffset'>
-  readonly timerIndex: Pick<TimerIndex, 'from'>
+export interface PendingRecordsDeps extends Foundation {
   readonly delayLevels: DelayLevels
-  readonly delayOffsets: Pick<DelayOffsets, 'get'>
-  readonly halfMessages: Pick<PendingHalfMessages, 'next' | 'isPending'>
-  readonly clock: Clock
+  readonly delayOffsets: DelayOffsets
+  readonly halfMessages: PendingHalfMessages
 }
 
 const PAGE_MESSAGES = 1_024

@@ -4,16 +4,15 @@
  */
 import { recordOffset } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { delayQueueId, type DelayLevels, highestLevel } from './delay-levels.ts'
 import type { DelayOffsets } from './delay-offsets.ts'
 import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
 
-export interface PinnedOffsetsDeps {
-  readonly store: Pick<MessageStore, 'queueBounds' | 'pull' | 'queueIds'>
-  readonly delayOffsets: Pick<DelayOffsets, 'get'>
+export interface PinnedOffsetsDeps extends Foundation {
+  readonly delayOffsets: DelayOffsets
   readonly delayLevels: DelayLevels
-  readonly halfMessages: Pick<PendingHalfMessages, 'from'>
+  readonly halfMessages: PendingHalfMessages
 }
 
 export class PinnedOffsets {

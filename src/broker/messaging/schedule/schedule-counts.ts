@@ -1,19 +1,17 @@
 /** Counts the messages that wait for their time, or for the outcome of their transaction. */
-import type { Clock } from '../../../lib/clock.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
 import { delayQueueId, highestLevel } from './delay-levels.ts'
 import type { PendingRecordsDeps } from './pending-records.ts'
 import type { TimerSchedule } from './timer-schedule.ts'
 
-export interface ScheduleCountsDeps extends Pick<PendingRecordsDeps, 'store' | 'delayLevels' | 'delayOffsets'> {
-  readonly halfMessages: Pick<PendingHalfMessages, 'count'>
-  readonly timers: Pick<TimerSchedule, 'count'>
-  readonly leadership: Pick<Leadership, 'term'>
-  readonly tasks: Pick<Tasks, 'every'>
-  readonly clock: Pick<Clock, 'monotonicMs'>
+export interface ScheduleCountsDeps
+  extends Foundation,
+    Pick<PendingRecordsDeps, 'store' | 'delayLevels' | 'delayOffsets'> {
+  readonly halfMessages: PendingHalfMessages
+  readonly timers: TimerSchedule
 }
 
 const PERIOD_MS = 5_000

@@ -1,26 +1,18 @@
 /** The leader's time-driven services: delayed and timer message delivery, and transaction status checks. */
-import type { Clock } from '../../../lib/clock.ts'
-import type { Log } from '../../../lib/log.ts'
-import type { BrokerIdentity } from '../../foundation/common/identity.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
-import type { BrokerOptions } from '../../foundation/config/options.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { MessageHomes } from '../outbox/homes.ts'
+import type { Recoveries } from '../consume/recoveries.ts'
 import { Claims } from '../../foundation/replication/claims.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
-import { TransactionChecks, type TransactionChecksDeps } from '../transaction/transaction-checks.ts'
-import { Transactions, type TransactionsDeps } from '../transaction/transactions.ts'
+import { TransactionChecks } from '../transaction/transaction-checks.ts'
+import { Transactions } from '../transaction/transactions.ts'
 import { delayLevels } from './delay-levels.ts'
 import type { DelayOffsets } from './delay-offsets.ts'
-import { DelaySchedule, type DelayScheduleDeps } from './delay-schedule.ts'
+import { DelaySchedule } from './delay-schedule.ts'
 import { PinnedOffsets } from './pinned-offsets.ts'
-import { ScheduledMessages, type ScheduledMessagesDeps } from './scheduled-messages.ts'
-import { TimerSchedule, type TimerMove, type TimerScheduleDeps } from './timer-schedule.ts'
-import type { Tasks } from '../../foundation/tasks/tasks.ts'
+import { ScheduledMessages } from './scheduled-messages.ts'
+import { TimerSchedule, type TimerMove } from './timer-schedule.ts'
 
 /** A periodic service that manages pending messages. */
 interface PendingMessageService {
@@ -31,29 +23,12 @@ interface PendingMessageService {
   close(): void
 }
 
-export interface ScheduleServicesDeps {
+export interface ScheduleServicesDeps extends Foundation {
   readonly delayOffsets: DelayOffsets
   readonly halfMessages: PendingHalfMessages
-  readonly topics: Topics
   readonly messageHomes: MessageHomes
-  readonly recoveries: TransactionsDeps['recoveries']
-  readonly store: DelayScheduleDeps['store'] & TimerScheduleDeps['store'] & TransactionsDeps['store']
-  readonly timerIndex: TimerScheduleDeps['timers']
-  readonly proposals: Proposals
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly clients: TransactionChecksDeps['clients']
-  readonly relay: TransactionChecksDeps['relay']
-  readonly authorizer: TransactionChecksDeps['authorizer']
+  readonly recoveries: Recoveries
   readonly corruptMessages: CorruptMessages
-  readonly autoCreate: AutoCreate
-  readonly stats: BrokerStats
-  readonly identity: BrokerIdentity
-  readonly options: Pick<BrokerOptions, 'messageDelayLevel'> &
-    ScheduledMessagesDeps['options'] &
-    TransactionChecksDeps['options']
-  readonly clock: Clock
-  readonly log: Log
-  readonly tasks: Pick<Tasks, 'every'>
 }
 
 export class ScheduleServices {
@@ -70,19 +45,18 @@ export class ScheduleServices {
   #checks: TransactionChecks | undefined
 
   constructor(deps: ScheduleServicesDeps) {
-    const { delayOffsets, options, identity } = deps
+    const { options, identity } = deps
     this.levels = delayLevels(options)
-    const delays = { offsets: delayOffsets, levels: this.levels }
     const scheduled = new ScheduledMessages({ delayLevels: this.levels, clock: deps.clock, options })
     this.scheduled = scheduled
-    this.timers = new TimerSchedule({ ...deps, timers: deps.timerIndex })
+    this.timers = new TimerSchedule(deps)
     const claims = new Claims<number>(deps.leadership)
     this.claims = claims
     const schedule = scheduled.schedule.bind(scheduled)
     const { storeHost, brokerName } = identity
     this.transactions = new Transactions({ ...deps, claims, schedule, storeHost })
     const checks = { ...deps, claims, brokerName }
-    this.#createServices = () => [new DelaySchedule({ ...deps, ...delays }), new TransactionChecks(checks)]
+    this.#createServices = () => [new DelaySchedule({ ...deps, levels: this.levels }), new TransactionChecks(checks)]
     this.#offsets = new PinnedOffsets({ ...deps, delayLevels: this.levels })
   }
 

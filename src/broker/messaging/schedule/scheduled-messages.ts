@@ -9,7 +9,7 @@ import { timerDraft } from './timer-messages.ts'
 
 export interface ScheduledMessagesDeps {
   readonly delayLevels: DelayLevels
-  readonly clock: Pick<Clock, 'nowMs' | 'steps'>
+  readonly clock: Clock
   readonly options: { readonly timerWheelEnable: boolean; readonly timerMaxDelaySec: number }
 }
 

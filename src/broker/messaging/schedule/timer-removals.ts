@@ -22,10 +22,10 @@ export const timerCommands = defineCommands(TABLE, {
 export class TimerRemovals implements ReplicatedTable {
   readonly name = TABLE
   readonly budget = { exempt: 'it has no rows; pending timers are indexed on disk' }
-  readonly #index: () => Pick<TimerIndex, 'remove'> | undefined
+  readonly #index: () => TimerIndex | undefined
 
   /** `index` returns the timer index, which exists by the time entries are applied. */
-  constructor(index: () => Pick<TimerIndex, 'remove'> | undefined) {
+  constructor(index: () => TimerIndex | undefined) {
     this.#index = index
   }
 

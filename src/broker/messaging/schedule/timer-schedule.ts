@@ -5,44 +5,26 @@
  */
 import { STOCK_TIMER_SLOT_MS } from '../../../message/stock-state.ts'
 import { BufferLoan } from '../../../lib/buffer-pool.ts'
-import { type Clock, earliestNowMs, nowMsFor, sleep } from '../../../lib/clock.ts'
+import { earliestNowMs, nowMsFor, sleep } from '../../../lib/clock.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { recordLength } from '../../../message/record-writer.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import {
-  isCorruption,
-  type MessageStore,
-  type PendingTimer,
-  type RemovalWatch,
-  type TimerIndex,
-  timerKeyHash,
-} from '../../../store/index.ts'
+import { isCorruption, type PendingTimer, type RemovalWatch, timerKeyHash } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { type Proposals, type SendReceipt, RETENTION_OWNER } from '../../foundation/common/ports.ts'
+import { type SendReceipt, RETENTION_OWNER } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { MessageHomes } from '../outbox/homes.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { deliveredTimer, rolledTimer, timerSetMs } from './timer-messages.ts'
 import { timerCommands } from './timer-removals.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 
-export interface TimerScheduleDeps {
-  readonly timers: Pick<
-    TimerIndex,
-    'due' | 'dueAfter' | 'withHash' | 'before' | 'from' | 'watch' | 'earliestMs' | 'findEarliest'
-  >
-  readonly store: Pick<MessageStore, 'recordsAt' | 'endOffset'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly messageHomes: Pick<MessageHomes, 'place'>
-  readonly stats: Pick<BrokerStats, 'delivered'>
-  readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
-  readonly clock: Clock
-  readonly tasks: Pick<Tasks, 'every'>
+export interface TimerScheduleDeps extends Foundation {
+  readonly messageHomes: MessageHomes
+  readonly corruptMessages: CorruptMessages
 }
 
 interface LoadedTimer {
@@ -119,7 +101,9 @@ export class TimerSchedule {
     this.#deps = deps
     this.#claims = new Claims(deps.leadership)
     this.#task = deps.tasks.every({ name: 'timer-delivery', periodMs: TICK_MS, isLeaderOnly: true }, () =>
-      deps.timers.earliestMs > deps.clock.nowMs() ? undefined : this.#deliverDue().then(() => this.#deliverStepped()),
+      deps.timerIndex.earliestMs > deps.clock.nowMs()
+        ? undefined
+        : this.#deliverDue().then(() => this.#deliverStepped()),
     )
   }
 
@@ -143,11 +127,11 @@ export class TimerSchedule {
     receipt?: (isFound: boolean) => SendReceipt | undefined,
     owner?: string,
   ): Promise<boolean> {
-    const { timers, clock } = this.#deps
+    const { timerIndex, clock } = this.#deps
     let isAfterBarrier = false
     let isRecalled = false
     for (let waits = 0; waits < CLAIMED_WAITS;) {
-      const watch = timers.watch()
+      const watch = timerIndex.watch()
       try {
         let copies = await this.#copiesOf(target)
         // A timer that was migrated from RocketMQ is due at the end of its time slot, while its handle names the start.
@@ -179,16 +163,16 @@ export class TimerSchedule {
   }
 
   async hasPendingBefore(offset: number): Promise<boolean> {
-    return (await this.#deps.timers.before(offset, 1)).length > 0
+    return (await this.#deps.timerIndex.before(offset, 1)).length > 0
   }
 
   /** Rewrites the pending timer messages before `offset`. Resolves with the offset of the oldest that remains. */
   async rewriteBefore(offset: number): Promise<number> {
-    const { timers } = this.#deps
+    const { timerIndex } = this.#deps
     for (;;) {
-      const watch = timers.watch()
+      const watch = timerIndex.watch()
       try {
-        const found = await timers.before(offset, BATCH_MESSAGES)
+        const found = await timerIndex.before(offset, BATCH_MESSAGES)
         const first = found[0]
         if (first === undefined) return Infinity
         // Timers claimed by other entries are left to the next retention pass.
@@ -204,11 +188,11 @@ export class TimerSchedule {
 
   /** Offers each pending timer message to `move` once, in log order. */
   async moveAll(moving: TimerMove): Promise<void> {
-    const { timers } = this.#deps
+    const { timerIndex } = this.#deps
     for (let offset = 0; moving.isWanted();) {
-      const watch = timers.watch()
+      const watch = timerIndex.watch()
       try {
-        const found = await timers.from(offset, LIST_TIMERS)
+        const found = await timerIndex.from(offset, LIST_TIMERS)
         const last = found.at(-1)
         if (last === undefined) return
         await this.#removeAll(found, watch, moving.move, { prepare: moving.prepare })
@@ -223,7 +207,7 @@ export class TimerSchedule {
   async count(): Promise<number> {
     let count = 0
     for (let offset = 0; count < COUNT_MAX;) {
-      const found = await this.#deps.timers.from(offset, COUNT_TIMERS)
+      const found = await this.#deps.timerIndex.from(offset, COUNT_TIMERS)
       count += found.length
       if (found.length < COUNT_TIMERS) break
       offset = (found.at(-1)?.offset ?? 0) + 1
@@ -236,7 +220,7 @@ export class TimerSchedule {
     const sizes = new Map<string, number>()
     let offset = 0
     for (let count = 0; count < COUNT_MAX; count += COUNT_TIMERS) {
-      const found = await this.#deps.timers.from(offset, COUNT_TIMERS)
+      const found = await this.#deps.timerIndex.from(offset, COUNT_TIMERS)
       const step = Math.ceil(found.length / SIZE_SAMPLES)
       for (const timer of found.filter((_timer, at) => at % step === 0)) {
         const message = (await this.#read([timer]))[0]?.message
@@ -252,14 +236,14 @@ export class TimerSchedule {
   }
 
   async #deliverDue(): Promise<void> {
-    const { leadership, timers, clock } = this.#deps
+    const { leadership, timerIndex, clock } = this.#deps
     const { term } = leadership
     const isLeader = (): boolean => leadership.isReady && leadership.term === term
     while (isLeader()) {
-      const watch = timers.watch()
+      const watch = timerIndex.watch()
       try {
-        const due = await timers.due(earliestNowMs(clock), LIST_TIMERS)
-        if (due.length === 0) return await timers.findEarliest()
+        const due = await timerIndex.due(earliestNowMs(clock), LIST_TIMERS)
+        if (due.length === 0) return await timerIndex.findEarliest()
         const delivered = await this.#removeAll(due, watch, (message) => this.#delivered(message))
         // Timers that have become due meanwhile wait for the next tick. Under steady load there always are some, and
         // each few would take a scan of the index and an entry. If none was delivered, all are claimed or corrupt.
@@ -276,7 +260,7 @@ export class TimerSchedule {
    * only once for each step.
    */
   async #deliverStepped(): Promise<void> {
-    const { leadership, timers, clock, store } = this.#deps
+    const { leadership, timerIndex, clock, store } = this.#deps
     const steps = clock.steps?.all() ?? []
     const key = `${leadership.term} ${steps.join()}`
     if (this.#sweep?.key !== key) {
@@ -288,7 +272,7 @@ export class TimerSchedule {
     const latest = sweep.cursors.at(-1)
     if (latest === undefined) return
     await this.#examine(
-      () => timers.from(sweep.offset, LIST_TIMERS),
+      () => timerIndex.from(sweep.offset, LIST_TIMERS),
       ({ offset }) => {
         sweep.offset = offset + 1
       },
@@ -296,7 +280,7 @@ export class TimerSchedule {
     )
     for (const cursor of sweep.cursors) {
       await this.#examine(
-        () => timers.dueAfter(cursor.last, clock.nowMs() - cursor.stepMs, LIST_TIMERS),
+        () => timerIndex.dueAfter(cursor.last, clock.nowMs() - cursor.stepMs, LIST_TIMERS),
         (last) => {
           cursor.last = last
         },
@@ -306,11 +290,11 @@ export class TimerSchedule {
 
   /** Delivers those of the listed timers that are due, page by page. Those due after `untilMs` are not read. */
   async #examine(list: () => Promise<PendingTimer[]>, advance: (last: PendingTimer) => void, untilMs = Infinity) {
-    const { timers, clock, leadership } = this.#deps
+    const { timerIndex, clock, leadership } = this.#deps
     const ifDue: Transform = (message, { dueMs }) =>
       dueMs <= nowMsFor(clock, timerSetMs(message, dueMs)) ? this.#delivered(message) : KEEP
     for (let isFull = true; isFull && leadership.isReady;) {
-      const watch = timers.watch()
+      const watch = timerIndex.watch()
       try {
         const found = await list()
         const candidates = found.filter(({ dueMs }) => dueMs <= untilMs)
@@ -407,7 +391,7 @@ export class TimerSchedule {
     const { dueMs, uniqueKey } = target
     let first: PendingTimer = { dueMs, keyHash: timerKeyHash(uniqueKey), offset: 0 }
     for (;;) {
-      const timers = await this.#deps.timers.withHash(first, READ_CONCURRENCY)
+      const timers = await this.#deps.timerIndex.withHash(first, READ_CONCURRENCY)
       const read = await this.#read(timers)
       const copies = timers
         .map((timer, at) => ({ timer, message: read[at]?.message }))

@@ -1,6 +1,6 @@
 /** JavaScript predicates that select the messages of a consumer group (docs/client/script-filters.md). */
 import type { Sample } from '../../../net/metrics/exposition.ts'
-import { type BasicDeps, defineFeature } from '../../foundation/api/feature.ts'
+import { defineFeature } from '../../foundation/api/feature.ts'
 import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import { GroupReader, type GroupReaderDeps } from './group-reader.ts'
 import { scriptFilterAdminHandlers } from './handlers.ts'
@@ -17,7 +17,7 @@ export const scriptFilterFeature = defineFeature({
   tables: ({ groups }: { readonly groups: SubscriptionGroups }) => ({
     scriptFilters: new ScriptFilters((group) => groups.has(group)),
   }),
-  services: (deps: BasicDeps & GroupReaderDeps) => ({ reader: deps.listen(new GroupReader(deps)) }),
+  services: (deps: GroupReaderDeps) => ({ reader: deps.listen(new GroupReader(deps)) }),
   handlers: scriptFilterAdminHandlers,
   budgets: {
     scriptFilters: {

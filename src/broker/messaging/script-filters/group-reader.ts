@@ -5,29 +5,19 @@
 import { SandboxPool, type PoolResult } from '../../../filter/script/sandbox-pool.ts'
 import { type Sandbox, type SandboxJob, Verdict } from '../../../filter/script/sandbox.ts'
 import { sandboxMessages } from '../../../filter/script/script-input.ts'
-import type { Clock } from '../../../lib/clock.ts'
-import type { Log } from '../../../lib/log.ts'
 import { recordQueueOffset, splitRecords } from '../../../message/record.ts'
-import { type MessageStore, pacedPull, type PullRequest, type PullResult, SCAN_UNITS } from '../../../store/index.ts'
+import { pacedPull, type PullRequest, type PullResult, SCAN_UNITS } from '../../../store/index.ts'
 import { brokerError, busy } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { Read, RetryExpiry } from '../delivery/retry-ages.ts'
 import type { ScriptFilter, ScriptFilters } from './table.ts'
 
-export interface GroupReaderDeps {
-  readonly scriptFilters: Pick<ScriptFilters, 'get' | 'all'>
-  readonly store: Pick<MessageStore, 'pull'>
-  readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
-  readonly retryExpiry: Pick<RetryExpiry, 'pull'>
+export interface GroupReaderDeps extends Foundation {
+  readonly scriptFilters: ScriptFilters
+  readonly corruptMessages: CorruptMessages
+  readonly retryExpiry: RetryExpiry
   readonly createSandbox: () => Sandbox
-  readonly clock: Clock
-  readonly log: Log
-  readonly options: {
-    readonly enableScriptFilter: boolean
-    readonly scriptFilterTimeoutMs: number
-    readonly scriptFilterMemoryBytes: number
-    readonly scriptFilterThreads: number
-  }
 }
 
 type Failure = 'exception' | 'timeout' | 'memory' | 'disabled'

@@ -1,22 +1,17 @@
 /** Registers, removes and lists the script filters of consumer groups. */
 import { groupNameError, isSystemGroup } from '../../../message/topic-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import { chargedTo, type Proposals } from '../../foundation/common/ports.ts'
+import { chargedTo } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { GroupReader } from './group-reader.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import type { ScriptFilterHandlers } from './operations.ts'
 import { SCRIPT_FILTERS_MAX, SOURCE_BYTES_MAX, type ScriptFilters, scriptFilterCommands } from './table.ts'
 import { groupNotFound } from '../../foundation/metadata/subscription-groups.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 
-export interface ScriptFilterAdminDeps {
-  readonly scriptFilters: Pick<ScriptFilters, 'all'>
-  readonly reader: Pick<GroupReader, 'check' | 'statsOf'>
-  readonly autoCreate: Pick<AutoCreate, 'all' | 'groupOrDefault'>
-  readonly proposals: Pick<Proposals, 'command'>
-  readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly options: { readonly enableScriptFilter: boolean }
+export interface ScriptFilterAdminDeps extends Foundation {
+  readonly scriptFilters: ScriptFilters
+  readonly reader: GroupReader
 }
 
 const invalid = (message: string): Error => brokerError('BROKER_INVALID_PARAMETER', message)

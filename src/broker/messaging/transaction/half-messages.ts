@@ -39,7 +39,7 @@ export function withUser(half: RecordDraft, username: string): RecordDraft {
  * The only user who can know the outcome of this transaction. Undefined if it is not recorded or can no longer log in,
  * so that its successor can finish the transaction after a rotation of credentials.
  */
-export function userOf(half: RecordDraft, authorizer: Pick<Authorizer, 'isActive'>): string | undefined {
+export function userOf(half: RecordDraft, authorizer: Authorizer): string | undefined {
   const encoded = findProperty(half.properties, PropertyName.TRAN_USER)
   const username = encoded === undefined ? undefined : unescape(encoded)
   return username !== undefined && authorizer.isActive(username) ? username : undefined

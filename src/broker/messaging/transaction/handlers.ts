@@ -4,14 +4,13 @@ import { decodeOffsetMessageId, isNamedBy, isOfTopic } from '../../../message/me
 import { PropertyName } from '../../../message/properties.ts'
 import { decodeRecord, type RecordDraft, recordQueueOffset, recordTopic } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import type { RequestOf, ResultOf } from '../../foundation/api/operation.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
-import { type Authorizer, originalTopic } from '../../foundation/auth/authorizer.ts'
+import { originalTopic } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Deduplicator } from '../deduplication/deduplicator.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { type TransactionHandlers, transactionOperations } from './operations.ts'
 import type { Transactions } from './transactions.ts'
@@ -22,12 +21,9 @@ export interface CopyWriter {
   writeCopy(requester: RequestContext, draft: RecordDraft): Promise<void>
 }
 
-export interface TransactionHandlersDeps {
-  readonly authorizer: Authorizer
-  readonly transactions: Pick<Transactions, 'end'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
-  readonly store: Pick<MessageStore, 'recordAt' | 'endOffset'>
-  readonly deduplicator: Pick<Deduplicator, 'whileEnding'>
+export interface TransactionHandlersDeps extends Foundation {
+  readonly transactions: Transactions
+  readonly deduplicator: Deduplicator
   readonly writePath: CopyWriter
 }
 

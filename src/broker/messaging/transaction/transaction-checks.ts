@@ -7,32 +7,21 @@
  * therefore sends one more, and records that one after sending it. A count above the maximum thus proves to every later
  * leader that a check was sent.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { encodeOffsetMessageId } from '../../../message/message-id.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
 import { recordLength } from '../../../message/record-writer.ts'
 import { decodeRecords, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import {
-  isCorruption,
-  MessageAgeTracker,
-  type MessageStore,
-  type PullResult,
-  RetentionClock,
-  timesOf,
-} from '../../../store/index.ts'
+import { isCorruption, MessageAgeTracker, type PullResult, RetentionClock, timesOf } from '../../../store/index.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
-import { type Authorizer, originalTopic } from '../../foundation/auth/authorizer.ts'
-import { type Proposals, type Stored, RETENTION_OWNER } from '../../foundation/common/ports.ts'
+import { originalTopic } from '../../foundation/auth/authorizer.ts'
+import { type Stored, RETENTION_OWNER } from '../../foundation/common/ports.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import type { AutoCreate } from '../../foundation/metadata/auto-create.ts'
 import { topicConfig } from '../../foundation/metadata/topics.ts'
 import { type Claims, whileClaimed } from '../../foundation/replication/claims.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { Clients } from '../../foundation/sessions/clients.ts'
 import type { Member } from '../../foundation/sessions/member.ts'
-import type { ClientRelay } from '../../foundation/sessions/client-relay.ts'
 import {
   checkTimesOf,
   discardedDraft,
@@ -47,28 +36,13 @@ import { transactionOperations } from './operations.ts'
 import { OrphanedTransactions } from './orphaned-transactions.ts'
 import { halfMessageCommands, type PendingHalfMessages } from './pending-half-messages.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import type { PeriodicTask, Tasks } from '../../foundation/tasks/tasks.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 
-export interface TransactionChecksDeps {
+export interface TransactionChecksDeps extends Foundation {
   readonly halfMessages: PendingHalfMessages
   readonly claims: Claims<number>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'pull'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
-  readonly clients: Pick<Clients, 'producers'>
-  readonly authorizer: Pick<Authorizer, 'allows' | 'isActive'>
-  readonly relay: Pick<ClientRelay, 'notify'>
-  readonly autoCreate: Pick<AutoCreate, 'topic'>
   readonly brokerName: string
-  readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
-  readonly clock: Clock
-  readonly options: {
-    readonly transactionCheckInterval: number
-    readonly transactionTimeOut: number
-    readonly transactionCheckMax: number
-    readonly fileReservedTime: number
-  }
-  readonly tasks: Pick<Tasks, 'every'>
+  readonly corruptMessages: CorruptMessages
 }
 
 /** The action to take for a pending half message. */

@@ -3,7 +3,7 @@
  * the op record for stock tools and the committed message, so it takes effect exactly once despite retries and
  * failovers. Requests of one event loop turn share entries.
  */
-import { type Clock, sleep } from '../../../lib/clock.ts'
+import { sleep } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import { isNamedBy } from '../../../message/message-id.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
@@ -11,34 +11,23 @@ import { realDestination } from '../../../message/real-destination.ts'
 import { recordLength } from '../../../message/record-writer.ts'
 import { decodeRecord, type Host, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Proposals } from '../../foundation/common/ports.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import type { Recoveries } from '../consume/recoveries.ts'
 import type { MessageHomes } from '../outbox/homes.ts'
 import type { Claims } from '../../foundation/replication/claims.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
-import type { BrokerStats } from '../../foundation/stats/broker-stats.ts'
 import { committedDraft, immunityMs, opDraft, originalQueueOffset, beginMsOf } from './half-messages.ts'
 import { halfMessageCommands, type PendingHalfMessages } from './pending-half-messages.ts'
 
-export interface TransactionsDeps {
+export interface TransactionsDeps extends Foundation {
   readonly halfMessages: PendingHalfMessages
   /** The queueOffsets of half messages that an in-flight entry ends or re-appends. */
   readonly claims: Claims<number>
-  readonly store: Pick<MessageStore, 'recordAt' | 'byKey'>
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly topics: Pick<Topics, 'get'>
-  readonly recoveries: Pick<Recoveries, 'latest'>
-  readonly messageHomes: Pick<MessageHomes, 'place'>
+  readonly recoveries: Recoveries
+  readonly messageHomes: MessageHomes
   /** Routes a message to its topic or, if it is delayed, to a schedule topic. */
   readonly schedule: (draft: RecordDraft) => RecordDraft
-  readonly stats: Pick<BrokerStats, 'delivered'>
-  readonly clock: Clock
   readonly storeHost: Host
-  readonly options: { readonly transactionTimeOut: number }
 }
 
 /** A producer's decision for one of its half messages. */

@@ -13,6 +13,7 @@ import { ConsumerOffsets } from '../../../../src/broker/foundation/metadata/cons
 import { createSubscriptionGroups } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { LeaseSilences } from '../../../../src/broker/foundation/leases/silences.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { testTasks } from '../../../support/tasks.ts'
 
@@ -32,7 +33,7 @@ const definition = {
 function restartingTable() {
   const offsets = new ConsumerOffsets()
   const groups = createSubscriptionGroups({ deleted: (name) => table.forgetGroup(name) })
-  const create = () => new DestinationsTable({ topics: { has: () => true }, groups, offsets })
+  const create = () => new DestinationsTable(fakeDeps({ topics: { has: () => true }, groups, offsets }))
   const stored = new Map<string, unknown>()
   let table = create()
   const apply = ({ op, args }: Command): unknown => {
@@ -118,7 +119,7 @@ test.each([
   [99_999, false],
 ])('a queue with %i returned messages is reported as full, and examined again: %s', (count, isRescanned) => {
   const groups = createSubscriptionGroups({ deleted: () => {} })
-  const table = new DestinationsTable({ topics: { has: () => true }, groups, offsets: new ConsumerOffsets() })
+  const table = new DestinationsTable(fakeDeps({ topics: { has: () => true }, groups, offsets: new ConsumerOffsets() }))
   const taken = Array.from({ length: count }, (_, at) => at)
   const queues = [{ topic, queueId: 0, from: -1, next: count, taken, passed: [], dropped: [] }]
   for (const { op, args } of [

@@ -2,28 +2,31 @@ import { expect, test } from 'vitest'
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
 import { type Job, Sequencer } from '../../../../src/broker/extensions/mqtt/sequencer.ts'
 import { nextTurn, systemClock } from '../../../../src/lib/clock.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 
 function start() {
   const entries: { readonly jobs: unknown[]; readonly outcome: PromiseWithResolvers<void> }[] = []
-  const sequencer = new Sequencer({
-    writePath: {
-      openEntry: () => ({
-        size: () => 0,
-        admit: () => true,
-        add: () => true,
-        store({ args }) {
-          const outcome = Promise.withResolvers<void>()
-          entries.push({ jobs: args.map((change) => Object(change)[1]), outcome })
-          return outcome.promise
-        },
-      }),
-    },
-    owners: { reserve: () => ({ release() {} }) },
-    placements: { refusal: () => undefined },
-    clock: systemClock,
-    fatal: (error) => expect.unreachable(error.message),
-    options: { maxInFlightBytes: 1 << 20 },
-  })
+  const sequencer = new Sequencer(
+    fakeDeps({
+      writePath: {
+        openEntry: () => ({
+          size: () => 0,
+          admit: () => true,
+          add: () => true,
+          store({ args }) {
+            const outcome = Promise.withResolvers<void>()
+            entries.push({ jobs: args.map((change) => Object(change)[1]), outcome })
+            return outcome.promise
+          },
+        }),
+      },
+      owners: { reserve: () => ({ release() {} }) },
+      placements: { refusal: () => undefined },
+      clock: systemClock,
+      fatal: (error) => expect.unreachable(error.message),
+      options: { maxInFlightBytes: 1 << 20 },
+    }),
+  )
   async function proposed(): Promise<unknown[][]> {
     for (let turn = 0; turn < 3; turn++) await nextTurn(systemClock)
     return entries.map(({ jobs }) => jobs)

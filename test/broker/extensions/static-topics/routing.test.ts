@@ -4,21 +4,24 @@ import { consumeOperations } from '../../../../src/broker/messaging/consume/oper
 import { HERE, MOVING, type Place } from '../../../../src/broker/extensions/static-topics/queue-homes.ts'
 import { QueueRouter } from '../../../../src/broker/extensions/static-topics/routing.ts'
 import { seededRandom } from '../../../../src/lib/prng.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 /** Routes one offset commit on a leader. */
 function commit(place: Place) {
   const state = { place, isReady: true, isAlone: false, isReadOnly: false, term: 1, readBarrier: async () => {} }
   const clock = new ManualClock()
-  const router = new QueueRouter({
-    queueHomes: { placeOf: () => state.place, closesQueue: () => state.place !== HERE, holding: () => undefined },
-    cluster: { watch() {} },
-    otherGroups: { onBehalf: () => expect.fail('the queue has no other home') },
-    leadership: state,
-    identity: { brokerName: 'broker-a' },
-    clock,
-    random: seededRandom(1),
-  })
+  const router = new QueueRouter(
+    fakeDeps({
+      queueHomes: { placeOf: () => state.place, closesQueue: () => state.place !== HERE, holding: () => undefined },
+      cluster: { watch() {} },
+      otherGroups: { onBehalf: () => expect.fail('the queue has no other home') },
+      leadership: state,
+      identity: { brokerName: 'broker-a' },
+      clock,
+      random: seededRandom(1),
+    }),
+  )
   const applied = Promise.withResolvers<{ wasReset: boolean }>()
   const handler = vi.fn(() => applied.promise)
   const done = vi.fn()

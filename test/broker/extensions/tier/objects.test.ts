@@ -24,6 +24,7 @@ import { recordLength, writeRecord } from '../../../../src/message/record-writer
 import { javaHashCode } from '../../../../src/message/tags-code.ts'
 import { MemoryStore } from '../../../../testkit/object-store/memory-store.ts'
 import { Numbering } from '../../../../src/store/index.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 
 const numberingOf = (): Numbering => Numbering.PLAIN
 
@@ -34,36 +35,41 @@ const series = (queueId: number) => ({ topicId: 1, queueId, generation: 0 })
 function group(store: MemoryStore, from?: { manifest: ManifestTable; tieredTopics: TieredTopics }) {
   const tieredTopics = new TieredTopics()
   const backups = { sinceMs: Infinity }
-  const manifest = new ManifestTable(tieredTopics, backups)
+  const manifest = new ManifestTable(tieredTopics, fakeDeps(backups))
   manifest.load(from?.manifest.rows() ?? [])
   tieredTopics.load(from?.tieredTopics.rows() ?? [])
   const time = { nowMs: 1_000 }
   const clock = { ...systemClock, nowMs: () => time.nowMs }
   const warnings = new RateLimitedLogger({ clock, log: silentLog })
-  const remote = new Remote({
-    manifest,
-    tieredTopics,
-    clock,
-    warnings,
-    options: { tierUrl: '/' },
-    openObjectStore: async () => store,
-  })
+  const remote = new Remote(
+    fakeDeps({
+      manifest,
+      tieredTopics,
+      clock,
+      warnings,
+      options: { tierUrl: '/' },
+      openObjectStore: async () => store,
+    }),
+  )
   const command = async <Result>({ op, args }: Command<Result>): Promise<Result> => {
     expect(dataBytes(args)).toBeLessThanOrEqual(COMMAND_BYTES_MAX)
     return trusted(manifest.apply(op, args, { timestampMs: time.nowMs }))
   }
   const replica = { clusterId: from === undefined ? 'original' : 'restored' }
   const deps = { manifest, remote, clock, replica, random: systemRandom, proposals: { command } }
-  const begin = () => Session.begin({ ...deps, leadership: { isReady: true, term: 1 }, identity: { brokerName: 'a' } })
+  const begin = () =>
+    Session.begin(fakeDeps({ ...deps, leadership: { isReady: true, term: 1 }, identity: { brokerName: 'a' } }))
   const floors = new Map<number, number>()
   const queueBounds = (_topic: string, queueId: number) => ({ min: floors.get(queueId) ?? 0, max: Infinity })
-  const pruner = new Pruner({
-    tieredTopics,
-    remote,
-    clock,
-    store: { queueBounds, numberingOf },
-    periodMs: () => Infinity,
-  })
+  const pruner = new Pruner(
+    fakeDeps({
+      tieredTopics,
+      remote,
+      clock,
+      store: { queueBounds, numberingOf },
+      periodMs: () => Infinity,
+    }),
+  )
   let offset = 0
 
   async function pack(session: Session, messages: readonly (readonly [queueId: number, queueOffset: number])[]) {
@@ -131,7 +137,7 @@ async function lookups() {
   // Reads wait without a deadline, so that the result does not depend on the speed of the machine.
   const clock = { ...systemClock, after: () => ({ cancel() {} }) }
   const deps = { ...tiered, clock, options: { tierCacheBytes: 2 ** 24 }, store: { logStart: Infinity, numberingOf } }
-  const reader = new TierReader({ ...deps, cache: new PageCache(deps) })
+  const reader = new TierReader(fakeDeps({ ...deps, cache: new PageCache(fakeDeps(deps)) }))
   const query = { topic: 'T', key: 'common', isTag: true, beginMs: 0, endMs: Infinity, maxCount: 64 }
   return (owner: string) => reader.byKey({ ...query, owner }, (record) => recordQueueOffset(record, 0) === 0)
 }
@@ -282,7 +288,7 @@ describe('the page cache', () => {
     const pages = ({ key }: Pick<ObjectRef, 'key'>) =>
       requests[requests.push({ key, done: Promise.withResolvers() }) - 1]?.done.promise
     const remote = { pages: (object: Pick<ObjectRef, 'key'>) => present(pages(object), 'a request') }
-    const cache = new PageCache({ remote, options: { tierCacheBytes: 2 ** 20 }, clock: systemClock })
+    const cache = new PageCache(fakeDeps({ remote, options: { tierCacheBytes: 2 ** 20 }, clock: systemClock }))
     const flood = Promise.allSettled(
       Array.from({ length: 1_000 }, (_, page) => cache.read(ref('flood'), page * PAGE_BYTES, 1, 'greedy')),
     )

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { Contents } from '../../../../src/broker/extensions/topic-limits/contents.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { progressOver } from '../../foundation/progress/progress-fixture.ts'
 import { StoreHarness } from '../../../store/consumequeue/store-harness.ts'
 
@@ -36,7 +37,9 @@ test.each([1, 2, 3])(
       if (round % 3 === 2) await harness.restart()
       const { store } = harness
       store.setFloors((name, queueId) => (name === topic ? (floors.get(queueId) ?? 0) : 0))
-      const contents = new Contents({ store, clock, compactedContents, progress: progressOver(store).progress })
+      const contents = new Contents(
+        fakeDeps({ store, clock, compactedContents, progress: progressOver(store).progress }),
+      )
       const visible = [...(harness.model.get(topic) ?? [])]
         .flatMap(([queueId, { min, messages }]) =>
           messages

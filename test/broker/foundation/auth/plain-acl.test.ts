@@ -13,6 +13,7 @@ import { Fields } from '../../../../src/remoting/fields.ts'
 import { requestSigner } from '../../../../src/remoting/signature.ts'
 import { nodeFileSystem } from '../../../../src/store/fs/node-file-system.ts'
 import { requiredFields } from '../../../gateway/remoting/bindings/request-headers.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { AccessCheck } from '../../../../src/gateway/remoting/access-check.ts'
 import { Authorizer } from '../../../../src/broker/foundation/auth/authorizer.ts'
@@ -51,7 +52,7 @@ async function setUp(files: Readonly<Record<string, string>>) {
   const plainAcl = await PlainAclFiles.open({ ...deps, paths: options.aclPaths, fileSystem: nodeFileSystem })
   const none = { get: () => undefined }
   const access = { users: none, acls: none, options, plainAcl, authThrottle: new AuthThrottle(deps) }
-  const check = new AccessCheck({ ...access, authorizer: new Authorizer(access) })
+  const check = new AccessCheck({ ...access, authorizer: new Authorizer(fakeDeps(access)) })
   const authorize = (
     accessKey: string,
     code: number,

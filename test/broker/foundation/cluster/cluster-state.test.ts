@@ -10,6 +10,7 @@ import { chargedTo, type Command } from '../../../../src/broker/foundation/commo
 import { definitionCommands } from '../../../../src/broker/management/definitions/definitions-table.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { detachedTables } from '../../../support/tables.ts'
 
@@ -88,7 +89,7 @@ test('a full copy ends at a position whose rows it has, although they changed me
   }
   const proposals = { command: async <Result>(command: Command<Result>): Promise<Result> => trusted(b.apply(command)) }
   const deps = { ...b, otherGroups: { call }, proposals, identity: { brokerName: 'b' }, log: silentLog }
-  await new MetadataCopier(deps, () => expect.unreachable()).join('a', start, '')
+  await new MetadataCopier(fakeDeps(deps), () => expect.unreachable()).join('a', start, '')
   expect([b.position(), b.rows()]).toEqual([a.position(), a.rows()])
 })
 

@@ -6,6 +6,7 @@ import {
   type LiveConfigurationDeps,
 } from '../../../../src/broker/foundation/config/live-configuration.ts'
 import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { machine } from '../../../support/machine.ts'
 
@@ -51,7 +52,7 @@ describe('LiveConfiguration', () => {
     })
     expect(configuration.options).toMatchObject({ flushDiskType: 'SYNC_FLUSH', slaveReadEnable: true })
     expect(configuration.text).toContain('flushDiskType=SYNC_FLUSH\n')
-    configuration.setReportedMode({ flushDiskType: 'ASYNC_FLUSH', raftReplication: 'async' })
+    configuration.setReportedMode(fakeDeps({ flushDiskType: 'ASYNC_FLUSH', raftReplication: 'async' }))
     expect(configuration.text).toContain('flushDiskType=ASYNC_FLUSH\n')
     expect(configuration.text).toContain('raftReplication=async\n')
     expect(() => configuration.update('flushDiskType=SOMETIMES\n')).toThrow('SYNC_FLUSH or ASYNC_FLUSH')

@@ -7,6 +7,7 @@ import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
 import { lossCommands, Losses } from '../../../../src/broker/foundation/metadata/losses.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import type { EarlyAckState } from '../../../../src/store/directory/early-ack-file.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 /** The early-acknowledgement limit configured on the leader of `term`. Distinct for each term. */
@@ -41,22 +42,24 @@ async function lead(term: number, committed: Command[], commits: number): Promis
     changed: () => undefined,
     fatal: () => assert.fail(),
   })
-  const report = new LossReport({
-    ownId: `n${term}`,
-    leadership: { isReady: true, term },
-    proposals: { command: (command) => trusted(propose(command)) },
-    early,
-    lost: { resolvePending: () => Promise.resolve(), count: () => Promise.resolve({ messages: 0, bytes: 0 }) },
-    flushLog: () => Promise.resolve(),
-    exposure: () => exposureOf(losses.early, 0),
-    interval: () => ({}),
-    leaseMs: 1_000,
-    losses,
-    onDeclared: () => undefined,
-    clock: new ManualClock(),
-    log: silentLog,
-    fatal: () => assert.fail(),
-  })
+  const report = new LossReport(
+    fakeDeps({
+      ownId: `n${term}`,
+      leadership: { isReady: true, term },
+      proposals: { command: (command: Command) => trusted(propose(command)) },
+      early,
+      lost: { resolvePending: () => Promise.resolve(), count: () => Promise.resolve({ messages: 0, bytes: 0 }) },
+      flushLog: () => Promise.resolve(),
+      exposure: () => exposureOf(losses.early, 0),
+      interval: () => ({}),
+      leaseMs: 1_000,
+      losses,
+      onDeclared: () => undefined,
+      clock: new ManualClock(),
+      log: silentLog,
+      fatal: () => assert.fail(),
+    }),
+  )
   report.settle()
   for (let count = 0; count < commits; count++) {
     // A message arrives that is eligible for early acknowledgement.

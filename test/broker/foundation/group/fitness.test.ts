@@ -7,6 +7,7 @@ import { Leadership } from '../../../../src/broker/foundation/replication/leader
 import { present } from '../../../../src/lib/assert.ts'
 import { seededRandom } from '../../../../src/lib/prng.ts'
 import type { FollowerStatus } from '../../../../src/raft/core/status.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 import { leaderStatus } from '../../../support/replica-status.ts'
@@ -55,7 +56,7 @@ class Node {
       electionTimeoutMaxMs: 1_000,
     })
     const nodeOf = (peer: string): Node => present(nodes.get(peer), peer)
-    const peers: FitnessDeps['peers'] = {
+    const peers: FitnessDeps['peers'] = fakeDeps({
       ids: IDS.filter((peer) => peer !== id),
       handle: (method, handler) => void this.handlers.set(method, handler),
       isConnected: (peer) => peers.dialFailureOf(peer) === undefined,
@@ -71,51 +72,53 @@ class Node {
       },
       request: (peer, request, done) =>
         void peers.sendRequest(peer, request).then((response) => done(undefined, response)),
-    }
-    const isDiskFull = (): boolean => this.isDiskFull
-    this.fitness = new Fitness({
-      clock,
-      peers,
-      log: this.log,
-      machine: this.machine,
-      leadership: this.leadership,
-      hardStateSaves: this.hardStateSaves,
-      tasks: testTasks({ clock }),
-      options: { raftElectionTimeoutMaxMs: 1_000, raftMaxInflightBytes: 8 << 20, slowDiskLimitMs: 500 },
-      state: {
-        slowDisk: this.slowDisk,
-        reserve: this.reserve,
-        get isDiskFull() {
-          return isDiskFull()
-        },
-        log: { byteLength: (first, last) => (last - first + 1) * ENTRY_BYTES },
-      },
-      balancerChecks: () => (this.isChecked ? ++this.checks : this.checks),
-      areProposalsStarved: () => this.areProposalsStarved,
-      canOpenFile: () => this.hasDescriptors,
-      nameServers: () => IDS,
-      probeNameServer: (address) =>
-        Promise.resolve(this.nameServers.includes(address) ? { address, isLocal: address === id } : undefined),
-      replica: {
-        status: () =>
-          leaderStatus({
-            ...this.leadership.view,
-            id,
-            isSynced: this.isSynced,
-            members: { voters: IDS, outgoing: [], learners: [] },
-            commitIndex: this.machine.committedIndex,
-            stableIndex: this.machine.committedIndex + this.uncommittedEntries,
-            lastIndex: this.machine.committedIndex + this.unwrittenEntries,
-            progress: Object.fromEntries(
-              this.leadership.isReady ? peers.ids.map((peer) => [peer, nodeOf(peer).progress]) : [],
-            ),
-          }),
-        setHealth: (health) => {
-          this.isSuspect = health.avoidsLeadership === true
-        },
-        transferLeadership: (to) => (this.transfers.push(to), never()),
-      },
     })
+    const isDiskFull = (): boolean => this.isDiskFull
+    this.fitness = new Fitness(
+      fakeDeps({
+        clock,
+        peers,
+        log: this.log,
+        machine: this.machine,
+        leadership: this.leadership,
+        hardStateSaves: this.hardStateSaves,
+        tasks: testTasks({ clock }),
+        options: { raftElectionTimeoutMaxMs: 1_000, raftMaxInflightBytes: 8 << 20, slowDiskLimitMs: 500 },
+        state: {
+          slowDisk: this.slowDisk,
+          reserve: this.reserve,
+          get isDiskFull() {
+            return isDiskFull()
+          },
+          log: { byteLength: (first, last) => (last - first + 1) * ENTRY_BYTES },
+        },
+        balancerChecks: () => (this.isChecked ? ++this.checks : this.checks),
+        areProposalsStarved: () => this.areProposalsStarved,
+        canOpenFile: () => this.hasDescriptors,
+        nameServers: () => IDS,
+        probeNameServer: (address) =>
+          Promise.resolve(this.nameServers.includes(address) ? { address, isLocal: address === id } : undefined),
+        replica: {
+          status: () =>
+            leaderStatus({
+              ...this.leadership.view,
+              id,
+              isSynced: this.isSynced,
+              members: { voters: IDS, outgoing: [], learners: [] },
+              commitIndex: this.machine.committedIndex,
+              stableIndex: this.machine.committedIndex + this.uncommittedEntries,
+              lastIndex: this.machine.committedIndex + this.unwrittenEntries,
+              progress: Object.fromEntries(
+                this.leadership.isReady ? peers.ids.map((peer) => [peer, nodeOf(peer).progress]) : [],
+              ),
+            }),
+          setHealth: (health) => {
+            this.isSuspect = health.avoidsLeadership === true
+          },
+          transferLeadership: (to) => (this.transfers.push(to), never()),
+        },
+      }),
+    )
   }
 
   get progress(): FollowerStatus {

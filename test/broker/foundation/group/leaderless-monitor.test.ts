@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { LeaderlessMonitor } from '../../../../src/broker/foundation/group/leaderless-monitor.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 import { leaderStatus } from '../../../support/replica-status.ts'
@@ -10,13 +11,15 @@ test('warns once per leaderless period and lists the unreachable voters', () => 
   const group: { leader: string | null } = { leader: 'n1' }
   const clock = new ManualClock()
   const log = new RecordedLog()
-  const monitor = new LeaderlessMonitor({
-    tasks: testTasks({ clock }),
-    replica: { status: () => leaderStatus({ id: 'n0', members, leader: group.leader }) },
-    peers: { isConnected: (peer) => peer === 'n2' },
-    clock,
-    log,
-  })
+  const monitor = new LeaderlessMonitor(
+    fakeDeps({
+      tasks: testTasks({ clock }),
+      replica: { status: () => leaderStatus({ id: 'n0', members, leader: group.leader }) },
+      peers: { isConnected: (peer) => peer === 'n2' },
+      clock,
+      log,
+    }),
+  )
   const advance = (seconds: number): void => {
     for (let second = 0; second < seconds; second++) clock.advance(1_000)
   }

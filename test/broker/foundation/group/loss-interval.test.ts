@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest'
 import { type Election, lossIntervalOf } from '../../../../src/broker/foundation/group/loss-interval.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 
 /** Entry N was stored at second N. Entries up to 10 are deleted, and entry 40 is corrupt. */
-const log: Election['log'] = {
+const log: Election['log'] = fakeDeps({
   state: () => ({
     start: { index: 10, term: 2 },
     runs: [
@@ -13,7 +14,7 @@ const log: Election['log'] = {
     memberships: [],
   }),
   timestampAt: (index) => (index === 40 ? undefined : index * 1_000),
-}
+})
 
 test.each<[string, Partial<Election>, number[]]>([
   ['starts at the last entry of the declared term', {}, [29_750, 60_250]],

@@ -5,6 +5,7 @@ import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
 import { Losses } from '../../../../src/broker/foundation/metadata/losses.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import type { EarlyAckState } from '../../../../src/store/directory/early-ack-file.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 interface Fixture {
@@ -45,33 +46,35 @@ function setup(earlyTerm: number, exposure: { maxBytes: number; isUnclean: boole
     reads: 0,
     logSettled: () => Promise.resolve(),
   }
-  const report = new LossReport({
-    ownId: 'n0',
-    leadership,
-    proposals: {
-      command: (command) => {
-        if (fixture.failures-- > 0) return Promise.reject(new Error('no leader'))
-        proposed.push(command)
-        return Promise.resolve(trusted(undefined))
+  const report = new LossReport(
+    fakeDeps({
+      ownId: 'n0',
+      leadership,
+      proposals: {
+        command: (command: Command) => {
+          if (fixture.failures-- > 0) return Promise.reject(new Error('no leader'))
+          proposed.push(command)
+          return Promise.resolve(trusted(undefined))
+        },
       },
-    },
-    early,
-    lost: {
-      resolvePending: () => Promise.resolve(),
-      count: () => Promise.resolve({ messages: fixture.reads++, bytes: 0 }),
-    },
-    flushLog: () => fixture.logSettled(),
-    exposure: () => exposure,
-    interval: () => ({ acknowledgedFromMs: 10, acknowledgedUntilMs: 20 + clock.monotonicMs() - startMs }),
-    leaseMs: 1_000,
-    losses: new Losses(),
-    onDeclared: () => declared.push(leadership.term),
-    clock,
-    log: silentLog,
-    fatal: (error) => {
-      throw error
-    },
-  })
+      early,
+      lost: {
+        resolvePending: () => Promise.resolve(),
+        count: () => Promise.resolve({ messages: fixture.reads++, bytes: 0 }),
+      },
+      flushLog: () => fixture.logSettled(),
+      exposure: () => exposure,
+      interval: () => ({ acknowledgedFromMs: 10, acknowledgedUntilMs: 20 + clock.monotonicMs() - startMs }),
+      leaseMs: 1_000,
+      losses: new Losses(),
+      onDeclared: () => declared.push(leadership.term),
+      clock,
+      log: silentLog,
+      fatal: (error) => {
+        throw error
+      },
+    }),
+  )
   return Object.assign(fixture, { report })
 }
 

@@ -5,6 +5,7 @@ import type { ChangeRejection } from '../../../../src/raft/membership/change-val
 import type { FollowerStatus, ReplicaStatus } from '../../../../src/raft/core/status.ts'
 import type { Membership, MembershipTarget } from '../../../../src/raft/protocol/types.ts'
 import { minMatchIndex } from '../../../../src/broker/foundation/maintenance/replica-progress.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 const follower = {
@@ -65,33 +66,35 @@ function setup(first: Membership, isMasterSlave = false): Fixture {
     contactTimeoutMs: 500,
   })
   const fixture: Fixture = {
-    members: new Members({
-      ownId: 'n0',
-      replica: {
-        status,
-        changeMembership: (target) => {
-          requested.push(target)
-          return fixture.rejection ?? 11
+    members: new Members(
+      fakeDeps({
+        ownId: 'n0',
+        replica: {
+          status,
+          changeMembership: (target) => {
+            requested.push(target)
+            return fixture.rejection ?? 11
+          },
+          transferLeadership: (to) => {
+            transfers.push(to)
+            return Promise.resolve()
+          },
         },
-        transferLeadership: (to) => {
-          transfers.push(to)
-          return Promise.resolve()
+        leadership: {
+          get isReady() {
+            return fixture.isReady
+          },
         },
-      },
-      leadership: {
-        get isReady() {
-          return fixture.isReady
-        },
-      },
-      configuredAddresses: new Map([
-        ['n0', 'a:1'],
-        ['n1', 'b:1'],
-        ['n2', 'c:1'],
-      ]),
-      isMasterSlave,
-      clock,
-      log,
-    }),
+        configuredAddresses: new Map([
+          ['n0', 'a:1'],
+          ['n1', 'b:1'],
+          ['n2', 'c:1'],
+        ]),
+        isMasterSlave,
+        clock,
+        log,
+      }),
+    ),
     clock,
     requested,
     transfers,

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { betterLeader, PreferredLeader } from '../../../../src/broker/foundation/group/preferred-leader.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { leaderStatus } from '../../../support/replica-status.ts'
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
@@ -18,7 +19,7 @@ describe('a preferred leader', () => {
     ['never ranked below the leader', 'n0', ['n0', 'n1'], ['n1', 'n2'], undefined],
     ['nobody without a list', 'n0', [], ['n1', 'n2'], undefined],
   ])('is %s', (_name, ownId, preferred, fit, expected) => {
-    expect(betterLeader({ ownId, preferred, fitness: fitnessOf(...fit) }, members.voters)).toBe(expected)
+    expect(betterLeader(fakeDeps({ ownId, preferred, fitness: fitnessOf(...fit) }), members.voters)).toBe(expected)
   })
 
   test.each([
@@ -31,22 +32,24 @@ describe('a preferred leader', () => {
   ])('that %s is retried with exponential backoff', async (_name, transfer, expectedMs) => {
     const clock = new ManualClock()
     const attemptsMs: number[] = []
-    const leader = new PreferredLeader({
-      tasks: testTasks({ clock }),
-      ownId: 'n1',
-      preferred: ['n0'],
-      fitness: fitnessOf('n0'),
-      leadership: { isReady: true },
-      replica: {
-        status: () => status,
-        transferLeadership() {
-          attemptsMs.push(clock.monotonicMs())
-          return transfer()
+    const leader = new PreferredLeader(
+      fakeDeps({
+        tasks: testTasks({ clock }),
+        ownId: 'n1',
+        preferred: ['n0'],
+        fitness: fitnessOf('n0'),
+        leadership: { isReady: true },
+        replica: {
+          status: () => status,
+          transferLeadership() {
+            attemptsMs.push(clock.monotonicMs())
+            return transfer()
+          },
         },
-      },
-      clock,
-      log: silentLog,
-    })
+        clock,
+        log: silentLog,
+      }),
+    )
     for (let second = 0; second < 20; second++) {
       clock.advance(1_000)
       for (let turn = 0; turn < 5; turn++) await Promise.resolve()

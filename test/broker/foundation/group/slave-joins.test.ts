@@ -3,6 +3,7 @@ import type { MemberList, MemberRow } from '../../../../src/broker/foundation/gr
 import { SlaveJoins } from '../../../../src/broker/foundation/group/slave-joins.ts'
 import { raftErrors } from '../../../../src/raft/protocol/errors.ts'
 import type { MemberChange } from '../../../../src/raft/membership/member-change.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 const row = (id: string, peerAddress: string, role: MemberRow['role'] = 'learner'): MemberRow => ({
@@ -34,28 +35,30 @@ function fixture(slaves: readonly MemberRow[], removed: readonly string[] = [], 
     list: { term: 1, isChanging: false, members: [row('n0', 'm:1', 'voter'), ...slaves], removed },
     changes,
     timesOut: false,
-    joins: new SlaveJoins({
-      clusterId: () => 'c',
-      isMaster,
-      clock,
-      members: {
-        list: () => fixture.list,
-        change(change) {
-          changes.push(change)
-          if (change.kind === 'add' && fixture.list.members.length === 15) {
-            return Promise.reject(raftErrors.create('RAFT_TOO_MANY_MEMBERS', 'the group is full'))
-          }
-          const others = fixture.list.members.filter(({ id }) => id !== change.id)
-          const removedNow = change.kind === 'remove' ? [change.id] : []
-          const added = 'peerAddress' in change ? [row(change.id, change.peerAddress)] : []
-          const removed = [...fixture.list.removed, ...removedNow]
-          fixture.list = { ...fixture.list, members: [...others, ...added], removed }
-          return fixture.timesOut
-            ? Promise.reject(raftErrors.create('RAFT_CHANGE_UNDERWAY', 'late'))
-            : Promise.resolve()
+    joins: new SlaveJoins(
+      fakeDeps({
+        clusterId: () => 'c',
+        isMaster,
+        clock,
+        members: {
+          list: () => fixture.list,
+          change(change) {
+            changes.push(change)
+            if (change.kind === 'add' && fixture.list.members.length === 15) {
+              return Promise.reject(raftErrors.create('RAFT_TOO_MANY_MEMBERS', 'the group is full'))
+            }
+            const others = fixture.list.members.filter(({ id }) => id !== change.id)
+            const removedNow = change.kind === 'remove' ? [change.id] : []
+            const added = 'peerAddress' in change ? [row(change.id, change.peerAddress)] : []
+            const removed = [...fixture.list.removed, ...removedNow]
+            fixture.list = { ...fixture.list, members: [...others, ...added], removed }
+            return fixture.timesOut
+              ? Promise.reject(raftErrors.create('RAFT_CHANGE_UNDERWAY', 'late'))
+              : Promise.resolve()
+          },
         },
-      },
-    }),
+      }),
+    ),
   }
   return fixture
 }

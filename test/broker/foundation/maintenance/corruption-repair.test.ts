@@ -4,6 +4,7 @@ import { present } from '../../../../src/lib/assert.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import type { ServiceHandler } from '../../../../src/broker/foundation/peers/service-handlers.ts'
 import type { CorruptRange } from '../../../../src/store/segment/corrupt-ranges.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { peerErrors } from '../../../../src/broker/foundation/peers/peer-errors.ts'
 import { testTasks } from '../../../support/tasks.ts'
@@ -41,41 +42,44 @@ function corruptNode(
   const errors: string[] = []
   const lost: { first: number; others: readonly string[] }[] = []
   const handler: { current: ServiceHandler | undefined } = { current: undefined }
-  const repair = new CorruptionRepair({
-    log: {
-      end: { index: 50 },
-      corruptRanges: () => bad.ranges,
-      read: (first, last) => ({ first, last, bytes: [] }),
-      repairEntries: ({ first }) => {
-        bad.ranges = bad.ranges.filter((one) => one.first !== first)
-        return Promise.resolve()
+  const repair = new CorruptionRepair(
+    fakeDeps({
+      log: {
+        end: { index: 50 },
+        corruptRanges: () => bad.ranges,
+        read: (first, last) => ({ first, last, bytes: [] }),
+        repairEntries: ({ first }) => {
+          bad.ranges = bad.ranges.filter((one) => one.first !== first)
+          return Promise.resolve()
+        },
       },
-    },
-    lost: { check: ({ first }, others) => Promise.resolve(void lost.push({ first, others })), prune() {} },
-    peers: {
-      ids: peers,
-      handle: (_method, serve) => {
-        handler.current = serve
+      lost: { check: ({ first }, others) => Promise.resolve(void lost.push({ first, others })), prune() {} },
+      peers: {
+        ids: peers,
+        handle: (_method, serve) => {
+          handler.current = serve
+        },
+        sendRequest: (peer, { meta }) => {
+          const text = JSON.stringify(meta)
+          requests.push(`${peer} ${text}`)
+          if (peer.startsWith('empty'))
+            return Promise.resolve({ meta: { first: 3, last: 0 }, payload: Buffer.alloc(0) })
+          return peer === 'n2' && text === '{"first":3,"last":4}'
+            ? Promise.resolve({ meta: { first: 3, last: 4 }, payload: Buffer.alloc(0) })
+            : Promise.reject(peerErrors.create('PEER_FAILED', 'not available'))
+        },
       },
-      sendRequest: (peer, { meta }) => {
-        const text = JSON.stringify(meta)
-        requests.push(`${peer} ${text}`)
-        if (peer.startsWith('empty')) return Promise.resolve({ meta: { first: 3, last: 0 }, payload: Buffer.alloc(0) })
-        return peer === 'n2' && text === '{"first":3,"last":4}'
-          ? Promise.resolve({ meta: { first: 3, last: 4 }, payload: Buffer.alloc(0) })
-          : Promise.reject(peerErrors.create('PEER_FAILED', 'not available'))
+      replica: {
+        status: () => ({ id: 'n0', appliedIndex: applied.index, commitIndex: 49, members: { voters } }),
+        setHealth: ({ corruptFrom, unrepairableIndex }) => {
+          unfit.push(corruptFrom)
+          stuck.push(unrepairableIndex)
+        },
       },
-    },
-    replica: {
-      status: () => ({ id: 'n0', appliedIndex: applied.index, commitIndex: 49, members: { voters } }),
-      setHealth: ({ corruptFrom, unrepairableIndex }) => {
-        unfit.push(corruptFrom)
-        stuck.push(unrepairableIndex)
-      },
-    },
-    tasks: testTasks({ clock: new ManualClock() }),
-    logger: { ...silentLog, error: (_fields, message) => errors.push(message) },
-  })
+      tasks: testTasks({ clock: new ManualClock() }),
+      logger: { ...silentLog, error: (_fields, message) => errors.push(message) },
+    }),
+  )
   return {
     repair,
     lost,

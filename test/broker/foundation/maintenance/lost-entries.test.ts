@@ -3,6 +3,7 @@ import { LostEntries } from '../../../../src/broker/foundation/maintenance/lost-
 import { silentLog } from '../../../../src/lib/log.ts'
 import type { Membership } from '../../../../src/raft/protocol/types.ts'
 import type { CorruptRange } from '../../../../src/store/segment/corrupt-ranges.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 const range = (index: number): CorruptRange => ({
@@ -23,21 +24,23 @@ class CorruptLeader {
   readonly rereadsMs: number[] = []
   readonly markedLost: (readonly number[])[] = []
   isKnown = true
-  readonly lost = new LostEntries({
-    log: {
-      corruptRanges: () => this.bad,
-      recheck: ({ first }) => Promise.resolve(void (first === 3 && this.rereadsMs.push(this.clock.monotonicMs()))),
-      markLost: (span) => {
-        this.markedLost.push(span.map(({ first }) => first))
-        if (this.isKnown) this.bad = this.bad.filter((candidate) => !span.includes(candidate))
-        return Promise.resolve(this.isKnown)
+  readonly lost = new LostEntries(
+    fakeDeps({
+      log: {
+        corruptRanges: () => this.bad,
+        recheck: ({ first }) => Promise.resolve(void (first === 3 && this.rereadsMs.push(this.clock.monotonicMs()))),
+        markLost: (span) => {
+          this.markedLost.push(span.map(({ first }) => first))
+          if (this.isKnown) this.bad = this.bad.filter((candidate) => !span.includes(candidate))
+          return Promise.resolve(this.isKnown)
+        },
       },
-    },
-    store: { messagesIn: () => Promise.resolve([]) },
-    replica: { status: () => ({ ...this.status, members: this.members }) },
-    clock: this.clock,
-    logger: { ...silentLog, error: (_fields, text) => this.errors.push(text) },
-  })
+      store: { messagesIn: () => Promise.resolve([]) },
+      replica: { status: () => ({ ...this.status, members: this.members }) },
+      clock: this.clock,
+      logger: { ...silentLog, error: (_fields, text) => this.errors.push(text) },
+    }),
+  )
 
   /** Checks twice a second, like `CorruptionRepair`. */
   async advance(seconds: number, others: readonly string[] = ['n1']): Promise<void> {

@@ -5,6 +5,7 @@ import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
 import type { SegmentInfo } from '../../../../src/store/commitlog/commit-log.ts'
 import type { DiskSpace } from '../../../../src/store/fs/file-system.ts'
 import { DEFAULT_RETENTION_OPTIONS } from '../../../../src/store/commitlog/retention.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 import { LogHolds } from '../../../../src/broker/foundation/maintenance/log-holds.ts'
@@ -113,123 +114,125 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
       return state.rewrittenBytes
     },
   })
-  const service = new RetentionService({
-    tasks: testTasks({ clock }),
-    groupSettings: { isKnown: true },
-    state: {
-      log: {
-        get start() {
-          return position(state.log)
+  const service = new RetentionService(
+    fakeDeps({
+      tasks: testTasks({ clock }),
+      groupSettings: { isKnown: true },
+      state: {
+        log: {
+          get start() {
+            return position(state.log)
+          },
+          get end() {
+            return position(end() + state.written)
+          },
+          get isDiskFull() {
+            return state.isDiskFull
+          },
+          get flushed() {
+            return position(Math.min(end(), state.flushed))
+          },
+          pendingBytes: 0,
+          retryNow: () => undefined,
+          segments: () => segments,
+          dropBefore: (offset, hasTime) => Promise.resolve(void Object.assign(state, { log: offset, hasTime })),
         },
-        get end() {
-          return position(end() + state.written)
+        store: {
+          clockSteps: [],
+          unwrittenBytes: 0,
+          deletableOffset: 0,
+          get logStart() {
+            return state.store
+          },
+          get reusableBytes() {
+            return state.reusableBytes
+          },
+          get endOffset() {
+            return Math.min(end(), state.applied)
+          },
+          moveLogStart(offset) {
+            state.duringMove()
+            if (state.failure !== undefined) return Promise.reject(state.failure)
+            state.store = offset
+            return Promise.resolve()
+          },
         },
-        get isDiskFull() {
-          return state.isDiskFull
+        directory: { space: () => Promise.resolve(disks) },
+        reserve: {
+          get isReleased() {
+            return state.reserve === 'released'
+          },
+          grow: () => {
+            if (state.reserveFailure !== undefined) return Promise.reject(state.reserveFailure)
+            if (!state.isDiskFull && disks.log.freeBytes > 0) state.reserve = 'reserved'
+            return Promise.resolve()
+          },
+          release: () => {
+            state.reserve = 'released'
+            return Promise.resolve(true)
+          },
+          releaseStep: () => Promise.resolve(false),
+          stepBytes: 0,
+          owedBytes: 0,
+          whileReclaiming: (work) => work(),
         },
-        get flushed() {
-          return position(Math.min(end(), state.flushed))
-        },
-        pendingBytes: 0,
-        retryNow: () => undefined,
-        segments: () => segments,
-        dropBefore: (offset, hasTime) => Promise.resolve(void Object.assign(state, { log: offset, hasTime })),
       },
-      store: {
-        clockSteps: [],
-        unwrittenBytes: 0,
-        deletableOffset: 0,
-        get logStart() {
-          return state.store
+      isInstallingSnapshot: () => state.isInstallingSnapshot,
+      table,
+      leaseSilences,
+      proposals: {
+        commandWithRecords({ op, args }) {
+          leaseSilences.apply(op, args)
+          return Promise.resolve([])
         },
-        get reusableBytes() {
-          return state.reusableBytes
-        },
-        get endOffset() {
-          return Math.min(end(), state.applied)
-        },
-        moveLogStart(offset) {
-          state.duringMove()
-          if (state.failure !== undefined) return Promise.reject(state.failure)
-          state.store = offset
-          return Promise.resolve()
+        command(command: Command) {
+          proposed.push(command)
+          return Promise.resolve(trusted(undefined))
         },
       },
-      directory: { space: () => Promise.resolve(disks) },
-      reserve: {
-        get isReleased() {
-          return state.reserve === 'released'
+      leadership,
+      peers: {
+        handle: () => undefined,
+        sendRequest: (peer, { method }) => {
+          if (state.areSilent) return Promise.reject(new Error('timeout'))
+          const space = used(peer === 'n1' ? 100 * state.followerUsed : 10)
+          const disks = { data: space, log: space, startOffset: state.log }
+          const meta = method === 'logStart' ? { offset: state.leaderLogStart, isSpared: state.isSpared } : disks
+          return Promise.resolve({ meta, payload: Buffer.alloc(0) })
         },
-        grow: () => {
-          if (state.reserveFailure !== undefined) return Promise.reject(state.reserveFailure)
-          if (!state.isDiskFull && disks.log.freeBytes > 0) state.reserve = 'reserved'
-          return Promise.resolve()
+      },
+      logHolds,
+      auditor: { isExecuting: false },
+      heldMessages: {
+        select: () => Promise.resolve([]),
+        oldest: () => Promise.resolve(undefined),
+        bytesOf: () => Promise.resolve(0),
+        ofAwayReaders: () => Promise.resolve([]),
+      },
+      owners: { ownerOf: () => '' },
+      status: () => ({
+        leader: leadership.isReady ? 'n0' : 'n1',
+        members: { voters, outgoing: [], learners: [] },
+        progress: {
+          n1: { ...follower, match: state.followerMatch, lagEntries: 40 - state.followerMatch },
+          ...(voters.includes('n2') && { n2: { ...follower, match: 40, lagEntries: 0 } }),
         },
-        release: () => {
-          state.reserve = 'released'
-          return Promise.resolve(true)
-        },
-        releaseStep: () => Promise.resolve(false),
-        stepBytes: 0,
-        owedBytes: 0,
-        whileReclaiming: (work) => work(),
-      },
-    },
-    isInstallingSnapshot: () => state.isInstallingSnapshot,
-    table,
-    leaseSilences,
-    proposals: {
-      commandWithRecords({ op, args }) {
-        leaseSilences.apply(op, args)
-        return Promise.resolve([])
-      },
-      command(command) {
-        proposed.push(command)
-        return Promise.resolve(trusted(undefined))
-      },
-    },
-    leadership,
-    peers: {
-      handle: () => undefined,
-      sendRequest: (peer, { method }) => {
-        if (state.areSilent) return Promise.reject(new Error('timeout'))
-        const space = used(peer === 'n1' ? 100 * state.followerUsed : 10)
-        const disks = { data: space, log: space, startOffset: state.log }
-        const meta = method === 'logStart' ? { offset: state.leaderLogStart, isSpared: state.isSpared } : disks
-        return Promise.resolve({ meta, payload: Buffer.alloc(0) })
-      },
-    },
-    logHolds,
-    auditor: { isExecuting: false },
-    heldMessages: {
-      select: () => Promise.resolve([]),
-      oldest: () => Promise.resolve(undefined),
-      bytesOf: () => Promise.resolve(0),
-      ofAwayReaders: () => Promise.resolve([]),
-    },
-    owners: { ownerOf: () => '' },
-    status: () => ({
-      leader: leadership.isReady ? 'n0' : 'n1',
-      members: { voters, outgoing: [], learners: [] },
-      progress: {
-        n1: { ...follower, match: state.followerMatch, lagEntries: 40 - state.followerMatch },
-        ...(voters.includes('n2') && { n2: { ...follower, match: 40, lagEntries: 0 } }),
-      },
+      }),
+      startMoved: () => undefined,
+      clock,
+      logger: log,
+      fatal: (error) => fatals.push(error),
+      options: () => ({
+        ...DEFAULT_RETENTION_OPTIONS,
+        deleteHours: [],
+        maxSegments,
+        deletesUnconsumed: true,
+        rejectUsedRatio: 1,
+        isBuiltInAge: false,
+        yieldUsedRatio: 0.85,
+      }),
     }),
-    startMoved: () => undefined,
-    clock,
-    logger: log,
-    fatal: (error) => fatals.push(error),
-    options: () => ({
-      ...DEFAULT_RETENTION_OPTIONS,
-      deleteHours: [],
-      maxSegments,
-      deletesUnconsumed: true,
-      rejectUsedRatio: 1,
-      isBuiltInAge: false,
-      yieldUsedRatio: 0.85,
-    }),
-  })
+  )
   const advance = async (periodMs = PERIOD_MS): Promise<void> => {
     clock.advance(periodMs)
     for (let i = 0; i < 100; i++) await Promise.resolve()

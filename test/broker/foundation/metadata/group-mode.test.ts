@@ -5,6 +5,7 @@ import { ModeSwitch } from '../../../../src/broker/foundation/group/mode-switch.
 import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
 import { lossCommands } from '../../../../src/broker/foundation/metadata/losses.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import type { Log } from '../../../../src/lib/log.ts'
 
@@ -75,23 +76,25 @@ function setup(file: ConstructorParameters<typeof ModeSwitch>[0]['file'] = {}, f
   const leadership = { isReady: true }
   const clock = new ManualClock()
   const log: Log = { debug() {}, info() {}, warn: (_fields, text) => warnings.push(text), error() {} }
-  const modeSwitch = new ModeSwitch({
-    table,
-    leadership,
-    replica: { setFlushPolicy: (policy) => policies.push(policy) },
-    proposals: {
-      command: (command) => {
-        if (rejections.splice(0, 1).length > 0) return Promise.reject(new Error('not supported by all nodes'))
-        apply(table, command)
-        return Promise.resolve(trusted(undefined))
+  const modeSwitch = new ModeSwitch(
+    fakeDeps({
+      table,
+      leadership,
+      replica: { setFlushPolicy: (policy) => policies.push(policy) },
+      proposals: {
+        command: (command: Command) => {
+          if (rejections.splice(0, 1).length > 0) return Promise.reject(new Error('not supported by all nodes'))
+          apply(table, command)
+          return Promise.resolve(trusted(undefined))
+        },
       },
-    },
-    initialMode: { flush: 'async', replication: 'async' },
-    file,
-    flushWhenPeerDown,
-    clock,
-    log,
-  })
+      initialMode: { flush: 'async', replication: 'async' },
+      file,
+      flushWhenPeerDown,
+      clock,
+      log,
+    }),
+  )
   return { clock, rejections, table, policies, warnings, leadership, modeSwitch }
 }
 

@@ -13,15 +13,18 @@ import {
 import { digestRows } from '../../../../src/broker/foundation/metadata/table-rows.ts'
 import { MovedOffsets } from '../../../../src/broker/foundation/metadata/moved-offsets.ts'
 import { createTopics, systemTopics, topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 
 /** One replica's tables, driven like the state machine drives them. */
 class Replica {
   readonly moved = new MovedOffsets()
   readonly offsets = new ConsumerOffsets({ moved: this.moved })
   readonly delays = new DelayOffsets()
-  readonly locks = new QueueLocks({
-    proposals: { commandWithRecords: () => Promise.reject(new Error('not used')) },
-  })
+  readonly locks = new QueueLocks(
+    fakeDeps({
+      proposals: { commandWithRecords: () => Promise.reject(new Error('not used')) },
+    }),
+  )
   readonly topics = createTopics({ deleted: (topic) => this.offsets.forgetTopic(topic) })
   readonly groups = createSubscriptionGroups({
     deleted: (group, withOffsets) => {

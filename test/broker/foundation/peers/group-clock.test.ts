@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { MINIMUM_LEVEL } from '../../../../src/domain/feature-levels.ts'
 import { GroupClock } from '../../../../src/broker/foundation/peers/group-clock.ts'
 import { type Hello, helloOf } from '../../../../src/broker/foundation/peers/peer-handshake.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 
@@ -25,16 +26,18 @@ function node() {
   const group = new GroupClock({ local, log, ownId: 'n0', isLeader: () => false })
   const listeners: ((hello: Hello) => void)[] = []
   const requests: ((localMs: number) => void)[] = []
-  group.attach({
-    handle() {},
-    onOpened() {},
-    onHello: (listener) => void listeners.push(listener),
-    request(_peer, _request, done) {
-      requests.push((localMs) => done(undefined, { meta: { localMs, confirmedMs: null }, payload: Buffer.alloc(0) }))
-    },
-    isConnected: () => true,
-    isReachable: () => true,
-  })
+  group.attach(
+    fakeDeps({
+      handle() {},
+      onOpened() {},
+      onHello: (listener) => void listeners.push(listener),
+      request(_peer, _request, done) {
+        requests.push((localMs) => done(undefined, { meta: { localMs, confirmedMs: null }, payload: Buffer.alloc(0) }))
+      },
+      isConnected: () => true,
+      isReachable: () => true,
+    }),
+  )
   const hello = (behindMs: number): void => {
     const nowMs = local.nowMs() - behindMs
     for (const id of PEERS) {

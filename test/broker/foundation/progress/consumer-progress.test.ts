@@ -3,6 +3,7 @@ import type { Basis } from '../../../../src/broker/foundation/progress/consumer-
 import { compileFilter, parseSubscription } from '../../../../src/broker/foundation/sessions/subscription.ts'
 import { GAP_STEP } from '../../../../src/domain/queue-gaps.ts'
 import { type MessageSpec, StoreHarness } from '../../../store/consumequeue/store-harness.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { progressOver } from './progress-fixture.ts'
 import { HeldMessages } from '../../../../src/broker/foundation/maintenance/held-messages.ts'
 import { LogHolds } from '../../../../src/broker/foundation/maintenance/log-holds.ts'
@@ -29,14 +30,16 @@ async function setUp() {
     ...fixture,
     harness,
     firstUnconsumed: async ({ before = Infinity, hasKeeper = false } = {}) => {
-      const held = new HeldMessages({
-        ...fixture,
-        store: harness.store,
-        logHolds: new LogHolds(),
-        readerHolds: new ReaderHolds({ ...fixture, ...unelected, store: harness.store }),
-        topics: { get: (topic) => topicConfig(topic) },
-        retentionPolicy: { keeperOf: () => (hasKeeper ? { name: 'tier', keeps: () => true } : undefined) },
-      })
+      const held = new HeldMessages(
+        fakeDeps({
+          ...fixture,
+          store: harness.store,
+          logHolds: new LogHolds(),
+          readerHolds: new ReaderHolds(fakeDeps({ ...fixture, ...unelected, store: harness.store })),
+          topics: { get: (topic) => topicConfig(topic) },
+          retentionPolicy: { keeperOf: () => (hasKeeper ? { name: 'tier', keeps: () => true } : undefined) },
+        }),
+      )
       const rules = { expiredOffset: 0, expiredMs: 0, keepsUnconsumed: true, needsSpace: true, isFull: true }
       return held.oldest(await held.select(before, { ...rules, keepsExpired: false, yielding: new Set() }))
     },

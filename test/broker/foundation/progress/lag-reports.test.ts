@@ -5,6 +5,7 @@ import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { systemClock } from '../../../../src/lib/clock.ts'
 import { sendHeader } from '../../../gateway/remoting/bindings/harness.ts'
 import { wait, withTopic } from '../../../gateway/remoting/bindings/topic-harness.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 
 test('the consume stats report a popped message as in flight, not as consumed', async () => {
   const harness = withTopic(1)
@@ -27,7 +28,7 @@ test('a popped message counts as lag while it is in flight, and while it waits f
     const { bytes } = await harness.sendRequest(RequestCode.GET_CONSUME_STATS, { consumerGroup: 'CG' })
     const reported = ConsumeStats.decode(bytes).offsetTable.map(([{ topic }, { lag }]) => `${topic}: ${lag}`)
     const otherConsumers = { keys: () => Promise.resolve([]) }
-    const scraped = await consumerLags({ ...harness, otherConsumers, clock: systemClock })
+    const scraped = await consumerLags(fakeDeps({ ...harness.deps, otherConsumers, clock: systemClock }))
     expect(scraped.map(({ topic, messages }) => `${topic}: ${messages}`)).toEqual(reported)
     return reported
   }

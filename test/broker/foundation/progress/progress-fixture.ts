@@ -4,6 +4,7 @@ import { ConsumerProgress } from '../../../../src/broker/foundation/progress/con
 import { SubscriptionMatches } from '../../../../src/broker/foundation/progress/subscription-matches.ts'
 import type { Subscription } from '../../../../src/broker/foundation/sessions/subscription.ts'
 import type { MessageStore } from '../../../../src/store/index.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 
 export function progressOver(store: MessageStore) {
   const offsets = new ConsumerOffsets()
@@ -14,22 +15,24 @@ export function progressOver(store: MessageStore) {
     monotonicMs: () => clock.elapsedMs,
     endOfTurn: (run: () => void) => void setImmediate(run),
   }
-  const matches = new SubscriptionMatches({ store, clock })
-  const progress = new ConsumerProgress({
-    mayConsume: () => true,
-    store,
-    offsets,
-    matches,
-    clock,
-    clients: {
-      consumerGroups: () => [],
-      consumerGroup: () => undefined,
-      hasMixedSubscriptions: () => false,
-      subscription: (group) => subscriptions.get(group),
-    },
-    isQueueClosed: () => false,
-    identity: { clusterName: 'cluster' },
-    options: { msgTraceTopicName: 'traces' },
-  })
+  const matches = new SubscriptionMatches(fakeDeps({ store, clock }))
+  const progress = new ConsumerProgress(
+    fakeDeps({
+      mayConsume: () => true,
+      store,
+      offsets,
+      matches,
+      clock,
+      clients: {
+        consumerGroups: () => [],
+        consumerGroup: () => undefined,
+        hasMixedSubscriptions: () => false,
+        subscription: (group) => subscriptions.get(group),
+      },
+      isQueueClosed: () => false,
+      identity: { clusterName: 'cluster' },
+      options: { msgTraceTopicName: 'traces' },
+    }),
+  )
   return { progress, matches, offsets, subscriptions, clock }
 }

@@ -14,6 +14,7 @@ import { RaftmqCode, RequestCode, ResponseCode } from '../../../../src/remoting/
 import { operations } from '../../../../testkit/operations.ts'
 import { TestSession } from '../../../gateway/contract/drivers.ts'
 import { createHarness, pullHeader, sendHeader, type TestReply } from '../../../gateway/remoting/bindings/harness.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 function clientAt(remoteHost: string, remotePort = 1): RequestContext & { readonly session: TestSession } {
@@ -276,19 +277,21 @@ describe('deliveries', () => {
     const ids = ['a', 'b', 'c']
     const nodes = ids.map(
       (id) =>
-        new DeliveryThrottle({
-          clock,
-          meters: new Meters(table),
-          peers: {
-            ids: ids.filter((other) => other !== id),
-            handle: (_method, handler) =>
-              handlers.set(id, (from, meta) => handler(from, meta, Buffer.alloc(0), { isClosed: false })),
-            sendRequest(to, { meta }) {
-              handlers.get(to)?.(id, meta)
-              return Promise.resolve({ meta: null, payload: Buffer.alloc(0) })
+        new DeliveryThrottle(
+          fakeDeps({
+            clock,
+            meters: new Meters(table),
+            peers: {
+              ids: ids.filter((other) => other !== id),
+              handle: (_method, handler) =>
+                handlers.set(id, (from, meta) => handler(from, meta, Buffer.alloc(0), { isClosed: false })),
+              sendRequest(to, { meta }) {
+                handlers.get(to)?.(id, meta)
+                return Promise.resolve({ meta: null, payload: Buffer.alloc(0) })
+              },
             },
-          },
-        }),
+          }),
+        ),
     )
     let delivered = 0
     for (let ms = 0; ms < 20_000; ms += 10) {

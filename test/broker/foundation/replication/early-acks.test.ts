@@ -8,6 +8,7 @@ import { LocalProposals } from '../../../../src/broker/foundation/replication/pr
 import { QueueCounters } from '../../../../src/broker/foundation/replication/queue-counters.ts'
 import type { RecordDraft } from '../../../../src/message/record.ts'
 import { recordLength } from '../../../../src/message/record-writer.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { draft, recordDrafts } from '../../../message/drafts.ts'
 
@@ -42,42 +43,44 @@ class Fixture {
   readonly #byRecord = new Map<RecordDraft, Sent>()
 
   constructor() {
-    this.proposals = new LocalProposals({
-      isQueueClosed: () => false,
-      owners: { admit: () => ({ release() {} }) },
-      log: {
-        propose: (draft: Draft) => {
-          this.lastIndex++
-          this.proposedMs.set(this.lastIndex, this.clock.monotonicMs())
-          this.#terms.set(this.lastIndex, this.leadership.term)
-          for (const item of recordDrafts(draft.entry.records)) {
-            const sent = this.#byRecord.get(item)
-            if (sent !== undefined) sent.index = this.lastIndex
-          }
-          draft.placed = { offsets: draft.entry.records.map(() => 0), timestampMs: 1 }
-          return { index: this.lastIndex, term: this.leadership.term }
+    this.proposals = new LocalProposals(
+      fakeDeps({
+        isQueueClosed: () => false,
+        owners: { admit: () => ({ release() {} }) },
+        log: {
+          propose: (draft: Draft) => {
+            this.lastIndex++
+            this.proposedMs.set(this.lastIndex, this.clock.monotonicMs())
+            this.#terms.set(this.lastIndex, this.leadership.term)
+            for (const item of recordDrafts(draft.entry.records)) {
+              const sent = this.#byRecord.get(item)
+              if (sent !== undefined) sent.index = this.lastIndex
+            }
+            draft.placed = { offsets: draft.entry.records.map(() => 0), timestampMs: 1 }
+            return { index: this.lastIndex, term: this.leadership.term }
+          },
+          proposalRejection: () => (this.leadership.isReady ? undefined : 'notLeader'),
+          flush: () => {},
         },
-        proposalRejection: () => (this.leadership.isReady ? undefined : 'notLeader'),
-        flush: () => {},
-      },
-      leadership: this.leadership,
-      counters: new QueueCounters({ nextQueueOffset: () => 0 }),
-      replication: () => this.mode,
-      mayBegin: () => true,
-      gate: { isClosed: () => true, close() {} },
-      proposing: () => {},
-      formatError: () => undefined,
-      isSaturated: () => false,
-      clock: this.clock,
-      options: {
-        maxInFlightBytes: 100_000,
-        maxEntryBytes: 4_000,
-        proposalTimeoutMs: 2_500,
-        queueWaitMs: 1_000,
-        maxUnreplicatedBytes: MAX_BYTES,
-        maxUnreplicatedMs: MAX_MS,
-      },
-    })
+        leadership: this.leadership,
+        counters: new QueueCounters({ nextQueueOffset: () => 0 }),
+        replication: () => this.mode,
+        mayBegin: () => true,
+        gate: { isClosed: () => true, close() {} },
+        proposing: () => {},
+        formatError: () => undefined,
+        isSaturated: () => false,
+        clock: this.clock,
+        options: {
+          maxInFlightBytes: 100_000,
+          maxEntryBytes: 4_000,
+          proposalTimeoutMs: 2_500,
+          queueWaitMs: 1_000,
+          maxUnreplicatedBytes: MAX_BYTES,
+          maxUnreplicatedMs: MAX_MS,
+        },
+      }),
+    )
   }
 
   send(bytes: number, when: AckWhen): void {

@@ -3,6 +3,7 @@ import type { Draft } from '../../../../src/broker/foundation/replication/propos
 import { LocalProposals } from '../../../../src/broker/foundation/replication/proposals.ts'
 import { QueueCounters } from '../../../../src/broker/foundation/replication/queue-counters.ts'
 import type { RecordDraft } from '../../../../src/message/record.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { draft } from '../../../message/drafts.ts'
 
@@ -55,36 +56,38 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
       return proposals
     },
   }
-  const proposals = new LocalProposals({
-    isQueueClosed: () => false,
-    owners: { admit: () => ({ release() {} }) },
-    log: {
-      propose(draft) {
-        log.entries.push(draft)
-        draft.placed = { offsets: draft.entry.queueOffsets.map((_, at) => at * 100), timestampMs: 1 }
-        return { index: log.entries.length, term: log.term }
+  const proposals = new LocalProposals(
+    fakeDeps({
+      isQueueClosed: () => false,
+      owners: { admit: () => ({ release() {} }) },
+      log: {
+        propose(draft) {
+          log.entries.push(draft)
+          draft.placed = { offsets: draft.entry.queueOffsets.map((_, at) => at * 100), timestampMs: 1 }
+          return { index: log.entries.length, term: log.term }
+        },
+        proposalRejection: () => log.rejection,
+        flush: () => {},
       },
-      proposalRejection: () => log.rejection,
-      flush: () => {},
-    },
-    leadership,
-    counters: new QueueCounters({ nextQueueOffset: () => 0 }),
-    replication: () => fixture.mode,
-    mayBegin: () => true,
-    gate: { isClosed: () => true, close() {} },
-    proposing: (command) => log.proposing.push(command.table),
-    formatError: () => fixture.formatError,
-    isSaturated: () => fixture.isSaturated,
-    clock,
-    options: {
-      maxInFlightBytes: 100_000,
-      maxEntryBytes: 10_000,
-      queueWaitMs: 200,
-      proposalTimeoutMs: 2500,
-      maxUnreplicatedBytes: 1_000,
-      maxUnreplicatedMs: 1_000,
-      ...options,
-    },
-  })
+      leadership,
+      counters: new QueueCounters({ nextQueueOffset: () => 0 }),
+      replication: () => fixture.mode,
+      mayBegin: () => true,
+      gate: { isClosed: () => true, close() {} },
+      proposing: (command) => log.proposing.push(command.table),
+      formatError: () => fixture.formatError,
+      isSaturated: () => fixture.isSaturated,
+      clock,
+      options: {
+        maxInFlightBytes: 100_000,
+        maxEntryBytes: 10_000,
+        queueWaitMs: 200,
+        proposalTimeoutMs: 2500,
+        maxUnreplicatedBytes: 1_000,
+        maxUnreplicatedMs: 1_000,
+        ...options,
+      },
+    }),
+  )
   return fixture
 }

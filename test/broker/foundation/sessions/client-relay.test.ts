@@ -4,6 +4,7 @@ import { LeaderLocator } from '../../../../src/broker/foundation/group/leader-lo
 import { standaloneBudgets } from '../../../../src/broker/foundation/limits/registries.ts'
 import { ClientRelay, type ClientRelayDeps } from '../../../../src/broker/foundation/sessions/client-relay.ts'
 import { Clients } from '../../../../src/broker/foundation/sessions/clients.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { anonymous } from '../../../support/registrant.ts'
 
@@ -22,14 +23,14 @@ function groupWithConsumer() {
     onTestFinished(() => clients.close())
     const locator = new LeaderLocator(ownId)
     locator.learn(ownId, { role: ownId === LEADER ? 'leader' : 'follower', leader: LEADER, term: 3 })
-    const peers: Peers = {
+    const peers: Peers = fakeDeps({
       ids: IDS.filter((id) => id !== ownId),
       handle: (method, handler) => void handlers.set(`${ownId} ${method}`, handler),
       notify: (peer, method, meta) => void handlers.get(`${peer} ${method}`)?.(ownId, meta, Buffer.alloc(0)),
       sendRequest: () => Promise.reject(new Error('unexpected request')),
-    }
+    })
     const leadership = { isServing: ownId === LEADER }
-    return { clients, locator, relay: new ClientRelay({ ownId, clients, locator, leadership, peers }) }
+    return { clients, locator, relay: new ClientRelay(fakeDeps({ ownId, clients, locator, leadership, peers })) }
   }
   const follower = nodeOf('n0')
   const leader = nodeOf(LEADER)

@@ -4,6 +4,7 @@ import { peerErrors } from '../../../../src/broker/foundation/peers/peer-errors.
 import { failureKind } from '../../../../src/broker/foundation/tasks/failures.ts'
 import { Tasks } from '../../../../src/broker/foundation/tasks/tasks.ts'
 import { AssertionError } from '../../../../src/lib/assert.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 const busy = brokerError('BROKER_BUSY', 'too many requests')
@@ -17,7 +18,7 @@ function setUp(isDue?: () => boolean) {
   const write = (level: string) => (fields: object, message: string) =>
     void lines.push(`${level} ${message} ${JSON.stringify(fields)}`)
   const log = { debug() {}, info: write('info'), warn: write('warn'), error: write('error') }
-  const tasks = new Tasks({ clock, leadership, log, fatal: (error) => fatal.push(error) })
+  const tasks = new Tasks(fakeDeps({ clock, leadership, log, fatal: (error) => fatal.push(error) }))
   const state: { error?: Error | undefined; runs: number } = { runs: 0 }
   tasks.every({ name: 'work', periodMs: 1_000, isLeaderOnly: true, ...(isDue && { isDue }) }, () => {
     state.runs++

@@ -8,6 +8,7 @@ import { ticketIn } from '../../../../src/domain/tickets.ts'
 import { errorMessage } from '../../../../src/lib/errors.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
 import { seededRandom } from '../../../../src/lib/prng.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 const { deleteTopic, resetOffsets } = adminOperations
@@ -18,15 +19,17 @@ const resetOf = (group: string) => ({ group, topic: 'T', timestampMs: 0 })
 function node() {
   const leadership = { term: 1 }
   const clock = new ManualClock()
-  const tickets = new Tickets({
-    leadership,
-    clusterState: { position: undefined },
-    state: { log: { end: { offset: 700 } } },
-    identity: { clusterName: 'C' },
-    random: seededRandom(1),
-    clock,
-    log: silentLog,
-  })
+  const tickets = new Tickets(
+    fakeDeps({
+      leadership,
+      clusterState: { position: undefined },
+      state: { log: { end: { offset: 700 } } },
+      identity: { clusterName: 'C' },
+      random: seededRandom(1),
+      clock,
+      log: silentLog,
+    }),
+  )
   /** The message of the refusal, or `admitted`. */
   function attempt<Request>(operation: Operation<Request>, request: Request, ticket?: string): string {
     try {

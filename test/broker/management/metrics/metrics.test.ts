@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { get } from 'node:https'
 import { connect, type Socket } from 'node:net'
 import { describe, expect, onTestFinished, test } from 'vitest'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { anonymous } from '../../../support/registrant.ts'
 import { Listeners } from '../../../../src/net/listeners.ts'
 import { type BrokerMetricsDeps, metricsText } from '../../../../src/broker/management/metrics/broker-metrics.ts'
@@ -51,7 +52,7 @@ const backlogOf = (spans: Backlog['spans']): Promise<Backlog> =>
 const empty = new Histogram()
 
 /** An idle node. */
-const idle: BrokerMetricsDeps = {
+const idle: BrokerMetricsDeps = fakeDeps({
   owners: { ownerOf: () => '' },
   ledger: { usage: () => [] },
   authFailures: { failed: 0, throttled: 0, denied: 0 },
@@ -78,7 +79,7 @@ const idle: BrokerMetricsDeps = {
   nodeRuntime: () => Promise.resolve(runtime),
   clock: systemClock,
   options: { brokerPermission: 6, brokerClusterName: 'c', brokerName: 'b', nodeId: 'n0', metricsLabel: new Map() },
-}
+})
 
 async function render(...args: Parameters<typeof exposition>): Promise<string[]> {
   const chunks: string[] = []
@@ -167,12 +168,14 @@ describe('Prometheus metrics', () => {
 
   test('report the store time of the oldest message of each lag', async () => {
     const spans = [2, 0].map((queueId) => ({ queueId, min: 7, max: 10, messages: 3 }))
-    const lags = await consumerLags({
-      ...idle,
-      offsets: { ...idle.offsets, all: () => ['t@g', 'gone@g'].map((key) => [key, new Map()] as const) },
-      progress: { ...idle.progress, lagOf: ({ topic }) => backlogOf(topic === 't' ? spans : []) },
-      store: { timeOfQueueOffset: (_topic, queueId, queueOffset) => Promise.resolve(1_000 * queueId + queueOffset) },
-    })
+    const lags = await consumerLags(
+      fakeDeps({
+        ...idle,
+        offsets: { ...idle.offsets, all: () => ['t@g', 'gone@g'].map((key) => [key, new Map()] as const) },
+        progress: { ...idle.progress, lagOf: ({ topic }) => backlogOf(topic === 't' ? spans : []) },
+        store: { timeOfQueueOffset: (_topic, queueId, queueOffset) => Promise.resolve(1_000 * queueId + queueOffset) },
+      }),
+    )
     expect(lags).toEqual([
       { topic: 't', group: 'g', messages: 6, sinceMs: 7 },
       { topic: 'gone', group: 'g', messages: 0, sinceMs: undefined },
@@ -190,7 +193,7 @@ describe('Prometheus metrics', () => {
           backlogOf([{ queueId: 0, min: 0, max: 10, messages: group === 'honest' ? 1 : 10 }]),
       },
     }
-    const lags = await consumerLags(deps, (key) => key.slice(2, 6))
+    const lags = await consumerLags(fakeDeps(deps), (key) => key.slice(2, 6))
     expect([lags.length, lags.some(({ group }) => group === 'honest')]).toEqual([10_000, true])
   })
 
@@ -285,18 +288,20 @@ describe('Prometheus metrics', () => {
       { node: 'n1', connectionId: 1 },
     ]
     const read = async (isReady: boolean): Promise<readonly string[]> => {
-      const text = await metricsText({
-        ...idle,
-        clients: {
-          ...idle.clients,
-          producerGroups: () => ['p'],
-          producers: () => locations.map((location) => ({ ...member, location })),
-        },
-        offsets: { ...idle.offsets, all: () => [['t@g', new Map([[0, 5]])]] },
-        progress: { ...idle.progress, lagOf: () => backlogOf([{ queueId: 0, min: 5, max: 9, messages: 4 }]) },
-        store: { timeOfQueueOffset: () => Promise.resolve(0) },
-        leadership: { isReady },
-      })
+      const text = await metricsText(
+        fakeDeps({
+          ...idle,
+          clients: {
+            ...idle.clients,
+            producerGroups: () => ['p'],
+            producers: () => locations.map((location) => ({ ...member, location })),
+          },
+          offsets: { ...idle.offsets, all: () => [['t@g', new Map([[0, 5]])]] },
+          progress: { ...idle.progress, lagOf: () => backlogOf([{ queueId: 0, min: 5, max: 9, messages: 4 }]) },
+          store: { timeOfQueueOffset: () => Promise.resolve(0) },
+          leadership: { isReady },
+        }),
+      )
       const read = text.split('\n').filter((line) => /^rocketmq_(producer_conn|consumer_lag_messages)/.test(line))
       return read.map((line) => line.replace(/\{.*\}/, ''))
     }
@@ -317,7 +322,9 @@ describe('Prometheus metrics', () => {
       consumerGroup: () => group,
     }
     const read = async (isReady: boolean) =>
-      (await metricsText({ ...idle, clients, leadership: { isReady } })).match(/(?<=^raftmq_clients.*,)type=.*/gm)
+      (await metricsText(fakeDeps({ ...idle, clients, leadership: { isReady } }))).match(
+        /(?<=^raftmq_clients.*,)type=.*/gm,
+      )
     expect(await read(true)).toEqual(['type="producer"} 0', 'type="consumer"} 3'])
     expect(await read(false)).toBeNull()
   })
@@ -330,7 +337,7 @@ describe('Prometheus metrics', () => {
       systemClock.endOfTurn(run)
     }
     const sums = (name: string): typeof topics => (name === 'TOPIC_PUT_NUMS' ? topics : [])
-    const text = await metricsText({ ...idle, stats: { ...idle.stats, sums }, clock: { endOfTurn } })
+    const text = await metricsText(fakeDeps({ ...idle, stats: { ...idle.stats, sums }, clock: { endOfTurn } }))
     expect(text.match(/^rocketmq_messages_in_total\{/gm)).toHaveLength(2_000)
     expect(text.match(/^# TYPE rocketmq_messages_in_total /gm)).toHaveLength(1)
     expect(turns).toBeGreaterThanOrEqual(4)

@@ -1,7 +1,9 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
+import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
 import { withOffsetFlush } from '../../../../src/broker/foundation/group/leadership-transfer.ts'
 import { OffsetCommits } from '../../../../src/broker/messaging/consume/offset-commits.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 
@@ -24,20 +26,22 @@ beforeEach(() => {
       roleChanged = listener
     },
   }
-  commits = new OffsetCommits({
-    offsets: { get: () => -1 },
-    proposals: {
-      command: (command) => {
-        events.push(`proposed ${JSON.stringify(command.args)}`)
-        const outcome = Promise.withResolvers<unknown>()
-        proposed.push(outcome)
-        return trusted(outcome.promise)
+  commits = new OffsetCommits(
+    fakeDeps({
+      offsets: { get: () => -1 },
+      proposals: {
+        command: (command: Command) => {
+          events.push(`proposed ${JSON.stringify(command.args)}`)
+          const outcome = Promise.withResolvers<unknown>()
+          proposed.push(outcome)
+          return trusted(outcome.promise)
+        },
       },
-    },
-    leadership,
-    clock,
-    options: { periodMs: 200, maxPending: 100 },
-  })
+      leadership,
+      clock,
+      limits: { periodMs: 200, maxPending: 100 },
+    }),
+  )
 })
 
 const offsetOf = (queueId: number, queueOffset: number) => ({ topic: 't', group: 'g', queueId, queueOffset })

@@ -12,6 +12,7 @@ import {
   type TransactionChecksDeps,
 } from '../../../../src/broker/messaging/transaction/transaction-checks.ts'
 import type { RecordDraft } from '../../../../src/message/record.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import type { ManualClock } from '../../../support/manual-clock.ts'
 import { createHarness, type Harness, identity } from '../../../gateway/remoting/bindings/harness.ts'
 import type { MemoryEntry } from '../../../gateway/remoting/bindings/memory-log.ts'
@@ -75,16 +76,16 @@ export class Leader implements Proposals {
     if (deps.fromSnapshot) this.#loadSnapshot()
     this.catchUp()
     const { delayOffsets: offsets, delayLevels: levels, services } = this.harness
-    const delays = { ...this.harness, offsets, proposals: this, levels }
-    const relay: TransactionChecksDeps['relay'] = {
+    const delays = { ...this.harness.deps, delayOffsets: offsets, proposals: this, levels }
+    const relay: TransactionChecksDeps['relay'] = fakeDeps({
       notify: (member, request) => {
         if (this.step('request')) this.harness.relay.notify(member, request)
       },
-    }
+    })
     const { brokerName } = identity
-    const checks = { ...this.harness, proposals: this, relay, brokerName }
-    this.delays = new DelaySchedule(delays)
-    this.checks = new TransactionChecks(checks)
+    const checks = { ...this.harness.deps, proposals: this, relay, brokerName }
+    this.delays = new DelaySchedule(fakeDeps(delays))
+    this.checks = new TransactionChecks(fakeDeps(checks))
     this.#closing = [services, this.delays, this.checks]
   }
 

@@ -7,6 +7,7 @@ import { DelaySchedule } from '../../../../src/broker/messaging/schedule/delay-s
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { createHarness, type Harness, sendHeader } from '../../../gateway/remoting/bindings/harness.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 
 function scheduled(): Harness & { schedule: DelaySchedule } {
   const harness = createHarness()
@@ -16,7 +17,7 @@ function scheduled(): Harness & { schedule: DelaySchedule } {
 
 function scheduleOf(harness: Harness): DelaySchedule {
   const { delayOffsets: offsets, log: proposals, delayLevels: levels } = harness
-  return new DelaySchedule({ ...harness, offsets, proposals, levels })
+  return new DelaySchedule(fakeDeps({ ...harness.deps, delayOffsets: offsets, proposals, levels }))
 }
 
 async function send(harness: Harness, text: string, level: number): Promise<void> {

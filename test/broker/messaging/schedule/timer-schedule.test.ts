@@ -7,6 +7,7 @@ import { TimerSchedule } from '../../../../src/broker/messaging/schedule/timer-s
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { sleep } from '../../../../src/lib/clock.ts'
 import { decodeProperties } from '../../../../src/message/properties.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 import { createHarness, type Harness, sendHeader } from '../../../gateway/remoting/bindings/harness.ts'
 import { testTasks } from '../../../support/tasks.ts'
@@ -189,7 +190,7 @@ describe('a timer message', () => {
     const harness = withTopic()
     const tasks = testTasks({ ...harness, log })
     harness.timers.close()
-    const schedule = new TimerSchedule({ ...harness, timers: harness.timerIndex, proposals: harness.log, tasks })
+    const schedule = new TimerSchedule(fakeDeps({ ...harness.deps, proposals: harness.log, tasks }))
     await send(harness, 'TIMER_DELAY_SEC\u00011')
     harness.log.failure = brokerError('BROKER_BUSY', 'full')
     await wait(harness, 50_000)
@@ -241,14 +242,14 @@ describe('when the leader crashes during a delivery', () => {
         return new Promise(() => undefined)
       },
     }
-    const parts = { ...harness, timers: harness.timerIndex }
-    const first = new TimerSchedule({ ...parts, proposals: crashing })
+    const parts = harness.deps
+    const first = new TimerSchedule(fakeDeps({ ...parts, proposals: crashing }))
     for (const key of ['a', 'b', 'c']) await send(harness, 'TIMER_DELAY_SEC\u00011', key)
     await wait(harness, 1_200)
     first.close()
     expect(delivered(harness)).toEqual(outcome === 'kept' ? ['a', 'b', 'c'] : [])
     harness.leadership.term = 2
-    const next = new TimerSchedule({ ...parts, proposals: harness.log })
+    const next = new TimerSchedule(fakeDeps({ ...parts, proposals: harness.log }))
     await wait(harness, 500)
     next.close()
     expect(delivered(harness)).toEqual(['a', 'b', 'c'])

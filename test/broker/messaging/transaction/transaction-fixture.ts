@@ -5,6 +5,7 @@ import { TransactionChecks } from '../../../../src/broker/messaging/transaction/
 import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { FakeOrigin, type Harness, identity, sendHeader } from '../../../gateway/remoting/bindings/harness.ts'
 import { withTopic } from '../../../gateway/remoting/bindings/topic-harness.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 
 export const HALF = 'RMQ_SYS_TRANS_HALF_TOPIC'
 export const OP = 'RMQ_SYS_TRANS_OP_HALF_TOPIC'
@@ -27,12 +28,14 @@ export function checksOf(
   proposals: Proposals = harness.log,
   claims = harness.claims,
 ): TransactionChecks {
-  return new TransactionChecks({
-    ...harness,
-    proposals,
-    claims,
-    brokerName: identity.brokerName,
-  })
+  return new TransactionChecks(
+    fakeDeps({
+      ...harness.deps,
+      proposals,
+      claims,
+      brokerName: identity.brokerName,
+    }),
+  )
 }
 
 export interface HalfPosition {

@@ -8,6 +8,7 @@ import { decodeProperties } from '../../../../src/message/properties.ts'
 import { RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
 import { identity, sendHeader } from '../../../gateway/remoting/bindings/harness.ts'
 import { wait } from '../../../gateway/remoting/bindings/topic-harness.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import {
   HALF,
   OP,
@@ -305,13 +306,15 @@ function crashingProposals(fixture: TransactionFixture, step: number, outcome: '
 }
 
 function transactionsOf(fixture: TransactionFixture, proposals: Proposals, claims: Claims<number>): Transactions {
-  return new Transactions({
-    ...fixture,
-    proposals,
-    claims,
-    schedule: (draft) => draft,
-    storeHost: identity.storeHost,
-  })
+  return new Transactions(
+    fakeDeps({
+      ...fixture.deps,
+      proposals,
+      claims,
+      schedule: (draft) => draft,
+      storeHost: identity.storeHost,
+    }),
+  )
 }
 
 describe('when the leader crashes between any two steps', () => {
@@ -319,10 +322,10 @@ describe('when the leader crashes between any two steps', () => {
     const fixture = createFixture()
     const half = await sendHalf(fixture)
     const end = { group: 'PG', ...half, isCommit: true, isFromCheck: false }
-    void transactionsOf(fixture, crashingProposals(fixture, 1, outcome), new Claims({ term: 1 })).end(end)
+    void transactionsOf(fixture, crashingProposals(fixture, 1, outcome), new Claims(fakeDeps({ term: 1 }))).end(end)
     await fixture.turn(4)
     expect(texts(fixture, 'T', 1)).toEqual(outcome === 'kept' ? ['paid'] : [])
-    const next = transactionsOf(fixture, fixture.log, new Claims({ term: 2 }))
+    const next = transactionsOf(fixture, fixture.log, new Claims(fakeDeps({ term: 2 })))
     const ended = next.end(end)
     await fixture.turn(4)
     expect(await ended).toBe(outcome === 'lost')
@@ -338,12 +341,12 @@ describe('when the leader crashes between any two steps', () => {
       await heartbeat(fixture)
       await sendHalf(fixture)
       Object.assign(fixture, {
-        checks: checksOf(fixture, crashingProposals(fixture, step, outcome), new Claims({ term: 1 })),
+        checks: checksOf(fixture, crashingProposals(fixture, step, outcome), new Claims(fakeDeps({ term: 1 }))),
       })
       await wait(fixture, step * 31_000)
       fixture.leadership.term = 2
       fixture.checks.close()
-      checksOf(fixture, fixture.log, new Claims({ term: 2 }))
+      checksOf(fixture, fixture.log, new Claims(fakeDeps({ term: 2 })))
       await wait(fixture, 5 * 31_000)
       const pendingAt = [...new Set(receivedChecks(fixture).map(({ queueOffset }) => queueOffset))]
       expect(texts(fixture, DISCARDED)).toEqual(['paid'])

@@ -4,6 +4,7 @@ import { silentLog } from '../../../../src/lib/log.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
 import { storeErrors } from '../../../../src/store/common/errors.ts'
 import { emptyResult, Numbering, type PullRequest } from '../../../../src/store/index.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { type Harness, pullHeader, sendHeader, type TestReply } from './harness.ts'
 import { wait, withTopic } from './topic-harness.ts'
 
@@ -63,7 +64,7 @@ describe('corrupt messages', () => {
           : emptyResult('found', 0, 0, 0),
     }
     const { stats, clock } = withTopic(1)
-    const corrupt = new CorruptMessages({ store, stats, clock, log: silentLog, isOnlyCopy: () => true })
+    const corrupt = new CorruptMessages(fakeDeps({ store, stats, clock, log: silentLog, isOnlyCopy: () => true }))
     const skip = (queueOffset: number) =>
       corrupt.pull({ topic: 'T', queueId: 0, queueOffset, maxCount: 1, maxBytes: 1 })
     expect([await skip(0), await skip(2)]).toMatchObject([{ nextQueueOffset: 2 }, { nextQueueOffset: base + 2 }])

@@ -9,6 +9,7 @@ import { errorCode } from '../../../../src/lib/errors.ts'
 import { encodeBatch } from '../../../../src/message/batch.ts'
 import { parseJson } from '../../../../src/message/mqtt-names.ts'
 import { RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { type Harness, sendHeader } from './harness.ts'
 import { withTopic } from './topic-harness.ts'
@@ -52,13 +53,15 @@ test('ordered receipts become changes only for the messages that were popped', a
 test("one user's pending POP changes leave room for another's, and count by their offsets", async () => {
   const clock = new ManualClock()
   const command = vi.fn<() => Promise<never>>(() => new Promise(() => {}))
-  const proposer = new PopProposer({
-    proposals: { command },
-    clock,
-    maxPending: 1_000,
-    command: popCommands.apply,
-    changesPerEntry: 100,
-  })
+  const proposer = new PopProposer(
+    fakeDeps({
+      proposals: { command },
+      clock,
+      maxPending: 1_000,
+      command: popCommands.apply,
+      changesPerEntry: 100,
+    }),
+  )
   const refused: string[] = []
   const ack = (user: string, messages: number): void => {
     const change = popChanges.ack(

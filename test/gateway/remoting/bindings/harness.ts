@@ -7,6 +7,7 @@ import {
   type Services,
   type Tables,
 } from '../../../../src/broker/features.ts'
+import type { Foundation } from '../../../../src/broker/foundation/foundation.ts'
 import { groupFeature } from '../../../../src/broker/foundation/group/feature.ts'
 import { groupHandlers } from '../../../../src/broker/foundation/group/handlers.ts'
 import { groupOperations } from '../../../../src/broker/foundation/group/operations.ts'
@@ -26,6 +27,7 @@ import type { BrokerIdentity } from '../../../../src/broker/foundation/common/id
 import type { Proposals } from '../../../../src/broker/foundation/common/ports.ts'
 import { systemGroups } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
 import { systemTopics } from '../../../../src/broker/foundation/metadata/topics.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { registryBudgets } from '../../../../src/broker/foundation/limits/registries.ts'
 import { FakeOrigin, FakeRelay } from './fakes.ts'
@@ -107,20 +109,22 @@ export function createHarness(
     isReadOnly: false,
     isServing: true,
     term: 1,
-    view: { role: 'leader' },
+    view: { role: 'leader' as const },
     onChange: (listener: () => void) => void onLeadershipChange.push(listener),
     readBarrier: () => Promise.resolve(),
     reportBarrier: (): Promise<void> => leadership.readBarrier(),
   }
   const timerIndex = new MemoryTimers()
-  const replicated = createTables({
-    options: defaultLimits,
-    proposals,
-    clock,
-    timerIndex: () => timerIndex,
-    deletingTopic: (topic) => services.deletingTopic(topic),
-    topicDeleted() {},
-  })
+  const replicated = createTables(
+    fakeDeps({
+      options: defaultLimits,
+      proposals,
+      clock,
+      timerIndex: () => timerIndex,
+      deletingTopic: (topic) => services.deletingTopic(topic),
+      topicDeleted() {},
+    }),
+  )
   const { tables, ledger, owners } = replicated
   for (const [name, table] of replicated.byName) log.tables.set(name, table)
   const { topics, groups } = tables
@@ -244,22 +248,26 @@ export function createHarness(
       group: { changeMode: () => Promise.resolve() },
     }),
     handlers: () => ({
-      ...groupHandlers({
-        identity,
-        members,
-        group: {
-          transferLeadership: unsupported,
-          promotions: { verify: () => Promise.resolve() },
-          slaves: { join: unsupported },
-        },
-        replica: { acceptUntrustedVotes() {} },
-      }),
-      ...new Backups({
-        ...shared,
-        ...tables,
-        storedCredentials: { exist: false, checkReadable() {} },
-        openBackup: unsupported,
-      }).handlers,
+      ...groupHandlers(
+        fakeDeps({
+          identity,
+          members,
+          group: {
+            transferLeadership: unsupported,
+            promotions: { verify: () => Promise.resolve() },
+            slaves: { join: unsupported },
+          },
+          replica: { acceptUntrustedVotes() {} },
+        }),
+      ),
+      ...new Backups(
+        fakeDeps({
+          ...shared,
+          ...tables,
+          storedCredentials: { exist: false, checkReadable() {} },
+          openBackup: unsupported,
+        }),
+      ).handlers,
       deleteExpiredSegments: () => void dropped.push(clock.nowMs()),
       cleanUp: () => undefined,
     }),
@@ -383,6 +391,8 @@ export function createHarness(
 
   return {
     ...provided,
+    /** For a service that a test builds itself. */
+    deps: fakeDeps<Foundation & NodeContext & Tables & Services>({ ...provided, broker }),
     services,
     broker,
     budgets,

@@ -5,6 +5,7 @@ import { TransactionChecks } from '../../../../src/broker/messaging/transaction/
 import { encodeBatch } from '../../../../src/message/batch.ts'
 import { findProperty } from '../../../../src/message/properties.ts'
 import { PROPERTIES_BYTES_MAX } from '../../../../src/message/record.ts'
+import { fakeDeps } from '../../../support/fake-deps.ts'
 import { FakeOrigin, type Harness, identity, sendHeader } from './harness.ts'
 import { wait, withTopic } from './topic-harness.ts'
 
@@ -70,7 +71,9 @@ describe('a message with maximum-size properties', () => {
   test('with a delay level is rewritten before retention deletes it', async () => {
     const harness = withTopic(1)
     const { delayOffsets: offsets, delayLevels: levels } = harness
-    const schedule = new DelaySchedule({ ...harness, offsets, levels, proposals: harness.log })
+    const schedule = new DelaySchedule(
+      fakeDeps({ ...harness.deps, delayOffsets: offsets, levels, proposals: harness.log }),
+    )
     await sendBoth(harness, 'DELAY\u000118\u0002')
     await wait(harness, 200)
     await schedule.rewriteBefore(Infinity)
@@ -83,7 +86,7 @@ describe('a message with maximum-size properties', () => {
     const producer = new FakeOrigin('10.0.0.9')
     const body = { clientID: 'p1', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
     await harness.sendRequest(34, {}, JSON.stringify(body), { origin: producer })
-    const checks = new TransactionChecks({ ...harness, brokerName: identity.brokerName })
+    const checks = new TransactionChecks(fakeDeps({ ...harness.deps, brokerName: identity.brokerName }))
     await sendBoth(harness, 'TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002')
     await wait(harness, 31_000)
     checks.close()
