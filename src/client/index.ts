@@ -12,8 +12,8 @@ export type {
   PurgeResult,
   TopicLimits,
   TopicStorage,
-  UnconsumedMessages,
 } from './admin/topics/topic-limits.ts'
+export type { UnconsumedMessages } from '../domain/contracts/retention.ts'
 export type { DrainOptions, RemoveOptions } from './admin/brokers/drain.ts'
 export type { DrainStatus, Remainder } from '../domain/contracts/drains.ts'
 export { AdminConnection, type ClusterChange } from './admin/base/connection.ts'

@@ -1,13 +1,12 @@
 import * as z from 'zod'
 import { brokerOptionSubjects, brokerOptionTable } from '../../broker/foundation/config/options-table.ts'
-import { topicLimitOperations } from '../../broker/extensions/topic-limits/operations.ts'
 import { BrokerStats } from '../../client/admin/brokers/broker-stats.ts'
-import { callOperation, checkedResult } from '../../client/admin/base/cluster.ts'
 import { setGroupMode } from '../../client/admin/group-modes.ts'
 import type { GroupChange } from '../../client/admin/brokers/member-admin.ts'
 import { Usage } from '../../client/admin/access/usage.ts'
 import { keyMappingWarning } from '../../client/admin/topics/key-mapping.ts'
 import { succeeded } from '../../client/core/broker-client.ts'
+import { retentionContracts } from '../../domain/contracts/retention.ts'
 import { type Option, unitOf } from '../../lib/options.ts'
 import { RaftmqCode } from '../../remoting/codes.ts'
 import type { ParsedInput } from '../api/routes.ts'
@@ -96,12 +95,11 @@ export const clusterHandlers = {
   },
 
   async getRetention({ broker }, { client: { connection } }) {
-    const { name, result } = topicLimitOperations.getRetentionReport
-    const group = await connection.brokerOf(broker)
-    const report = checkedResult(
-      result,
-      name,
-      await callOperation(connection, group, name, {}, { timeoutMs: REPORT_TIMEOUT_MS }),
+    const report = await connection.call(
+      broker,
+      retentionContracts.getRetentionReport,
+      {},
+      { timeoutMs: REPORT_TIMEOUT_MS },
     )
     const { disk } = report
     return {

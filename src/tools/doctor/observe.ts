@@ -12,12 +12,11 @@ import { NameServers } from '../../client/admin/base/name-servers.ts'
 import { type MoveProgress, moveProgress } from '../../client/admin/topics/static-topics.ts'
 import { succeeded } from '../../client/core/broker-client.ts'
 import type { ClientOptions } from '../../client/core/options.ts'
+import { retentionContracts } from '../../domain/contracts/retention.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { NamesrvReport } from '../../remoting/bodies/namesrv.ts'
 import { RequestCode } from '../../remoting/codes.ts'
-import { RetentionReport } from '../../broker/extensions/topic-limits/operations.ts'
-import { callOperation, checkedResult } from '../../client/admin/base/cluster.ts'
 import { diagnosesIn } from '../../client/admin/consumer-groups/group-diagnoses.ts'
 import { type ClockOffset, clockOffsetOf } from '../faults/clock-offset.ts'
 import type { ObservedRetention } from './retention.ts'
@@ -138,16 +137,8 @@ function observeGroups(connection: AdminConnection, nodes: readonly BrokerNode[]
 }
 
 function observeRetention(connection: AdminConnection, nodes: readonly BrokerNode[]): Promise<ObservedRetention[]> {
-  const reportOf = async (broker: string): Promise<RetentionReport> => {
-    const result = await callOperation(
-      connection,
-      await connection.brokerOf(broker),
-      'getRetentionReport',
-      {},
-      { timeoutMs: REPORT_TIMEOUT_MS },
-    )
-    return checkedResult(RetentionReport, 'getRetentionReport', result)
-  }
+  const reportOf = (broker: string) =>
+    connection.call(broker, retentionContracts.getRetentionReport, {}, { timeoutMs: REPORT_TIMEOUT_MS })
   return Promise.all(
     leadersOf(nodes).map(async ({ brokerName: broker }) => ({
       broker,

@@ -1,5 +1,5 @@
 /** The check of `raftmq doctor` for unconsumed messages that were or will be deleted, full topics and filling disks. */
-import type { RetentionReport } from '../../broker/extensions/topic-limits/operations.ts'
+import type { RetentionReport } from '../../domain/contracts/retention.ts'
 import { commandWord } from '../../lib/command-word.ts'
 import { formatDuration } from '../../lib/durations.ts'
 import { formatBytes } from '../../lib/format-bytes.ts'

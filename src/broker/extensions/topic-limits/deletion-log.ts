@@ -2,11 +2,12 @@
  * Logs every deletion of unconsumed messages. A limit may delete some every second, so the counts are added up between
  * lines.
  */
+import type { Cause } from '../../../domain/contracts/retention.ts'
 import { Alarm } from '../../../lib/alarm.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import type { Cause, Unconsumed } from './deletions.ts'
+import type { Unconsumed } from './deletions.ts'
 
 const PERIOD_MS = 30_000
 const LINES_MAX = 200

@@ -3,17 +3,13 @@
  * commands of its own: the entry that raises a floor or moves the log start carries the counts, so a failover neither
  * loses nor repeats them.
  */
+import { Cause, CAUSES } from '../../../domain/contracts/retention.ts'
 import { assert } from '../../../lib/assert.ts'
-import { arrayOf, type Guarded, isCount, isNumber, isString, literal, shape, tupleOf } from '../../../lib/guards.ts'
+import { arrayOf, type Guarded, isCount, isNumber, isString, shape, tupleOf } from '../../../lib/guards.ts'
 import { NO_COMMANDS } from '../../foundation/common/commands.ts'
 import type { AppliedAt, ReplicatedTable } from '../../foundation/common/ports.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
-
-/** `age`, `bytes` and `purge` concern one topic. `retention` is `fileReservedTime`, and `disk` a nearly full disk. */
-export const CAUSES = ['age', 'bytes', 'purge', 'retention', 'disk'] as const
-export const Cause = literal(...CAUSES)
-export type Cause = Guarded<typeof Cause>
 
 /** The group is empty if the topic has no consumers. */
 export const Unconsumed = arrayOf(

@@ -5,6 +5,7 @@
  * A `Raise` names the version of the row from which it was planned. It therefore never applies to a topic that was
  * deleted and created again meanwhile, and never counts a message twice.
  */
+import { Cause } from '../../../domain/contracts/retention.ts'
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, type Guarded, isCount, isString, shape, tupleOf } from '../../../lib/guards.ts'
 import type { TableDeps } from '../../foundation/api/feature.ts'
@@ -13,7 +14,7 @@ import type { AppliedAt, ReplicatedTable } from '../../foundation/common/ports.t
 import { type RowIndex, RowTable } from '../../foundation/metadata/table-rows.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
-import { Cause, type Deletions, Unconsumed } from './deletions.ts'
+import { type Deletions, Unconsumed } from './deletions.ts'
 import { type Condition, indexedUnder, keysOf, type Scope, whileIndexed } from '../../foundation/common/scopes.ts'
 import type { FloorProvider } from '../../foundation/metadata/queue-floors.ts'
 

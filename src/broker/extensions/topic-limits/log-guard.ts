@@ -2,13 +2,14 @@
  * Connects topic limits to the retention of the log: which part of the log they require it to keep, and which
  * unconsumed messages it deletes.
  */
+import type { Cause } from '../../../domain/contracts/retention.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import { readerKey } from '../../foundation/maintenance/held-messages.ts'
 import type { LogDeletion } from '../../foundation/maintenance/retention-service.ts'
 import type { Contents } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
-import { type Cause, largestCounts, type Unconsumed } from './deletions.ts'
+import { largestCounts, type Unconsumed } from './deletions.ts'
 import type { Floors } from './floors.ts'
 import { READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import { countUnconsumed, protectedGroups } from './unconsumed.ts'

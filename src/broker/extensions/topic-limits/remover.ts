@@ -1,4 +1,5 @@
 /** Raises floors on the leader: for the limits that discard messages, and for purges. */
+import type { Cause } from '../../../domain/contracts/retention.ts'
 import { Alarm } from '../../../lib/alarm.ts'
 import { collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { CLOCK_SKEW_MS, type MessageStore } from '../../../store/index.ts'
@@ -11,7 +12,7 @@ import type { RetentionService } from '../../foundation/maintenance/retention-se
 import type { Contents, Tail } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
-import type { Cause, Unconsumed } from './deletions.ts'
+import type { Unconsumed } from './deletions.ts'
 import { floorCommands, type Floors, type Raise } from './floors.ts'
 import { READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import { countUnconsumed, protectedGroups } from './unconsumed.ts'

@@ -1,7 +1,7 @@
 /** On the leader: predicts when sends will be rejected for lack of space, and names what takes that space. */
+import type { Forecast, Holder } from '../../../domain/contracts/retention.ts'
 import { commandWord } from '../../../lib/command-word.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import { arrayOf, type Guarded, isNumber, isString, literal, maybe, shape } from '../../../lib/guards.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
@@ -15,31 +15,6 @@ import type { HeldMessages } from './held-messages.ts'
 import type { LogHolds } from './log-holds.ts'
 import type { RetentionService } from './retention-service.ts'
 import { sumOf } from '../common/budgets.ts'
-
-const Holder = shape({
-  topic: isString,
-  group: isString,
-  reason: literal('unconsumed', 'popped', 'protected', 'outbox', 'scheduled', 'compacted'),
-  bytes: isNumber,
-  /** The CLI command that releases the held messages. Empty for an outbox, which only its broker group can empty. */
-  release: isString,
-})
-type Holder = Guarded<typeof Holder>
-
-export const Forecast = shape({
-  /** 0 while sends are rejected. Absent if the disk is not filling up. */
-  fullInMs: maybe(isNumber),
-  /** The part of the log that cannot be deleted, and the size of the log at which sends are rejected. */
-  keptBytes: isNumber,
-  capacityBytes: isNumber,
-  /** The fraction of the leader's disk with expired segments that the built-in age keeps until the space is needed. */
-  reclaimableRatio: maybe(isNumber),
-  /** The holders of the most bytes, in descending order. Several holders can hold the same messages. */
-  holders: arrayOf(Holder),
-  /** What else keeps segments. Completes "no segment can be deleted: ". */
-  obstacle: maybe(isString),
-})
-export type Forecast = Guarded<typeof Forecast>
 
 export interface DiskForecastDeps {
   readonly retention: RetentionService

@@ -1,7 +1,8 @@
 /** The limits of topics on the command line: the options that set them, how they are shown, and `topic purge`. */
 import { type Command, Option } from 'commander'
 import type { Admin } from '../../../client/admin/admin.ts'
-import type { TopicLimits, TopicStorage, UnconsumedMessages } from '../../../client/admin/topics/topic-limits.ts'
+import type { TopicLimits, TopicStorage } from '../../../client/admin/topics/topic-limits.ts'
+import type { UnconsumedMessages } from '../../../domain/contracts/retention.ts'
 import { formatDuration, parseDurationMs } from '../../../lib/durations.ts'
 import { LIMIT_POLICIES, type LimitPolicy } from '../../../domain/topic-flags.ts'
 import { argument, integerArgument, usageError, listArgument } from '../../support/arguments.ts'

@@ -1,10 +1,8 @@
 /** Compacts a topic on request. */
+import { retentionContracts } from '../../../domain/contracts/retention.ts'
 import { sleep, systemClock, withKeepAlive } from '../../../lib/clock.ts'
-import { isCount, isNumber, shape } from '../../../lib/guards.ts'
-import { callOperation, checkedResult } from '../base/cluster.ts'
 import type { AdminConnection } from '../base/connection.ts'
 
-const Progress = shape({ untilMs: isNumber, pendingQueues: isCount, messages: isCount, bytes: isCount })
 const POLL_MIN_MS = 20
 const POLL_MAX_MS = 2_000
 
@@ -15,11 +13,7 @@ export async function compactTopic(connection: AdminConnection, topic: string) {
       let untilMs: number | undefined
       // Each call repeats the request, so a new leader continues the work.
       for (let pollMs = POLL_MIN_MS; ; pollMs = Math.min(POLL_MAX_MS, 2 * pollMs)) {
-        const progress = checkedResult(
-          Progress,
-          'compactTopic',
-          await callOperation(connection, group, 'compactTopic', { topic, untilMs }),
-        )
+        const progress = await connection.call(group, retentionContracts.compactTopic, { topic, untilMs })
         const { pendingQueues, messages, bytes } = progress
         if (pendingQueues === 0) return { broker: group.brokerName, messages, bytes }
         untilMs = progress.untilMs

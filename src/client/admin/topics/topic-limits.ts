@@ -1,15 +1,21 @@
 /** The limits of topics, what topics hold, and purges (docs/operations/retention.md). RaftMQ brokers only. */
 import * as z from 'zod/mini'
-import { arrayOf, isBoolean, isNumber, isString, literal, maybe, shape } from '../../../lib/guards.ts'
-import { LIMIT_POLICIES, LimitAttribute, STORAGE_TOPICS_MAX } from '../../../domain/topic-flags.ts'
+import {
+  type Purged,
+  retentionContracts,
+  type TopicStorage as Stored,
+  type UnconsumedMessages,
+} from '../../../domain/contracts/retention.ts'
+import type { Guarded } from '../../../lib/guards.ts'
+import { LimitAttribute, STORAGE_TOPICS_MAX } from '../../../domain/topic-flags.ts'
 import { boolean, integer, string } from '../../../lib/value-types.ts'
 import { clientErrors } from '../../core/errors.ts'
+import { compareText } from '../../core/message-queue.ts'
 import { checkTopicName } from '../../core/names.ts'
 import type { BrokerGroup } from '../../core/topic-route.ts'
 import { type Fields, parseOptions } from '../../core/validation.ts'
 import { isUnsupported } from '../base/change-clusters.ts'
 import { changeGroups, changeGroupsOfTopic } from '../base/change-groups.ts'
-import { callOperation, checkedResult } from '../base/cluster.ts'
 import type { AdminConnection } from '../base/connection.ts'
 
 /**
@@ -31,14 +37,6 @@ export interface TopicLimits {
   readonly backlogGroups?: readonly string[] | undefined
 }
 
-/** A number of messages that a consumer group has not consumed. */
-export interface UnconsumedMessages {
-  /** The consumer group; empty if the topic has no consumers. */
-  readonly group: string
-  /** The number of messages. */
-  readonly messages: number
-}
-
 /** The messages of a topic that were deleted before a consumer group had consumed them. */
 export interface DeletedMessages extends UnconsumedMessages {
   /** Any of `age`, `bytes`, `purge`, `retention` (`fileReservedTime`) and `disk`. */
@@ -48,38 +46,11 @@ export interface DeletedMessages extends UnconsumedMessages {
 }
 
 /** What a topic holds in one broker group, and its limits there. A limit that is not set is absent. */
-export interface TopicStorage extends TopicLimits {
-  /** The topic name. */
-  readonly topic: string
+export interface TopicStorage extends TopicLimits, Omit<Stored, keyof TopicLimits | 'deleted'> {
   /** The name of the broker group. */
   readonly broker: string
-  /**
-   * The distance between the first and the next offsets of its queues, which in a compacted topic includes the gaps.
-   */
-  readonly messages: number
-  /** The stored size of its messages on one node. */
-  readonly bytes: number
-  /** The part of `bytes` that `keeper` has. */
-  readonly olderBytes: number
-  /** What keeps its messages beyond the retention of the log, if anything: `tier` or `compaction`. */
-  readonly keeper?: string | undefined
-  /** The store time of its oldest message, in Unix milliseconds. Absent if there is none, or it cannot be read now. */
-  readonly oldestMs?: number | undefined
   /** The effective retention. Absent if messages do not expire. */
   readonly maxAgeMs?: number | undefined
-  /** Whether `maxAgeMs` is set for the topic, rather than for the broker group. */
-  readonly hasOwnAge: boolean
-  /** Whether `maxAgeMs` is the built-in age, which deletes only consumed messages. */
-  readonly keepsUnconsumed?: boolean | undefined
-  /** The largest protected backlog, if a limit rejects sends. */
-  readonly backlog?: UnconsumedMessages | undefined
-  /**
-   * The delayed and transactional messages that have not reached the topic, if a limit rejects sends. They count
-   * towards it.
-   */
-  readonly pendingMessages?: number | undefined
-  /** The limit that rejects sends now, if any. */
-  readonly reachedLimit?: 'age' | 'bytes' | 'backlog' | undefined
   /** The latest first. */
   readonly deleted: readonly DeletedMessages[]
 }
@@ -99,15 +70,9 @@ export interface PurgeOptions {
 }
 
 /** What a purge has removed in one broker group. */
-export interface PurgeResult {
+export interface PurgeResult extends Guarded<typeof Purged> {
   /** The name of the broker group. */
   readonly broker: string
-  /** The number of messages. */
-  readonly messages: number
-  /** The number of copies that were waiting for a redelivery to POP consumers. */
-  readonly retries: number
-  /** How many of the messages and of those copies each consumer group had not consumed. */
-  readonly unconsumed: readonly UnconsumedMessages[]
 }
 
 const purgeSchema = z.strictObject({
@@ -131,34 +96,8 @@ export const limitAttributes = (limits: TopicLimits = {}): Record<string, string
   [LimitAttribute.backlogGroups]: limits.backlogGroups?.join(':'),
 })
 
-const ofGroup = { group: isString, messages: isNumber }
-const policy = literal(...LIMIT_POLICIES)
-const isStorage = arrayOf(
-  shape({
-    topic: isString,
-    messages: isNumber,
-    bytes: isNumber,
-    olderBytes: isNumber,
-    keeper: maybe(isString),
-    oldestMs: maybe(isNumber),
-    maxAgeMs: maybe(isNumber),
-    hasOwnAge: isBoolean,
-    keepsUnconsumed: maybe(isBoolean),
-    agePolicy: policy,
-    maxBytes: maybe(isNumber),
-    bytesPolicy: policy,
-    backlogMessages: maybe(isNumber),
-    backlogGroups: maybe(arrayOf(isString)),
-    backlog: maybe(shape(ofGroup)),
-    pendingMessages: maybe(isNumber),
-    reachedLimit: maybe(literal('age', 'bytes', 'backlog')),
-    deleted: arrayOf(shape({ ...ofGroup, causes: arrayOf(isString), lastMs: isNumber })),
-  }),
-)
-const isPurged = shape({ messages: isNumber, retries: isNumber, unconsumed: arrayOf(shape(ofGroup)) })
-
 /** Both requests may read a record of every queue, from a disk or a remote store. */
-const TIMEOUT_MS = 30_000
+const PATIENT = { timeoutMs: 30_000 }
 
 /** By broker group and then topic. Stock broker groups are left out. */
 export async function topicStorage(
@@ -171,23 +110,16 @@ export async function topicStorage(
     try {
       for (let at = 0; at < all.length; at += STORAGE_TOPICS_MAX) {
         const topics = all.slice(at, at + STORAGE_TOPICS_MAX)
-        const result = await callOperation(connection, group, 'getTopicStorage', { topics }, { timeoutMs: TIMEOUT_MS })
-        for (const row of checkedResult(isStorage, 'getTopicStorage', result)) {
-          rows.push({ broker: group.brokerName, ...row })
-        }
+        const stored = await connection.call(group, retentionContracts.getTopicStorage, { topics }, PATIENT)
+        rows.push(...stored.map((row) => ({ broker: group.brokerName, ...row })))
       }
     } catch (error) {
       if (!isUnsupported(error)) throw error
     }
     return rows
   }
-  return (
-    await connection.fromEach(
-      groups.toSorted((a, b) => (a.brokerName < b.brokerName ? -1 : 1)),
-      inGroup,
-      true,
-    )
-  ).flat()
+  const sorted = groups.toSorted((a, b) => compareText(a.brokerName, b.brokerName))
+  return (await connection.fromEach(sorted, inGroup, true)).flat()
 }
 
 export async function purgeTopic(
@@ -206,16 +138,8 @@ export async function purgeTopic(
       `${names} each have a queue ${request.queueId} of ${topic}; select a broker group`,
     )
   }
-  const purge = async (group: BrokerGroup) => {
-    const result = await callOperation(
-      connection,
-      group,
-      'purgeTopic',
-      { topic, ...request },
-      { timeoutMs: TIMEOUT_MS },
-    )
-    return checkedResult(isPurged, 'purgeTopic', result)
-  }
+  const purge = (group: BrokerGroup) =>
+    connection.call(group, retentionContracts.purgeTopic, { topic, ...request }, PATIENT)
   // The route may be behind a move, so every group is asked for a static queue, and its home purges it.
   const everywhere = broker === undefined || (isQueue && route.isStatic === true)
   const results = await (everywhere
