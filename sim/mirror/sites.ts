@@ -1,10 +1,10 @@
 /** The two clusters of a mirror-scope run, and the operator who moves the applications between them. */
+import { type MirrorPhase, MirrorState } from '../../src/domain/contracts/mirrors.ts'
 import { call } from '../cluster/row-kinds.ts'
 import { checkedResult } from '../../src/client/admin/base/cluster.ts'
 import type { ClientOptions } from '../../src/client/core/options.ts'
 import { present } from '../../src/lib/assert.ts'
 import { arrayOf, shape } from '../../src/lib/guards.ts'
-import { type MirrorPhase, MirrorState } from '../../src/domain/mirrors.ts'
 import type { Sockets } from '../../src/net/sockets.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import { senderTo } from '../cluster/row-kinds.ts'

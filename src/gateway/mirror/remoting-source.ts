@@ -1,4 +1,5 @@
 /** The source of a mirror, as a client of the remoting protocol. It works with RocketMQ 4.9, 5.x and RaftMQ. */
+import type { SourceAccess } from '../../domain/contracts/mirrors.ts'
 import type { Request } from '../../remoting/route.ts'
 import type { Operation } from '../../broker/foundation/api/operation.ts'
 import { brokerError, type BrokerErrorCode } from '../../broker/foundation/common/errors.ts'
@@ -18,7 +19,6 @@ import type { Queue } from '../../broker/foundation/replication/queue-copier.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import type { SourceAccess } from '../../domain/mirrors.ts'
 import { parseRemoteProperties } from '../../lib/properties.ts'
 import { decodeRecord, type StoredMessage } from '../../message/record.ts'
 import { stockMessagesOf } from '../../message/stock-state.ts'

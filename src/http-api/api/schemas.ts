@@ -3,10 +3,10 @@
  * imports this directory too, so it must not depend on Node.js.
  */
 import * as z from 'zod'
+import { MIRROR_PHASES } from '../../domain/contracts/mirrors.ts'
 import { STATUS_BY_REASON } from './reasons.ts'
 import { GROUP_REASONS, GROUP_STATES, MESSAGE_STAGES } from '../../message/message-states.ts'
 import { CONSUMER_GROUP_STATES, MISMATCH_EFFECTS, STUCK_CAUSES } from '../../domain/group-diagnosis.ts'
-import { MIRROR_PHASES } from '../../domain/mirrors.ts'
 import { QUOTA_LIMIT_MAX, QUOTA_TYPES } from '../../domain/quota.ts'
 
 const text = z.string()

@@ -1,5 +1,5 @@
 /** Mirrors: read-only copies of the topics of another cluster, and their promotion (docs/operations/mirroring.md). */
-import type { MirrorProgress } from '../../../domain/mirrors.ts'
+import type { MirrorProgress } from '../../../domain/contracts/mirrors.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
 import { isDlqTopic, isRetryTopic, SystemTopic } from '../../../message/topic-name.ts'

@@ -1,9 +1,9 @@
 /** The handlers of the mirror operations, and what closed topics change in the operations of other features. */
+import type { SourceAccess } from '../../../domain/contracts/mirrors.ts'
 import { chunksOf } from '../../../lib/chunks.ts'
 import { present } from '../../../lib/assert.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { findingText, MIRROR_FINDINGS } from '../../../domain/migration-findings.ts'
-import type { SourceAccess } from '../../../domain/mirrors.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { adminOperations } from '../../management/admin/operations.ts'

@@ -3,9 +3,9 @@
  * so that a consumer never starts beyond a message that has not arrived. It follows the source backwards too, except in
  * a group that has consumed the copy here.
  */
+import type { MirrorProblem } from '../../../domain/contracts/mirrors.ts'
 import { chunksOf } from '../../../lib/chunks.ts'
 import { isCount } from '../../../lib/guards.ts'
-import type { MirrorProblem } from '../../../domain/mirrors.ts'
 import { collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { isLmq } from '../../../message/logical-queues.ts'
 import { isSystemGroup } from '../../../message/topic-name.ts'

@@ -2,14 +2,13 @@
  * The operations of mirrors (docs/operations/mirroring.md): those of the target, and those that it calls in a RaftMQ
  * source.
  */
+import { isMirrorName, mirrorContracts, MirrorDefinition } from '../../../domain/contracts/mirrors.ts'
 import * as field from '../../foundation/api/fields.ts'
-import { Finding } from '../../../domain/migration-findings.ts'
 import { arrayOf, isBoolean, isCount, isString, maybe, shape, tupleOf } from '../../../lib/guards.ts'
-import { isMirrorName, MirrorState, SourceAccess } from '../../../domain/mirrors.ts'
 import { defineOperations, type Handlers, operation, query } from '../../foundation/api/operation.ts'
 import { onCluster } from '../../foundation/api/permissions.ts'
 import { noFields, none } from '../../foundation/api/shapes.ts'
-import { MirrorDefinition, QueueRows } from './tables.ts'
+import { QueueRows } from './tables.ts'
 
 const toRead = { runsOn: 'leader', isPublic: true, permissions: onCluster('Get') } as const
 /** Needs permission on the whole cluster, because a mirror can write any topic, and a fence can close and read any. */
@@ -22,91 +21,39 @@ const topicNames = arrayOf(field.name, 500)
 const PendingItem = shape({ record: maybe(isString), dueMs: maybe(isCount), queue: maybe(QueueRows) })
 
 export const mirrorOperations = defineOperations({
-  /**
-   * The brokers of a source that have selected topics, or cannot be asked. `topics` are the patterns that match there,
-   * and `obstacles` says why this group could not copy that broker. The entry of `sourceBroker` also has the `findings`
-   * of the preflight.
-   */
   inspectMirrorSource: query({
-    request: shape({
-      ...named,
-      source: SourceAccess,
-      topics: MirrorDefinition.fields.topics,
-      adopts: isBoolean,
-      sourceBroker: maybe(field.name),
-    }),
-    result: arrayOf(
-      shape({
-        brokerName: isString,
-        topics: arrayOf(isString),
-        error: maybe(isString),
-        obstacles: arrayOf(isString),
-        findings: maybe(arrayOf(Finding)),
-      }),
-    ),
+    ...mirrorContracts.inspectMirrorSource,
     ...toChange,
     audit: () => undefined,
   }),
-  /** Creates a mirror in this group, or replaces the definition of one that is copying. */
   setMirror: operation({
-    request: shape({ ...named, ...MirrorDefinition.fields, mustExist: maybe(isBoolean) }),
-    result: none,
+    ...mirrorContracts.setMirror,
     ...toChange,
     expires: 'withTerm',
     audit: ({ name, source, topics }) => ['mirror set', { mirror: name, source: source.namesrvs, topics }],
   }),
-  /**
-   * Stops copying, and makes the topics ordinary ones. The source is not changed. Returns whether the mirror existed.
-   */
   deleteMirror: operation({
-    request: shape(named),
-    result: isBoolean,
+    ...mirrorContracts.deleteMirror,
     ...toChange,
     expires: 'withTerm',
     audit: ({ name }) => ['mirror deleted', { mirror: name }],
   }),
-  /** `fences` are the topics of this group that the promotion of a standby has closed, by the name of its mirror. */
-  listMirrors: query({
-    request: noFields,
-    result: shape({
-      mirrors: arrayOf(MirrorState),
-      fences: arrayOf(shape({ name: isString, topicCount: isCount, topics: arrayOf(isString) })),
-    }),
-    ...toRead,
-  }),
-  /**
-   * Rehearses a promotion without fencing the source. Returns what would block it, and the findings that are not
-   * `accepted`.
-   */
-  checkMirrorPromotion: query({
-    request: shape({ ...named, accepted: maybe(arrayOf(field.keyword, 64)) }),
-    result: arrayOf(isString),
-    ...toRead,
-  }),
-  /**
-   * Begins a promotion, or forces one that has begun. `listMirrors` shows its phase and outcome. It is safe to repeat.
-   */
+  listMirrors: query({ ...mirrorContracts.listMirrors, ...toRead }),
+  checkMirrorPromotion: query({ ...mirrorContracts.checkMirrorPromotion, ...toRead }),
   promoteMirror: operation({
-    request: shape({ ...named, force: maybe(isBoolean) }),
-    result: none,
+    ...mirrorContracts.promoteMirror,
     ...toChange,
     expires: 'withTerm',
     audit: ({ name, force = false }) => ['mirror promotion requested', { mirror: name, force }],
   }),
   cancelMirrorPromotion: operation({
-    request: shape(named),
-    result: none,
+    ...mirrorContracts.cancelMirrorPromotion,
     ...toChange,
     expires: 'withTerm',
     audit: ({ name }) => ['mirror promotion cancelled', { mirror: name }],
   }),
-  /**
-   * Resumes copying the stopped queues. Returns the number of those queues, and the number of messages that are
-   * discarded here because they differ from the source.
-   */
   resyncMirror: operation({
-    request: shape({ ...named, topic: maybe(field.name), isDryRun: maybe(isBoolean) }),
-    result: shape({ queues: isCount, messages: isCount }),
+    ...mirrorContracts.resyncMirror,
     ...toChange,
     expires: 'withTerm',
     audit: ({ name, topic, isDryRun }) =>
@@ -150,10 +97,8 @@ export const mirrorOperations = defineOperations({
       isDryRun === true ? undefined : ['topics fenced', { mirror: name, topics }],
     flushes: 'handler',
   }),
-  /** Opens the topics that the mirror `name` has fenced, or only those of the fence `id`. Returns their number. */
   unfenceTopics: operation({
-    request: shape({ ...named, id: maybe(field.keyword) }),
-    result: isCount,
+    ...mirrorContracts.unfenceTopics,
     ...toChange,
     expires: 'withTerm',
     audit: ({ name }) => ['topics unfenced', { mirror: name }],

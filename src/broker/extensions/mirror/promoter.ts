@@ -2,9 +2,9 @@
  * Takes a mirror through the phases of a promotion. Each phase follows from the mirror's row, so the next leader
  * continues it.
  */
+import { carriedText, type MirrorProblem, type MirrorProgress } from '../../../domain/contracts/mirrors.ts'
 import { chunksOf } from '../../../lib/chunks.ts'
 import { errorCode } from '../../../lib/errors.ts'
-import { carriedText, type MirrorProblem, type MirrorProgress } from '../../../domain/mirrors.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { popRetryTopics } from '../../../message/pop-retries.ts'
 import { draftFrom, realDestination } from '../../../message/real-destination.ts'

@@ -2,11 +2,11 @@
  * What a mirror must remember about a queue even after its messages have expired: the last message, with which the
  * source is compared, and whether the queue has stopped because it differs, which holds until a resync.
  */
+import type { MirrorProblem } from '../../../domain/contracts/mirrors.ts'
 import { chunksOf } from '../../../lib/chunks.ts'
 import { commandWord } from '../../../lib/command-word.ts'
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, type Guarded, isCount, isString, literal, maybe, shape } from '../../../lib/guards.ts'
-import type { MirrorProblem } from '../../../domain/mirrors.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { command, commandHandlers, defineCommands } from '../../foundation/common/commands.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'

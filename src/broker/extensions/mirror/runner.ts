@@ -1,6 +1,6 @@
 /** Starts and stops the mirrors of a broker group. */
+import type { MirrorProgress } from '../../../domain/contracts/mirrors.ts'
 import { toError } from '../../../lib/errors.ts'
-import type { MirrorProgress } from '../../../domain/mirrors.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import type { MessageHomes } from '../../messaging/outbox/homes.ts'

@@ -2,7 +2,7 @@
  * A mirror on the leader: it keeps the definitions and offsets in step, reports its progress, and carries out a
  * promotion.
  */
-import type { MirrorProblem, MirrorProgress } from '../../../domain/mirrors.ts'
+import type { MirrorProblem, MirrorProgress } from '../../../domain/contracts/mirrors.ts'
 import { OffsetSync, type OffsetSyncDeps } from './offset-sync.ts'
 import { type Copy, Promoter, type PromoterDeps } from './promoter.ts'
 import { isStop, QueueHistory, type QueueHistoryDeps } from './queue-history.ts'

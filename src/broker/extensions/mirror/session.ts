@@ -1,9 +1,9 @@
 /**
  * One leader's connection to the source of a mirror. It ends with that leader's term, or when the definition changes.
  */
+import type { MirrorPhase } from '../../../domain/contracts/mirrors.ts'
 import { sleep } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import type { MirrorPhase } from '../../../domain/mirrors.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import type { Command } from '../../foundation/common/ports.ts'

@@ -1,8 +1,8 @@
 /** The preflight of a mirror: it reads the settings, topics and users of the running source. */
+import type { SourceAccess } from '../../../domain/contracts/mirrors.ts'
 import { chunksOf } from '../../../lib/chunks.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { type Finding, Findings } from '../../../domain/migration-findings.ts'
-import type { SourceAccess } from '../../../domain/mirrors.ts'
 import { dlqTopic } from '../../../message/topic-name.ts'
 import type { AclDetails, UserDetails } from '../../foundation/api/shapes.ts'
 import type { Policy } from '../../foundation/auth/acls.ts'

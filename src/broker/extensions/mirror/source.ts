@@ -1,6 +1,6 @@
 /** What a mirror needs from the broker that it copies. `gateway/mirror` provides it over the remoting protocol. */
+import type { SourceAccess } from '../../../domain/contracts/mirrors.ts'
 import { Numbering } from '../../../store/index.ts'
-import type { SourceAccess } from '../../../domain/mirrors.ts'
 import type { StoredMessage } from '../../../message/record.ts'
 import type { Operation } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'

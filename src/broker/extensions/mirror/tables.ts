@@ -1,7 +1,7 @@
 /** The replicated tables of mirrors. The progress of a copy needs no row: it is the end of each queue. */
+import { Carried, MirrorDefinition, MirrorPhase, MirrorProgress, Promotion } from '../../../domain/contracts/mirrors.ts'
 import { fencingSuffixes } from '../../../old-formats/mirrors.ts'
 import { allows } from '../../../domain/feature-levels.ts'
-import * as field from '../../foundation/api/fields.ts'
 import { assert } from '../../../lib/assert.ts'
 import { withoutStack } from '../../../lib/errors.ts'
 import {
@@ -16,14 +16,6 @@ import {
   maybe,
   shape,
 } from '../../../lib/guards.ts'
-import {
-  isTopicPattern,
-  MirrorPhase,
-  MirrorProgress,
-  Promotion,
-  SourceAccess,
-  Carried,
-} from '../../../domain/mirrors.ts'
 import {
   isLevel1SystemTopic,
   isRetryTopic,
@@ -44,18 +36,6 @@ import { whileNotEmpty } from '../../foundation/common/scopes.ts'
 import { isLmq } from '../../../message/logical-queues.ts'
 import { poppedTopicOf } from '../../../message/pop-retries.ts'
 import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
-
-export const MirrorDefinition = shape({
-  source: SourceAccess,
-  /** The broker of the source that this group copies. */
-  sourceBroker: field.name,
-  /** The brokers of the source that other groups copy. */
-  otherBrokers: arrayOf(field.name, 1_024),
-  topics: arrayOf(isTopicPattern, 1_000),
-  /** Whether topics that already have messages here are taken over. */
-  adopts: isBoolean,
-})
-export type MirrorDefinition = Guarded<typeof MirrorDefinition>
 
 const PendingCount = shape({ ...Carried.fields, atMs: isCount })
 export type PendingCount = Guarded<typeof PendingCount>

@@ -1,9 +1,9 @@
 /**
  * Finds the selected topics of the source, gives them the same definition here, and keeps a follower for each queue.
  */
+import type { MirrorProblem } from '../../../domain/contracts/mirrors.ts'
 import { chunksOf } from '../../../lib/chunks.ts'
 import { toError } from '../../../lib/errors.ts'
-import type { MirrorProblem } from '../../../domain/mirrors.ts'
 import { collectPaced, pace } from '../../../lib/pacing.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { topicNameError } from '../../../message/topic-name.ts'

@@ -6,11 +6,11 @@ import { TableImport } from '../../../client/admin/migration/table-import.ts'
 import { exportUsers } from '../../../client/admin/migration/user-transfer.ts'
 import { AdminConnection } from '../../../client/admin/base/connection.ts'
 import { clientErrors } from '../../../client/core/errors.ts'
+import { carriedText, isMirrorName, isTopicPattern, type SourceAccess } from '../../../domain/contracts/mirrors.ts'
 import { sleep } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { LIST_SEPARATOR, splitList } from '../../../lib/typed-text.ts'
 import { type FindingKind, findingText, MIRROR_FINDINGS } from '../../../domain/migration-findings.ts'
-import { carriedText, isMirrorName, isTopicPattern, type SourceAccess } from '../../../domain/mirrors.ts'
 import { type Setting, settingsArgument, usageError } from '../../support/arguments.ts'
 import {
   clientCommand,

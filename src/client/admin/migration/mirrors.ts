@@ -1,18 +1,17 @@
 /**
  * Mirrors of another cluster's topics (docs/operations/mirroring.md). Each broker group runs its own part of a mirror.
  */
+import type { Contract, ResultOf } from '../../../domain/contracts/contract.ts'
+import { mirrorContracts, MirrorState, type SourceAccess } from '../../../domain/contracts/mirrors.ts'
 import { present } from '../../../lib/assert.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import { describeFindings, Finding, type FindingKind } from '../../../domain/migration-findings.ts'
-import { arrayOf, type Guard, type Guarded, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
-import { MirrorState, type SourceAccess } from '../../../domain/mirrors.ts'
+import { describeFindings, type Finding, type FindingKind } from '../../../domain/migration-findings.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
 import { clientErrors, responseCodeOf } from '../../core/errors.ts'
 import { compareText } from '../../core/message-queue.ts'
 import type { BrokerGroup } from '../../core/topic-route.ts'
 import { applyToEach } from '../base/apply-to-each.ts'
 import { changeGroups, missingGroups } from '../base/change-groups.ts'
-import { callOperation, checkedResult } from '../base/cluster.ts'
 import type { AdminConnection, BrokerSelector } from '../base/connection.ts'
 
 export interface MirrorOptions {
@@ -32,33 +31,21 @@ export interface MirrorOptions {
 
 export type GroupMirror = MirrorState & { readonly broker: string }
 
+type Listed = ResultOf<typeof mirrorContracts.listMirrors>
+
 export interface MirrorListing {
   /** Sorted by name, then by broker group. */
   readonly mirrors: readonly GroupMirror[]
   /** The topics that the promotion of a standby has closed here. `topics` are the first of them. */
-  readonly fences: readonly (Guarded<typeof Fence> & { readonly broker: string })[]
+  readonly fences: readonly (Listed['fences'][number] & { readonly broker: string })[]
   /** The groups that could not be asked. */
   readonly unavailable: readonly { readonly broker: string; readonly error: unknown }[]
 }
 
-const strings = arrayOf(isString)
-const Fence = shape({ name: isString, topicCount: isCount, topics: strings })
-const Listed = shape({ mirrors: arrayOf(MirrorState), fences: arrayOf(Fence) })
-const Inspected = arrayOf(
-  shape({
-    brokerName: isString,
-    topics: strings,
-    error: maybe(isString),
-    obstacles: strings,
-    findings: maybe(arrayOf(Finding)),
-  }),
-)
-const Resynced = shape({ queues: isCount, messages: isCount })
-const anything = (_value: unknown): _value is unknown => true
 /** The group may have to read the tables of the source. */
-const TIMEOUT_MS = 60_000
+const PATIENT = { timeoutMs: 60_000 }
 /** A rehearsal reads every pending message, and every timer that RocketMQ has retained. */
-const REHEARSAL_TIMEOUT_MS = 3_600_000
+const REHEARSAL = { timeoutMs: 3_600_000 }
 /** The findings that affect the copy at once. The others matter only to a promotion. */
 const BLOCKING: ReadonlySet<FindingKind> = new Set(['access-control', 'retention'])
 
@@ -83,7 +70,12 @@ export class MirrorAdmin {
     const holders = mustExist === true ? (await this.parts(name)).map(({ broker }) => broker) : []
     const groups = await this.#connection.brokersOf(this.#selector)
     const inspect = (group: BrokerGroup, sourceBroker?: string) =>
-      this.#call(group, 'inspectMirrorSource', { name, source, topics, adopts, sourceBroker }, Inspected)
+      this.#connection.call(
+        group,
+        mirrorContracts.inspectMirrorSource,
+        { name, source, topics, adopts, sourceBroker },
+        PATIENT,
+      )
     const brokers = await inspect(present(groups[0], 'a broker group'))
     const names = brokers.map(({ brokerName }) => brokerName)
     const targets = new Map<string, BrokerGroup>()
@@ -134,9 +126,8 @@ export class MirrorAdmin {
         // the source has gained a broker.
         const condition = holders.includes(group.brokerName) ? { mustExist } : {}
         const request = { name, source, sourceBroker, otherBrokers, topics, adopts, ...condition }
-        const set = () =>
-          this.#call(group, 'setMirror', request, anything).then(() => ({ broker: group.brokerName, sourceBroker }))
-        return [group.brokerName, set] as const
+        const set = () => this.#connection.call(group, mirrorContracts.setMirror, request, PATIENT)
+        return [group.brokerName, () => set().then(() => ({ broker: group.brokerName, sourceBroker }))] as const
       }),
     )
     return { copies, unmatched, findings }
@@ -155,12 +146,7 @@ export class MirrorAdmin {
       groups.map(async (group) => {
         const broker = group.brokerName
         try {
-          return [
-            {
-              broker,
-              ...checkedResult(Listed, 'listMirrors', await callOperation(connection, group, 'listMirrors', {})),
-            },
-          ]
+          return [{ broker, ...(await connection.call(group, mirrorContracts.listMirrors, {})) }]
         } catch (error) {
           if (responseCodeOf(error) === ResponseCode.NO_PERMISSION) throw error
           if (responseCodeOf(error) !== ResponseCode.REQUEST_CODE_NOT_SUPPORTED) unavailable.push({ broker, error })
@@ -168,9 +154,7 @@ export class MirrorAdmin {
         }
       }),
     )
-    const named = <Row extends { readonly name: string }>(
-      rowsOf: (listing: Guarded<typeof Listed>) => readonly Row[],
-    ) =>
+    const named = <Row extends { readonly name: string }>(rowsOf: (listing: Listed) => readonly Row[]) =>
       listings
         .flat()
         .flatMap((listing) => rowsOf(listing).map((row) => ({ broker: listing.broker, ...row })))
@@ -181,22 +165,22 @@ export class MirrorAdmin {
 
   /** What would block a promotion, each with the name of its group. */
   async obstacles(name: string, accepted: readonly FindingKind[] = []): Promise<string[]> {
-    const found = await this.#inEach(name, 'checkMirrorPromotion', { accepted }, strings, REHEARSAL_TIMEOUT_MS)
+    const found = await this.#inEach(mirrorContracts.checkMirrorPromotion, { name, accepted }, REHEARSAL)
     return found.flatMap(({ broker, result }) => result.map((obstacle) => `${broker}: ${obstacle}`))
   }
 
   /** Begins the promotion in every group, and returns their names. `list` shows how it goes on. */
   async promote(name: string, force: boolean): Promise<string[]> {
-    return (await this.#inEach(name, 'promoteMirror', { force }, anything)).map(({ broker }) => broker)
+    return (await this.#inEach(mirrorContracts.promoteMirror, { name, force })).map(({ broker }) => broker)
   }
 
   async cancel(name: string): Promise<string[]> {
-    return (await this.#inEach(name, 'cancelMirrorPromotion', {}, anything)).map(({ broker }) => broker)
+    return (await this.#inEach(mirrorContracts.cancelMirrorPromotion, { name })).map(({ broker }) => broker)
   }
 
   /** Returns the number of stopped queues, and of the messages that are discarded here. */
   async resync(name: string, options: { readonly topic?: string | undefined; readonly isDryRun: boolean }) {
-    const results = await this.#inEach(name, 'resyncMirror', options, Resynced)
+    const results = await this.#inEach(mirrorContracts.resyncMirror, { name, ...options })
     const sum = (key: 'queues' | 'messages'): number => results.reduce((total, { result }) => total + result[key], 0)
     return { queues: sum('queues'), messages: sum('messages') }
   }
@@ -204,14 +188,14 @@ export class MirrorAdmin {
   /** Returns the mirror as it was. */
   async delete(name: string): Promise<readonly GroupMirror[]> {
     const { mirrors } = await this.list(name)
-    await this.#inEach(name, 'deleteMirror', {}, isBoolean)
+    await this.#inEach(mirrorContracts.deleteMirror, { name })
     return mirrors
   }
 
   /** In a source: opens the topics that the mirror `name` has fenced. Returns their number, counted in each group. */
   async unfence(name: string): Promise<number> {
     const opened = await changeGroups(this.#connection, this.#selector, (group) =>
-      this.#call(group, 'unfenceTopics', { name }, isCount),
+      this.#connection.call(group, mirrorContracts.unfenceTopics, { name }, PATIENT),
     )
     return opened.reduce((sum, { result }) => sum + result, 0)
   }
@@ -230,36 +214,17 @@ export class MirrorAdmin {
     return mirrors
   }
 
-  async #inEach<Result>(name: string, operation: string, request: object, guard: Guard<Result>, timeoutMs?: number) {
-    const mirrors = await this.parts(name)
+  async #inEach<Input extends { readonly name: string }, Result>(
+    contract: Contract<Input, Result>,
+    request: NoInfer<Input>,
+    options = PATIENT,
+  ) {
+    const mirrors = await this.parts(request.name)
     return applyToEach(
       mirrors.map(({ broker }) => {
-        const call = async () => ({
-          broker,
-          result: await this.#call(
-            await this.#connection.brokerOf(broker),
-            operation,
-            { name, ...request },
-            guard,
-            timeoutMs,
-          ),
-        })
+        const call = async () => ({ broker, result: await this.#connection.call(broker, contract, request, options) })
         return [broker, call] as const
       }),
-    )
-  }
-
-  async #call<Result>(
-    group: BrokerGroup,
-    operation: string,
-    request: object,
-    guard: Guard<Result>,
-    timeoutMs = TIMEOUT_MS,
-  ): Promise<Result> {
-    return checkedResult(
-      guard,
-      operation,
-      await callOperation(this.#connection, group, operation, request, { timeoutMs }),
     )
   }
 }

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { findingsOf, type SourceFindingsDeps } from '../../../../src/broker/extensions/mirror/source-findings.ts'
 import type { MirrorSource } from '../../../../src/broker/extensions/mirror/source.ts'
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
-import type { SourceAccess } from '../../../../src/domain/mirrors.ts'
+import type { SourceAccess } from '../../../../src/domain/contracts/mirrors.ts'
 import { shaped } from '../../../../testkit/json.ts'
 
 type NameServer = 'plaintext' | 'permissive' | 'enforcing' | 'down'
