@@ -5,7 +5,8 @@ export { Admin } from './admin/admin.ts'
 export type { PartialChangeError } from './admin/base/apply-to-each.ts'
 export type { ClusterDescription, ClusterGroup } from './admin/base/cluster.ts'
 export type { StaticTopicOptions } from './admin/admin.ts'
-export type { MoveProgress, QueueMove, StaticQueue, StaticTopic } from './admin/topics/static-topics.ts'
+export type { MoveProgress, QueueMove } from '../domain/contracts/static-topics.ts'
+export type { StaticQueue, StaticTopic } from './admin/topics/static-topics.ts'
 export type {
   DeletedMessages,
   PurgeOptions,

@@ -1,6 +1,7 @@
 /** Administration of topics, consumer groups and broker groups. */
 import * as z from 'zod/mini'
 import type { DrainStatus, Remainder } from '../../domain/contracts/drains.ts'
+import type { MoveProgress, QueueMove } from '../../domain/contracts/static-topics.ts'
 import { boolean, integer, oneOf, string } from '../../lib/value-types.ts'
 import { KvTable } from '../../remoting/bodies/broker.ts'
 import { TopicStatsTable } from '../../remoting/bodies/queue.ts'
@@ -40,10 +41,8 @@ import {
 import { changeSettings } from './brokers/node-settings.ts'
 import {
   listStaticTopics,
-  type MoveProgress,
   moveProgress,
   moveQueues,
-  type QueueMove,
   type StaticTopic,
   updateStaticTopic,
 } from './topics/static-topics.ts'

@@ -17,6 +17,7 @@ export const ROWS_MAX = 16_384
  * also charged to a budget, and then applied by every replica.
  */
 export const CONFIGS_MAX = 4_096
+export const BROKER_GROUPS_MAX = 1_024
 
 /** The name of a topic, group, broker, user or node. Valid topic names have up to 255 characters. */
 export const name = stringOf(512)

@@ -1,6 +1,7 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { planRebalance, type QueueMove, type StaticTopic } from '../../../src/client/admin/topics/static-topics.ts'
+import { planRebalance, type StaticTopic } from '../../../src/client/admin/topics/static-topics.ts'
+import type { QueueMove } from '../../../src/domain/contracts/static-topics.ts'
 
 const groups = ['a', 'b', 'c', 'd']
 const topicsOf = (homes: readonly (readonly string[])[]): StaticTopic[] =>

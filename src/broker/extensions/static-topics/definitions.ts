@@ -1,6 +1,7 @@
 /** What the metadata group does for static topics: it defines them, and decides where their queues belong. */
 
 import { isDeepStrictEqual } from 'node:util'
+import { STATIC_QUEUES_MAX, type StaticTopicDescription } from '../../../domain/contracts/static-topics.ts'
 import { commandWord } from '../../../lib/command-word.ts'
 import { Alarm } from '../../../lib/alarm.ts'
 import { sleep } from '../../../lib/clock.ts'
@@ -14,14 +15,9 @@ import { ownerOf } from '../../foundation/limits/owner.ts'
 import { alterAttributes, checkAttributeChanges, topicAttributes } from '../../foundation/metadata/attributes.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
-import {
-  type StaticTopicDescription,
-  type StaticTopicHandlers,
-  staticTopicOperations as operations,
-} from './operations.ts'
+import { type StaticTopicHandlers, staticTopicOperations as operations } from './operations.ts'
 import {
   keyOfQueue,
-  STATIC_QUEUES_MAX,
   STATIC_TOPICS_TABLE,
   staticTopicCommands as commands,
   type StaticTopics,

@@ -1,8 +1,14 @@
 /** The operations of static topics: those of administrators, and those with which groups move a queue. */
 
 import {
+  queueId,
+  settings,
+  STATIC_QUEUES_MAX,
+  staticTopicContracts,
+  type StaticTopicUpdate,
+} from '../../../domain/contracts/static-topics.ts'
+import {
   arrayOf,
-  between,
   type Guarded,
   isBoolean,
   isCount,
@@ -15,19 +21,15 @@ import {
 import * as field from '../../foundation/api/fields.ts'
 import { defineOperations, type Handlers, operation, query } from '../../foundation/api/operation.ts'
 import { noPermissions, onCluster, onNamed, onTopic } from '../../foundation/api/permissions.ts'
-import { noFields, none } from '../../foundation/api/shapes.ts'
+import { none, ofTopic } from '../../foundation/api/shapes.ts'
 import { isTopicConfig } from '../../foundation/metadata/topics.ts'
 import { CopyPosition } from '../../foundation/replication/queue-copier.ts'
 import { QueueRow } from '../../messaging/queue-state/queue-state.ts'
-import { STATIC_QUEUES_MAX } from './static-topics.ts'
-import { BROKER_GROUPS_MAX } from '../../foundation/cluster/broker-groups.ts'
 import { toSetLimits } from '../../foundation/metadata/topic-limits.ts'
 
 /** The maximum number of `QueueRow`s in one request, and thus in one log entry. */
 export const ROWS_PER_PAGE = 1_000
 
-const queueId = between(0, STATIC_QUEUES_MAX - 1)
-const ofTopic = shape({ topic: field.name })
 /** `id` is the id of the static topic, and `generation` the one that the queue will have at the target. */
 const move = { topic: field.name, id: isCount, queueId, generation: isCount }
 const Move = shape(move)
@@ -35,53 +37,22 @@ export type Move = Guarded<typeof Move>
 /** What the target must have: the messages before `end`, and the pages of `attempt`. */
 const delivered = { ...move, end: isCount, attempt: field.shortText }
 const betweenGroups = { runsOn: 'leader', isInternal: true, permissions: noPermissions } as const
-const settings = {
-  perm: maybe(between(0, 15)),
-  order: maybe(isBoolean),
-  /** Changes, as in `updateTopics`. */
-  attributes: maybe(field.attributes),
-}
-
-export const StaticTopicDescription = shape({
-  topic: isString,
-  /** By queue id. */
-  queues: arrayOf(shape({ brokerName: isString, movingTo: maybe(isString) })),
-})
-export type StaticTopicDescription = Guarded<typeof StaticTopicDescription>
-
-const Update = shape({
-  topic: field.name,
-  queueCount: maybe(isInteger),
-  brokerNames: maybe(arrayOf(field.name, BROKER_GROUPS_MAX)),
-  /**
-   * If set, the request is refused unless the topic has this many queues now. 0 means that the topic must not exist.
-   */
-  expectedQueueCount: maybe(isCount),
-  ...settings,
-})
 const update = {
-  request: Update,
   runsOn: 'cluster',
-  isPublic: true,
-  permissions: (request: Guarded<typeof Update>, cluster: string) => [
+  permissions: (request: StaticTopicUpdate, cluster: string) => [
     ...onNamed('Create')(request),
     ...toSetLimits(request.attributes, cluster),
   ],
 } as const
 
 export const staticTopicOperations = defineOperations({
-  /**
-   * Creates a static topic, converts an ordinary topic that one group has, or changes the settings of a static one. New
-   * queues are spread over `brokerNames`, by default over all active groups.
-   */
   updateStaticTopic: operation({
+    ...staticTopicContracts.updateStaticTopic,
     ...update,
     expires: 'withTerm',
-    result: StaticTopicDescription,
     audit: (request) => ['static topic created or updated', request],
   }),
-  /** Makes the checks of `updateStaticTopic`, and changes nothing. */
-  checkStaticTopic: query({ ...update, result: none }),
+  checkStaticTopic: query({ ...staticTopicContracts.checkStaticTopic, ...update }),
   /**
    * The request that mqadmin sends to each group: the topic has `queueCount` queues, and some of them belong in these
    * groups.
@@ -99,45 +70,21 @@ export const staticTopicOperations = defineOperations({
     permissions: (request, name) => [...onTopic(request.topic, 'Create'), ...onCluster('Update')(request, name)],
     audit: ({ topic, queueCount, homes }) => ['static topic mapped', { topic, queueCount, queues: homes.length }],
   }),
-  /** Records where queues belong. Their groups then move them. Naming a queue's present home cancels its move. */
   moveQueues: operation({
-    request: shape({
-      moves: arrayOf(shape({ topic: field.name, queueId, brokerName: field.name }), STATIC_QUEUES_MAX),
-    }),
-    result: none,
+    ...staticTopicContracts.moveQueues,
     runsOn: 'cluster',
     expires: 'withTerm',
-    isPublic: true,
     // A move copies all messages of a queue, so owning the topic is not enough.
     permissions: onCluster('Update'),
     audit: ({ moves }) => ['queue moves started', { queues: moves.length, first: moves[0] }],
   }),
-  /** One topic, or a page of all of them, as this group knows them. Pass `next` as `after` to continue. */
   listStaticTopics: query({
-    request: shape({ topic: maybe(field.name), after: maybe(field.name) }),
-    result: shape({ topics: arrayOf(StaticTopicDescription), next: maybe(isString) }),
+    ...staticTopicContracts.listStaticTopics,
     runsOn: 'replica',
-    isPublic: true,
     permissions: (request, name) =>
       request.topic === undefined ? onCluster('Get')(request, name) : onTopic(request.topic, 'Get'),
   }),
-  /** The moves out of this group that are running, and the topics and queues with which it cannot proceed. */
-  listQueueMoves: query({
-    request: noFields,
-    result: arrayOf(
-      shape({
-        topic: isString,
-        queueId: maybe(isCount),
-        /** `copied` and `total` count messages. */
-        copied: maybe(isCount),
-        total: maybe(isCount),
-        problem: maybe(isString),
-      }),
-    ),
-    runsOn: 'leader',
-    isPublic: true,
-    permissions: onCluster('Get'),
-  }),
+  listQueueMoves: query({ ...staticTopicContracts.listQueueMoves, runsOn: 'leader', permissions: onCluster('Get') }),
 
   /**
    * These two execute `updateTopics` and `deleteTopic` for a static topic, after the receiving group has authorized the

@@ -31,7 +31,6 @@ import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { whileNotEmpty } from '../../foundation/common/scopes.ts'
 
 export const STATIC_TOPICS_TABLE = 'staticTopics'
-export const STATIC_QUEUES_MAX = 4_096
 
 export const TARGETS_PER_ENTRY = 2_000
 

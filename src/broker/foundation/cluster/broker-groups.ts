@@ -3,6 +3,7 @@
  * unnoticed.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { BROKER_GROUPS_MAX } from '../../../domain/contracts/fields.ts'
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, type Guarded, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
 import * as field from '../api/fields.ts'
@@ -12,7 +13,6 @@ import { RowTable } from '../metadata/table-rows.ts'
 import { BrokerGroupRow, BrokerGroupState, GroupAddresses } from './shapes.ts'
 
 const TABLE = 'brokerGroups'
-export const BROKER_GROUPS_MAX = 1_024
 const exemption = { exempt: `only nodes add rows, and at most ${BROKER_GROUPS_MAX}` }
 
 /** `generation` is absent while the group is joining, and has no copy of the metadata yet. */

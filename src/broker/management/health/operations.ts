@@ -1,10 +1,10 @@
 /** The operations behind the reports of missing broker groups and name servers (docs/operations/scaling.md). */
+import { BROKER_GROUPS_MAX } from '../../../domain/contracts/fields.ts'
 import { arrayOf, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
 import * as field from '../../foundation/api/fields.ts'
 import { defineOperations, operation, query } from '../../foundation/api/operation.ts'
 import { forAnyUser, noPermissions, onCluster } from '../../foundation/api/permissions.ts'
 import { none } from '../../foundation/api/shapes.ts'
-import { BROKER_GROUPS_MAX } from '../../foundation/cluster/broker-groups.ts'
 import { TopicList } from './group-topics.ts'
 
 export const healthOperations = defineOperations({

@@ -5,7 +5,8 @@
 
 import type { Command } from 'commander'
 import { Admin } from '../../../client/admin/admin.ts'
-import { planRebalance, type QueueMove, type StaticTopic } from '../../../client/admin/topics/static-topics.ts'
+import { planRebalance, type StaticTopic } from '../../../client/admin/topics/static-topics.ts'
+import type { QueueMove } from '../../../domain/contracts/static-topics.ts'
 import { mapInChunks } from '../../../lib/chunks.ts'
 import { commandWord } from '../../../lib/command-word.ts'
 import { sleep } from '../../../lib/clock.ts'

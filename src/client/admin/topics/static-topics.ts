@@ -2,12 +2,18 @@
  * Static topics: a fixed number of queues, each of which can move between broker groups (docs/operations/scaling.md).
  */
 
+import {
+  type MoveProgress,
+  type QueueMove,
+  staticTopicContracts,
+  type StaticTopicDescription,
+  type StaticTopicUpdate,
+} from '../../../domain/contracts/static-topics.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import { arrayOf, type Guard, type Guarded, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
 import { clientErrors, responseCodeOf } from '../../core/errors.ts'
 import { type BrokerGroup, leaderOf } from '../../core/topic-route.ts'
-import { callOperation, checkedResult, describeClusters } from '../base/cluster.ts'
+import { describeClusters } from '../base/cluster.ts'
 import type { AdminConnection } from '../base/connection.ts'
 
 /** One queue of a static topic. */
@@ -28,42 +34,9 @@ export interface StaticTopic {
   readonly queues: readonly StaticQueue[]
 }
 
-/** A queue, and the broker group in which it belongs. */
-export interface QueueMove {
-  /** The topic name. */
-  readonly topic: string
-  /** The queue's number within its topic. */
-  readonly queueId: number
-  /** The broker group to move it to. */
-  readonly brokerName: string
-}
-
-/** A move that a broker group is working on, or a static topic or queue with which it cannot proceed. */
-export interface MoveProgress {
-  /** The topic name. */
-  readonly topic: string
-  /** Absent if `problem` concerns the whole topic. */
-  readonly queueId?: number | undefined
-  /** The number of messages that the new home has. Absent unless the move is running. */
-  readonly copied?: number | undefined
-  /** The number of messages in the queue. */
-  readonly total?: number | undefined
-  /** Why the last attempt failed. The group keeps trying. */
-  readonly problem?: string | undefined
-}
-
-const Described = shape({
-  topic: isString,
-  queues: arrayOf(shape({ brokerName: isString, movingTo: maybe(isString) })),
-})
-const Listing = shape({ topics: arrayOf(Described), next: maybe(isString) })
-const count = maybe(isCount)
-const Progress = arrayOf(
-  shape({ topic: isString, queueId: count, copied: count, total: count, problem: maybe(isString) }),
-)
 const MOVES_PER_REQUEST = 1_000
 
-const withIds = ({ topic, queues }: Guarded<typeof Described>): StaticTopic => ({
+const withIds = ({ topic, queues }: StaticTopicDescription): StaticTopic => ({
   topic,
   queues: queues.map((queue, queueId) => ({ queueId, ...queue })),
 })
@@ -91,36 +64,31 @@ async function groupsToAsk(connection: AdminConnection, cluster: string | undefi
   return registered.filter(({ brokerName }) => members.has(brokerName)).sort((a, b) => rank(a) - rank(b))
 }
 
-async function caller(connection: AdminConnection, cluster: string | undefined) {
+async function groupToAsk(connection: AdminConnection, cluster: string | undefined): Promise<BrokerGroup> {
   const [group] = await groupsToAsk(connection, cluster)
   if (group === undefined) throw clientErrors.create('CLIENT_NO_LEADER', 'no broker group has a leader')
-  return async <Result>(operation: string, request: object, guard: Guard<Result>): Promise<Result> =>
-    checkedResult(guard, operation, await callOperation(connection, group, operation, request))
+  return group
 }
 
-/** `request` is that of the operation `updateStaticTopic`. */
-export async function updateStaticTopic(
-  connection: AdminConnection,
-  request: object,
-  cluster?: string,
-): Promise<StaticTopic> {
-  return withIds(await (await caller(connection, cluster))('updateStaticTopic', request, Described))
+export async function updateStaticTopic(connection: AdminConnection, request: StaticTopicUpdate, cluster?: string) {
+  const group = await groupToAsk(connection, cluster)
+  return withIds(await connection.call(group, staticTopicContracts.updateStaticTopic, request))
 }
 
 /** Makes the checks of `updateStaticTopic`. */
-export async function checkStaticTopic(connection: AdminConnection, request: object, cluster?: string): Promise<void> {
-  await (await caller(connection, cluster))('checkStaticTopic', request, (_result): _result is unknown => true)
+export async function checkStaticTopic(connection: AdminConnection, request: StaticTopicUpdate, cluster?: string) {
+  await connection.call(await groupToAsk(connection, cluster), staticTopicContracts.checkStaticTopic, request)
 }
 
 export async function listStaticTopics(
   connection: AdminConnection,
   { topic, cluster }: { readonly topic?: string | undefined; readonly cluster?: string | undefined },
 ): Promise<StaticTopic[]> {
-  const call = await caller(connection, cluster)
+  const group = await groupToAsk(connection, cluster)
   const topics: StaticTopic[] = []
   let after: string | undefined
   do {
-    const page = await call('listStaticTopics', { topic, after }, Listing)
+    const page = await connection.call(group, staticTopicContracts.listStaticTopics, { topic, after })
     topics.push(...page.topics.map(withIds))
     after = page.next
   } while (after !== undefined)
@@ -132,13 +100,13 @@ export async function moveQueues(
   moves: readonly QueueMove[],
   cluster?: string,
 ): Promise<void> {
-  const call = await caller(connection, cluster)
+  const group = await groupToAsk(connection, cluster)
   for (let at = 0; at < moves.length; at += MOVES_PER_REQUEST) {
     const part = moves
       .slice(at, at + MOVES_PER_REQUEST)
       .map(({ topic, queueId, brokerName }) => ({ topic, queueId, brokerName }))
     try {
-      await call('moveQueues', { moves: part }, (_result): _result is unknown => true)
+      await connection.call(group, staticTopicContracts.moveQueues, { moves: part })
     } catch (error) {
       if (at === 0) throw error
       throw clientErrors.create(
@@ -152,8 +120,7 @@ export async function moveQueues(
 
 /** A group that does not respond is left out. */
 export async function moveProgress(connection: AdminConnection, cluster?: string): Promise<MoveProgress[]> {
-  const ask = async (group: BrokerGroup) =>
-    checkedResult(Progress, 'listQueueMoves', await callOperation(connection, group, 'listQueueMoves', {}))
+  const ask = (group: BrokerGroup) => connection.call(group, staticTopicContracts.listQueueMoves, {})
   const results = await Promise.allSettled((await groupsToAsk(connection, cluster)).map(ask))
   return results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []))
 }
