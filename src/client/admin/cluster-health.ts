@@ -1,9 +1,9 @@
 /**
  * Compares the broker groups and name servers that should exist with those that respond (docs/operations/scaling.md).
  */
+import { clusterContracts } from '../../domain/contracts/cluster.ts'
 import { sleep, withKeepAlive } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
-import { arrayOf, isBoolean, isCount, isString, shape } from '../../lib/guards.ts'
 import { ResponseCode } from '../../remoting/codes.ts'
 import { responseCodeOf } from '../core/errors.ts'
 import { compareText } from '../core/message-queue.ts'
@@ -17,10 +17,7 @@ import { listingAt, listingsOf, registeredIn } from './listings.ts'
 import { LEADER_ID } from '../../domain/rocketmq-constants.ts'
 import type { GroupHealth, ClusterHealth } from './health-report.ts'
 
-const NodeHealth = shape({
-  nameServers: arrayOf(shape({ address: isString, isReachable: isBoolean })),
-  topics: arrayOf(shape({ brokerName: isString, names: arrayOf(isString), count: isCount })),
-})
+const { describeHealth } = clusterContracts
 
 /** A change normally reaches all groups within milliseconds. */
 const PROPAGATION_MS = 1_000
@@ -56,8 +53,7 @@ export async function clusterHealth(
       const source = answers.find(({ view }) => view?.clusterId === clusterId && view.version === version)
       const request = { namesOf: namesOf.filter((name) => members.some((member) => member.name === name)) }
       const health =
-        source &&
-        (await askAnyNode(connection, source.group, 'describeHealth', request, NodeHealth).catch(() => undefined))
+        source && (await askAnyNode(connection, source.group, describeHealth, request).catch(() => undefined))
       return { nameServers: health?.nameServers ?? [], topics: members.length > 1 ? (health?.topics ?? []) : [] }
     }),
   )

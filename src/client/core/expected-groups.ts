@@ -1,13 +1,11 @@
 /** The broker groups that should be serving. Name servers forget a group that is down, but its cluster does not. */
-import { arrayOf, type Guarded, isCount, isString, shape } from '../../lib/guards.ts'
+import type { clusterContracts } from '../../domain/contracts/cluster.ts'
+import type { ResultOf } from '../../domain/contracts/contract.ts'
 
-/** The result of the operation `listExpectedGroups`. */
-export const ExpectedGroups = shape({ clusterId: isString, epoch: isCount, version: isCount, names: arrayOf(isString) })
+type ExpectedGroups = ResultOf<typeof clusterContracts.listExpectedGroups>
 
 /** According to the newest metadata of each cluster that has responded. Stock brokers expect none. */
-export async function expectedGroupsIn(
-  responses: readonly Promise<Guarded<typeof ExpectedGroups>>[],
-): Promise<string[]> {
+export async function expectedGroupsIn(responses: readonly Promise<ExpectedGroups>[]): Promise<string[]> {
   const views = (await Promise.allSettled(responses))
     .flatMap((outcome) => (outcome.status === 'fulfilled' ? outcome.value : []))
     .sort((a, b) => a.epoch - b.epoch || a.version - b.version)

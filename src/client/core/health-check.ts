@@ -1,8 +1,9 @@
 /** Finds out whether a client can reach its name servers, topics and brokers. */
+import { clusterContracts } from '../../domain/contracts/cluster.ts'
 import { errorMessage } from '../../lib/errors.ts'
-import { clusterInfoRequest, operationRequest, succeeded, type Invoke, type Request } from './broker-client.ts'
+import { call, clusterInfoRequest, type Invoke, type Request, succeeded } from './broker-client.ts'
 import { clientErrors, isClientError, noRoute, type ClientError } from './errors.ts'
-import { ExpectedGroups, expectedGroupsIn } from './expected-groups.ts'
+import { expectedGroupsIn } from './expected-groups.ts'
 import type { RouteCache } from './route-cache.ts'
 import { leaderOf, parseBrokerGroups } from './topic-route.ts'
 
@@ -88,13 +89,8 @@ async function* topicsThatNeed({ routes, topics }: HealthCheckDeps, name: string
   }
 }
 
-async function askExpectedGroups({ invoke }: HealthCheckDeps, address: string, topic: string | undefined) {
-  const request = operationRequest('listExpectedGroups', { topic })
-  const { body } = succeeded(await invoke(address, request, { timeoutMs: EXPECTED_TIMEOUT_MS }))
-  const result: unknown = JSON.parse(body.toString())
-  if (!ExpectedGroups(result)) throw clientErrors.create('CLIENT_PROTOCOL', `${address} sent an invalid list of groups`)
-  return result
-}
+const askExpectedGroups = ({ invoke }: HealthCheckDeps, address: string, topic: string | undefined) =>
+  call(invoke, address, clusterContracts.listExpectedGroups, { topic }, { timeoutMs: EXPECTED_TIMEOUT_MS })
 
 /** Without a route, the client may later use any group, so it is enough that one accepts it. */
 async function anyGroupProblems(deps: HealthCheckDeps): Promise<ClientError[]> {

@@ -1,10 +1,10 @@
 /** Changes the state of a broker group. Runs on the leader of the metadata group. */
+import type { BrokerGroupState } from '../../../domain/contracts/cluster.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import type { Remainder } from '../../foundation/api/feature.ts'
 import type { Operation } from '../../foundation/api/operation.ts'
 import { brokerGroupCommands } from '../../foundation/cluster/broker-groups.ts'
-import type { BrokerGroupState } from '../../foundation/cluster/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { GroupTopics } from '../../management/health/group-topics.ts'

@@ -2,9 +2,9 @@
  * Finds the active groups that can take over the messages of a topic. It asks the groups rather than the name servers,
  * whose routes may also list groups of other clusters.
  */
+import type { BrokerGroupState } from '../../../domain/contracts/cluster.ts'
 import { javaHashCode } from '../../../message/tags-code.ts'
 import type { ResultOf } from '../../foundation/api/operation.ts'
-import type { BrokerGroupState } from '../../foundation/cluster/shapes.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import { drainOperations, TOPICS_PER_CALL } from './operations.ts'
 

@@ -1,11 +1,11 @@
 /** The operations of users and ACLs. */
+import { Propagation } from '../../../domain/contracts/cluster.ts'
 import * as field from '../api/fields.ts'
 import { arrayOf, maybe, shape } from '../../../lib/guards.ts'
 import { defineOperations, type Handlers, operation, query } from '../api/operation.ts'
 import { onCluster } from '../api/permissions.ts'
 import { AclDetails, UserDetails } from '../api/shapes.ts'
 import { Edit } from '../api/edits.ts'
-import { Propagation } from '../cluster/shapes.ts'
 
 export const authOperations = defineOperations({
   createUser: operation({

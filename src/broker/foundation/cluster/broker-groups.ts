@@ -3,6 +3,7 @@
  * unnoticed.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { BrokerGroupState } from '../../../domain/contracts/cluster.ts'
 import { BROKER_GROUPS_MAX } from '../../../domain/contracts/fields.ts'
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, type Guarded, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
@@ -10,7 +11,7 @@ import * as field from '../api/fields.ts'
 import { command, commandHandlers, defineCommands } from '../common/commands.ts'
 import type { ReplicatedTable } from '../common/ports.ts'
 import { RowTable } from '../metadata/table-rows.ts'
-import { BrokerGroupRow, BrokerGroupState, GroupAddresses } from './shapes.ts'
+import { BrokerGroupRow, GroupAddresses } from './shapes.ts'
 
 const TABLE = 'brokerGroups'
 const exemption = { exempt: `only nodes add rows, and at most ${BROKER_GROUPS_MAX}` }

@@ -5,6 +5,7 @@
  * A command that takes a `stamp` is conditional: it has no effect, and returns false, unless the group's position still
  * has that stamp.
  */
+import type { BrokerGroupState } from '../../../domain/contracts/cluster.ts'
 import { MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import { assert } from '../../../lib/assert.ts'
 import {
@@ -25,7 +26,7 @@ import type { ReplicatedTable } from '../common/ports.ts'
 import { RowTable } from '../metadata/table-rows.ts'
 import type { BrokerGroups } from './broker-groups.ts'
 import { ChangeJournal, type ChangePage } from './change-journal.ts'
-import { type BrokerGroupState, Position, SharedRow } from './shapes.ts'
+import { Position, SharedRow } from './shapes.ts'
 import { SharedTables, splitId } from './shared-tables.ts'
 
 const TABLE = 'cluster'

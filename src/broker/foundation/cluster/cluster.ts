@@ -2,6 +2,7 @@
  * The cluster as the other features and the node see it: which group defines the metadata, whether this group may take
  * traffic, and the execution of operations with `runsOn: 'cluster'`.
  */
+import { type BrokerGroupState, Propagation } from '../../../domain/contracts/cluster.ts'
 import { Alarm } from '../../../lib/alarm.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { type BrokerApi, callAsync } from '../api/broker-api.ts'
@@ -16,7 +17,7 @@ import { NOTIFY_TIMEOUT_MS } from './group-contacts.ts'
 import { comparePositions } from './metadata-copier.ts'
 import { clusterOperations } from './operations.ts'
 import { SenderTerms } from './sender-terms.ts'
-import { type BrokerGroupState, type Position, Propagation } from './shapes.ts'
+import type { Position } from './shapes.ts'
 import type { Tasks } from '../tasks/tasks.ts'
 import type { Task } from '../tasks/task.ts'
 import { isBug } from '../tasks/failures.ts'

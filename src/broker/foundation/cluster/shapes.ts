@@ -1,5 +1,6 @@
 /** What broker groups tell each other about the cluster-wide metadata. */
-import { arrayOf, type Guarded, isBoolean, isCount, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+import { BrokerGroupState, MemberAddresses } from '../../../domain/contracts/cluster.ts'
+import { arrayOf, type Guarded, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
 import * as field from '../api/fields.ts'
 
 /** A point in the history of a cluster's metadata. */
@@ -42,13 +43,9 @@ export type GroupStatus = Guarded<typeof GroupStatus>
 export const SharedRow = shape({ id: isString, owner: isString, value: (_value): _value is unknown => true })
 export type SharedRow = Guarded<typeof SharedRow>
 
-export const BrokerGroupState = literal('joining', 'active', 'draining', 'removed')
-export type BrokerGroupState = Guarded<typeof BrokerGroupState>
-
 /** What a group reports about itself. */
 export const GroupAddresses = shape({
-  /** `address` is the one for clients, and is empty until the member has been reachable. */
-  members: arrayOf(shape({ id: field.name, address: field.shortText }), 256),
+  members: MemberAddresses,
   nameServers: arrayOf(field.shortText, 256),
 })
 export type GroupAddresses = Guarded<typeof GroupAddresses>
@@ -61,9 +58,3 @@ export const BrokerGroupRow = shape({
   ...GroupAddresses.fields,
 })
 export type BrokerGroupRow = Guarded<typeof BrokerGroupRow>
-
-/**
- * Where a cluster-wide change has taken effect. The `pending` groups were unreachable, and apply it when they return.
- */
-export const Propagation = shape({ members: arrayOf(isString), applied: arrayOf(isString), pending: arrayOf(isString) })
-export type Propagation = Guarded<typeof Propagation>

@@ -1,9 +1,9 @@
 /** The operations of quotas. */
+import { Propagation } from '../../../domain/contracts/cluster.ts'
 import * as field from '../api/fields.ts'
 import { arrayOf, isBoolean, isString, maybe, shape } from '../../../lib/guards.ts'
 import { defineOperations, type Handlers, operation, query } from '../api/operation.ts'
 import { onCluster } from '../api/permissions.ts'
-import { Propagation } from '../cluster/shapes.ts'
 import { Edit } from '../api/edits.ts'
 import { QuotaChange, QuotaEntity, QuotaRow } from './shapes.ts'
 

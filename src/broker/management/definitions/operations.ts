@@ -1,6 +1,7 @@
 /**
  * The operations of cluster-wide definitions. Each needs the permissions of the per-broker operation that applies it.
  */
+import { Propagation } from '../../../domain/contracts/cluster.ts'
 import {
   arrayOf,
   type Guarded,
@@ -17,7 +18,6 @@ import * as field from '../../foundation/api/fields.ts'
 import { defineOperations, operation, query } from '../../foundation/api/operation.ts'
 import { noPermissions, onGroup, onTopic } from '../../foundation/api/permissions.ts'
 import { none, ofGroup, ofTopic, pairs } from '../../foundation/api/shapes.ts'
-import { Propagation } from '../../foundation/cluster/shapes.ts'
 import { Edit } from '../../foundation/api/edits.ts'
 import { consumeOperations } from '../../messaging/consume/operations.ts'
 import { isSubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'

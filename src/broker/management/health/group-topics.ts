@@ -2,20 +2,15 @@
  * The cluster-wide table of the topics that each broker group has, however they were created. Name servers forget the
  * routes of a group that is down, so only this table can tell which topics its outage affects.
  */
+import { LISTED_TOPICS_MAX, TopicList } from '../../../domain/contracts/cluster.ts'
 import { assert } from '../../../lib/assert.ts'
-import { arrayOf, type Guarded, isCount, isString, shape } from '../../../lib/guards.ts'
-import * as field from '../../foundation/api/fields.ts'
+import { isString } from '../../../lib/guards.ts'
 import { command, commandHandlers, defineCommands } from '../../foundation/common/commands.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { RowTable } from '../../foundation/metadata/table-rows.ts'
 
 const TABLE = 'groupTopics'
-export const LISTED_TOPICS_MAX = 1_000
 const exemption = { exempt: `only nodes add rows: one for each broker group, with at most ${LISTED_TOPICS_MAX} names` }
-
-/** The first `LISTED_TOPICS_MAX` of `count` names, sorted. */
-export const TopicList = shape({ names: arrayOf(field.name, LISTED_TOPICS_MAX), count: isCount })
-export type TopicList = Guarded<typeof TopicList>
 
 export const groupTopicCommands = defineCommands(TABLE, {
   /** Replaces the row of the group. */

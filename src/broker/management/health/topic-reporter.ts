@@ -1,11 +1,12 @@
 /** Keeps this group's row of `GroupTopics` up to date. Runs on the leader, and only if the cluster has other groups. */
 import { isDeepStrictEqual } from 'node:util'
+import { LISTED_TOPICS_MAX, type TopicList } from '../../../domain/contracts/cluster.ts'
 import { Alarm } from '../../../lib/alarm.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { topicKind } from '../../../message/topic-name.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
-import { type GroupTopics, LISTED_TOPICS_MAX, type TopicList } from './group-topics.ts'
+import type { GroupTopics } from './group-topics.ts'
 import { healthOperations } from './operations.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 

@@ -1,14 +1,8 @@
 /** `raftmq cluster list`, `move-metadata` and `merge`. */
 import type { Command } from 'commander'
-import { clusterOperations } from '../../../broker/foundation/cluster/operations.ts'
-import {
-  callOperation,
-  checkedResult,
-  type ClusterDescription,
-  describeClusters,
-} from '../../../client/admin/base/cluster.ts'
+import { type ClusterDescription, describeClusters } from '../../../client/admin/base/cluster.ts'
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
-import type { Operation } from '../../../broker/foundation/api/operation.ts'
+import { clusterContracts } from '../../../domain/contracts/cluster.ts'
 import {
   clientCommand,
   type ClientFlags,
@@ -30,7 +24,7 @@ interface MoveFlags extends ClientFlags {
 }
 
 /** These operations wait for other groups, and a merge copies all rows. */
-const TIMEOUT_MS = 60_000
+const PATIENT = { timeoutMs: 60_000 }
 
 export function addMetadataCommands(cluster: Command, io: ClientIo): void {
   clientCommand(cluster, 'list', 'list the broker groups of each cluster, including those that are down').action(
@@ -52,8 +46,8 @@ export function addMetadataCommands(cluster: Command, io: ClientIo): void {
         const { toBroker: to, force = false } = flags
         const preview = () => previewMove(connection, to, force)
         if (!(await confirm(io, flags, { command: 'cluster move-metadata', asks: force, preview }))) return
-        const forced = force ? await call(connection, to, clusterOperations.takeOverMetadata, {}) : undefined
-        if (forced === undefined) await call(connection, to, clusterOperations.moveMetadata, { to })
+        const forced = force ? await connection.call(to, clusterContracts.takeOverMetadata, {}, PATIENT) : undefined
+        if (forced === undefined) await connection.call(to, clusterContracts.moveMetadata, { to }, PATIENT)
         else if (forced.unreachable.length > 0) {
           printStatus(io, `warning: changes that only ${forced.unreachable.join(', ')} had are discarded`)
         }
@@ -71,8 +65,8 @@ export function addMetadataCommands(cluster: Command, io: ClientIo): void {
     .option('--force', 'where both have a user, ACL, quota or definition of the same name, keep that of --to-broker')
     .action(({ broker, toBroker: to, force, ...flags }: MoveFlags & { readonly broker: string }) =>
       withConnection(flags, io, async (connection) => {
-        const run = async (operation: typeof clusterOperations.mergeCluster) => {
-          const { isMerged, ...result } = await call(connection, broker, operation, { to, force })
+        const run = async (operation: typeof clusterContracts.mergeCluster) => {
+          const { isMerged, ...result } = await connection.call(broker, operation, { to, force }, PATIENT)
           const { differing, differingCount } = result
           const rows = `${pluralize(differingCount, 'row')} (${differing.join(', ')}${differingCount > differing.length ? ', …' : ''})`
           if (!isMerged) {
@@ -83,12 +77,12 @@ export function addMetadataCommands(cluster: Command, io: ClientIo): void {
           return { result: { broker, to, ...result }, kept: differingCount > 0 ? rows : undefined }
         }
         const preview = async () => {
-          const { result, kept } = await run(clusterOperations.checkMerge)
+          const { result, kept } = await run(clusterContracts.checkMerge)
           const loss = kept === undefined ? '' : `, and lose its own values of ${kept}`
           return { plan: [`${broker} would join the cluster of ${to}${loss}`], ...result }
         }
         if (!(await confirm(io, flags, { command: 'cluster merge', preview }))) return
-        const { result, kept } = await run(clusterOperations.mergeCluster)
+        const { result, kept } = await run(clusterContracts.mergeCluster)
         const line = `${broker} has joined the cluster of ${to}${kept === undefined ? '' : `, whose values were kept for ${kept}`}`
         await reportChange(io, flags, line, { command: 'cluster merge', ...result })
       }),
@@ -109,17 +103,6 @@ async function previewMove(connection: AdminConnection, to: string, force: boole
   }
   const loss = force && names.length > 0 ? `, and discard the changes that only ${names.join(', ')} had` : ''
   return { plan: [`would make ${to} the metadata group in place of ${metadataGroup}${loss}`], to }
-}
-
-async function call<Request extends object, Result>(
-  connection: AdminConnection,
-  broker: string,
-  { name, result }: Operation<Request, Result>,
-  request: Request,
-): Promise<Result> {
-  const group = await connection.brokerOf(broker)
-  const value = await callOperation(connection, group, name, request, { timeoutMs: TIMEOUT_MS })
-  return checkedResult(result, name, value ?? undefined)
 }
 
 function formatCluster({

@@ -1,6 +1,7 @@
 /** Applies a change to the broker groups of a cluster, including those that the name servers no longer list. */
+import { clusterContracts } from '../../../domain/contracts/cluster.ts'
 import { clientErrors, noRoute } from '../../core/errors.ts'
-import { ExpectedGroups, expectedGroupsIn } from '../../core/expected-groups.ts'
+import { expectedGroupsIn } from '../../core/expected-groups.ts'
 import { type BrokerGroup, leaderOf } from '../../core/topic-route.ts'
 import { applyToEach, type Target } from './apply-to-each.ts'
 import { askAnyNode } from './cluster.ts'
@@ -68,7 +69,7 @@ const absent = (names: readonly string[], groups: readonly BrokerGroup[]): strin
 
 function expectedGroups(connection: AdminConnection, groups: readonly BrokerGroup[], topic?: string) {
   return expectedGroupsIn(
-    groups.map((group) => askAnyNode(connection, group, 'listExpectedGroups', { topic }, ExpectedGroups)),
+    groups.map((group) => askAnyNode(connection, group, clusterContracts.listExpectedGroups, { topic })),
   )
 }
 

@@ -1,7 +1,9 @@
 /** The cluster-wide metadata of RaftMQ broker groups (docs/operations/scaling.md). */
-import { arrayOf, type Guard, type Guarded, isCount, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+import { clusterContracts } from '../../../domain/contracts/cluster.ts'
+import type { Contract, ResultOf } from '../../../domain/contracts/contract.ts'
+import type { Guard } from '../../../lib/guards.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
-import { type InvokeOptions, operationRequest, succeeded } from '../../core/broker-client.ts'
+import { call, type InvokeOptions, operationRequest } from '../../core/broker-client.ts'
 import { clientErrors, responseCodeOf } from '../../core/errors.ts'
 import { compareText } from '../../core/message-queue.ts'
 import { type BrokerGroup, leaderOf } from '../../core/topic-route.ts'
@@ -43,26 +45,7 @@ export interface ClusterDescription {
   readonly conflicts: readonly string[]
 }
 
-const strings = arrayOf(isString)
-const NodeView = shape({
-  clusterName: isString,
-  clusterId: isString,
-  brokerName: isString,
-  metadataGroup: isString,
-  epoch: isCount,
-  version: isCount,
-  groups: arrayOf(
-    shape({
-      name: isString,
-      state: literal('joining', 'active', 'draining', 'removed'),
-      members: arrayOf(shape({ id: isString, address: isString })),
-    }),
-  ),
-  nameServers: strings,
-  conflicts: strings,
-  problem: maybe(isString),
-})
-export type NodeView = Guarded<typeof NodeView>
+export type NodeView = ResultOf<typeof clusterContracts.describeCluster>
 
 /** A node responds from memory, so a longer wait only delays the report of one that hangs. */
 const DESCRIBE_TIMEOUT_MS = 1_500
@@ -85,18 +68,14 @@ export function checkedResult<Result>(guard: Guard<Result>, operation: string, r
 }
 
 /** Calls an operation that every node serves, on the first node of `group` that responds. */
-export async function askAnyNode<Result>(
+export async function askAnyNode<Input extends object, Result>(
   connection: AdminConnection,
   group: BrokerGroup,
-  operation: string,
-  request: object,
-  guard: Guard<Result>,
+  contract: Contract<Input, Result>,
+  request: NoInfer<Input>,
 ): Promise<Result> {
   const timeoutMs = Math.min(connection.options.requestTimeoutMs, DESCRIBE_TIMEOUT_MS)
-  const ask = async (address: string): Promise<Result> => {
-    const { body } = succeeded(await connection.invoke(address, operationRequest(operation, request), { timeoutMs }))
-    return checkedResult(guard, operation, JSON.parse(body.toString()))
-  }
+  const ask = (address: string): Promise<Result> => call(connection.invoke, address, contract, request, { timeoutMs })
   const [first = '', ...others] = addressesOf(group)
   return ask(first).catch((error: unknown) => {
     if (responseCodeOf(error) === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) throw error
@@ -110,7 +89,7 @@ const addressesOf = (group: BrokerGroup): string[] => [
 ]
 
 export const viewOf = (connection: AdminConnection, group: BrokerGroup): Promise<NodeView> =>
-  askAnyNode(connection, group, 'describeCluster', {}, NodeView)
+  askAnyNode(connection, group, clusterContracts.describeCluster, {})
 
 /** @throws `CLIENT_REJECTED` if no group responds and one denies the request. */
 export async function describeClusters(connection: AdminConnection, name?: string): Promise<ClusterDescription[]> {

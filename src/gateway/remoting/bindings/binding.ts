@@ -1,4 +1,5 @@
 /** A binding maps a request code to an operation of the broker: it decodes the request and encodes the result. */
+import type { Propagation } from '../../../domain/contracts/cluster.ts'
 import { TICKET_FIELD } from '../../../domain/tickets.ts'
 import type {
   Requester,
@@ -9,7 +10,6 @@ import type {
 } from '../../../broker/foundation/api/context.ts'
 import type { Callback, Operation } from '../../../broker/foundation/api/operation.ts'
 import type { Authorizer } from '../../../broker/foundation/auth/authorizer.ts'
-import type { Propagation } from '../../../broker/foundation/cluster/shapes.ts'
 import type { BrokerIdentity } from '../../../broker/foundation/common/identity.ts'
 import type { Arrival } from '../../../net/arrivals.ts'
 import { afterPoll, type Clock } from '../../../lib/clock.ts'
