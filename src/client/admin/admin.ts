@@ -1,5 +1,6 @@
 /** Administration of topics, consumer groups and broker groups. */
 import * as z from 'zod/mini'
+import { definitionContracts } from '../../domain/contracts/definitions.ts'
 import type { DrainStatus, Remainder } from '../../domain/contracts/drains.ts'
 import type { MoveProgress, QueueMove } from '../../domain/contracts/static-topics.ts'
 import { boolean, integer, oneOf, string } from '../../lib/value-types.ts'
@@ -262,7 +263,7 @@ export class Admin {
       ({ brokerName, cluster }) => clusters.has(cluster) && !holders.some((one) => one.brokerName === brokerName),
     )
     await define(this.#connection, [...holders, ...others], {
-      operation: 'deleteTopicEverywhere',
+      contract: definitionContracts.deleteTopicEverywhere,
       request: { topic },
       inStockGroup: (group) =>
         this.#connection.leader(group, { code: RequestCode.DELETE_TOPIC_IN_BROKER, header: { topic } }),
@@ -390,7 +391,7 @@ export class Admin {
     checkGroupName(group)
     const header = { groupName: group, cleanOffset: true }
     await define(this.#connection, await this.brokers(), {
-      operation: 'deleteGroupEverywhere',
+      contract: definitionContracts.deleteGroupEverywhere,
       request: { group },
       inStockGroup: (broker) => this.#connection.leader(broker, { code: RequestCode.DELETE_SUBSCRIPTIONGROUP, header }),
     })

@@ -2,7 +2,7 @@
  * The bounds of request fields (docs/reference/limits.md). They limit what any request can make a node hold, and admit
  * everything that stock clients send. Features apply their own, stricter rules afterwards, with RocketMQ's error texts.
  */
-import { recordOf, stringOf } from '../../lib/guards.ts'
+import { arrayOf, maybe, recordOf, stringOf } from '../../lib/guards.ts'
 
 export const CLIENT_ID_LENGTH_MAX = 1_024
 /** The names, tags or acknowledgements of one request. */
@@ -31,3 +31,5 @@ export const longText = stringOf(262_144)
 export const attributes = recordOf(shortText, 64, name)
 /** The key of a row in a replicated table. The longest are MQTT topics. */
 export const rowKey = stringOf(70_000)
+/** The names of the settings that a request changes. */
+export const changed = maybe(arrayOf(shortText, 64))

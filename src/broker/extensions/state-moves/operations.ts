@@ -1,10 +1,10 @@
 /** The operations that find, report and move placements. */
+import { isTopicConfig } from '../../../domain/contracts/definitions.ts'
 import { arrayOf, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
 import * as field from '../../foundation/api/fields.ts'
 import { defineOperations, type Handlers, operation, query } from '../../foundation/api/operation.ts'
 import { noPermissions, onCluster } from '../../foundation/api/permissions.ts'
 import { none } from '../../foundation/api/shapes.ts'
-import { isTopicConfig } from '../../foundation/metadata/topics.ts'
 import { CopyPosition } from '../../foundation/replication/queue-copier.ts'
 import { Attempt, Holder, PlacementName, PlacementStatus } from '../protocol-state/shapes.ts'
 

@@ -1,5 +1,6 @@
 /** The operations of static topics: those of administrators, and those with which groups move a queue. */
 
+import { isTopicConfig } from '../../../domain/contracts/definitions.ts'
 import {
   queueId,
   settings,
@@ -22,7 +23,6 @@ import * as field from '../../foundation/api/fields.ts'
 import { defineOperations, type Handlers, operation, query } from '../../foundation/api/operation.ts'
 import { noPermissions, onCluster, onNamed, onTopic } from '../../foundation/api/permissions.ts'
 import { none, ofTopic } from '../../foundation/api/shapes.ts'
-import { isTopicConfig } from '../../foundation/metadata/topics.ts'
 import { CopyPosition } from '../../foundation/replication/queue-copier.ts'
 import { QueueRow } from '../../messaging/queue-state/queue-state.ts'
 import { toSetLimits } from '../../foundation/metadata/topic-limits.ts'

@@ -4,6 +4,7 @@
  * `QueueHomes`.
  */
 
+import { isTopicConfig } from '../../../domain/contracts/definitions.ts'
 import { assert } from '../../../lib/assert.ts'
 import {
   arrayOf,
@@ -26,7 +27,6 @@ import {
 } from '../../foundation/common/commands.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { RowTable, TableRows } from '../../foundation/metadata/table-rows.ts'
-import { isTopicConfig } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { whileNotEmpty } from '../../foundation/common/scopes.ts'
 

@@ -1,42 +1,12 @@
 /** The replicated table of subscription groups (RocketMQ SubscriptionGroupManager). */
-import * as field from '../api/fields.ts'
-import { arrayOf, either, isBoolean, isInteger, jsonOf, literal, maybe, struct } from '../../../lib/guards.ts'
+import type { isSubscriptionGroup } from '../../../domain/contracts/definitions.ts'
+import type { Guarded } from '../../../lib/guards.ts'
 import { groupNameError, sendBackGroupOf, SYSTEM_GROUPS } from '../../../message/topic-name.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Attributes } from './attributes.ts'
 import { configCommands, ConfigTable } from './config-table.ts'
 
 /** A row, with RocketMQ's field names (SubscriptionGroupConfig). */
-export interface SubscriptionGroup {
-  readonly groupName: string
-  readonly consumeEnable: boolean
-  readonly consumeFromMinEnable: boolean
-  readonly consumeBroadcastEnable: boolean
-  readonly consumeMessageOrderly: boolean
-  readonly retryQueueNums: number
-  readonly retryMaxTimes: number
-  /** Stored and returned unchanged (RocketMQ GroupRetryPolicy). */
-  readonly groupRetryPolicy: {
-    readonly type: string
-    readonly customizedRetryPolicy: unknown
-    readonly exponentialRetryPolicy: unknown
-  }
-  readonly brokerId: number
-  readonly whichBrokerWhenConsumeSlowly: number
-  readonly notifyConsumerIdsChangedEnable: boolean
-  readonly groupSysFlag: number
-  readonly consumeTimeoutMinute: number
-  /** Stored and returned unchanged (RocketMQ SimpleSubscriptionData). */
-  readonly subscriptionDataSet: readonly GroupSubscription[] | null
-  readonly attributes: Attributes
-}
-
-export interface GroupSubscription {
-  readonly topic: string
-  readonly expressionType: string
-  readonly expression: string | undefined
-  readonly version: number
-}
+export interface SubscriptionGroup extends Guarded<typeof isSubscriptionGroup> {}
 
 export type SubscriptionGroups = ConfigTable<SubscriptionGroup>
 
@@ -99,38 +69,3 @@ export function checkRetryTopicGroup(retryTopic: string): void {
   const name = sendBackGroupOf(retryTopic)
   if (groupNameError(name) !== undefined) throw groupNotFound(name)
 }
-
-const retryPolicy = jsonOf(4_096)
-
-export const isSubscriptionGroup = struct<SubscriptionGroup>({
-  groupName: field.name,
-  consumeEnable: isBoolean,
-  consumeFromMinEnable: isBoolean,
-  consumeBroadcastEnable: isBoolean,
-  consumeMessageOrderly: isBoolean,
-  retryQueueNums: isInteger,
-  retryMaxTimes: isInteger,
-  groupRetryPolicy: struct<SubscriptionGroup['groupRetryPolicy']>({
-    type: field.keyword,
-    customizedRetryPolicy: retryPolicy,
-    exponentialRetryPolicy: retryPolicy,
-  }),
-  brokerId: isInteger,
-  whichBrokerWhenConsumeSlowly: isInteger,
-  notifyConsumerIdsChangedEnable: isBoolean,
-  groupSysFlag: isInteger,
-  consumeTimeoutMinute: isInteger,
-  subscriptionDataSet: either(
-    literal(null),
-    arrayOf(
-      struct<GroupSubscription>({
-        topic: field.name,
-        expressionType: field.keyword,
-        expression: maybe(field.longText),
-        version: isInteger,
-      }),
-      field.LIST_LENGTH_MAX,
-    ),
-  ),
-  attributes: field.attributes,
-})

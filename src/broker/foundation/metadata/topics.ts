@@ -2,13 +2,12 @@
  * The replicated table of topics (RocketMQ TopicConfigManager). Only commands change it, so an acknowledged topic
  * creation survives any failover.
  */
+import type { isTopicConfig } from '../../../domain/contracts/definitions.ts'
 import { isLightQueue } from '../../../message/logical-queues.ts'
-import * as field from '../api/fields.ts'
-import { isBoolean, isInteger, literal, struct } from '../../../lib/guards.ts'
+import type { Guarded } from '../../../lib/guards.ts'
 import { CLEANUP_POLICY, MESSAGE_TYPE, Perm, QUEUE_TYPE } from '../../../domain/topic-flags.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import { MEMBER_TOPIC_PREFIX, replyTopic, REVIVE_TOPIC_PREFIX, SystemTopic } from '../../../message/topic-name.ts'
-import type { Attributes } from './attributes.ts'
 import { brokerError } from '../common/errors.ts'
 import { configCommands, ConfigTable, type ConfigTableDeps } from './config-table.ts'
 
@@ -16,15 +15,7 @@ import { configCommands, ConfigTable, type ConfigTableDeps } from './config-tabl
 export const TOPIC_QUEUES_MAX = 16_384
 
 /** A row, with RocketMQ's field names (TopicConfig). */
-export interface TopicConfig {
-  readonly topicName: string
-  readonly readQueueNums: number
-  readonly writeQueueNums: number
-  readonly perm: number
-  readonly topicFilterType: 'SINGLE_TAG' | 'MULTI_TAG'
-  readonly topicSysFlag: number
-  readonly order: boolean
-  readonly attributes: Attributes
+export interface TopicConfig extends Guarded<typeof isTopicConfig> {
   /**
    * Not a RocketMQ field. The highest number of queues that the topic has had, if it now has fewer. The store keeps the
    * removed queues until the topic is deleted.
@@ -188,14 +179,3 @@ export function systemTopics(options: SystemTopicOptions): TopicConfig[] {
 function queues(count: number): Pick<TopicConfig, 'readQueueNums' | 'writeQueueNums'> {
   return { readQueueNums: count, writeQueueNums: count }
 }
-
-export const isTopicConfig = struct<Omit<TopicConfig, 'peakQueueNums'>>({
-  topicName: field.name,
-  readQueueNums: isInteger,
-  writeQueueNums: isInteger,
-  perm: isInteger,
-  topicFilterType: literal('SINGLE_TAG', 'MULTI_TAG'),
-  topicSysFlag: isInteger,
-  order: isBoolean,
-  attributes: field.attributes,
-})

@@ -1,4 +1,5 @@
 /** The operations of administration: clients, topics, groups, offsets, messages, budgets and this node. */
+import { definitionContracts, isSubscriptionGroup, isTopicConfig } from '../../../domain/contracts/definitions.ts'
 import * as field from '../../foundation/api/fields.ts'
 import {
   arrayOf,
@@ -46,8 +47,6 @@ import {
   SubscriptionInfo,
 } from '../../foundation/api/shapes.ts'
 import { shownSettings } from '../../foundation/config/live-configuration.ts'
-import { isSubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
-import { isTopicConfig } from '../../foundation/metadata/topics.ts'
 import { toSetLimits } from '../../foundation/metadata/topic-limits.ts'
 
 const AUDITED_NAMES_MAX = 50
@@ -160,23 +159,17 @@ export const adminOperations = defineOperations({
     permissions: ({ topics }) => topics.flatMap((topic) => onTopic(topic, 'Delete')),
     audit: ({ topics }) => ['topics deleted', { topics: topics.length, named: topics.slice(0, AUDITED_NAMES_MAX) }],
   }),
-  /** Makes the checks of `updateTopics`, and changes nothing. */
   checkTopicUpdate: query({
-    request: shape({ topic: isTopicConfig }),
-    result: none,
+    ...definitionContracts.checkTopicUpdate,
     runsOn: 'leader',
-    isPublic: true,
     permissions: ({ topic }, cluster) => [
       ...onTopic(topic.topicName, 'Create'),
       ...toSetLimits(topic.attributes, cluster),
     ],
   }),
-  /** Makes the checks of `deleteTopic`, and changes nothing. */
   checkTopicDeletion: query({
-    request: ofTopic,
-    result: none,
+    ...definitionContracts.checkTopicDeletion,
     runsOn: 'leader',
-    isPublic: true,
     permissions: onNamed('Delete'),
   }),
   /** The topic in this group, and the queues that it holds if it is static. */

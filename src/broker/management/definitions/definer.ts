@@ -2,6 +2,7 @@
  * Changes definitions in the metadata group, collects what each group has made of them, and removes completed
  * deletions.
  */
+import type { DefinitionResult } from '../../../domain/contracts/definitions.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
@@ -15,7 +16,7 @@ import type { AttributeChanges } from '../../foundation/metadata/attributes.ts'
 import { Underway } from '../../foundation/replication/underway.ts'
 import type { ApplierDeps, DefinitionApplier } from './applier.ts'
 import { type Definition, definitionCommands, latestOf, memberOf } from './definitions-table.ts'
-import { definitionOperations, type DefinitionResult, type Outcome } from './operations.ts'
+import { definitionOperations, type Outcome } from './operations.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 
 export type DefinerDeps = ApplierDeps

@@ -1,4 +1,5 @@
 /** Cluster-wide definitions of topics and consumer groups, which every broker group applies to its own tables. */
+import { type ExistingTopic, isTopicConfig } from '../../../domain/contracts/definitions.ts'
 import { isLightQueue, reservedNameError } from '../../../message/logical-queues.ts'
 import { groupNameError, isRetryTopic, topicNameError } from '../../../message/topic-name.ts'
 import { adminOperations } from '../admin/operations.ts'
@@ -9,7 +10,7 @@ import type { BrokerGroupRow } from '../../foundation/cluster/shapes.ts'
 import { withChanges } from '../../foundation/api/edits.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { alterAttributes } from '../../foundation/metadata/attributes.ts'
-import { isTopicConfig, type TopicConfig } from '../../foundation/metadata/topics.ts'
+import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import { AppliedDefinitions } from './applied-table.ts'
 import { DefinitionApplier } from './applier.ts'
 import { Definer, type DefinerDeps, type Holdings } from './definer.ts'
@@ -25,7 +26,7 @@ import {
   variantOf,
 } from './definitions-table.ts'
 import { configOf, unaudited } from './local-changes.ts'
-import { definitionOperations, type ExistingTopic } from './operations.ts'
+import { definitionOperations } from './operations.ts'
 
 export type DefinitionDeps = DefinerDeps
 

@@ -1,4 +1,5 @@
 /** The operations of pull consumers: pulls, offsets, queue locks and assignments. */
+import { RequestMode } from '../../../domain/contracts/definitions.ts'
 import * as field from '../../foundation/api/fields.ts'
 import { arrayOf, type Guarded, isBoolean, isInteger, isString, literal, maybe, shape } from '../../../lib/guards.ts'
 import { defineOperations, type Handlers, operation, query } from '../../foundation/api/operation.ts'
@@ -31,7 +32,6 @@ const toLock = ({ group, queues }: Guarded<typeof lockRequest>): Permission[] =>
   ...onGroup(group, 'Sub'),
   ...queues.flatMap(({ topic }) => onTopic(topic, 'Sub')),
 ]
-const requestMode = shape({ topic: field.name, group: field.name, mode: field.keyword, popShareQueueNum: isInteger })
 
 export const consumeOperations = defineOperations({
   /** Reads committed messages from a queue. Never completes if the session closes while it waits. */
@@ -173,7 +173,7 @@ export const consumeOperations = defineOperations({
   }),
   /** Sets whether a group consumes a topic by `PULL` or `POP`. */
   setRequestMode: operation({
-    request: requestMode,
+    request: RequestMode,
     result: none,
     runsOn: 'leader',
     expires: 'withTerm',
@@ -182,7 +182,7 @@ export const consumeOperations = defineOperations({
   }),
   listRequestModes: query({
     request: noFields,
-    result: arrayOf(requestMode),
+    result: arrayOf(RequestMode),
     runsOn: 'leader',
     permissions: onCluster('Get'),
   }),

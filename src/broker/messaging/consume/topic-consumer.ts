@@ -1,5 +1,5 @@
+import { isSubscriptionGroup } from '../../../domain/contracts/definitions.ts'
 import { type Guarded, isBoolean, isInteger, isString, jsonOf, maybe, shape } from '../../../lib/guards.ts'
-import { isSubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
 
 /** A group that has offsets in a topic, and what another broker group needs to serve it. */
 export const TopicConsumer = shape({

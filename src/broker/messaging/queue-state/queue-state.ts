@@ -3,6 +3,7 @@
  * consumer offsets, queue locks, unacknowledged POP messages, and what recognizes a retried send.
  */
 
+import { isSubscriptionGroup } from '../../../domain/contracts/definitions.ts'
 import {
   arrayOf,
   either,
@@ -26,11 +27,7 @@ import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
 import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { lockCommands, type QueueLocks } from '../../foundation/metadata/queue-locks.ts'
-import {
-  groupCommands,
-  isSubscriptionGroup,
-  type SubscriptionGroups,
-} from '../../foundation/metadata/subscription-groups.ts'
+import { groupCommands, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { PoppedBatches } from '../pop/popped-batches.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'

@@ -1,6 +1,7 @@
 /** Applies a change once to each cluster of RaftMQ groups, and to every other broker group on its own. */
+import type { Contract } from '../../../domain/contracts/contract.ts'
+import type { DefinitionResult } from '../../../domain/contracts/definitions.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import { arrayOf, isString, shape, tupleOf } from '../../../lib/guards.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
 import type { RemotingCommand } from '../../../remoting/command.ts'
 import type { InvokeOptions, Request } from '../../core/broker-client.ts'
@@ -8,18 +9,10 @@ import { clientErrors, responseCodeOf, shouldReroute } from '../../core/errors.t
 import { compareText } from '../../core/message-queue.ts'
 import { type BrokerGroup, leaderOf } from '../../core/topic-route.ts'
 import { applyToEach, type Target } from './apply-to-each.ts'
-import { callOperation, checkedResult } from './cluster.ts'
 import type { AdminConnection, ClusterChange } from './connection.ts'
 
-interface Reach extends ClusterChange {
-  /** The groups that need no request of their own. */
-  readonly members: readonly string[]
-  /** The groups that have refused the change, each with its reason. */
-  readonly refused: readonly (readonly [string, string])[]
-}
-
-const names = arrayOf(isString)
-const isReach = shape({ members: names, applied: names, pending: names, refused: arrayOf(tupleOf(isString, isString)) })
+/** `members` need no request of their own. `refused` names the groups that have refused, with their reasons. */
+type Reach = DefinitionResult
 
 /** The metadata group waits for the others, and for longer if one of them has just stopped responding. */
 const TIMEOUT_MS = 10_000
@@ -117,9 +110,9 @@ export function sendToClusters(
   })
 }
 
-export interface Definition {
-  readonly operation: string
-  readonly request: object
+export interface Definition<Input> {
+  readonly contract: Contract<Input, DefinitionResult>
+  readonly request: NoInfer<Input>
   readonly options?: InvokeOptions
   /** Makes the same change in a stock broker group. */
   readonly inStockGroup: (group: BrokerGroup) => Promise<unknown>
@@ -129,19 +122,15 @@ export interface Definition {
  * Changes the definition of a topic or consumer group.
  * @throws Like `applyToEach`.
  */
-export function define(
+export function define<Input extends object>(
   connection: AdminConnection,
   groups: readonly BrokerGroup[],
-  { operation, request, options, inStockGroup }: Definition,
+  { contract, request, options, inStockGroup }: Definition<Input>,
 ): Promise<ClusterChange> {
   const timeoutMs = Math.max(connection.options.requestTimeoutMs, TIMEOUT_MS)
   return changeClusters(connection, groups, async (group) => {
     try {
-      return checkedResult(
-        isReach,
-        operation,
-        await callOperation(connection, group, operation, request, options ?? { timeoutMs }),
-      )
+      return await connection.call(group, contract, request, options ?? { timeoutMs })
     } catch (error) {
       if (!isUnsupported(error)) throw error
       await inStockGroup(group)

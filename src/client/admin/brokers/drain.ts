@@ -1,15 +1,17 @@
 /** Draining and removing a broker group (docs/operations/scaling.md). */
 import * as z from 'zod/mini'
+import { definitionContracts } from '../../../domain/contracts/definitions.ts'
 import { drainContracts, type DrainStatus, type Remainder } from '../../../domain/contracts/drains.ts'
 import { mapInChunks } from '../../../lib/chunks.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { boolean } from '../../../lib/value-types.ts'
 import { clientErrors } from '../../core/errors.ts'
 import { checkString, type Fields, parseOptions, withDefault } from '../../core/validation.ts'
-import { callOperation, type ClusterDescription, describeClusters } from '../base/cluster.ts'
+import { type ClusterDescription, describeClusters } from '../base/cluster.ts'
 import { allTopicConfigs } from '../base/config-tables.ts'
 import type { AdminConnection } from '../base/connection.ts'
 import { OrderedTopics } from '../topics/ordered-topics.ts'
+import { configOf } from '../topics/topic-configs.ts'
 
 /** Options of {@link Admin.removeBrokerGroup}. */
 export interface RemoveOptions {
@@ -127,9 +129,12 @@ export class Drains {
     const { topicConfigTable } = await allTopicConfigs(connection, await connection.brokerOf(brokerName))
     const configs = soleTopics.flatMap((topic) => topicConfigTable.get(topic) ?? [])
     await mapInChunks(configs, async (config) => {
-      const attributes = Object.fromEntries([...config.attributes].map(([key, value]) => [`+${key}`, value]))
-      const request = { topic: { ...config, attributes }, brokers: [target.name] }
-      await callOperation(connection, await connection.brokerOf(metadataGroup), 'defineTopic', request, PATIENT)
+      const attributes = Array.from(config.attributes, ([key, value]) => [`+${key}`, value] as const)
+      const request = {
+        topic: { topicName: config.topicName, ...configOf(config, attributes) },
+        brokers: [target.name],
+      }
+      await connection.call(metadataGroup, definitionContracts.defineTopic, request, PATIENT)
     })
     if (configs.length === 0) return []
     return [

@@ -1,5 +1,6 @@
 /** Consumer group configuration (RocketMQ SubscriptionGroupConfig). */
 import { isDeepStrictEqual } from 'node:util'
+import { definitionContracts } from '../../../domain/contracts/definitions.ts'
 import { commandWord } from '../../../lib/command-word.ts'
 import { LiteAttribute, NAMESPACE, PRIORITY_FACTOR } from '../../../domain/topic-flags.ts'
 import { SubscriptionGroupConfig, SubscriptionGroupWrapper } from '../../../remoting/bodies/group.ts'
@@ -10,7 +11,7 @@ import { checkGroupName } from '../../core/names.ts'
 import { decodeResponse } from '../../core/responses.ts'
 import type { BrokerGroup } from '../../core/topic-route.ts'
 import { checkStringRecord } from '../../core/validation.ts'
-import { define, orWithoutField, readableGroups, withLeaders } from '../base/change-clusters.ts'
+import { define, readableGroups, withLeaders } from '../base/change-clusters.ts'
 import { checkSelector, type AdminConnection, type BrokerSelector } from '../base/connection.ts'
 import { bindingChanges, type LiteBinding } from './lite-groups.ts'
 import { topicSettings } from '../topics/topic-configs.ts'
@@ -182,14 +183,11 @@ export async function defineGroup(
 ): Promise<void> {
   const { attributes, subscriptionDataSet = null } = config
   const group = { ...config, subscriptionDataSet, attributes: Object.fromEntries(attributes) }
-  const send = (fields: object) =>
-    define(connection, brokers, {
-      operation: 'defineGroup',
-      request: { group, ...fields },
-      inStockGroup: (broker) => updateIn(connection, broker, config),
-    })
-  if (changed === undefined) await send({})
-  else await orWithoutField(send({ mustExist: true, changed }), () => send({ mustExist: true }))
+  await define(connection, brokers, {
+    contract: definitionContracts.defineGroup,
+    request: changed === undefined ? { group } : { group, mustExist: true, changed },
+    inStockGroup: (broker) => updateIn(connection, broker, config),
+  })
 }
 
 function parse(name: string, text: string): boolean | number | string {

@@ -1,5 +1,6 @@
 /** Switches a consumer group between POP and pull (SET_MESSAGE_REQUEST_MODE; RocketMQ SetConsumeModeSubCommand). */
 import * as z from 'zod/mini'
+import { definitionContracts } from '../../../domain/contracts/definitions.ts'
 import { integer, oneOf, string } from '../../../lib/value-types.ts'
 import { SetMessageRequestModeRequestBody } from '../../../remoting/bodies/queue.ts'
 import { RequestCode } from '../../../remoting/codes.ts'
@@ -56,6 +57,10 @@ export async function setRequestMode(connection: AdminConnection, change: Reques
   const groups = await connection.brokersOf(change)
   // Check here that the topic exists, because each broker group accepts a mode for a topic that it does not have.
   if (groups.length > 1) await connection.requireRoute(topic)
-  const definition = { operation: 'defineRequestMode', request: { topic, group, mode, popShareQueueNum }, inStockGroup }
+  const definition = {
+    contract: definitionContracts.defineRequestMode,
+    request: { topic, group, mode, popShareQueueNum },
+    inStockGroup,
+  }
   return [...(await define(connection, groups, definition)).applied]
 }

@@ -1,4 +1,6 @@
 /** Manages script filters (SET_SCRIPT_FILTER, DELETE_SCRIPT_FILTER and GET_SCRIPT_FILTERS, RaftMQ extensions). */
+import type { RequestOf } from '../../../domain/contracts/contract.ts'
+import { definitionContracts } from '../../../domain/contracts/definitions.ts'
 import { ScriptFilterList } from '../../../remoting/bodies/group.ts'
 import { RaftmqCode } from '../../../remoting/codes.ts'
 import type { Request } from '../../core/broker-client.ts'
@@ -54,6 +56,8 @@ export interface ScriptFilterListing {
   /** The broker groups that were asked, and their `enableScriptFilter` setting. */
   readonly brokers: readonly { readonly broker: string; readonly isEnabled: boolean }[]
 }
+
+type Definition = RequestOf<typeof definitionContracts.defineScriptFilter>
 
 /** The broker may have to start its sandbox to check the script. */
 const SET_TIMEOUT_MS = 30_000
@@ -117,7 +121,7 @@ export class ScriptFilters {
   }
 
   /** Sends `request` to the selected broker group, or else changes the definition in the whole cluster. */
-  async #change(method: string, selector: BrokerSelector, request: Request, definition: object): Promise<string[]> {
+  async #change(method: string, selector: BrokerSelector, request: Request, definition: Definition): Promise<string[]> {
     checkSelector(method, selector)
     const connection = this.#connection
     const options = { timeoutMs: SET_TIMEOUT_MS }
@@ -125,7 +129,7 @@ export class ScriptFilters {
     if (selector.broker !== undefined) {
       return (await changeGroups(connection, selector, inStockGroup)).map(({ broker }) => broker)
     }
-    const change = { operation: 'defineScriptFilter', request: definition, options, inStockGroup }
+    const change = { contract: definitionContracts.defineScriptFilter, request: definition, options, inStockGroup }
     return [...(await define(connection, await connection.brokersOf(selector), change)).applied]
   }
 }

@@ -1,4 +1,6 @@
 /** The requests that create or change an ordinary topic, in a RaftMQ cluster or in RocketMQ brokers. */
+import type { RequestOf } from '../../../domain/contracts/contract.ts'
+import { definitionContracts } from '../../../domain/contracts/definitions.ts'
 import {
   CLEANUP_POLICY,
   DEDUPLICATION_WINDOW,
@@ -141,7 +143,7 @@ export interface TopicDefinition {
   /** The groups to ask. */
   readonly groups: readonly BrokerGroup[]
   /** The other fields of the operation `defineTopic`. */
-  readonly fields: object
+  readonly fields: Omit<RequestOf<typeof definitionContracts.defineTopic>, 'topic'>
 }
 
 /** @throws Like `applyToEach`. */
@@ -150,7 +152,7 @@ export function defineTopic(
   { topic, config, groups, fields }: TopicDefinition,
 ): Promise<ClusterChange> {
   return define(connection, groups, {
-    operation: 'defineTopic',
+    contract: definitionContracts.defineTopic,
     request: { topic: { topicName: topic, ...config }, ...fields },
     async inStockGroup(group) {
       const changes = Object.entries(config.attributes)

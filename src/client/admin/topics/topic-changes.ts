@@ -3,6 +3,8 @@
  * first, so that its consequences can be shown before it acts. RaftMQ brokers refuse a plan that the topic no longer
  * matches; RocketMQ brokers cannot.
  */
+import { definitionContracts } from '../../../domain/contracts/definitions.ts'
+import { present } from '../../../lib/assert.ts'
 import { formatDuration } from '../../../lib/durations.ts'
 import { MESSAGE_TYPE, Perm } from '../../../domain/topic-flags.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
@@ -11,7 +13,7 @@ import { compareText } from '../../core/message-queue.ts'
 import { type BrokerGroup, leaderOf, type TopicRoute } from '../../core/topic-route.ts'
 import { applyToEach } from '../base/apply-to-each.ts'
 import { isUnsupported } from '../base/change-clusters.ts'
-import { callOperation, describeClusters } from '../base/cluster.ts'
+import { describeClusters } from '../base/cluster.ts'
 import type { AdminConnection } from '../base/connection.ts'
 import {
   changedConfig,
@@ -164,7 +166,7 @@ export async function checkTopicDeletion(connection: AdminConnection, topic: str
   const holders = [...new Set([...brokers, ...routed])].sort(compareText)
   if (holders.length === 0) throw noRoute(topic)
   for (const group of await reachable(connection, holders)) {
-    await check(connection, group, 'checkTopicDeletion', { topic })
+    await connection.call(group, definitionContracts.checkTopicDeletion, { topic }).catch(unlessUnsupported)
   }
   return holders
 }
@@ -200,17 +202,16 @@ const reachable = async (connection: AdminConnection, names: readonly string[]):
   (await connection.brokers()).filter((group) => names.includes(group.brokerName) && leaderOf(group) !== undefined)
 
 /** RocketMQ brokers have no checks that change nothing. */
-async function check(connection: AdminConnection, group: BrokerGroup, name: string, request: object): Promise<void> {
-  await callOperation(connection, group, name, request).catch((error: unknown) => {
-    if (!isUnsupported(error)) throw error
-  })
+function unlessUnsupported(error: unknown): void {
+  if (!isUnsupported(error)) throw error
 }
 
 async function checkIn({ connection, topic, configs }: Topic, updates: Configs): Promise<void> {
   for (const group of await reachable(connection, [...updates.keys()])) {
-    const update = updates.get(group.brokerName)
-    const attributes = neededChanges(configs.get(group.brokerName), update?.attributes ?? {})
-    await check(connection, group, 'checkTopicUpdate', { topic: { topicName: topic, ...update, attributes } })
+    const update = present(updates.get(group.brokerName), 'the update of a group')
+    const attributes = neededChanges(configs.get(group.brokerName), update.attributes)
+    const request = { topic: { topicName: topic, ...update, attributes } }
+    await connection.call(group, definitionContracts.checkTopicUpdate, request).catch(unlessUnsupported)
   }
 }
 
@@ -226,6 +227,7 @@ const layoutOf = ({ readQueueNums, writeQueueNums, perm, order }: GroupTopicConf
   perm,
   order,
 })
+type Layout = ReturnType<typeof layoutOf>
 
 const isInEffect = (old: GroupTopicConfig | undefined, update: GroupTopicConfig): boolean =>
   old !== undefined &&
@@ -319,7 +321,7 @@ async function planOrdinary(found: Topic, changes: TopicChanges, updates: Config
 
 /** The groups that have the same configuration share a request. */
 async function applyUpdates({ connection, topic, configs }: Topic, updates: Configs): Promise<string[]> {
-  const requests = new Map<string, { config: GroupTopicConfig; old: object | undefined; brokers: string[] }>()
+  const requests = new Map<string, { config: GroupTopicConfig; old: Layout | undefined; brokers: string[] }>()
   for (const [name, config] of updates) {
     const current = configs.get(name)
     const old = current && layoutOf(current)

@@ -1,14 +1,14 @@
 /** Reads topic configuration with GET_ALL_TOPIC_CONFIG, which every RocketMQ version supports. */
+import { definitionContracts, type isTopicConfig } from '../../../domain/contracts/definitions.ts'
 import { CLEANUP_POLICY, DEDUPLICATION_WINDOW, MESSAGE_TYPE, QUEUE_TYPE } from '../../../domain/topic-flags.ts'
-import { TopicConfigWrapper } from '../../../remoting/bodies/topic.ts'
+import { type TopicConfig, TopicConfigWrapper } from '../../../remoting/bodies/topic.ts'
 import { RequestCode } from '../../../remoting/codes.ts'
 import { checkTopicName } from '../../core/names.ts'
 import { decodeResponse } from '../../core/responses.ts'
-import { arrayOf, isBoolean, isInteger, isString, recordOf, shape, tupleOf } from '../../../lib/guards.ts'
+import type { Guarded } from '../../../lib/guards.ts'
 import { compareText } from '../../core/message-queue.ts'
 import type { BrokerGroup } from '../../core/topic-route.ts'
 import { isUnsupported } from '../base/change-clusters.ts'
-import { callOperation, checkedResult } from '../base/cluster.ts'
 import type { AdminConnection, BrokerSelector } from '../base/connection.ts'
 
 export interface TopicSettings {
@@ -24,18 +24,11 @@ export interface TopicSettings {
   readonly deduplicationWindowMs: number
 }
 
+const { getTopicDefinition } = definitionContracts
 const permissions = [undefined, 'w', 'r', 'rw'] as const
 
 /** A topic's configuration in one broker group, as requests carry it. */
-export interface GroupTopicConfig {
-  readonly readQueueNums: number
-  readonly writeQueueNums: number
-  readonly perm: number
-  readonly order: boolean
-  readonly topicFilterType: string
-  readonly topicSysFlag: number
-  readonly attributes: Readonly<Record<string, string>>
-}
+export type GroupTopicConfig = Omit<Guarded<typeof isTopicConfig>, 'topicName'>
 
 export function settingsOf({ attributes, ...config }: GroupTopicConfig): TopicSettings {
   return {
@@ -50,15 +43,15 @@ export function settingsOf({ attributes, ...config }: GroupTopicConfig): TopicSe
   }
 }
 
-const configOf = (
-  { readQueueNums, writeQueueNums, perm, order, topicFilterType, topicSysFlag }: Omit<GroupTopicConfig, 'attributes'>,
+export const configOf = (
+  { readQueueNums, writeQueueNums, perm, order, topicFilterType, topicSysFlag }: Omit<TopicConfig, 'attributes'>,
   attributes: Iterable<readonly [string, string]>,
 ): GroupTopicConfig => ({
   readQueueNums,
   writeQueueNums,
   perm,
   order,
-  topicFilterType,
+  topicFilterType: topicFilterType === 'MULTI_TAG' ? topicFilterType : 'SINGLE_TAG',
   topicSysFlag,
   attributes: Object.fromEntries(attributes),
 })
@@ -89,30 +82,15 @@ export async function topicSettings(
   )
 }
 
-const isDefinition = arrayOf(
-  tupleOf(
-    isString,
-    shape({
-      readQueueNums: isInteger,
-      writeQueueNums: isInteger,
-      perm: isInteger,
-      order: isBoolean,
-      topicFilterType: isString,
-      topicSysFlag: isInteger,
-      attributes: recordOf(isString),
-    }),
-  ),
-)
-
 /** Those of `groups` that know a cluster-wide definition of the topic, even if only groups that are down have it. */
 export async function groupsThatDefine(
   connection: AdminConnection,
   groups: readonly BrokerGroup[],
   topic: string,
 ): Promise<BrokerGroup[]> {
-  const ask = (group: BrokerGroup) => callOperation(connection, group, 'getTopicDefinition', { topic }).catch(() => [])
+  const ask = (group: BrokerGroup) => connection.call(group, getTopicDefinition, { topic }).catch(() => [])
   const definitions = await Promise.all(groups.map(ask))
-  return definitions.flatMap((one, at) => (isDefinition(one) && one.length > 0 ? (groups[at] ?? []) : []))
+  return definitions.flatMap((one, at) => (one.length > 0 ? (groups[at] ?? []) : []))
 }
 
 /**
@@ -131,19 +109,14 @@ export async function configsByGroup(
   const settings = new Map<string, GroupTopicConfig>()
   const [first] = responding
   if (first !== undefined && selector.broker === undefined) {
-    const defined = await callOperation(connection, first, 'getTopicDefinition', { topic }).catch((error: unknown) => {
+    const defined = await connection.call(first, getTopicDefinition, { topic }).catch((error: unknown) => {
       if (isUnsupported(error)) return []
       throw error
     })
-    for (const [name, config] of checkedResult(isDefinition, 'getTopicDefinition', defined)) {
+    for (const [name, config] of defined) {
       const added = Object.entries(config.attributes).filter(([key]) => key.startsWith('+'))
-      settings.set(
-        name,
-        configOf(
-          config,
-          added.map(([key, value]) => [key.slice(1), value]),
-        ),
-      )
+      const attributes = added.map(([key, value]) => [key.slice(1), value] as const)
+      settings.set(name, configOf(config, attributes))
     }
   }
   for (const [at, outcome] of outcomes.entries()) {
