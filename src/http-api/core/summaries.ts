@@ -2,11 +2,11 @@
  * The numbers of one page of a list, with a fixed number of requests to each broker group. They reject if one of them
  * does not respond, because a partial sum would look like good news.
  */
-import { LISTED_TOPICS_MAX, trafficOperations } from '../../broker/management/traffic/operations.ts'
 import type { AdminConnection } from '../../client/admin/base/connection.ts'
+import { LISTED_TOPICS_MAX, reportContracts } from '../../domain/contracts/reports.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
 import type { GroupSummary, TopicSummary } from '../api/schemas.ts'
-import { callTyped, oldestOf, sum } from './traffic.ts'
+import { oldestOf, sum } from './traffic.ts'
 
 export type GroupNumbers = Pick<GroupSummary, 'topics' | 'lag' | 'lagAgeMs' | 'clients' | 'deadLetters'>
 export type TopicNumbers = Pick<
@@ -31,7 +31,7 @@ export async function summarizeGroups(
           return topics === undefined ? [] : { group, topics }
         })
         const rows =
-          groups.length === 0 ? [] : await callTyped(connection, broker, trafficOperations.summarizeGroups, { groups })
+          groups.length === 0 ? [] : await connection.call(broker, reportContracts.summarizeGroups, { groups })
         return new Map(rows.map((row) => [row.group, row]))
       }),
     )
@@ -71,7 +71,7 @@ export async function summarizeTopics(
   topics: readonly string[],
 ): Promise<Map<string, TopicNumbers>> {
   const brokers = await connection.brokers()
-  const reports = brokers.map((broker) => callTyped(connection, broker, trafficOperations.summarizeTopics, { topics }))
+  const reports = brokers.map((broker) => connection.call(broker, reportContracts.summarizeTopics, { topics }))
   const all = (await Promise.all(reports)).flat()
   const numbers = new Map<string, TopicNumbers>()
   for (const topic of new Set(all.map((row) => row.topic))) {

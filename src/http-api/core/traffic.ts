@@ -1,10 +1,6 @@
 /** Reads the message counters, the lag and the recorded history of one topic or consumer group. */
-import type { Operation } from '../../broker/foundation/api/operation.ts'
-import { adminOperations } from '../../broker/management/admin/operations.ts'
-import { LISTED_TOPICS_MAX, trafficOperations } from '../../broker/management/traffic/operations.ts'
 import { atLeastOne, isUnsupported } from '../../client/admin/base/change-clusters.ts'
 import { missingGroups } from '../../client/admin/base/change-groups.ts'
-import { callOperation, checkedResult } from '../../client/admin/base/cluster.ts'
 import type { AdminConnection } from '../../client/admin/base/connection.ts'
 import { GroupSettings } from '../../client/admin/consumer-groups/group-settings.ts'
 import { liteBindingOf, liteLag } from '../../client/admin/consumer-groups/lite-groups.ts'
@@ -12,6 +8,7 @@ import { topicConsumers } from '../../client/admin/topics/topic-consumers.ts'
 import { clientErrors } from '../../client/core/errors.ts'
 import { compareText } from '../../client/core/message-queue.ts'
 import { type BrokerGroup, leaderOf } from '../../client/core/topic-route.ts'
+import { LISTED_TOPICS_MAX, reportContracts } from '../../domain/contracts/reports.ts'
 import type { TrafficPoint } from '../api/schemas.ts'
 import type { ConsoleClient } from './cluster-client.ts'
 import { isDenied } from './errors.ts'
@@ -45,19 +42,9 @@ export const sum = (values: readonly number[]): number => values.reduce((total, 
 export const oldestOf = (lags: readonly Pick<Lag, 'ageMs'>[]): number | null =>
   lags.some(({ ageMs }) => ageMs === undefined) ? null : lags.reduce((max, { ageMs = 0 }) => Math.max(max, ageMs), 0)
 
-/** Calls a public operation on the leader of a broker group. */
-export async function callTyped<Request extends object, Result>(
-  connection: AdminConnection,
-  broker: BrokerGroup,
-  { name, result }: Operation<Request, Result>,
-  request: NoInfer<Request>,
-): Promise<Result> {
-  return checkedResult(result, name, await callOperation(connection, broker, name, request))
-}
-
 /** Without `topics`, a broker group reports those in which the consumer group has an offset there. */
 async function ask(connection: AdminConnection, broker: BrokerGroup, group: string, topics: readonly string[]) {
-  const rows = await callTyped(connection, broker, adminOperations.getConsumerLags, { group, topics })
+  const rows = await connection.call(broker, reportContracts.getConsumerLags, { group, topics })
   return rows.map((row): Lag => ({ broker: broker.brokerName, leader: leaderOf(broker), ...row }))
 }
 
@@ -175,7 +162,7 @@ async function recordedIn(
 ): Promise<History> {
   const histories = await Promise.all(
     brokers.map(async (broker): Promise<History> => {
-      const { periodMs, points } = await callTyped(connection, broker, trafficOperations.getTrafficHistory, request)
+      const { periodMs, points } = await connection.call(broker, reportContracts.getTrafficHistory, request)
       const nowMs = connection.options.clock.nowMs()
       return {
         periodMs,

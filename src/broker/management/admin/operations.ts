@@ -1,5 +1,6 @@
 /** The operations of administration: clients, topics, groups, offsets, messages, budgets and this node. */
 import { definitionContracts, isSubscriptionGroup, isTopicConfig } from '../../../domain/contracts/definitions.ts'
+import { reportContracts } from '../../../domain/contracts/reports.ts'
 import * as field from '../../foundation/api/fields.ts'
 import {
   arrayOf,
@@ -322,17 +323,10 @@ export const adminOperations = defineOperations({
     staleReads: 'readOnlyLeader',
     permissions: (request) => [...onNamed('Get')(request), ...request.topics.flatMap((topic) => onTopic(topic, 'Get'))],
   }),
-  /**
-   * The lag of a group as the metrics count it, in `topics` or, if that is empty, in those that it consumes here.
-   * `stored` counts all messages that a topic has ever had. `ageMs` is that of the oldest unconsumed one: 0 if there is
-   * none, and absent if it is unknown.
-   */
   getConsumerLags: query({
-    request: shape({ group: field.name, topics: arrayOf(field.name, 100) }),
-    result: arrayOf(shape({ topic: isString, stored: isCount, messages: isCount, ageMs: maybe(isNumber) })),
+    ...reportContracts.getConsumerLags,
     runsOn: 'leader',
     staleReads: 'readOnlyLeader',
-    isPublic: true,
     permissions: ({ group, topics }) => [
       ...onGroup(group, 'Get'),
       ...topics.flatMap((topic) => onSubscription({ topic, group }, 'Get')),

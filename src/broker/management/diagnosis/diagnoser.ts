@@ -1,4 +1,5 @@
 /** Diagnoses consumer groups on the leader, and bounds the reports. */
+import { DIAGNOSED_GROUPS_MAX } from '../../../domain/contracts/reports.ts'
 import {
   type Diagnoses,
   type Diagnosis,
@@ -23,7 +24,7 @@ import type { MemberOffsets } from '../../messaging/broadcasting/member-offsets.
 import { unlessBug } from '../message-status/witnesses.ts'
 import { decide } from './decide.ts'
 import type { FactFinder, Inquiry } from './facts.ts'
-import { DIAGNOSED_GROUPS_MAX, diagnosisOperations } from './operations.ts'
+import { diagnosisOperations } from './operations.ts'
 
 export interface DiagnoserDeps extends Foundation {
   readonly memberOffsets: MemberOffsets

@@ -1,4 +1,5 @@
 /** The state of each consumer group (docs/operations/message-status.md#consumer-groups). It has no replicated state. */
+import { DIAGNOSED_GROUPS_MAX } from '../../../domain/contracts/reports.ts'
 import { CONSUMER_GROUP_STATES } from '../../../domain/group-diagnosis.ts'
 import { admitListing } from '../../../lib/pacing.ts'
 import { defineFeature } from '../../foundation/api/feature.ts'
@@ -9,7 +10,7 @@ import { Arrivals } from './arrivals.ts'
 import { AttemptHistory } from './attempt-history.ts'
 import { Diagnoser, type DiagnoserDeps } from './diagnoser.ts'
 import { FactFinder, type FactsDeps } from './facts.ts'
-import { DIAGNOSED_GROUPS_MAX, diagnosisOperations } from './operations.ts'
+import { diagnosisOperations } from './operations.ts'
 import { StateGauge } from './state-gauge.ts'
 
 type DiagnosisDeps = FactsDeps & DiagnoserDeps

@@ -1,33 +1,23 @@
 /** Asks the broker groups for the state of consumer groups. */
-import { Diagnoses, type Diagnosis, type GroupFinding, mergedDiagnosis } from '../../../domain/group-diagnosis.ts'
+import type { RequestOf } from '../../../domain/contracts/contract.ts'
+import { reportContracts } from '../../../domain/contracts/reports.ts'
+import { type Diagnosis, type GroupFinding, mergedDiagnosis } from '../../../domain/group-diagnosis.ts'
 import { explainFinding } from '../../../domain/group-explanations.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { escapeControls } from '../../../lib/printable.ts'
 import type { BrokerGroup } from '../../core/topic-route.ts'
 import { isUnsupported } from '../base/change-clusters.ts'
 import { missingGroups } from '../base/change-groups.ts'
-import { callOperation, checkedResult } from '../base/cluster.ts'
 import type { AdminConnection } from '../base/connection.ts'
 
-/** See the operation `diagnoseGroups`. */
-export interface DiagnosisRequest {
-  readonly groups?: readonly string[]
-  readonly limitMs?: number | undefined
-  readonly isDetailed?: boolean
-}
+type DiagnosisRequest = RequestOf<typeof reportContracts.diagnoseGroups>
 
 /** Above the time after which a broker ends its examination. */
 const TIMEOUT_MS = 30_000
 
 /** Throws like {@link AdminConnection}. */
-export async function diagnosesIn(
-  connection: AdminConnection,
-  broker: BrokerGroup,
-  request: DiagnosisRequest,
-): Promise<Diagnoses> {
-  const result = await callOperation(connection, broker, 'diagnoseGroups', request, { timeoutMs: TIMEOUT_MS })
-  return checkedResult(Diagnoses, 'diagnoseGroups', result)
-}
+export const diagnosesIn = (connection: AdminConnection, broker: BrokerGroup | string, request: DiagnosisRequest) =>
+  connection.call(broker, reportContracts.diagnoseGroups, request, { timeoutMs: TIMEOUT_MS })
 
 /**
  * The diagnosis of each group in the whole cluster. A broker group that fails adds a warning. Like one that is missing,
