@@ -20,7 +20,7 @@ const application = [...engine, 'remoting', 'broker', 'gateway', 'server', 'name
 /** The modules that each top-level module of `src` may import. */
 const layers: Readonly<Record<string, readonly string[]>> = {
   lib: [],
-  domain: ['lib'],
+  domain: ['lib', 'message'],
   net: ['lib', 'domain'],
   message: ['lib'],
   raft: ['lib'],

@@ -6,12 +6,13 @@
  * has died before that commit, its successor reports every message for a while. A message that was in flight during a
  * crash is then delivered alone, and only a crash during such a delivery can lead to the dead-letter topic.
  */
+import type { RequestOf, ResultOf } from '../../domain/contracts/contract.ts'
+import { messageContracts } from '../../domain/contracts/messages.ts'
 import { sleep, type Clock } from '../../lib/clock.ts'
-import { errorMessage } from '../../lib/errors.ts'
-import { isCount, shape, type Guarded } from '../../lib/guards.ts'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { TO_DEAD_LETTERS } from '../../domain/rocketmq-constants.ts'
 import { ResponseCode } from '../../remoting/codes.ts'
-import { operationRequest, succeeded } from '../core/broker-client.ts'
+import { call } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { responseCodeOf } from '../core/errors.ts'
 import type { SendBack } from '../core/feed.ts'
@@ -28,11 +29,9 @@ export interface DeliveryCountsDeps {
   commit(): Promise<unknown>
 }
 
-/** See the broker's operation `countDelivery`. */
-type Step = 'start' | 'endStart' | 'begin' | 'beginAlone' | 'end' | 'fail' | 'forget'
-
-const Counts = shape({ failures: isCount, restarts: isCount })
-type Counts = Guarded<typeof Counts>
+const { countDelivery } = messageContracts
+type Step = RequestOf<typeof countDelivery>['step']
+type Counts = ResultOf<typeof countDelivery>
 
 /**
  * The message that is being delivered alone in this process. The key is the clock, which the consumers of a process
@@ -207,17 +206,16 @@ export class DeliveryCounts {
     const member = model === 'broadcast' ? `${identity.ip.join('.')} ${offsetFile.slice(-256)}` : undefined
     const consumer = { group, member, clientId: core.clientId, instance: this.#instance }
     const position = { topic, queueId, queueOffset, storeTimestampMs }
-    const request = operationRequest('countDelivery', { step, ...consumer, ...position })
+    const request = { step, ...consumer, ...position }
     try {
-      const { body } = await core.callLeader(
+      return await core.callLeader(
         { topic, brokerName, queueId },
-        async (address, limits) => succeeded(await core.invoke(address, request, limits)),
+        (address, limits) => call(core.invoke, address, countDelivery, request, limits),
         { timeoutMs: requestTimeoutMs, signal: core.closing },
       )
-      const counts: unknown = JSON.parse(body.toString())
-      return Counts(counts) ? counts : 'unsupported'
     } catch (error) {
       if (responseCodeOf(error) === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) return 'unsupported'
+      if (errorCode(error) === 'CLIENT_PROTOCOL') return 'unsupported'
       log.debug({ ...position, step, error: errorMessage(error) }, 'failed to count a delivery')
       return 'unavailable'
     }

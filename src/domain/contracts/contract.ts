@@ -2,7 +2,7 @@
  * A contract declares the name, request and result of a public operation. The broker adds its policy and permissions
  * (`broker/foundation/api/operation.ts`), clients pass it to `call`, and the HTTP API derives schemas from it.
  */
-import { arrayOf, type Guard, type Guarded, isString, shape, tupleOf } from '../../lib/guards.ts'
+import { arrayOf, between, type Guard, type Guarded, isString, shape, tupleOf } from '../../lib/guards.ts'
 import * as field from './fields.ts'
 
 export interface Signature<Request = unknown, Result = unknown> {
@@ -27,6 +27,7 @@ export function defineContracts(table: Readonly<Record<string, Signature>>): Rea
   return Object.fromEntries(Object.entries(table).map(([name, one]) => [name, { name, isPublic: true, ...one }]))
 }
 
+export const int32 = between(-(2 ** 31), 2 ** 31 - 1)
 export const none: Guard<void> = (value) => value === undefined
 export const strings = arrayOf(isString)
 /** A map, as a list of `[key, value]`. */

@@ -1,12 +1,10 @@
 /** The bounds of request fields: those that contracts use, and those of messages and ACL rules. */
 import { name, shortText } from '../../../domain/contracts/fields.ts'
 import { bytesOf, recordOf, stringOf } from '../../../lib/guards.ts'
-import { PROPERTIES_BYTES_MAX } from '../../../message/record.ts'
 
 export * from '../../../domain/contracts/fields.ts'
+export { propertyValue } from '../../../domain/contracts/messages.ts'
 
-/** A message key or tag, which has to fit the properties of a message. */
-export const propertyValue = stringOf(PROPERTIES_BYTES_MAX)
 /** A message body or a batch. The write path applies the configured `maxMessageSize` later. */
 export const payload = bytesOf(16 * 1024 * 1024)
 /** The header of a request that is relayed to a client. */

@@ -2,10 +2,9 @@
  * Data shapes shared by several operations. Each is a type guard with a type of the same name: the guard validates the
  * value when it arrives from another node. Values are plain data (no Map, no class), so that they can be forwarded.
  */
-import { pairs } from '../../../domain/contracts/contract.ts'
+import { int32, pairs } from '../../../domain/contracts/contract.ts'
 import { BufferLoan } from '../../../lib/buffer-pool.ts'
 import {
-  between,
   arrayOf,
   isString,
   shape,
@@ -20,9 +19,8 @@ import {
 } from '../../../lib/guards.ts'
 import * as field from './fields.ts'
 
-export { noFields, none, ofGroup, ofTopic, pairs, strings } from '../../../domain/contracts/contract.ts'
+export { int32, noFields, none, ofGroup, ofTopic, pairs, strings } from '../../../domain/contracts/contract.ts'
 
-export const int32 = between(-(2 ** 31), 2 ** 31 - 1)
 export const bytes = bytesOf(Infinity)
 export const names = arrayOf(field.name, field.LIST_LENGTH_MAX)
 export const queueFields = { topic: field.name, queueId: int32 }

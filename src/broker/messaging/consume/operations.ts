@@ -1,5 +1,6 @@
 /** The operations of pull consumers: pulls, offsets, queue locks and assignments. */
 import { RequestMode } from '../../../domain/contracts/definitions.ts'
+import { messageContracts } from '../../../domain/contracts/messages.ts'
 import * as field from '../../foundation/api/fields.ts'
 import { arrayOf, type Guarded, isBoolean, isInteger, isString, literal, maybe, shape } from '../../../lib/guards.ts'
 import { defineOperations, type Handlers, operation, query } from '../../foundation/api/operation.ts'
@@ -42,33 +43,10 @@ export const consumeOperations = defineOperations({
     permissions: onNamed('Sub'),
     records: ({ slices }) => slices,
   }),
-  /**
-   * Records a step in the delivery of a pulled message, and returns what this leader has counted. An attempt has failed
-   * if its consumer left the group without ending it.
-   *
-   * - `start`, `endStart`: an attempt to get past the message, after starting there. `restarts` counts those that have
-   *   failed.
-   * - `begin`, `end`: a delivery. After a failure, `begin` only returns the counts, and `beginAlone` begins the
-   *   delivery.
-   * - `fail`: a delivery has failed. `forget`: the message is settled.
-   */
   countDelivery: operation({
-    request: shape({
-      step: literal('start', 'endStart', 'begin', 'beginAlone', 'end', 'fail', 'forget'),
-      clientId: field.clientId,
-      /** Distinguishes a consumer from an earlier one with the same client ID. */
-      instance: isInteger,
-      ...groupQueueFields,
-      queueOffset: isInteger,
-      /** Distinguishes the message from another at the same position of a recreated topic. */
-      storeTimestampMs: isInteger,
-      /** Identifies a member of a broadcast group. */
-      member: maybe(field.shortText),
-    }),
-    result: shape({ failures: isInteger, restarts: isInteger }),
+    ...messageContracts.countDelivery,
     runsOn: 'leader',
     expires: 'atDeadline',
-    isPublic: true,
     isUnsafeToRetry: true,
     permissions: onNamed('Sub'),
   }),

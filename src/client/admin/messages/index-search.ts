@@ -1,12 +1,12 @@
 /** Queries the brokers' index of keys, IDs and tags (QUERY_MESSAGE). */
-import { arrayOf, isString } from '../../../lib/guards.ts'
+import { strings } from '../../../domain/contracts/contract.ts'
 import { PropertyName } from '../../../message/properties.ts'
 import { isPendingTopic } from '../../../message/real-destination.ts'
 import { RequestCode, ResponseCode } from '../../../remoting/codes.ts'
 import { rejection } from '../../core/broker-client.ts'
 import { receivedMessages, type ReceivedMessage } from '../../core/received-message.ts'
+import { decodeJson } from '../../core/responses.ts'
 import type { BrokerGroup, TopicRoute } from '../../core/topic-route.ts'
-import { checkedResult } from '../base/cluster.ts'
 import { readAddress, type AdminConnection } from '../base/connection.ts'
 
 export const LATEST_MS = Number.MAX_SAFE_INTEGER
@@ -131,7 +131,7 @@ class Matches {
       this.#next = undefined
       this.isIncomplete = messages.length >= MATCHES_MAX
     } else {
-      const [start, ...all] = checkedResult(arrayOf(isString), 'queryMessages', JSON.parse(cursors))
+      const [start, ...all] = decodeJson(strings, 'cursors', cursors)
       // Even if nothing is taken for this page, the next one must not begin with newer messages.
       this.cursor = start
       this.#fetched = messages.map((message, at) => ({ message, cursor: all[at] ?? '' }))

@@ -1,24 +1,19 @@
 /**
  * Asks all broker groups where a message is, and in which queues a consumer group is stuck. Needs RaftMQ brokers.
  */
+import { clusterContracts } from '../../../domain/contracts/cluster.ts'
+import type { Contract } from '../../../domain/contracts/contract.ts'
+import { messageContracts } from '../../../domain/contracts/messages.ts'
 import { isUnsupported } from '../base/change-clusters.ts'
-import type { Guard } from '../../../lib/guards.ts'
 import { PropertyName } from '../../../message/properties.ts'
-import {
-  CopyStatuses,
-  type GroupStatus,
-  type MessageStatus,
-  MessageStatuses,
-  STATUS_SKEW_MS,
-} from '../../../message/status.ts'
+import { type GroupStatus, type MessageStatus, STATUS_SKEW_MS } from '../../../message/status.ts'
 import { isDlqTopic, isRetryTopic, isSendForbidden } from '../../../message/topic-name.ts'
 import { retriedTopic } from '../../../message/pop-retries.ts'
-import { operationRequest, succeeded } from '../../core/broker-client.ts'
+import { call, operationRequest } from '../../core/broker-client.ts'
 import { clientErrors } from '../../core/errors.ts'
 import type { ReceivedMessage } from '../../core/received-message.ts'
 import { type BrokerGroup, leaderOf } from '../../core/topic-route.ts'
 import { missingGroups } from '../base/change-groups.ts'
-import { checkedResult } from '../base/cluster.ts'
 import { type AdminConnection, isUnavailable } from '../base/connection.ts'
 import { Messages } from './messages.ts'
 
@@ -78,14 +73,15 @@ async function statusByKey(connection: AdminConnection, query: StatusQuery): Pro
   const stale = new Set<string>()
   const unavailable = new Set(missing)
   let failure: unknown
-  const askEach = async <Result extends { readonly isStale: boolean }>(
+  const askEach = async <Input extends object, Result extends { readonly isStale: boolean }>(
     except: string | undefined,
-    call: readonly [operation: string, request: object, guard: Guard<Result>],
+    contract: Contract<Input, Result>,
+    request: NoInfer<Input>,
   ): Promise<Result[]> => {
     const asked = brokers.filter(({ brokerName }) => brokerName !== except && !unavailable.has(brokerName))
     const results = asked.map(async (broker) => {
       try {
-        const result = await askLeaderFirst(connection, broker, call)
+        const result = await askLeaderFirst(connection, broker, contract, request)
         if (result.isStale) stale.add(broker.brokerName)
         return [result]
       } catch (error) {
@@ -98,7 +94,7 @@ async function statusByKey(connection: AdminConnection, query: StatusQuery): Pro
     return (await Promise.all(results)).flatMap((result) => result)
   }
 
-  const answers = await askEach(undefined, ['getMessageStatus', query, MessageStatuses])
+  const answers = await askEach(undefined, messageContracts.getMessageStatus, query)
   if (answers.length === 0) throw failure ?? clientErrors.create('CLIENT_NO_LEADER', 'no broker group is registered')
   const hasId = ({ messageId }: MessageStatus): number => Number(messageId === query.key)
   const all = answers
@@ -116,7 +112,7 @@ async function statusByKey(connection: AdminConnection, query: StatusQuery): Pro
     // to any broker group, and so do other consumers if the original group does not respond.
     const { topic, messageId, storedAtMs: sinceMs, broker } = message
     const request = { topic, messageId, sinceMs, groups: message.groups.map(({ group }) => group) }
-    const others = request.groups.length === 0 ? [] : await askEach(broker, ['getCopyStatus', request, CopyStatuses])
+    const others = request.groups.length === 0 ? [] : await askEach(broker, messageContracts.getCopyStatus, request)
     const copies = others.flatMap(({ groups }) => groups)
     const isComplete = [...unavailable, ...stale].every((name) => name === broker)
     const groups = message.groups.map((own): GroupStatus => {
@@ -149,10 +145,11 @@ const later = (a: GroupStatus, b: GroupStatus): GroupStatus => (rank(b) > rank(a
  * Asks the leader first, and then the other nodes. Any node answers from its own state, but such a stale answer is
  * returned only if no node answers as the leader.
  */
-async function askLeaderFirst<Result extends { readonly isStale: boolean }>(
+async function askLeaderFirst<Input extends object, Result extends { readonly isStale: boolean }>(
   connection: AdminConnection,
   broker: BrokerGroup,
-  [operation, request, guard]: readonly [operation: string, request: object, guard: Guard<Result>],
+  contract: Contract<Input, Result>,
+  request: NoInfer<Input>,
 ): Promise<Result> {
   let stale: Result | undefined = undefined
   let failure: unknown = undefined
@@ -161,11 +158,8 @@ async function askLeaderFirst<Result extends { readonly isStale: boolean }>(
   )) {
     try {
       // Send a cheap request first. A frozen node would otherwise use up the much longer timeout of the search.
-      await connection.invoke(address, operationRequest('listExpectedGroups', {}))
-      const { body } = succeeded(
-        await connection.invoke(address, operationRequest(operation, request), { timeoutMs: TIMEOUT_MS }),
-      )
-      const result = checkedResult(guard, operation, JSON.parse(body.toString()))
+      await connection.invoke(address, operationRequest(clusterContracts.listExpectedGroups.name, {}))
+      const result = await call(connection.invoke, address, contract, request, { timeoutMs: TIMEOUT_MS })
       if (!result.isStale) return result
       stale ??= result
     } catch (error) {
