@@ -8,9 +8,9 @@
  */
 import { readAuditLog } from '../../src/client/admin/access/audit.ts'
 import { topicStorage } from '../../src/client/admin/topics/topic-limits.ts'
+import { AUDIT_PAGE_MAX, type AuditEntry } from '../../src/domain/contracts/audit.ts'
 import { errorCode } from '../../src/lib/errors.ts'
 import { Access, AdminConnection, GroupOffsets } from '../../src/client/index.ts'
-import { AUDIT_PAGE_MAX, type AuditEntry } from '../../src/domain/audit.ts'
 import { mayBeUndone } from '../../src/tools/history/allowed-losses.ts'
 import { Violation } from '../checkers/violation.ts'
 import { bodyOf, idFor } from './bodies.ts'

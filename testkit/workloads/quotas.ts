@@ -8,7 +8,7 @@
  * An async mode may lose quotas, so then only the first applies.
  */
 import { mayBeStored } from '../../src/client/core/errors.ts'
-import { AuditPage } from '../../src/domain/audit.ts'
+import { AuditPage } from '../../src/domain/contracts/audit.ts'
 import { mayBeUndone } from '../../src/tools/history/allowed-losses.ts'
 import { Violation } from '../checkers/violation.ts'
 import { bodyOf } from './bodies.ts'

@@ -1,6 +1,6 @@
 /** Searches the audit log by the words that the page shows. Only the browser knows those, so it reads the log. */
 import { keepPreviousData, useQuery, type UseQueryResult } from '@tanstack/react-query'
-import { hasWords, searchWords } from '../../../src/domain/audit.ts'
+import { hasWords, searchWords } from '../../../src/domain/contracts/audit.ts'
 import { call, isDenied, useApi, type AuditEntry, type Input, type Output } from '../api.ts'
 import { dateTime } from '../format.ts'
 import { t, useLanguage } from '../i18n/index.ts'

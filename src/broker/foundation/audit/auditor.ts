@@ -1,6 +1,6 @@
 /** Writes the audit entries of this node to its log output and to the replicated table. */
+import { AUDIT_INPUT_BYTES_MAX, AUDIT_NAME_BYTES_MAX } from '../../../domain/contracts/audit.ts'
 import { Alarm } from '../../../lib/alarm.ts'
-import { AUDIT_INPUT_BYTES_MAX, AUDIT_NAME_BYTES_MAX } from '../../../domain/audit.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, RaftmqError } from '../../../lib/errors.ts'
 import { lruCache } from '../../../lib/lru-cache.ts'

@@ -1,5 +1,5 @@
 /** The operations of the audit log. None of them deletes an entry, and only nodes can add one. */
-import { AuditPage, AuditQuery } from '../../../domain/audit.ts'
+import { auditContracts } from '../../../domain/contracts/audit.ts'
 import { defineOperations, operation, query } from '../api/operation.ts'
 import { noPermissions, onCluster } from '../api/permissions.ts'
 import { none } from '../api/shapes.ts'
@@ -7,11 +7,9 @@ import { AuditRow } from './table.ts'
 
 export const auditOperations = defineOperations({
   listAuditEntries: query({
-    request: AuditQuery,
-    result: AuditPage,
+    ...auditContracts.listAuditEntries,
     runsOn: 'leader',
     staleReads: 'readOnlyLeader',
-    isPublic: true,
     permissions: onCluster('Get'),
   }),
   /** Stores an entry of a node that is not the leader. */

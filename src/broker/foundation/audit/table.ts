@@ -3,8 +3,8 @@
  * The capacities and the order of eviction are part of the log format, because every replica must evict the same
  * entries.
  */
+import { AuditEntry, type AuditPage, type AuditQuery, hasWords, searchWords } from '../../../domain/contracts/audit.ts'
 import { assert, present } from '../../../lib/assert.ts'
-import { AuditEntry, type AuditPage, type AuditQuery, hasWords, searchWords } from '../../../domain/audit.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { type Guarded, literal, shape } from '../../../lib/guards.ts'
 import { admitListing, workMeter } from '../../../lib/pacing.ts'

@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander'
 import { type AuditListing, readAuditLog } from '../../../client/admin/access/audit.ts'
-import { AUDIT_OUTCOMES, AUDIT_PAGE_MAX, type AuditQuery } from '../../../domain/audit.ts'
+import { AUDIT_OUTCOMES, AUDIT_PAGE_MAX, type AuditQuery } from '../../../domain/contracts/audit.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { integerArgument } from '../../support/arguments.ts'
 import { timeArgument } from '../../support/times.ts'

@@ -1,9 +1,14 @@
 /** Reads the audit log, of which each broker group keeps its own part (docs/operations/security.md#audit-log). */
-import { type AuditEntry, AuditPage, type AuditQuery, hasWords, searchWords } from '../../../domain/audit.ts'
+import {
+  auditContracts,
+  type AuditEntry,
+  type AuditQuery,
+  hasWords,
+  searchWords,
+} from '../../../domain/contracts/audit.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
 import { responseCodeOf } from '../../core/errors.ts'
 import { missingGroups } from '../base/change-groups.ts'
-import { callOperation, checkedResult } from '../base/cluster.ts'
 import type { AdminConnection } from '../base/connection.ts'
 
 export interface AuditListing {
@@ -38,8 +43,7 @@ export async function readAuditLog(
         const words = searchWords(query.search ?? '')
         const rest = words.filter((word) => !hasWords([broker], [word]))
         const search = rest.length === words.length ? query.search : rest.join(' ')
-        const result = await callOperation(connection, group, 'listAuditEntries', { ...query, search })
-        const { entries, hasMore } = checkedResult(AuditPage, 'listAuditEntries', result)
+        const { entries, hasMore } = await connection.call(group, auditContracts.listAuditEntries, { ...query, search })
         return { entries: entries.map((entry) => ({ broker, ...entry })), hasMore }
       } catch (error) {
         if (responseCodeOf(error) === ResponseCode.NO_PERMISSION) throw error

@@ -1,7 +1,18 @@
 /**
  * The entries of the audit log (docs/operations/security.md#audit-log), as brokers store them and clients read them.
  */
-import { arrayOf, between, type Guarded, isBoolean, isCount, literal, maybe, shape, stringOf } from '../lib/guards.ts'
+import {
+  arrayOf,
+  between,
+  type Guarded,
+  isBoolean,
+  isCount,
+  literal,
+  maybe,
+  shape,
+  stringOf,
+} from '../../lib/guards.ts'
+import { defineContracts } from './contract.ts'
 
 export const AUDIT_OUTCOMES = ['succeeded', 'failed', 'denied', 'unknown'] as const
 export const AUDIT_NAME_BYTES_MAX = 255
@@ -57,3 +68,5 @@ export function hasWords(texts: readonly string[], words: readonly string[]): bo
 /** Newest first. */
 export const AuditPage = shape({ entries: arrayOf(AuditEntry), hasMore: isBoolean })
 export type AuditPage = Guarded<typeof AuditPage>
+
+export const auditContracts = defineContracts({ listAuditEntries: { request: AuditQuery, result: AuditPage } })
