@@ -1,18 +1,16 @@
-import { mqttOperations } from '../../broker/extensions/mqtt/operations.ts'
-import { callOperation, checkedResult } from '../../client/admin/base/cluster.ts'
 import { Usage } from '../../client/admin/access/usage.ts'
 import { clientErrors } from '../../client/core/errors.ts'
+import { mqttContracts } from '../../domain/contracts/mqtt.ts'
 import { consoleError } from '../core/errors.ts'
 import type { Handlers } from './context.ts'
 
 export const mqttHandlers = {
   async listMqttSessions(query, { client: { connection } }) {
-    const { name, result } = mqttOperations.listMqttSessions
     const failures: unknown[] = []
     // Only one broker group holds the sessions, so the others may be down.
     const pages = (await connection.brokers()).map(async (group) => {
       try {
-        const page = checkedResult(result, name, (await callOperation(connection, group, name, query)) ?? undefined)
+        const page = await connection.call(group, mqttContracts.listMqttSessions, query)
         if (page !== undefined) return { broker: group.brokerName, ...page }
       } catch (error) {
         failures.push(error)

@@ -1,16 +1,7 @@
 /** The operations of the MQTT gateway. */
+import { mqttContracts } from '../../../domain/contracts/mqtt.ts'
 import * as field from '../../foundation/api/fields.ts'
-import {
-  arrayOf,
-  between,
-  isBoolean,
-  isCount,
-  isInteger,
-  isNumber,
-  isString,
-  maybe,
-  shape,
-} from '../../../lib/guards.ts'
+import { arrayOf, isBoolean, isCount, isInteger, maybe, shape } from '../../../lib/guards.ts'
 import { MQTT_TOPIC } from '../../../message/topic-name.ts'
 import { defineOperations, type Handlers, operation, query } from '../../foundation/api/operation.ts'
 import {
@@ -91,35 +82,7 @@ export const mqttOperations = defineOperations({
     expires: 'never',
     ...byHandler('a session of the connection, and the permission for each action'),
   }),
-  /**
-   * A page of the sessions whose key contains `search`, in any case. Absent unless this group holds the sessions. `key`
-   * names a row of the budget `mqttSessions`. `filters` are the starts of the first few subscriptions.
-   */
-  listMqttSessions: query({
-    request: shape({ search: field.shortText, offset: isCount, limit: between(0, 200) }),
-    result: maybe(
-      shape({
-        total: isCount,
-        connected: isCount,
-        sessions: arrayOf(
-          shape({
-            key: isString,
-            clientId: isString,
-            username: isString,
-            disconnectedAtMs: maybe(isNumber),
-            expiresAtMs: maybe(isNumber),
-            subscriptions: isCount,
-            filters: arrayOf(isString),
-            unacknowledged: isCount,
-            hasWill: isBoolean,
-          }),
-        ),
-      }),
-    ),
-    runsOn: 'leader',
-    isPublic: true,
-    permissions: onCluster('Get'),
-  }),
+  listMqttSessions: query({ ...mqttContracts.listMqttSessions, runsOn: 'leader', permissions: onCluster('Get') }),
   /** Whether the user may still subscribe to all `filters`. */
   mqttAuthorize: query({
     request: shape({ filters: arrayOf(mqttString, field.LIST_LENGTH_MAX) }),
