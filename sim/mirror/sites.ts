@@ -1,10 +1,8 @@
 /** The two clusters of a mirror-scope run, and the operator who moves the applications between them. */
-import { type MirrorPhase, MirrorState } from '../../src/domain/contracts/mirrors.ts'
+import { mirrorContracts, type MirrorPhase, type MirrorState } from '../../src/domain/contracts/mirrors.ts'
 import { call } from '../cluster/row-kinds.ts'
-import { checkedResult } from '../../src/client/admin/base/cluster.ts'
 import type { ClientOptions } from '../../src/client/core/options.ts'
-import { present } from '../../src/lib/assert.ts'
-import { arrayOf, shape } from '../../src/lib/guards.ts'
+import { assert, present } from '../../src/lib/assert.ts'
 import type { Sockets } from '../../src/net/sockets.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import { senderTo } from '../cluster/row-kinds.ts'
@@ -80,11 +78,9 @@ export class Sites {
   }
 
   async stateOf(name: string): Promise<MirrorState> {
-    const { mirrors } = checkedResult(
-      shape({ mirrors: arrayOf(MirrorState) }),
-      'listMirrors',
-      await this.#call('listMirrors', {}),
-    )
+    const listed = await this.#call('listMirrors', {})
+    assert(mirrorContracts.listMirrors.result(listed), 'malformed list of mirrors')
+    const { mirrors } = listed
     return present(
       mirrors.find((one) => one.name === name),
       'the mirror',

@@ -9,10 +9,8 @@ import { MirrorSession } from '../../src/broker/extensions/mirror/session.ts'
 import { mirrorCommands } from '../../src/broker/extensions/mirror/tables.ts'
 import { brokerError } from '../../src/broker/foundation/common/errors.ts'
 import type { Command } from '../../src/broker/foundation/common/ports.ts'
-import { checkedResult } from '../../src/client/admin/base/cluster.ts'
-import { MirrorState } from '../../src/domain/contracts/mirrors.ts'
-import { present } from '../../src/lib/assert.ts'
-import { arrayOf, shape } from '../../src/lib/guards.ts'
+import { mirrorContracts, type MirrorState } from '../../src/domain/contracts/mirrors.ts'
+import { assert, present } from '../../src/lib/assert.ts'
 import type { RecordDraft } from '../../src/message/record.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
@@ -42,12 +40,9 @@ async function twoSites(standbyProperties = {}) {
     run(call(senderTo(host.invoke, addressOf(leaderOf(STANDBY))), operation, request))
 
   const state = async (): Promise<MirrorState> => {
-    const { mirrors } = checkedResult(
-      shape({ mirrors: arrayOf(MirrorState) }),
-      'listMirrors',
-      await ask('listMirrors', {}),
-    )
-    return present(mirrors[0], 'the mirror')
+    const listed = await ask('listMirrors', {})
+    assert(mirrorContracts.listMirrors.result(listed), 'malformed list of mirrors')
+    return present(listed.mirrors[0], 'the mirror')
   }
 
   async function schedule(bodies: readonly string[], when: string, to = topic) {

@@ -15,7 +15,7 @@ import { CLEANUP_POLICIES, DEDUPLICATION_WINDOW_MAX_MS, LiteAttribute, QUEUE_TYP
 import { sleep } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
-import { succeeded } from '../core/broker-client.ts'
+import { operationRequest, succeeded } from '../core/broker-client.ts'
 import { clientErrors, noRoute, responseCodeOf } from '../core/errors.ts'
 import { compareQueues, compareText, type MessageQueue } from '../core/message-queue.ts'
 import { checkGroupName, checkTopicName } from '../core/names.ts'
@@ -48,7 +48,7 @@ import {
   updateStaticTopic,
 } from './topics/static-topics.ts'
 import { groupsThatDefine } from './topics/topic-configs.ts'
-import { callOperation, type ClusterDescription, describeClusters } from './base/cluster.ts'
+import { type ClusterDescription, describeClusters } from './base/cluster.ts'
 import { define, readableGroups, withLeaders } from './base/change-clusters.ts'
 import { defaultGroupConfig, defineGroup } from './consumer-groups/group-settings.ts'
 import { type DrainOptions, Drains, type RemoveOptions } from './brokers/drain.ts'
@@ -450,7 +450,8 @@ export class Admin {
   async call(broker: string, operation: string, request: object = {}): Promise<unknown> {
     checkString('broker', broker)
     checkString('operation', operation)
-    return callOperation(this.#connection, await this.#connection.brokerOf(broker), operation, request)
+    const group = await this.#connection.brokerOf(broker)
+    return JSON.parse((await this.#connection.leader(group, operationRequest(operation, request))).body.toString())
   }
 
   /**

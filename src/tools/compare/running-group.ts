@@ -2,10 +2,9 @@
  * A deployed broker group as the subject of a comparison. Each step holds it in temporary modes, and has a topic of
  * its own.
  */
-import { temporaryModeOperations } from '../../broker/management/temporary-mode/operations.ts'
-import { checkedResult } from '../../client/admin/base/cluster.ts'
 import { shouldReroute } from '../../client/core/errors.ts'
 import { Admin } from '../../client/index.ts'
+import { maintenanceContracts } from '../../domain/contracts/maintenance.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage, toError } from '../../lib/errors.ts'
 import { retryTopic } from '../../message/topic-name.ts'
@@ -90,7 +89,10 @@ export async function inspectGroup(
     const diskPolicy = diskPolicyOf(config)
     checkDisks(all, broker, diskPolicy)
     // The last topic of a killed comparison has recent messages, which must not count as those of another producer.
-    await admin.call(broker, 'checkTemporaryMode', { topic: abandoned.at(-1) ?? TOPIC_PREFIX, isForced })
+    await connection.call(broker, maintenanceContracts.checkTemporaryMode, {
+      topic: abandoned.at(-1) ?? TOPIC_PREFIX,
+      isForced,
+    })
     const { lines: faultLines, ...faults } = kills > 0 ? await planSupported(deps) : NO_FAULTS
     // Read the group's own mode again. Before the wait for abandoned topics, it may still have been in the temporary
     // mode of a killed comparison.
@@ -206,6 +208,7 @@ class RunningGroup implements Group {
   readonly signal: AbortSignal
   readonly #deps: RunningGroupsDeps
   readonly #name: string
+  readonly #connection: AdminConnection
   readonly #admin: Admin
   readonly #modeEnded = new AbortController()
   #setup: Setup
@@ -220,7 +223,8 @@ class RunningGroup implements Group {
     this.broker = deps.inspection.broker
     this.topic = `${TOPIC_PREFIX}${name}`
     this.signal = AbortSignal.any([signal, this.#modeEnded.signal])
-    this.#admin = new Admin({ ...deps.access, clock: deps.clock })
+    this.#connection = new AdminConnection({ ...deps.access, clock: deps.clock })
+    this.#admin = new Admin(this.#connection)
   }
 
   async prepare(abandoned: readonly string[]): Promise<void> {
@@ -315,7 +319,7 @@ class RunningGroup implements Group {
     const request = { id: hold.id, flush, replication, topic: this.topic, isForced, timeoutMs: MODE_TIMEOUT_MS }
     this.signal.throwIfAborted()
     this.#hold = hold
-    await this.#retry(() => this.#admin.call(inspection.broker, 'beginTemporaryMode', request))
+    await this.#retry(() => this.#connection.call(inspection.broker, maintenanceContracts.beginTemporaryMode, request))
     let isRenewing = false
     hold.renewals = clock.every(RENEWAL_PERIOD_MS, () => {
       if (isRenewing) return
@@ -343,8 +347,8 @@ class RunningGroup implements Group {
 
   async #call(operation: 'renewTemporaryMode' | 'endTemporaryMode', { id }: Hold) {
     const { clock, inspection } = this.#deps
-    const result = await retryUntilSuccess(clock, () => this.#admin.call(inspection.broker, operation, { id }))
-    return checkedResult(temporaryModeOperations[operation].result, operation, result)
+    const contract = maintenanceContracts[operation]
+    return retryUntilSuccess(clock, () => this.#connection.call(inspection.broker, contract, { id }))
   }
 
   /** Retries a request while the group is busy or has no leader, but not after a refusal. */

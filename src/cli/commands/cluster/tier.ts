@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { tierOperations } from '../../../broker/extensions/tier/operations.ts'
+import { maintenanceContracts } from '../../../domain/contracts/maintenance.ts'
 import { tierFindings, type TierMember, tierMembers } from '../../../tools/doctor/tier.ts'
 import {
   clientCommand,
@@ -9,10 +9,11 @@ import {
   pluralize,
   print,
   printJson,
+  printReport,
   processIo,
   reportChange,
   withAdmin,
-  printReport,
+  withConnection,
 } from '../../support/client-io.ts'
 import { brokerOption, withOneBroker } from '../../support/broker-option.ts'
 import { confirm, confirming } from '../../support/confirm.ts'
@@ -53,14 +54,14 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   withOneBroker(confirming(release), io, 'the broker group that remains')
     .option('--force', 'even if the copy was running within the last three hours')
     .action((writer: string, flags: ClientFlags & { readonly broker: string; readonly force?: boolean }) =>
-      withAdmin(flags, io, async (admin) => {
+      withConnection(flags, io, async (connection) => {
         const { broker, force } = flags
         const preview = async () => {
-          await admin.call(broker, tierOperations.checkTierRelease.name, { writer, force })
+          await connection.call(broker, maintenanceContracts.checkTierRelease, { writer, force })
           return { plan: [`${broker} would delete the objects that only writer ${writer} needs`], broker, writer }
         }
         if (!(await confirm(io, flags, { command: 'tier release', preview }))) return
-        await admin.call(broker, tierOperations.releaseTierWriter.name, { writer, force })
+        await connection.call(broker, maintenanceContracts.releaseTierWriter, { writer, force })
         const line = `${broker} will delete the objects that only writer ${writer} needed`
         await reportChange(io, flags, line, { command: 'tier release', broker, writer })
       }),

@@ -1,8 +1,7 @@
 import type { Command } from 'commander'
-import type { Operation, ResultOf } from '../../../broker/foundation/api/operation.ts'
-import { upgradeOperations } from '../../../broker/foundation/upgrade/operations.ts'
-import { Admin } from '../../../client/admin/admin.ts'
 import { clientErrors, responseCodeOf } from '../../../client/core/errors.ts'
+import type { ResultOf } from '../../../domain/contracts/contract.ts'
+import { maintenanceContracts } from '../../../domain/contracts/maintenance.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
 import { integerArgument } from '../../support/arguments.ts'
@@ -14,7 +13,6 @@ import {
   printJson,
   processIo,
   reportChange,
-  withAdmin,
   withConnection,
   printReport,
 } from '../../support/client-io.ts'
@@ -27,7 +25,8 @@ interface UpgradeFlags extends ClientFlags {
   readonly broker?: string
 }
 
-type UpgradeState = ResultOf<typeof upgradeOperations.describeUpgrade>
+const { describeUpgrade, finalizeUpgrade } = maintenanceContracts
+type UpgradeState = ResultOf<typeof describeUpgrade>
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const upgrade = program
@@ -51,12 +50,13 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       integerArgument(1, 2 ** 31 - 1),
     )
     .action((flags: ClientFlags & { readonly broker: string; readonly level?: number }) =>
-      withAdmin(flags, io, async (admin) => {
+      withConnection(flags, io, async (connection) => {
         const { broker } = flags
-        const preview = () => previewFinalization(admin, broker, flags.level)
+        const preview = () => previewFinalization(connection, broker, flags.level)
         if (!(await confirm(io, flags, { command: 'upgrade finalize', preview }))) return
-        const result = await call(admin, broker, upgradeOperations.finalizeUpgrade, { level: flags.level }).catch(
-          (error: unknown) => {
+        const result = await connection
+          .call(broker, finalizeUpgrade, { level: flags.level })
+          .catch((error: unknown) => {
             if (
               responseCodeOf(error) === ResponseCode.ILLEGAL_OPERATION ||
               responseCodeOf(error) === ResponseCode.NO_PERMISSION
@@ -66,8 +66,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
             const advice =
               'the upgrade may have been finalized: run "raftmq upgrade status" before rolling back any node'
             throw new Error(`${errorMessage(error)}; ${advice}`, { cause: error })
-          },
-        )
+          })
         const line =
           result.level === result.previousLevel
             ? `${broker} is already at feature level ${result.level}`
@@ -77,8 +76,12 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
 }
 
-async function previewFinalization(admin: Admin, broker: string, requested: number | undefined): Promise<Preview> {
-  const { level: previousLevel, members } = await call(admin, broker, upgradeOperations.describeUpgrade, {})
+async function previewFinalization(
+  connection: AdminConnection,
+  broker: string,
+  requested: number | undefined,
+): Promise<Preview> {
+  const { level: previousLevel, members } = await connection.call(broker, describeUpgrade, {})
   const level = requested ?? Math.max(...members.map(({ supportedLevel }) => supportedLevel ?? 1))
   if (level < previousLevel) throw new Error(`the feature level is ${previousLevel} and cannot be lowered to ${level}`)
   const result = { broker, previousLevel, level }
@@ -93,30 +96,18 @@ async function previewFinalization(admin: Admin, broker: string, requested: numb
   }
 }
 
-async function call<Request extends object, Result>(
-  admin: Admin,
-  broker: string,
-  operation: Operation<Request, Result>,
-  request: Request,
-): Promise<Result> {
-  const result = await admin.call(broker, operation.name, request)
-  if (operation.result(result)) return result
-  throw clientErrors.create('CLIENT_PROTOCOL', `${broker} sent a malformed result for ${operation.name}`)
-}
-
 async function status(
   connection: AdminConnection,
   { broker, json = false }: UpgradeFlags,
   io: ClientIo,
 ): Promise<void> {
-  const admin = new Admin(connection)
   const names =
     broker === undefined
-      ? [...(await admin.brokers()).map(({ brokerName }) => brokerName), ...(await missingGroups(connection))]
+      ? [...(await connection.brokers()).map(({ brokerName }) => brokerName), ...(await missingGroups(connection))]
       : [broker]
   if (names.length === 0) throw clientErrors.create('CLIENT_OPTION', 'no broker group is registered')
   const outcomes = await Promise.allSettled(
-    names.map(async (name) => ({ broker: name, ...(await call(admin, name, upgradeOperations.describeUpgrade, {})) })),
+    names.map(async (name) => ({ broker: name, ...(await connection.call(name, describeUpgrade, {})) })),
   )
   const groups = outcomes.flatMap((outcome) => (outcome.status === 'fulfilled' ? [outcome.value] : []))
   const rows = groups.map((group) => [

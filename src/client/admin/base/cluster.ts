@@ -1,10 +1,9 @@
 /** The cluster-wide metadata of RaftMQ broker groups (docs/operations/scaling.md). */
 import { clusterContracts } from '../../../domain/contracts/cluster.ts'
 import type { Contract, ResultOf } from '../../../domain/contracts/contract.ts'
-import type { Guard } from '../../../lib/guards.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
-import { call, type InvokeOptions, operationRequest } from '../../core/broker-client.ts'
-import { clientErrors, responseCodeOf } from '../../core/errors.ts'
+import { call } from '../../core/broker-client.ts'
+import { responseCodeOf } from '../../core/errors.ts'
 import { compareText } from '../../core/message-queue.ts'
 import { type BrokerGroup, leaderOf } from '../../core/topic-route.ts'
 import type { AdminConnection } from './connection.ts'
@@ -49,23 +48,6 @@ export type NodeView = ResultOf<typeof clusterContracts.describeCluster>
 
 /** A node responds from memory, so a longer wait only delays the report of one that hangs. */
 const DESCRIBE_TIMEOUT_MS = 1_500
-
-/** Calls a public operation on the leader of `group`, and returns its JSON result. */
-export async function callOperation(
-  connection: AdminConnection,
-  group: BrokerGroup,
-  operation: string,
-  request: object,
-  options?: InvokeOptions,
-): Promise<unknown> {
-  return JSON.parse((await connection.leader(group, operationRequest(operation, request), options)).body.toString())
-}
-
-/** @throws `CLIENT_PROTOCOL` */
-export function checkedResult<Result>(guard: Guard<Result>, operation: string, result: unknown): Result {
-  if (guard(result)) return result
-  throw clientErrors.create('CLIENT_PROTOCOL', `malformed result of ${operation}`)
-}
 
 /** Calls an operation that every node serves, on the first node of `group` that responds. */
 export async function askAnyNode<Input extends object, Result>(
