@@ -11,7 +11,7 @@ import { RaftmqCode } from '../../remoting/codes.ts'
 import { name, required } from '../../net/shape.ts'
 import { defineHeader } from '../../remoting/header.ts'
 import { type Route, route } from '../../remoting/route.ts'
-import { protocolRequestOf, usernameOf, withBody } from './bindings/binding.ts'
+import { protocolRequestOf, usernameOf, withJson } from './bindings/binding.ts'
 import { sessionOf } from './bindings/session.ts'
 import { callThrough } from './tapped-call.ts'
 
@@ -53,7 +53,7 @@ export function publicOperationsRoute({ api, operations }: PublicOperationsDeps)
         arrival: call.arrival,
       }
       const result = await promised((done) => callThrough(call, api, [operation, context, request, done]))
-      return withBody(Buffer.from(JSON.stringify(result ?? null)))
+      return withJson(result)
     },
   })
 }

@@ -49,7 +49,6 @@ import {
   TopicQueueMappingDetail,
 } from '../../../remoting/bodies/topic.ts'
 import { RequestCode, ResponseCode } from '../../../remoting/codes.ts'
-import { EmptyHeader } from '../../../remoting/header.ts'
 import { GetConsumeStatsInBrokerRequestHeader } from '../../../remoting/headers/broker.ts'
 import {
   ResetOffsetRequestHeader,
@@ -170,7 +169,6 @@ const topicBindings: readonly Binding[] = [
   }),
   bind(adminOperations.updateTopics, {
     code: RequestCode.UPDATE_AND_CREATE_TOPIC_LIST,
-    header: EmptyHeader,
     decode: (_header, { body }) => ({
       topics: CreateTopicListRequestBody.decode(body).topicConfigList.map(topicFromBody),
     }),
@@ -179,17 +177,14 @@ const topicBindings: readonly Binding[] = [
     code: RequestCode.DELETE_TOPIC_IN_BROKER,
     header: DeleteTopicRequestHeader,
     invalidHeaderCode: ResponseCode.INVALID_PARAMETER,
-    decode: (header) => header,
   }),
   bind(adminOperations.deleteTopics, {
     code: RequestCode.DELETE_TOPIC_IN_BROKER_LIST,
-    header: EmptyHeader,
     decode: (_header, { body }) => ({ topics: DeleteTopicListRequestBody.decode(body).topicList }),
   }),
   bind(adminOperations.getTopic, {
     code: RequestCode.GET_TOPIC_CONFIG,
     header: GetTopicConfigRequestHeader,
-    decode: (header) => header,
     encode: ({ config, mapping }) =>
       withBody(
         TopicConfigAndQueueMapping.encode({
@@ -232,14 +227,11 @@ const topicBindings: readonly Binding[] = [
   }),
   bind(adminOperations.listSystemTopics, {
     code: RequestCode.GET_SYSTEM_TOPIC_LIST_FROM_BROKER,
-    header: EmptyHeader,
-    decode: () => ({}),
     encode: (topicList) => withBody(TopicList.encode({ brokerAddr: undefined, topicList })),
   }),
   bind(adminOperations.getTopicStats, {
     code: RequestCode.GET_TOPIC_STATS_INFO,
     header: GetTopicStatsInfoRequestHeader,
-    decode: (header) => header,
     encode: async (stats, _header, _identity, clock) =>
       withBody(
         await encodeLarge(clock, [TopicStatsTable, 'offsetTable'], stats.offsetTable, (offsetTable) => ({
@@ -251,7 +243,6 @@ const topicBindings: readonly Binding[] = [
   bind(adminOperations.listGroupsOfTopic, {
     code: RequestCode.QUERY_TOPIC_CONSUME_BY_WHO,
     header: QueryTopicConsumeByWhoRequestHeader,
-    decode: (header) => header,
     encode: (groupList) => withBody(GroupList.encode({ groupList })),
   }),
 ]
@@ -267,7 +258,6 @@ const groupBindings: readonly Binding[] = [
   }),
   bind(adminOperations.updateGroups, {
     code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST,
-    header: EmptyHeader,
     decode: (_header, { body }) => ({ groups: SubscriptionGroupList.decode(body).groupConfigList.map(groupFromBody) }),
   }),
   bind(adminOperations.deleteGroup, {
@@ -277,7 +267,6 @@ const groupBindings: readonly Binding[] = [
   }),
   bind(adminOperations.deleteGroups, {
     code: RequestCode.DELETE_SUBSCRIPTION_GROUP_LIST,
-    header: EmptyHeader,
     decode(_header, { body }) {
       const { groupNameList, cleanOffset } = DeleteSubscriptionGroupListRequestBody.decode(body)
       return { groups: groupNameList, withOffsets: cleanOffset }
@@ -286,7 +275,6 @@ const groupBindings: readonly Binding[] = [
   bind(adminOperations.getGroup, {
     code: RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG,
     header: GetSubscriptionGroupConfigRequestHeader,
-    decode: (header) => header,
     encode: (group) => withBody(SubscriptionGroupConfig.encode(groupBody(group))),
   }),
   bind(adminOperations.listGroups, {
@@ -311,7 +299,6 @@ const groupBindings: readonly Binding[] = [
   bind(adminOperations.setGroupReadable, {
     code: RequestCode.UPDATE_AND_GET_GROUP_FORBIDDEN,
     header: UpdateGroupForbiddenRequestHeader,
-    decode: (header) => header,
     encode: (readable, { group, topic }) => withBody(GroupForbidden.encode({ group, topic, readable })),
   }),
   bind(adminOperations.getGroupProgress, {
@@ -348,13 +335,11 @@ const groupBindings: readonly Binding[] = [
   bind(adminOperations.listTopicsOfGroup, {
     code: RequestCode.QUERY_TOPICS_BY_CONSUMER,
     header: QueryTopicsByConsumerRequestHeader,
-    decode: (header) => header,
     encode: (topicList, _header, { address }) => withBody(TopicList.encode({ brokerAddr: address, topicList })),
   }),
   bind(adminOperations.getSubscription, {
     code: RequestCode.QUERY_SUBSCRIPTION_BY_CONSUMER,
     header: QuerySubscriptionByConsumerRequestHeader,
-    decode: (header) => header,
     encode: (subscriptionData, { group, topic }) =>
       withBody(QuerySubscriptionResponseBody.encode({ group, topic, subscriptionData })),
   }),
@@ -381,8 +366,6 @@ const offsetBindings: readonly Binding[] = [
   }),
   bind(adminOperations.listConsumerOffsets, {
     code: RequestCode.GET_ALL_CONSUMER_OFFSET,
-    header: EmptyHeader,
-    decode: () => ({}),
     encode: async (offsets, _header, _identity, clock) =>
       withBody(
         await encodeLarge(
@@ -396,15 +379,12 @@ const offsetBindings: readonly Binding[] = [
   }),
   bind(adminOperations.listDelayOffsets, {
     code: RequestCode.GET_ALL_DELAY_OFFSET,
-    header: EmptyHeader,
-    decode: () => ({}),
     encode: (offsets) =>
       withBody(DelayOffsetSerializeWrapper.encode({ dataVersion: noDataVersion, offsetTable: new Map(offsets) })),
   }),
   bind(adminOperations.getConsumeTimeSpans, {
     code: RequestCode.QUERY_CONSUME_TIME_SPAN,
     header: QueryConsumeTimeSpanRequestHeader,
-    decode: (header) => header,
     encode: (consumeTimeSpanSet) => withBody(QueryConsumeTimeSpanBody.encode({ consumeTimeSpanSet })),
   }),
   bind(adminOperations.getCorrectionOffsets, {
@@ -476,7 +456,6 @@ const messageBindings: readonly Binding[] = [
   bind(adminOperations.viewMessage, {
     code: RequestCode.VIEW_MESSAGE_BY_ID,
     header: ViewMessageRequestHeader,
-    decode: (header) => header,
     encode: withBody,
   }),
 ]
@@ -502,13 +481,10 @@ const clientBindings: readonly Binding[] = [
   bind(adminOperations.describeProducers, {
     code: RequestCode.GET_PRODUCER_CONNECTION_LIST,
     header: GetProducerConnectionListRequestHeader,
-    decode: (header) => header,
     encode: (members) => withBody(ProducerConnection.encode({ connectionSet: members.map(connectionBody) })),
   }),
   bind(adminOperations.listProducers, {
     code: RequestCode.GET_ALL_PRODUCER_INFO,
-    header: EmptyHeader,
-    decode: () => ({}),
     encode(groups) {
       return withBody(
         ProducerTableInfo.encode({

@@ -19,7 +19,7 @@ import type { Log } from '../../../lib/log.ts'
 import { ERROR_FIELD, ResponseCode, requestCodeName } from '../../../remoting/codes.ts'
 import type { HeaderRecord } from '../../../remoting/fields.ts'
 import type { Body } from '../../../remoting/frame-writer.ts'
-import type { HeaderSchema } from '../../../remoting/header.ts'
+import { EmptyHeader, type HeaderSchema } from '../../../remoting/header.ts'
 import { type Call, type Origin, type Reply, type Route, route } from '../../../remoting/route.ts'
 import { AccessField } from '../../../remoting/signature.ts'
 import { presentedCredentials } from './presented-credentials.ts'
@@ -38,10 +38,12 @@ export type RequestFrame = Pick<Call, 'code' | 'fields' | 'body' | 'version'> &
 
 export interface BindingSpec<Request, Result, Header> {
   readonly code: number
-  readonly header: HeaderSchema<Header>
+  /** Default: no fields. */
+  readonly header?: HeaderSchema<Header>
   /** The response code for an invalid header. Default SYSTEM_ERROR. */
   readonly invalidHeaderCode?: number
-  readonly decode: (header: Header, frame: RequestFrame) => NoInfer<Request>
+  /** It may be omitted if the header is a valid request. */
+  readonly decode?: (header: Header, frame: RequestFrame) => NoInfer<Request>
   /** Default: SUCCESS without content. */
   readonly encode?: (
     result: Result,
@@ -96,6 +98,7 @@ const CLOSE_WAIT_MS = 20
 export const SUCCESS: Reply = { code: ResponseCode.SUCCESS }
 export const withHeader = (header: HeaderRecord): Reply => ({ code: ResponseCode.SUCCESS, header })
 export const withBody = (body: Body): Reply => ({ code: ResponseCode.SUCCESS, body })
+export const withJson = (result: unknown): Reply => withBody(Buffer.from(JSON.stringify(result ?? null)))
 
 /**
  * Lists the broker groups that have applied a cluster-wide change and those that have not yet. Our client then need not
@@ -106,17 +109,26 @@ export const withPropagation = ({ members, applied, pending }: Propagation, head
 
 const DENIALS: ReadonlySet<string | undefined> = new Set(['BROKER_NO_PERMISSION', 'BROKER_UNAUTHENTICATED'])
 
-export function bind<Request, Result, Header>(
+export function bind<Request, Result, Header = object>(
   operation: Operation<Request, Result>,
-  spec: BindingSpec<Request, Result, Header>,
-): Binding {
-  const { code, decode, encode, encodeError, releasesFrame, bornMs } = spec
+  spec: BindingSpec<Request, Result, Header> & NoInfer<Header extends Request ? unknown : { readonly decode: unknown }>,
+): Binding
+export function bind(operation: Operation, spec: BindingSpec<unknown, unknown, unknown>): Binding {
+  const {
+    code,
+    header: schema = EmptyHeader,
+    decode = (header) => header,
+    encode,
+    encodeError,
+    releasesFrame,
+    bornMs,
+  } = spec
   return {
     code,
     operation,
     bornMs,
     denial: (authorizer, requester, frame, isFinal) =>
-      authorizer.denial(operation, requester, () => decode(spec.header.decode(frame.fields), frame), isFinal),
+      authorizer.denial(operation, requester, () => decode(schema.decode(frame.fields), frame), isFinal),
     route({ broker, identity, clock, log, options }) {
       const protocolRequest = protocolRequestOf(code)
       const isWhitelisted = options.authorizationWhitelist.map(Number).includes(code)
@@ -143,14 +155,14 @@ export function bind<Request, Result, Header>(
 
       return route({
         code,
-        request: spec.header,
+        request: schema,
         illegal: spec.invalidHeaderCode ?? ResponseCode.SYSTEM_ERROR,
         handle(header, call) {
           const request = decode(header, call)
           if (releasesFrame !== undefined) call.hold()
           const context = new CallContext(call, protocolRequest, isWhitelisted)
           if (bornMs !== undefined && call.arrival?.hasWaited === true) context.wasBornAt(bornMs(call), clock)
-          const done: Callback<Result> = (...outcome) => {
+          const done: Callback<unknown> = (...outcome) => {
             if (outcome[0] !== undefined) return respondWithError(context, outcome[0])
             let reply: Reply | Promise<Reply>
             try {

@@ -22,7 +22,6 @@ import {
 } from '../../../remoting/bodies/queue.ts'
 import { ResponseCode, PullFlag, RaftmqCode, RequestCode } from '../../../remoting/codes.ts'
 import { EXTRA_POP_QUEUE_IDS } from '../../../message/pop-limits.ts'
-import { EmptyHeader } from '../../../remoting/header.ts'
 import { UnregisterClientRequestHeader, GetConsumerListByGroupRequestHeader } from '../../../remoting/headers/client.ts'
 import {
   QueryConsumerOffsetRequestHeader,
@@ -230,31 +229,26 @@ export const consumeBindings: readonly Binding[] = [
   bind(consumeOperations.getQueueBounds, {
     code: RequestCode.GET_MAX_OFFSET,
     header: GetMaxOffsetRequestHeader,
-    decode: (header) => header,
     encode: ({ max }) => withHeader({ offset: max }),
   }),
   bind(consumeOperations.getQueueBounds, {
     code: RequestCode.GET_MIN_OFFSET,
     header: GetMinOffsetRequestHeader,
-    decode: (header) => header,
     encode: ({ min }) => withHeader({ offset: min }),
   }),
   bind(consumeOperations.getEarliestStoreTime, {
     code: RequestCode.GET_EARLIEST_MSG_STORETIME,
     header: GetEarliestMsgStoretimeRequestHeader,
-    decode: (header) => header,
     encode: (timestamp) => withHeader({ timestamp }),
   }),
   bind(consumeOperations.lockQueues, {
     code: RequestCode.LOCK_BATCH_MQ,
-    header: EmptyHeader,
     decode: decodeLocks,
     encode: (lockOKMQSet) => withBody(LockBatchResponseBody.encode({ lockOKMQSet })),
   }),
-  bind(consumeOperations.unlockQueues, { code: RequestCode.UNLOCK_BATCH_MQ, header: EmptyHeader, decode: decodeLocks }),
+  bind(consumeOperations.unlockQueues, { code: RequestCode.UNLOCK_BATCH_MQ, decode: decodeLocks }),
   bind(consumeOperations.getAssignment, {
     code: RequestCode.QUERY_ASSIGNMENT,
-    header: EmptyHeader,
     decode(_header, { body }) {
       const { topic, consumerGroup, clientId, messageModel, strategyName } = QueryAssignmentRequestBody.decode(body)
       return { topic, group: consumerGroup, clientId, messageModel, strategy: strategyName }
@@ -275,7 +269,6 @@ export const consumeBindings: readonly Binding[] = [
   }),
   bind(consumeOperations.setRequestMode, {
     code: RequestCode.SET_MESSAGE_REQUEST_MODE,
-    header: EmptyHeader,
     decode(_header, { body }) {
       const { consumerGroup, ...rest } = SetMessageRequestModeRequestBody.decode(body)
       return { group: consumerGroup, ...rest }
@@ -283,8 +276,6 @@ export const consumeBindings: readonly Binding[] = [
   }),
   bind(consumeOperations.listRequestModes, {
     code: RequestCode.GET_ALL_MESSAGE_REQUEST_MODE,
-    header: EmptyHeader,
-    decode: () => ({}),
     encode(modes) {
       const messageRequestModeMap = new Map<string, Map<string, SetMessageRequestModeRequestBody>>()
       for (const { group, ...mode } of modes) {
@@ -296,7 +287,6 @@ export const consumeBindings: readonly Binding[] = [
   }),
   bind(sessionOperations.heartbeat, {
     code: RequestCode.HEART_BEAT,
-    header: EmptyHeader,
     decode: (_header, frame) => decodeHeartbeat(frame),
     encode: (result) =>
       withHeader({
@@ -315,7 +305,6 @@ export const consumeBindings: readonly Binding[] = [
   }),
   bind(sessionOperations.checkFilter, {
     code: RequestCode.CHECK_CLIENT_CONFIG,
-    header: EmptyHeader,
     decode(_header, { body }) {
       const { expressionType, subString } = CheckClientRequestBody.decode(body).subscriptionData
       return { type: expressionType, expression: subString }
@@ -338,10 +327,5 @@ export const consumeBindings: readonly Binding[] = [
     header: PassQueueRequestHeader,
     decode: ({ consumerGroup, topic, queueId, clientId }) => ({ group: consumerGroup, topic, queueId, clientId }),
   }),
-  bind(sessionOperations.ping, {
-    code: RaftmqCode.PROBE_PATH,
-    header: EmptyHeader,
-    decode: () => ({}),
-    encode: () => withBody(PATH_PROBE_BODY),
-  }),
+  bind(sessionOperations.ping, { code: RaftmqCode.PROBE_PATH, encode: () => withBody(PATH_PROBE_BODY) }),
 ]

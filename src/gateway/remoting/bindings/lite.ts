@@ -24,7 +24,6 @@ import {
   type OffsetOption,
 } from '../../../remoting/bodies/lite.ts'
 import { RequestCode, ResponseCode } from '../../../remoting/codes.ts'
-import { EmptyHeader } from '../../../remoting/header.ts'
 import {
   AckLiteMessageRequestHeader,
   GetLiteClientInfoRequestHeader,
@@ -126,7 +125,6 @@ export const liteConsumeBindings: readonly Binding[] = [
   }),
   bind(liteOperations.syncLiteSubscription, {
     code: RequestCode.LITE_SUBSCRIPTION_CTL,
-    header: EmptyHeader,
     decode: decodeSync,
     encodeError: (error) =>
       errorCode(error) === 'BROKER_LIMIT_EXCEEDED'
@@ -147,8 +145,6 @@ export const liteConsumeBindings: readonly Binding[] = [
 export const liteAdminBindings: readonly Binding[] = [
   bind(liteOperations.getBrokerLiteInfo, {
     code: RequestCode.GET_BROKER_LITE_INFO,
-    header: EmptyHeader,
-    decode: () => ({}),
     encode: (info) =>
       withBody(
         GetBrokerLiteInfoResponseBody.encode({

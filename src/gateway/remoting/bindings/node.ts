@@ -12,7 +12,7 @@ import { UserInfo, AclInfo, UserInfoList, AclInfoList } from '../../../remoting/
 import { KvTable, BrokerStatsData } from '../../../remoting/bodies/broker.ts'
 import { ResponseCode, RequestCode, RaftmqCode } from '../../../remoting/codes.ts'
 import { int32, name, optional, required } from '../../../net/shape.ts'
-import { defineHeader, EmptyHeader } from '../../../remoting/header.ts'
+import { defineHeader } from '../../../remoting/header.ts'
 import {
   UserRequestHeader,
   AclRequestHeader,
@@ -29,7 +29,16 @@ import {
 import { ViewBrokerStatsDataRequestHeader } from '../../../remoting/headers/broker.ts'
 import { ChangeMembersRequestHeader, JoinMasterRequestHeader } from '../../../remoting/headers/members.ts'
 import type { Reply } from '../../../remoting/route.ts'
-import { type RequestFrame, type Binding, bind, SUCCESS, withBody, withHeader, withPropagation } from './binding.ts'
+import {
+  bind,
+  type Binding,
+  type RequestFrame,
+  SUCCESS,
+  withBody,
+  withHeader,
+  withJson,
+  withPropagation,
+} from './binding.ts'
 
 const TransferLeadershipRequestHeader = defineHeader({ to: required(name) })
 /** `voters` are comma-separated node ids. */
@@ -106,7 +115,6 @@ export const nodeBindings: readonly Binding[] = [
   bind(authOperations.listUsers, {
     code: RequestCode.AUTH_LIST_USER,
     header: ListUsersRequestHeader,
-    decode: (header) => header,
     encode: (users) => (users.length === 0 ? SUCCESS : withBody(UserInfoList.encode(users.map(userBody)))),
   }),
   bind(authOperations.updateAcl, {
@@ -128,31 +136,25 @@ export const nodeBindings: readonly Binding[] = [
   bind(authOperations.deleteAcl, {
     code: RequestCode.AUTH_DELETE_ACL,
     header: DeleteAclRequestHeader,
-    decode: (header) => header,
     encode: (result) => withPropagation(result),
   }),
   bind(authOperations.getAcl, {
     code: RequestCode.AUTH_GET_ACL,
     header: AclRequestHeader,
-    decode: (header) => header,
     encode: (acl) => (acl === undefined ? SUCCESS : withBody(AclInfo.encode(aclBody(acl)))),
   }),
   bind(authOperations.listAcls, {
     code: RequestCode.AUTH_LIST_ACL,
     header: ListAclsRequestHeader,
-    decode: (header) => header,
     encode: (acls) => (acls.length === 0 ? SUCCESS : withBody(AclInfoList.encode(acls.map(aclBody)))),
   }),
 
   bind(adminOperations.getConfig, {
     code: RequestCode.GET_BROKER_CONFIG,
-    header: EmptyHeader,
-    decode: () => ({}),
     encode: ({ text, version }) => ({ ...withHeader({ version: JSON.stringify(version) }), body: Buffer.from(text) }),
   }),
   bind(adminOperations.updateConfig, {
     code: RequestCode.UPDATE_BROKER_CONFIG,
-    header: EmptyHeader,
     decode: (_header, { body }) => ({ text: body.toString() }),
     encode({ saveError, isReplicated }) {
       if (saveError !== undefined) {
@@ -163,8 +165,6 @@ export const nodeBindings: readonly Binding[] = [
   }),
   bind(adminOperations.getRuntimeInfo, {
     code: RequestCode.GET_BROKER_RUNTIME_INFO,
-    header: EmptyHeader,
-    decode: () => ({}),
     encode(rows) {
       const body = encodedRuntimeInfo.get(rows) ?? KvTable.encode({ table: new Map(rows) })
       encodedRuntimeInfo.set(rows, body)
@@ -178,13 +178,9 @@ export const nodeBindings: readonly Binding[] = [
     encode: ({ minute, hour, day }) =>
       withBody(BrokerStatsData.encode({ statsMinute: minute, statsHour: hour, statsDay: day })),
   }),
-  bind(maintenanceOperations.deleteExpiredSegments, {
-    code: RequestCode.DELETE_EXPIRED_COMMITLOG,
-    header: EmptyHeader,
-    decode: () => ({}),
-  }),
+  bind(maintenanceOperations.deleteExpiredSegments, { code: RequestCode.DELETE_EXPIRED_COMMITLOG }),
   ...[RequestCode.CLEAN_EXPIRED_CONSUMEQUEUE, RequestCode.CLEAN_UNUSED_TOPIC, RequestCode.POP_ROLLBACK].map((code) =>
-    bind(maintenanceOperations.cleanUp, { code, header: EmptyHeader, decode: () => ({}) }),
+    bind(maintenanceOperations.cleanUp, { code }),
   ),
 
   bind(adminOperations.listPendingMessages, {
@@ -208,13 +204,10 @@ export const nodeBindings: readonly Binding[] = [
   bind(adminOperations.listConnections, {
     code: RaftmqCode.LIST_CONNECTIONS,
     header: defineHeader({ search: optional(name) }),
-    decode: (header) => header,
-    encode: (result) => withBody(Buffer.from(JSON.stringify(result))),
+    encode: withJson,
   }),
   bind(adminOperations.getMetadataDigest, {
     code: RaftmqCode.GET_TABLES_STATE,
-    header: EmptyHeader,
-    decode: () => ({}),
     encode: (state) => withHeader({ ...state }),
   }),
   bind(maintenanceOperations.openBackup, {
@@ -233,40 +226,27 @@ export const nodeBindings: readonly Binding[] = [
   bind(maintenanceOperations.readBackup, {
     code: RaftmqCode.READ_BACKUP,
     header: ReadBackupRequestHeader,
-    decode: (header) => header,
     encode: ({ bytes }) => withBody(bytes),
   }),
-  bind(maintenanceOperations.closeBackup, {
-    code: RaftmqCode.CLOSE_BACKUP,
-    header: CloseBackupRequestHeader,
-    decode: (header) => header,
-  }),
+  bind(maintenanceOperations.closeBackup, { code: RaftmqCode.CLOSE_BACKUP, header: CloseBackupRequestHeader }),
   bind(groupOperations.transferLeadership, {
     code: RaftmqCode.TRANSFER_LEADERSHIP,
     header: TransferLeadershipRequestHeader,
-    decode: (header) => header,
   }),
   bind(groupOperations.acceptUntrustedVotes, {
     code: RaftmqCode.ACCEPT_UNTRUSTED_VOTES,
     header: AcceptUntrustedVotesRequestHeader,
     decode: ({ voters }) => ({ voters: voters.split(',') }),
   }),
-  bind(groupOperations.listMembers, {
-    code: RaftmqCode.GET_MEMBERS,
-    header: EmptyHeader,
-    decode: () => ({}),
-    encode: (members) => withBody(Buffer.from(JSON.stringify(members))),
-  }),
+  bind(groupOperations.listMembers, { code: RaftmqCode.GET_MEMBERS, encode: withJson }),
   bind(groupOperations.changeMembers, {
     code: RaftmqCode.CHANGE_MEMBERS,
     header: ChangeMembersRequestHeader,
-    decode: (header) => header,
     encodeError: encodeRaftError,
   }),
   bind(groupOperations.joinMaster, {
     code: RaftmqCode.JOIN_MASTER,
     header: JoinMasterRequestHeader,
-    decode: (header) => header,
     encode: (id) => withHeader({ id }),
     encodeError: encodeRaftError,
   }),

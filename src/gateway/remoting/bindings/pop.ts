@@ -17,7 +17,6 @@ import { POPPED_BATCH_MESSAGES_MAX } from '../../../message/pop-limits.ts'
 import { popRetryTopic, retryFlag } from '../../../message/pop-retries.ts'
 import { BatchAckMessageRequestBody } from '../../../remoting/bodies/queue.ts'
 import { ResponseCode, RequestCode } from '../../../remoting/codes.ts'
-import { EmptyHeader } from '../../../remoting/header.ts'
 import {
   AckMessageRequestHeader,
   PopMessageRequestHeader,
@@ -189,7 +188,7 @@ export const popBindings: readonly Binding[] = [
       decode: (header) => ({ topic: header.topic, group: header.consumerGroup, acks: [decodeLiteReceipt(header)] }),
     }),
   ),
-  bind(popOperations.ackBatch, { code: RequestCode.BATCH_ACK_MESSAGE, header: EmptyHeader, decode: decodeAckBatch }),
+  bind(popOperations.ackBatch, { code: RequestCode.BATCH_ACK_MESSAGE, decode: decodeAckBatch }),
   unlessField(
     'liteTopic',
     bind(popOperations.changeInvisibility, {

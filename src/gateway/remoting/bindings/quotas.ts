@@ -51,7 +51,6 @@ export const quotaBindings: readonly Binding[] = [
   bind(quotaOperations.listQuotas, {
     code: RaftmqCode.LIST_QUOTAS,
     header: ListQuotasRequestHeader,
-    decode: ({ after }) => ({ after }),
     encode({ quotas, next }) {
       const rows = quotas.map(({ type, name, messagesPerSecond, bytesPerSecond, connections }) => ({
         type,

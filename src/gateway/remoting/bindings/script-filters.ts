@@ -19,13 +19,11 @@ export const scriptFilterBindings: readonly Binding[] = [
   bind(scriptFilterOperations.deleteScriptFilter, {
     code: RaftmqCode.DELETE_SCRIPT_FILTER,
     header: ScriptFilterRequestHeader,
-    decode: ({ group }) => ({ group }),
     encode: (existed) => withHeader({ existed }),
   }),
   bind(scriptFilterOperations.listScriptFilters, {
     code: RaftmqCode.GET_SCRIPT_FILTERS,
     header: GetScriptFiltersRequestHeader,
-    decode: ({ group }) => ({ group }),
     encode: ({ isEnabled, filters }) =>
       withBody(
         ScriptFilterList.encode({ isEnabled, filters: filters.map((one) => ({ lastError: undefined, ...one })) }),

@@ -2,25 +2,21 @@
 import { adminOperations } from '../../../broker/management/admin/operations.ts'
 import { DeletedRows, RowKeys, RowPage, RowQuery, UsageQuery, UsageReport } from '../../../remoting/bodies/usage.ts'
 import { RaftmqCode } from '../../../remoting/codes.ts'
-import { EmptyHeader } from '../../../remoting/header.ts'
 import { type Binding, bind, withBody } from './binding.ts'
 
 export const usageBindings: readonly Binding[] = [
   bind(adminOperations.getUsage, {
     code: RaftmqCode.GET_USAGE,
-    header: EmptyHeader,
     decode: (_header, { body }) => UsageQuery.decode(body),
     encode: (budgets) => withBody(UsageReport.encode({ budgets })),
   }),
   bind(adminOperations.listRows, {
     code: RaftmqCode.LIST_ROWS,
-    header: EmptyHeader,
     decode: (_header, { body }) => RowQuery.decode(body),
     encode: (page) => withBody(RowPage.encode(page)),
   }),
   bind(adminOperations.deleteRows, {
     code: RaftmqCode.DELETE_ROWS,
-    header: EmptyHeader,
     decode: (_header, { body }) => RowKeys.decode(body),
     encode: (result) => withBody(DeletedRows.encode(result)),
   }),
