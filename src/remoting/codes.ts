@@ -198,6 +198,8 @@ export const RaftmqCode = {
   CLOSE_BACKUP: 700_053,
   LIST_PENDING_MESSAGES: 700_071,
   LIST_CONNECTIONS: 700_072,
+  // From here on, and for GET_MEMBERS and LIST_CONNECTIONS, CALL_OPERATION serves the same operations. The client
+  // still sends these codes, because the previous release serves only them.
   GET_USAGE: 700_151,
   LIST_ROWS: 700_152,
   DELETE_ROWS: 700_153,

@@ -2,7 +2,7 @@
  * The bounds of request fields (docs/reference/limits.md). They limit what any request can make a node hold, and admit
  * everything that stock clients send. Features apply their own, stricter rules afterwards, with RocketMQ's error texts.
  */
-import { arrayOf, maybe, recordOf, stringOf } from '../../lib/guards.ts'
+import { arrayOf, literal, maybe, recordOf, stringOf } from '../../lib/guards.ts'
 
 export const CLIENT_ID_LENGTH_MAX = 1_024
 /** The names, tags or acknowledgements of one request. */
@@ -33,3 +33,5 @@ export const attributes = recordOf(shortText, 64, name)
 export const rowKey = stringOf(70_000)
 /** The names of the settings that a request changes. */
 export const changed = maybe(arrayOf(shortText, 64))
+/** Limits a request that stores a row to creating it, or to changing it. */
+export const only = maybe(literal('create', 'update'))

@@ -2,13 +2,13 @@
  * A tool reads a row, changes it and sends it back, and others may change the row meanwhile. So the request says what
  * the tool intends, and the leader applies that to the row as it is by then.
  */
-import { type Guarded, literal, maybe, shape } from '../../../lib/guards.ts'
-import { changed } from './fields.ts'
+import { type Guarded, shape } from '../../../lib/guards.ts'
+import { changed, only } from './fields.ts'
 import { brokerError } from '../common/errors.ts'
 
 export const Edit = shape({
   /** Refuses the change if the row exists, or if it does not. */
-  only: maybe(literal('create', 'update')),
+  only,
   /** The fields to take from the request. The others keep their present values. Default: all. */
   changed,
 })

@@ -1,8 +1,8 @@
 /** Sets, deletes and lists quotas. */
+import type { QuotaChange, QuotaEntity } from '../../../domain/contracts/quotas.ts'
 import { DEFAULT_QUOTA, QUOTA_LIMITS } from '../../../domain/quota.ts'
 import { groupNameError, topicNameError } from '../../../message/topic-name.ts'
 import type { QuotaHandlers } from './operations.ts'
-import type { QuotaChange, QuotaEntity } from './shapes.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import { brokerError } from '../common/errors.ts'
 import { chargedTo, type Proposals } from '../common/ports.ts'

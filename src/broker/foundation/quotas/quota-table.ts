@@ -2,9 +2,9 @@
  * The cluster-wide table of quotas. A quota outlives its user, topic or group, so deleting one of those does not lift
  * it.
  */
+import { QuotaChange, QuotaEntity, QuotaRow } from '../../../domain/contracts/quotas.ts'
 import { assert } from '../../../lib/assert.ts'
 import { DEFAULT_QUOTA, QUOTA_LIMITS, QUOTA_TYPES, type QuotaLimitName, type QuotaType } from '../../../domain/quota.ts'
-import { QuotaChange, QuotaEntity, QuotaRow } from './shapes.ts'
 import { type TableBudget, textBytes } from '../common/budgets.ts'
 import { command, commandGrowth, commandHandlers, defineCommands } from '../common/commands.ts'
 import type { ReplicatedTable } from '../common/ports.ts'

@@ -1,8 +1,8 @@
 /** Quotas, a RaftMQ extension. */
 import { quotaOperations } from '../../../broker/foundation/quotas/operations.ts'
-import type { QuotaEntity } from '../../../broker/foundation/quotas/shapes.ts'
 import { parseOnly } from '../../../broker/foundation/api/edits.ts'
 import { brokerError } from '../../../broker/foundation/common/errors.ts'
+import type { QuotaEntity } from '../../../domain/contracts/quotas.ts'
 import { parseQuotaLimit, QUOTA_LIMIT_MAX, QUOTA_TYPES } from '../../../domain/quota.ts'
 import { QuotaList } from '../../../remoting/bodies/quota.ts'
 import { RaftmqCode } from '../../../remoting/codes.ts'
