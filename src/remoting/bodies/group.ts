@@ -80,21 +80,3 @@ export type GroupList = Of<typeof GroupList>
 /** Response body of UPDATE_AND_GET_GROUP_FORBIDDEN. */
 export const GroupForbidden = defineBody({ group: required(text), readable: optional(flag), topic: required(text) })
 export type GroupForbidden = Of<typeof GroupForbidden>
-
-/** Response body of GET_SCRIPT_FILTERS, a RaftMQ extension. */
-export const ScriptFilterList = defineBody({
-  isEnabled: required(flag),
-  filters: required(
-    listOf(
-      objectOf({
-        group: required(text),
-        source: required(text),
-        updatedAtMs: required(integer),
-        accepted: required(integer),
-        rejected: required(integer),
-        failed: required(integer),
-        lastError: optional(text),
-      }),
-    ),
-  ),
-})

@@ -1,12 +1,11 @@
 /** Manages script filters (SET_SCRIPT_FILTER, DELETE_SCRIPT_FILTER and GET_SCRIPT_FILTERS, RaftMQ extensions). */
 import type { RequestOf } from '../../../domain/contracts/contract.ts'
 import { definitionContracts } from '../../../domain/contracts/definitions.ts'
-import { ScriptFilterList } from '../../../remoting/bodies/group.ts'
+import { type ScriptFilter, scriptFilterContracts } from '../../../domain/contracts/script-filters.ts'
 import { RaftmqCode } from '../../../remoting/codes.ts'
-import type { Request } from '../../core/broker-client.ts'
+import { type Request, resultOf } from '../../core/broker-client.ts'
 import { compareText } from '../../core/message-queue.ts'
 import { checkGroupName } from '../../core/names.ts'
-import { decodeResponse } from '../../core/responses.ts'
 import { checkString } from '../../core/validation.ts'
 import { checkSelector, type AdminConnection, type BrokerSelector } from '../base/connection.ts'
 import type { BrokerGroup } from '../../core/topic-route.ts'
@@ -30,23 +29,9 @@ export interface FilteredMessage {
 }
 
 /** The filter of a consumer group on one broker group. The counts are the current leader's, since it started. */
-export interface ScriptFilterState {
-  /** The consumer group name. */
-  readonly group: string
+export interface ScriptFilterState extends ScriptFilter {
   /** The broker group name. */
   readonly broker: string
-  /** The JavaScript source. */
-  readonly source: string
-  /** When it was registered, in Unix milliseconds. */
-  readonly updatedAtMs: number
-  /** Evaluations that returned `true`. */
-  readonly accepted: number
-  /** Evaluations that returned `false`. */
-  readonly rejected: number
-  /** Evaluations that failed. Their messages were delivered. */
-  readonly failed: number
-  /** The last failure, with the position of its message. */
-  readonly lastError: string | undefined
 }
 
 /** The result of {@link ScriptFilters.list}. */
@@ -103,13 +88,11 @@ export class ScriptFilters {
   async list(group?: string, selector: BrokerSelector = {}): Promise<ScriptFilterListing> {
     if (group !== undefined) checkGroupName(group)
     checkSelector('list', selector)
+    const request = { code: RaftmqCode.GET_SCRIPT_FILTERS, header: { group } }
     const lists = await Promise.all(
       withLeaders(await this.#connection.brokersOf(selector)).map(async (broker) => {
-        const { body } = await this.#connection.leader(broker, {
-          code: RaftmqCode.GET_SCRIPT_FILTERS,
-          header: { group },
-        })
-        return { broker: broker.brokerName, ...decodeResponse(ScriptFilterList, body) }
+        const response = await this.#connection.leader(broker, request)
+        return { broker: broker.brokerName, ...resultOf(scriptFilterContracts.listScriptFilters, response) }
       }),
     )
     return {

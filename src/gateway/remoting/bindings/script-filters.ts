@@ -2,10 +2,9 @@
 import { isUtf8 } from 'node:buffer'
 import { brokerError } from '../../../broker/foundation/common/errors.ts'
 import { scriptFilterOperations } from '../../../broker/messaging/script-filters/operations.ts'
-import { ScriptFilterList } from '../../../remoting/bodies/group.ts'
 import { RaftmqCode } from '../../../remoting/codes.ts'
 import { GetScriptFiltersRequestHeader, ScriptFilterRequestHeader } from '../../../remoting/headers/group.ts'
-import { type Binding, bind, withBody, withHeader } from './binding.ts'
+import { bind, type Binding, withHeader, withJson } from './binding.ts'
 
 export const scriptFilterBindings: readonly Binding[] = [
   bind(scriptFilterOperations.setScriptFilter, {
@@ -24,9 +23,6 @@ export const scriptFilterBindings: readonly Binding[] = [
   bind(scriptFilterOperations.listScriptFilters, {
     code: RaftmqCode.GET_SCRIPT_FILTERS,
     header: GetScriptFiltersRequestHeader,
-    encode: ({ isEnabled, filters }) =>
-      withBody(
-        ScriptFilterList.encode({ isEnabled, filters: filters.map((one) => ({ lastError: undefined, ...one })) }),
-      ),
+    encode: withJson,
   }),
 ]
