@@ -35,17 +35,5 @@ export const UsageReport = defineBody({
 /** Request body of LIST_ROWS. */
 export const RowQuery = defineRequestBody({ budget: required(text), owner: optional(text), after: optional(text) })
 
-/** Response body of LIST_ROWS, in key order. */
-export const RowPage = defineBody({
-  rows: required(listOf(objectOf({ key: required(text), owner: required(text), bytes: required(integer) }))),
-  hasMore: required(flag),
-})
-
 /** Request body of DELETE_ROWS. */
 export const RowKeys = defineRequestBody({ budget: required(text), keys: required(listOf(text)) })
-
-/** Response body of DELETE_ROWS. */
-export const DeletedRows = defineBody({
-  deleted: required(integer),
-  failures: required(listOf(objectOf({ key: required(text), reason: required(text) }))),
-})

@@ -1,10 +1,10 @@
 /** The operations of administration: clients, topics, groups, offsets, messages, budgets and this node. */
 import { definitionContracts, isSubscriptionGroup, isTopicConfig } from '../../../domain/contracts/definitions.ts'
 import { reportContracts } from '../../../domain/contracts/reports.ts'
+import { usageContracts } from '../../../domain/contracts/usage.ts'
 import * as field from '../../foundation/api/fields.ts'
 import {
   arrayOf,
-  between,
   isBoolean,
   isCount,
   isInteger,
@@ -51,7 +51,6 @@ import { shownSettings } from '../../foundation/config/live-configuration.ts'
 import { toSetLimits } from '../../foundation/metadata/topic-limits.ts'
 
 const AUDITED_NAMES_MAX = 50
-const budgetAmounts = { bytes: isCount, rows: isCount, maxBytes: isCount }
 /** Permissions to read a whole metadata table or one row. A user who may write a row may also read it. */
 const tableOrRow =
   (onRow: typeof onTopic) =>
@@ -479,39 +478,21 @@ export const adminOperations = defineOperations({
     permissions: ({ topic }, clusterName) =>
       topic === undefined ? onCluster('Get')(undefined, clusterName) : onTopic(topic, 'Get'),
   }),
-  /** The leader's budgets with their largest owners (`limits/ledger.ts`). */
   getUsage: query({
-    request: shape({ maxOwners: between(0, 100) }),
-    result: arrayOf(
-      shape({
-        name: isString,
-        ...budgetAmounts,
-        isCache: isBoolean,
-        ownerCount: isCount,
-        refusals: isCount,
-        owners: arrayOf(shape({ owner: isString, ...budgetAmounts })),
-      }),
-    ),
+    ...usageContracts.getUsage,
     runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: onCluster('Get'),
   }),
-  /**
-   * A page of the rows that are charged to a budget, in key order. Needs `Update`, because the keys include the secret
-   * ids of JMS leases.
-   */
   listRows: query({
-    request: shape({ budget: field.keyword, owner: maybe(field.name), after: maybe(field.rowKey) }),
-    result: shape({ rows: arrayOf(shape({ key: isString, owner: isString, bytes: isCount })), hasMore: isBoolean }),
+    ...usageContracts.listRows,
     runsOn: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: onCluster('Update'),
     audit: ({ budget, owner }) => ['rows listed', { budget, owner }],
   }),
-  /** Keys that do not exist are ignored. */
   deleteRows: operation({
-    request: shape({ budget: field.keyword, keys: arrayOf(field.rowKey, 1_000) }),
-    result: shape({ deleted: isCount, failures: arrayOf(shape({ key: isString, reason: isString })) }),
+    ...usageContracts.deleteRows,
     runsOn: 'leader',
     expires: 'withTerm',
     callsAuditedOperations: true,

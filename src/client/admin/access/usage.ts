@@ -2,18 +2,23 @@
  * Reads budgets, and lists and deletes what clients have created (GET_USAGE, LIST_ROWS and DELETE_ROWS, RaftMQ
  * extensions).
  */
+import type { ResultOf } from '../../../domain/contracts/contract.ts'
+import { type Budget, usageContracts } from '../../../domain/contracts/usage.ts'
 import { mapInChunks } from '../../../lib/chunks.ts'
 import { topicNameError } from '../../../message/topic-name.ts'
-import { DeletedRows, RowKeys, RowPage, RowQuery, UsageQuery, UsageReport } from '../../../remoting/bodies/usage.ts'
+import { RowKeys, RowQuery, UsageQuery, UsageReport } from '../../../remoting/bodies/usage.ts'
 import { RaftmqCode, RequestCode } from '../../../remoting/codes.ts'
+import { resultOf } from '../../core/broker-client.ts'
 import { decodeResponse } from '../../core/responses.ts'
 import type { AdminConnection, BrokerSelector } from '../base/connection.ts'
 import { withProgress } from '../base/apply-to-each.ts'
 import { changeGroups } from '../base/change-groups.ts'
 
-export type BudgetReport = ReturnType<typeof UsageReport.decode>['budgets'][number] & { readonly broker: string }
-export type TableRow = ReturnType<typeof RowPage.decode>['rows'][number]
-export type Deletions = ReturnType<typeof DeletedRows.decode>
+const { listRows, deleteRows } = usageContracts
+
+export type BudgetReport = Budget & { readonly broker: string }
+export type TableRow = ResultOf<typeof listRows>['rows'][number]
+export type Deletions = ResultOf<typeof deleteRows>
 
 /**
  * Keys are deleted in small batches, because a forwarded request must finish before the follower times it out, and a
@@ -49,7 +54,7 @@ export class Usage {
     for (const group of await this.#connection.brokersOf(selector)) {
       for (let { after } = query, hasMore = true; hasMore;) {
         const request = { code: RaftmqCode.LIST_ROWS, body: RowQuery.encode({ budget, owner, after }) }
-        const page = decodeResponse(RowPage, (await this.#connection.leader(group, request)).body)
+        const page = resultOf(listRows, await this.#connection.leader(group, request))
         yield { broker: group.brokerName, rows: page.rows }
         hasMore = page.hasMore
         after = page.rows.at(-1)?.key
@@ -67,7 +72,7 @@ export class Usage {
         const response = await this.#connection.leader(group, request).catch((error: unknown) => {
           throw withProgress(error, at, `${at} of ${keys.length} keys were processed`)
         })
-        results.push(decodeResponse(DeletedRows, response.body))
+        results.push(resultOf(deleteRows, response))
       }
     })
     if (budget === 'topics') await mapInChunks(keys, (topic) => this.#deleteStaleRoute(topic))
@@ -79,13 +84,8 @@ export class Usage {
     const results: Deletions[] = []
     await changeGroups(this.#connection, selector, async ({ brokerName: broker }) => {
       for await (const { rows } of this.rows({ budget, owner }, { broker })) {
-        results.push(
-          await this.delete(
-            budget,
-            rows.map(({ key }) => key),
-            { broker },
-          ),
-        )
+        const keys = rows.map(({ key }) => key)
+        results.push(await this.delete(budget, keys, { broker }))
       }
     })
     return totalOf(results)
