@@ -1,4 +1,5 @@
 /** The features of the broker, and what a node provides to them. See docs/internals/adding-a-feature.md. */
+import type { GatewayConnection } from '../domain/contracts/nodes.ts'
 import type { Sandbox } from '../filter/script/sandbox.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Host } from '../message/record.ts'
@@ -14,7 +15,6 @@ import type {
   Wired,
   ForbiddenUses,
 } from './foundation/api/feature.ts'
-import type { GatewayConnection } from './foundation/api/shapes.ts'
 import { auditFeature } from './foundation/audit/feature.ts'
 import type { AuthorizerDeps } from './foundation/auth/authorizer.ts'
 import type { AccessLeaseDeps } from './foundation/auth/access-lease.ts'

@@ -1,5 +1,5 @@
 /** The optional listeners of a broker node or a proxy. Each is loaded only if it is enabled. */
-import type { GatewayConnection } from '../broker/foundation/api/shapes.ts'
+import type { GatewayConnection } from '../domain/contracts/nodes.ts'
 import type { ClusterApi } from '../gateway/routing/cluster-api.ts'
 import type { ProtocolGateway, ProtocolGatewayDeps } from '../gateway/routing/protocol-gateway.ts'
 import { grpcMetrics } from '../gateway/grpc/metrics.ts'

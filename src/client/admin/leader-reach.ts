@@ -1,9 +1,10 @@
 /** Tells a group without a leader from one whose leader this host cannot reach, and finds out why it cannot. */
+import { type MemberRow, nodeContracts } from '../../domain/contracts/nodes.ts'
 import { withoutBrackets } from '../../lib/hosts.ts'
 import { KvTable } from '../../remoting/bodies/broker.ts'
-import { MemberList } from '../../remoting/bodies/members.ts'
 import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
+import { resultOf } from '../core/broker-client.ts'
 import { ClientCore } from '../core/client-core.ts'
 import type { ResolvedClientOptions } from '../core/options.ts'
 import { decodeResponse } from '../core/responses.ts'
@@ -15,7 +16,6 @@ const PROBE_TIMEOUT_MS = 2_000
 
 /** Resolves to undefined if no response arrives. */
 type Probe = (address: string, code: number) => Promise<RemotingCommand | undefined>
-type Leader = ReturnType<typeof MemberList.decode>['members'][number]
 
 const hostOf = (address: string): string => address.slice(0, address.lastIndexOf(':'))
 
@@ -69,9 +69,10 @@ async function diagnose(
 }
 
 /** Only a leader lists the members, and the other nodes forward the request to it. The response fits in one packet. */
-async function leaderVia(probe: Probe, address: string): Promise<Leader | undefined> {
+async function leaderVia(probe: Probe, address: string): Promise<MemberRow | undefined> {
   const response = await probe(address, RaftmqCode.GET_MEMBERS)
-  return response?.code === 0 ? MemberList.decode(response.body).members.find(({ isLeader }) => isLeader) : undefined
+  if (response?.code !== 0) return undefined
+  return resultOf(nodeContracts.listMembers, response).members.find(({ isLeader }) => isLeader)
 }
 
 const nodeIdIn = (status: RemotingCommand | undefined): string | undefined =>

@@ -8,7 +8,7 @@
 import { hash } from 'node:crypto'
 import type { Principal, SignedCredentials } from '../../broker/foundation/api/context.ts'
 import { scopedName } from '../../broker/foundation/auth/scoped-name.ts'
-import type { GatewayConnection } from '../../broker/foundation/api/shapes.ts'
+import type { GatewayConnection } from '../../domain/contracts/nodes.ts'
 import { present } from '../../lib/assert.ts'
 import { type Clock, oncePerTurn, type Timer } from '../../lib/clock.ts'
 import { errorCode, formatErrorForLog } from '../../lib/errors.ts'

@@ -1,5 +1,5 @@
 /** The AMQP 1.0 gateway, which serves JMS clients. Importing this module loads rhea, so import it dynamically. */
-import type { GatewayConnection } from '../../broker/foundation/api/shapes.ts'
+import type { GatewayConnection } from '../../domain/contracts/nodes.ts'
 import { sleep, type Timer, withKeepAlive } from '../../lib/clock.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import type { Port } from '../../net/listeners.ts'

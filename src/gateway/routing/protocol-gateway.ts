@@ -2,10 +2,10 @@
  * What a broker node or a proxy needs from the gateway of an optional protocol, and what it provides
  * (`server/protocol-gateways.ts`).
  */
-import type { GatewayConnection } from '../../broker/foundation/api/shapes.ts'
 import type { amqpOptions } from '../../broker/foundation/config/options-amqp.ts'
 import type { mqttGatewayOptions } from '../../broker/foundation/config/options-mqtt.ts'
 import type { BrokerOptions } from '../../broker/foundation/config/options.ts'
+import type { GatewayConnection } from '../../domain/contracts/nodes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Listeners } from '../../net/listeners.ts'

@@ -1,16 +1,16 @@
-import * as z from 'zod'
 import { brokerOptionSubjects, brokerOptionTable } from '../../broker/foundation/config/options-table.ts'
 import { BrokerStats } from '../../client/admin/brokers/broker-stats.ts'
 import { setGroupMode } from '../../client/admin/group-modes.ts'
 import type { GroupChange } from '../../client/admin/brokers/member-admin.ts'
 import { Usage } from '../../client/admin/access/usage.ts'
 import { keyMappingWarning } from '../../client/admin/topics/key-mapping.ts'
-import { succeeded } from '../../client/core/broker-client.ts'
+import { resultOf, succeeded } from '../../client/core/broker-client.ts'
+import { nodeContracts } from '../../domain/contracts/nodes.ts'
 import { retentionContracts } from '../../domain/contracts/retention.ts'
 import { type Option, unitOf } from '../../lib/options.ts'
 import { RaftmqCode } from '../../remoting/codes.ts'
 import type { ParsedInput } from '../api/routes.ts'
-import { ConfigEntry, ProtocolConnection } from '../api/schemas.ts'
+import { ConfigEntry } from '../api/schemas.ts'
 import { consoleError } from '../core/errors.ts'
 import { detail, type Handlers, requireConfirmation, sum } from './context.ts'
 
@@ -21,8 +21,6 @@ const CATCH_UP_TIMEOUT_MS = 30_000
 
 /** The leader visits every topic. */
 const REPORT_TIMEOUT_MS = 30_000
-
-const NodeConnections = z.object({ connections: z.array(ProtocolConnection.omit({ node: true })), total: z.number() })
 
 export const clusterHandlers = {
   async getCluster(_, { client, monitor }) {
@@ -50,7 +48,7 @@ export const clusterHandlers = {
     await monitor.authorize(client)
     const read = async (node: string) => {
       const response = await client.connection.invoke(node, { code: RaftmqCode.LIST_CONNECTIONS, header: { search } })
-      const { connections, total } = NodeConnections.parse(JSON.parse(succeeded(response).body.toString()))
+      const { connections, total } = resultOf(nodeContracts.listConnections, succeeded(response))
       return { items: connections.map((connection) => ({ node, ...connection })), total }
     }
     const nodes = (await client.connection.brokers()).flatMap(({ addresses }) => [...new Set(addresses.values())])

@@ -1,38 +1,7 @@
 /** The members of a broker group and their progress. These are RaftMQ extensions. */
-import {
-  bodyOf,
-  defineBody,
-  flag,
-  integer,
-  listOf,
-  objectOf,
-  type Of,
-  optional,
-  required,
-  text,
-  withDefault,
-} from '../../net/shape.ts'
+import { bodyOf, integer, listOf, objectOf, type Of, required, text, withDefault } from '../../net/shape.ts'
 
 const count = withDefault(integer, 0)
-
-const Member = objectOf({
-  id: required(text),
-  role: required(text),
-  peerAddress: optional(text),
-  isLeader: withDefault(flag, false),
-  isSynced: withDefault(flag, false),
-  lagEntries: count,
-  lastContactMs: count,
-})
-
-/** Response body of GET_MEMBERS. */
-export const MemberList = defineBody({
-  broker: required(text),
-  term: count,
-  isChanging: withDefault(flag, false),
-  members: required(listOf(Member)),
-  removed: withDefault(listOf(text), []),
-})
 
 const FollowerStatus = objectOf({
   id: required(text),

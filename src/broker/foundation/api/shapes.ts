@@ -357,16 +357,3 @@ export const AclDetails = shape({
   ),
 })
 export type AclDetails = Guarded<typeof AclDetails>
-
-/** A client connection of an optional protocol. `detail` is free text, such as its subscriptions. */
-export const GatewayConnection = shape({
-  /** With its version, such as `MQTT 5`. */
-  protocol: isString,
-  clientId: isString,
-  /** Empty for an anonymous client. */
-  username: isString,
-  address: isString,
-  connectedAtMs: isNumber,
-  detail: isString,
-})
-export type GatewayConnection = Guarded<typeof GatewayConnection>

@@ -3,6 +3,7 @@
  * the final configuration is committed. Changes are idempotent. A leader that is being removed transfers leadership
  * first, so that its in-flight requests complete.
  */
+import type { MemberRow } from '../../../domain/contracts/nodes.ts'
 import type { Clock, Timer } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import { targetMembership, type MemberChange } from '../../../raft/membership/member-change.ts'
@@ -30,20 +31,6 @@ export interface MembersDeps {
   readonly isMasterSlave: boolean
   readonly clock: Clock
   readonly log: Log
-}
-
-export interface MemberRow {
-  readonly id: string
-  /** A `leaving` member still votes until the membership change completes. */
-  readonly role: 'voter' | 'learner' | 'leaving'
-  /** The peer address (`host:port`), or null if it is unknown. */
-  readonly peerAddress: string | null
-  readonly isLeader: boolean
-  /** False during the member's initial sync. */
-  readonly isSynced: boolean
-  readonly matchIndex: number
-  readonly lagEntries: number
-  readonly lastContactMs: number
 }
 
 export interface MemberList {

@@ -1,9 +1,10 @@
 /** The operations of the Raft group: leadership and membership. */
+import { nodeContracts } from '../../../domain/contracts/nodes.ts'
 import * as field from '../api/fields.ts'
-import { arrayOf, either, isBoolean, isInteger, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+import { isBoolean, isString, maybe, shape } from '../../../lib/guards.ts'
 import { defineOperations, type Handlers, operation, query } from '../api/operation.ts'
 import { onCluster } from '../api/permissions.ts'
-import { names, noFields, none, strings } from '../api/shapes.ts'
+import { names, none } from '../api/shapes.ts'
 
 export const groupOperations = defineOperations({
   transferLeadership: operation({
@@ -26,30 +27,7 @@ export const groupOperations = defineOperations({
       { voters: voters.join(',') },
     ],
   }),
-  listMembers: query({
-    request: noFields,
-    result: shape({
-      broker: isString,
-      term: isInteger,
-      isChanging: isBoolean,
-      members: arrayOf(
-        shape({
-          id: isString,
-          role: literal('voter', 'learner', 'leaving'),
-          peerAddress: either(isString, literal(null)),
-          isLeader: isBoolean,
-          isSynced: isBoolean,
-          matchIndex: isInteger,
-          lagEntries: isInteger,
-          lastContactMs: (value): value is number => typeof value === 'number',
-        }),
-      ),
-      /** The most recently removed ids. */
-      removed: strings,
-    }),
-    runsOn: 'leader',
-    permissions: onCluster('Get'),
-  }),
+  listMembers: query({ ...nodeContracts.listMembers, runsOn: 'leader', permissions: onCluster('Get') }),
   /**
    * `change` is `add` or `move` (with `peerAddress`), `promote`, `remove`, or `replace` (with `by`). Fails with
    * `RAFT_*` codes or `BROKER_UNVERIFIABLE_NODE`.

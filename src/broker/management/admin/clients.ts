@@ -2,12 +2,13 @@
  * Lists connected clients, and relays administrators' queries to consumers through whichever node holds their
  * connection (RocketMQ AdminBrokerProcessor, Broker2Client).
  */
+import type { GatewayConnection } from '../../../domain/contracts/nodes.ts'
 import { decodeOffsetMessageId, isOfTopic } from '../../../message/message-id.ts'
 import { decodeRecord } from '../../../message/record.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { Member } from '../../foundation/sessions/member.ts'
 import { toConsume } from '../../foundation/api/permissions.ts'
-import type { ClientInfo, GatewayConnection } from '../../foundation/api/shapes.ts'
+import type { ClientInfo } from '../../foundation/api/shapes.ts'
 import { consumedTopic } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'

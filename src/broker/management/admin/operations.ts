@@ -1,5 +1,6 @@
 /** The operations of administration: clients, topics, groups, offsets, messages, budgets and this node. */
 import { definitionContracts, isSubscriptionGroup, isTopicConfig } from '../../../domain/contracts/definitions.ts'
+import { nodeContracts } from '../../../domain/contracts/nodes.ts'
 import { reportContracts } from '../../../domain/contracts/reports.ts'
 import { usageContracts } from '../../../domain/contracts/usage.ts'
 import * as field from '../../foundation/api/fields.ts'
@@ -31,7 +32,6 @@ import {
 import {
   bytes,
   ClientInfo,
-  GatewayConnection,
   GroupProgress,
   int32,
   MetadataVersion,
@@ -85,13 +85,7 @@ export const adminOperations = defineOperations({
     runsOn: 'leader',
     permissions: onCluster('Get'),
   }),
-  /** The connections to this node's optional protocol listeners whose client id contains `search`; at most 1,000. */
-  listConnections: query({
-    request: shape({ search: maybe(field.shortText) }),
-    result: shape({ connections: arrayOf(GatewayConnection), total: isInteger }),
-    runsOn: 'node',
-    permissions: onCluster('Get'),
-  }),
+  listConnections: query({ ...nodeContracts.listConnections, runsOn: 'node', permissions: onCluster('Get') }),
   /** Asks a consumer for diagnostics. `fields` and `body` are relayed to it. */
   getConsumerRunningInfo: query({
     request: shape({ group: field.name, clientId: field.clientId, fields: field.headerFields, body: field.payload }),

@@ -2,15 +2,14 @@
  * Reads and changes the Raft membership of a broker group through any reachable node; followers forward to the leader.
  */
 import * as z from 'zod/mini'
+import { nodeContracts } from '../../../domain/contracts/nodes.ts'
 import { withKeepAlive, sleep, type Clock } from '../../../lib/clock.ts'
 import { errorCode, RaftmqError } from '../../../lib/errors.ts'
 import { oneOf, string } from '../../../lib/value-types.ts'
-import { MemberList } from '../../../remoting/bodies/members.ts'
 import { RaftmqCode, ResponseCode } from '../../../remoting/codes.ts'
 import type { RemotingCommand } from '../../../remoting/command.ts'
-import { rejection, type Invoke, type Request } from '../../core/broker-client.ts'
+import { type Invoke, rejection, type Request, resultOf } from '../../core/broker-client.ts'
 import { clientErrors } from '../../core/errors.ts'
-import { decodeResponse } from '../../core/responses.ts'
 import { type BrokerGroup } from '../../core/topic-route.ts'
 import { parseOptions } from '../../core/validation.ts'
 import { LEADER_ID } from '../../../domain/rocketmq-constants.ts'
@@ -110,7 +109,14 @@ export async function listMembers(deps: MemberAdminDeps, broker: string): Promis
   const response = await withKeepAlive(deps.clock, () =>
     retryTransient(deps, () => invokeAnyNode(deps, broker, { code: RaftmqCode.GET_MEMBERS })),
   )
-  return membersOf(response.body)
+  const { members, ...group } = resultOf(nodeContracts.listMembers, response)
+  return {
+    ...group,
+    members: members.map(({ isSynced, matchIndex: _matchIndex, ...member }) => ({
+      ...member,
+      isInitialSyncComplete: isSynced,
+    })),
+  }
 }
 
 /**
@@ -182,16 +188,4 @@ function failureOf(broker: string, response: RemotingCommand): Error {
   }
   if (response.code !== ResponseCode.SERVICE_NOT_AVAILABLE) return rejection(response)
   return clientErrors.create('CLIENT_NO_LEADER', `${broker} has no leader: ${remark}`)
-}
-
-function membersOf(body: Buffer): GroupMembers {
-  const { members, ...group } = decodeResponse(MemberList, body)
-  return {
-    ...group,
-    members: members.map(({ isSynced, peerAddress = null, ...member }) => ({
-      ...member,
-      peerAddress,
-      isInitialSyncComplete: isSynced,
-    })),
-  }
 }

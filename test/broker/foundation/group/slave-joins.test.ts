@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
-import type { MemberList, MemberRow } from '../../../../src/broker/foundation/group/members.ts'
+import type { MemberList } from '../../../../src/broker/foundation/group/members.ts'
 import { SlaveJoins } from '../../../../src/broker/foundation/group/slave-joins.ts'
+import type { MemberRow } from '../../../../src/domain/contracts/nodes.ts'
 import { raftErrors } from '../../../../src/raft/protocol/errors.ts'
 import type { MemberChange } from '../../../../src/raft/membership/member-change.ts'
 import { fakeDeps } from '../../../support/fake-deps.ts'
