@@ -1,7 +1,17 @@
 /** Rates, lags and diagnoses, for lists and charts. Each operation concerns one broker group. */
-import { arrayOf, isBoolean, isCount, isNumber, isString, maybe, shape } from '../../lib/guards.ts'
+import {
+  arrayOf,
+  type Guarded,
+  isBoolean,
+  isCount,
+  isInteger,
+  isNumber,
+  isString,
+  maybe,
+  shape,
+} from '../../lib/guards.ts'
 import { Diagnoses } from '../group-diagnosis.ts'
-import { defineContracts } from './contract.ts'
+import { defineContracts, int32, pairs } from './contract.ts'
 import * as field from './fields.ts'
 
 /** The rows of one page of a list. */
@@ -13,7 +23,31 @@ const topics = arrayOf(field.name, LISTED_TOPICS_MAX)
 const rates = { inPerSecond: maybe(isNumber), outPerSecond: maybe(isNumber) }
 const Lags = arrayOf(shape({ topic: isString, stored: isCount, messages: isCount, ageMs: maybe(isNumber) }))
 
+/** A queue within the cluster (RocketMQ MessageQueue). */
+export const QueueRef = shape({ brokerName: field.name, topic: field.name, queueId: isInteger })
+export type QueueRef = Guarded<typeof QueueRef>
+
 export const reportContracts = defineContracts({
+  getTopicStats: {
+    request: shape({
+      topic: field.name,
+      /** Limits `messages` in these queues to the queue offsets `[from, to)`. */
+      ranges: maybe(arrayOf(shape({ queueId: int32, from: isInteger, to: isInteger }), field.LIST_LENGTH_MAX)),
+    }),
+    result: shape({
+      topicPutTps: isNumber,
+      offsetTable: pairs(
+        QueueRef,
+        shape({
+          minOffset: isInteger,
+          maxOffset: isInteger,
+          lastUpdateTimestamp: isInteger,
+          /** Only if a gap makes them fewer than the offsets span. */
+          messages: maybe(isInteger),
+        }),
+      ),
+    }),
+  },
   /**
    * The lag of a group as the metrics count it, in `topics` or, if that is empty, in those that it consumes here.
    * `stored` counts all messages that a topic has ever had. `ageMs` is that of the oldest unconsumed one: 0 if there is

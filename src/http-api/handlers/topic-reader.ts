@@ -1,15 +1,14 @@
 /** Reads the queues of a topic in the order of store time, without consuming. */
 import * as z from 'zod'
-import { adminOperations } from '../../broker/management/admin/operations.ts'
 import { readAddress } from '../../client/admin/base/connection.ts'
 import { pullStored } from '../../client/admin/messages/messages.ts'
 import { searchOffset } from '../../client/core/broker-client.ts'
 import { type MessageQueue, queueKey } from '../../client/core/message-queue.ts'
 import type { ReceivedMessage } from '../../client/core/received-message.ts'
+import { reportContracts } from '../../domain/contracts/reports.ts'
 import type { Output } from '../api/routes.ts'
 import type { Message } from '../api/schemas.ts'
 import type { ConsoleClient } from '../core/cluster-client.ts'
-import { callTyped } from '../core/traffic.ts'
 import { sum } from './context.ts'
 import { decodeToken, encodeToken } from './tokens.ts'
 
@@ -59,12 +58,7 @@ export async function countsOf(
   for (const [brokerName, { topic }] of new Map(sparse.map(({ queue }) => [queue.brokerName, queue]))) {
     const own = sparse.filter(({ queue }) => queue.brokerName === brokerName)
     const request = { topic, ranges: own.map(({ queue: { queueId }, from, to }) => ({ queueId, from, to })) }
-    const stats = await callTyped(
-      connection,
-      await connection.brokerOf(brokerName),
-      adminOperations.getTopicStats,
-      request,
-    )
+    const stats = await connection.call(brokerName, reportContracts.getTopicStats, request)
     for (const [queue, { messages }] of stats.offsetTable) counts.set(queueKey(queue), messages)
   }
   const asked = new Set(sparse)

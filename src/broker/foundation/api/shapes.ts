@@ -3,6 +3,7 @@
  * value when it arrives from another node. Values are plain data (no Map, no class), so that they can be forwarded.
  */
 import { int32, pairs } from '../../../domain/contracts/contract.ts'
+import { QueueRef } from '../../../domain/contracts/reports.ts'
 import { BufferLoan } from '../../../lib/buffer-pool.ts'
 import {
   arrayOf,
@@ -20,15 +21,12 @@ import {
 import * as field from './fields.ts'
 
 export { int32, noFields, none, ofGroup, ofTopic, pairs, strings } from '../../../domain/contracts/contract.ts'
+export { QueueRef } from '../../../domain/contracts/reports.ts'
 
 export const bytes = bytesOf(Infinity)
 export const names = arrayOf(field.name, field.LIST_LENGTH_MAX)
 export const queueFields = { topic: field.name, queueId: int32 }
 export const groupQueueFields = { group: field.name, topic: field.name, queueId: int32 }
-
-/** A queue within the cluster (RocketMQ MessageQueue). */
-export const QueueRef = shape({ brokerName: field.name, topic: field.name, queueId: isInteger })
-export type QueueRef = Guarded<typeof QueueRef>
 
 /** A queue offset for each queue. */
 export const OffsetTable = pairs(QueueRef, isInteger)

@@ -200,27 +200,9 @@ export const adminOperations = defineOperations({
     ...forAnyUser('name servers give these names to anyone'),
   }),
   getTopicStats: query({
-    request: shape({
-      topic: field.name,
-      /** Limits `messages` in these queues to the queue offsets `[from, to)`. */
-      ranges: maybe(arrayOf(shape({ queueId: int32, from: isInteger, to: isInteger }), field.LIST_LENGTH_MAX)),
-    }),
-    result: shape({
-      topicPutTps: isNumber,
-      offsetTable: pairs(
-        QueueRef,
-        shape({
-          minOffset: isInteger,
-          maxOffset: isInteger,
-          lastUpdateTimestamp: isInteger,
-          /** Only if a gap makes them fewer than the offsets span. */
-          messages: maybe(isInteger),
-        }),
-      ),
-    }),
+    ...reportContracts.getTopicStats,
     runsOn: 'leader',
     staleReads: 'readOnlyLeader',
-    isPublic: true,
     permissions: onNamed('Get'),
   }),
   listGroupsOfTopic: query({
