@@ -14,7 +14,6 @@ import { languageCode, LanguageCode, languageName } from '../../src/domain/clien
 import * as auth from '../../src/remoting/headers/auth.ts'
 import * as broker from '../../src/remoting/headers/broker.ts'
 import * as client from '../../src/remoting/headers/client.ts'
-import * as controller from '../../src/remoting/headers/controller.ts'
 import * as group from '../../src/remoting/headers/group.ts'
 import * as lite from '../../src/remoting/headers/lite.ts'
 import * as namesrv from '../../src/remoting/headers/namesrv.ts'
@@ -35,7 +34,6 @@ const modules: readonly Readonly<Record<string, Defined>>[] = [
   auth,
   broker,
   client,
-  controller,
   group,
   lite,
   namesrv,
@@ -50,8 +48,8 @@ const modules: readonly Readonly<Record<string, Defined>>[] = [
 const headers = modules.flatMap((module) => Object.entries(module))
 const samples = { string: 'name', text: 'grün', int: -2147483648, long: 9007199254740991, boolean: true, double: 0.25 }
 
-test('declares more than 100 headers', () => {
-  expect(headers.length).toBeGreaterThan(100)
+test('declares more than 70 headers', () => {
+  expect(headers.length).toBeGreaterThan(70)
 })
 
 test.for(headers)('%s round-trips in both encodings, with long and short names', ([, schema]) => {

@@ -7,7 +7,6 @@ import {
   listOf,
   mapOf,
   objectOf,
-  type Of,
   optional,
   text,
   withDefault,
@@ -16,7 +15,6 @@ import { SubscriptionData } from './client.ts'
 
 /** A string map. Response body of GET_BROKER_RUNTIME_INFO, REGISTER_BROKER and GET_KVLIST_BY_NAMESPACE. */
 export const KvTable = defineBody({ table: withDefault(mapOf(text), new Map()) })
-export type KvTable = Of<typeof KvTable>
 
 const BrokerStatsItem = objectOf({
   avgpt: withDefault(decimal, 0),
@@ -31,7 +29,6 @@ export const BrokerStatsData = defineBody({
   statsHour: withDefault(BrokerStatsItem, noStats),
   statsMinute: withDefault(BrokerStatsItem, noStats),
 })
-export type BrokerStatsData = Of<typeof BrokerStatsData>
 
 const ConsumeQueueData = objectOf({
   bitMap: optional(text),
@@ -51,4 +48,3 @@ export const QueryConsumeQueueResponseBody = defineBody({
   queueData: withDefault(listOf(ConsumeQueueData), []),
   subscriptionData: optional(SubscriptionData),
 })
-export type QueryConsumeQueueResponseBody = Of<typeof QueryConsumeQueueResponseBody>

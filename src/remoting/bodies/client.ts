@@ -31,7 +31,6 @@ export const SubscriptionData = defineBody({
 export type SubscriptionData = Of<typeof SubscriptionData>
 
 const ProducerData = objectOf({ groupName: required(text) })
-export type ProducerData = Of<typeof ProducerData>
 
 const ConsumeFromWhere = enumOf(
   'CONSUME_FROM_LAST_OFFSET',
@@ -72,11 +71,9 @@ export const CheckClientRequestBody = defineRequestBody({
   namespace: optional(text),
   subscriptionData: required(SubscriptionData),
 })
-export type CheckClientRequestBody = Of<typeof CheckClientRequestBody>
 
 /** Response body of GET_CONSUMER_LIST_BY_GROUP. */
 export const GetConsumerListByGroupResponseBody = defineBody({ consumerIdList: withDefault(listOf(text), []) })
-export type GetConsumerListByGroupResponseBody = Of<typeof GetConsumerListByGroupResponseBody>
 
 /** Response body of GET_GROUP_SHARES. */
 export const GroupSharesBody = defineBody({
@@ -105,11 +102,9 @@ export const ConsumerConnection = defineBody({
   messageModel: optional(text),
   subscriptionTable: withDefault(mapOf(SubscriptionData), new Map()),
 })
-export type ConsumerConnection = Of<typeof ConsumerConnection>
 
 /** Response body of GET_PRODUCER_CONNECTION_LIST. */
 export const ProducerConnection = defineBody({ connectionSet: withDefault(listOf(ClientConnection), []) })
-export type ProducerConnection = Of<typeof ProducerConnection>
 
 const ProducerInfo = objectOf({
   clientId: required(text),
@@ -121,7 +116,6 @@ const ProducerInfo = objectOf({
 
 /** Response body of GET_ALL_PRODUCER_INFO, keyed by producer group. */
 export const ProducerTableInfo = defineBody({ data: withDefault(mapOf(listOf(ProducerInfo)), new Map()) })
-export type ProducerTableInfo = Of<typeof ProducerTableInfo>
 
 /** Response body of QUERY_SUBSCRIPTION_BY_CONSUMER. */
 export const QuerySubscriptionResponseBody = defineBody({
@@ -129,7 +123,6 @@ export const QuerySubscriptionResponseBody = defineBody({
   subscriptionData: optional(SubscriptionData),
   topic: optional(text),
 })
-export type QuerySubscriptionResponseBody = Of<typeof QuerySubscriptionResponseBody>
 
 const ProcessQueueInfo = objectOf({
   cachedMsgCount: withDefault(integer, 0),

@@ -65,7 +65,6 @@ export type SubscriptionGroupWrapper = Of<typeof SubscriptionGroupWrapper>
 export const SubscriptionGroupList = defineRequestBody({
   groupConfigList: withDefault(listOf(SubscriptionGroupConfig), []),
 })
-export type SubscriptionGroupList = Of<typeof SubscriptionGroupList>
 
 /** Request body of DELETE_SUBSCRIPTION_GROUP_LIST. */
 export const DeleteSubscriptionGroupListRequestBody = defineRequestBody({

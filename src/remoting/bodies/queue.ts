@@ -39,7 +39,6 @@ export const TopicStatsTable = defineBody({
   offsetTable: withDefault(pairsOf(MessageQueue, TopicOffset), []),
   topicPutTps: withDefault(decimal, 0),
 })
-export type TopicStatsTable = Of<typeof TopicStatsTable>
 
 export const OffsetWrapper = objectOf({
   brokerOffset: withDefault(integer, 0),
@@ -66,7 +65,6 @@ export const ConsumeStatsList = defineBody({
   totalDiff: withDefault(integer, 0),
   totalInflightDiff: withDefault(integer, 0),
 })
-export type ConsumeStatsList = Of<typeof ConsumeStatsList>
 
 /** Request body of LOCK_BATCH_MQ and UNLOCK_BATCH_MQ. */
 export const LockBatchRequestBody = defineRequestBody({
@@ -75,15 +73,12 @@ export const LockBatchRequestBody = defineRequestBody({
   mqSet: withDefault(listOf(MessageQueue), []),
   onlyThisBroker: withDefault(flag, false),
 })
-export type LockBatchRequestBody = Of<typeof LockBatchRequestBody>
 
 /** Response body of LOCK_BATCH_MQ. */
 export const LockBatchResponseBody = defineBody({ lockOKMQSet: withDefault(listOf(MessageQueue), []) })
-export type LockBatchResponseBody = Of<typeof LockBatchResponseBody>
 
 /** Request body of RESET_CONSUMER_CLIENT_OFFSET; response body of INVOKE_BROKER_TO_RESET_OFFSET. */
 export const ResetOffsetBody = defineBody({ offsetTable: withDefault(pairsOf(MessageQueue, integer), []) })
-export type ResetOffsetBody = Of<typeof ResetOffsetBody>
 
 const MessageQueueForC = objectOf({
   brokerName: required(text),
@@ -94,7 +89,6 @@ const MessageQueueForC = objectOf({
 
 /** Request body of RESET_CONSUMER_CLIENT_OFFSET for C++ clients. */
 export const ResetOffsetBodyForC = defineBody({ offsetTable: withDefault(listOf(MessageQueueForC), []) })
-export type ResetOffsetBodyForC = Of<typeof ResetOffsetBodyForC>
 
 /**
  * Response body of GET_CONSUMER_STATUS_FROM_CLIENT (`messageQueueTable`) and INVOKE_BROKER_TO_GET_CONSUMER_STATUS
@@ -104,7 +98,6 @@ export const GetConsumerStatusBody = defineBody({
   consumerTable: withDefault(mapOf(pairsOf(MessageQueue, integer)), new Map()),
   messageQueueTable: withDefault(pairsOf(MessageQueue, integer), []),
 })
-export type GetConsumerStatusBody = Of<typeof GetConsumerStatusBody>
 
 /** Response body of GET_ALL_CONSUMER_OFFSET; keys are `topic@group`, then queue id. */
 export const ConsumerOffsetSerializeWrapper = defineBody({
@@ -118,13 +111,11 @@ export const DelayOffsetSerializeWrapper = defineBody({
   dataVersion: optional(DataVersion),
   offsetTable: withDefault(integerMapOf(integer), new Map()),
 })
-export type DelayOffsetSerializeWrapper = Of<typeof DelayOffsetSerializeWrapper>
 
 /** Response body of QUERY_CORRECTION_OFFSET, keyed by queue id. */
 export const QueryCorrectionOffsetBody = defineBody({
   correctionOffsets: withDefault(integerMapOf(integer), new Map()),
 })
-export type QueryCorrectionOffsetBody = Of<typeof QueryCorrectionOffsetBody>
 
 const QueueTimeSpan = objectOf({
   consumeTimeStamp: withDefault(integer, 0),
@@ -136,7 +127,6 @@ const QueueTimeSpan = objectOf({
 
 /** Response body of QUERY_CONSUME_TIME_SPAN. */
 export const QueryConsumeTimeSpanBody = defineBody({ consumeTimeSpanSet: withDefault(listOf(QueueTimeSpan), []) })
-export type QueryConsumeTimeSpanBody = Of<typeof QueryConsumeTimeSpanBody>
 
 /**
  * Request body of QUERY_ASSIGNMENT. `messageModel` is BROADCASTING or CLUSTERING, `strategyName` AVG or AVG_BY_CIRCLE.
@@ -148,7 +138,6 @@ export const QueryAssignmentRequestBody = defineRequestBody({
   strategyName: optional(text),
   topic: required(text),
 })
-export type QueryAssignmentRequestBody = Of<typeof QueryAssignmentRequestBody>
 
 const MessageQueueAssignment = objectOf({
   attachments: optional(mapOf(text)),
@@ -160,7 +149,6 @@ const MessageQueueAssignment = objectOf({
 export const QueryAssignmentResponseBody = defineBody({
   messageQueueAssignments: optional(listOf(MessageQueueAssignment)),
 })
-export type QueryAssignmentResponseBody = Of<typeof QueryAssignmentResponseBody>
 
 /** Request body of SET_MESSAGE_REQUEST_MODE. */
 export const SetMessageRequestModeRequestBody = defineRequestBody({
@@ -194,4 +182,3 @@ export const BatchAckMessageRequestBody = defineRequestBody({
   acks: withDefault(listOf(BatchAck), []),
   brokerName: optional(text),
 })
-export type BatchAckMessageRequestBody = Of<typeof BatchAckMessageRequestBody>

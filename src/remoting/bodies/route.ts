@@ -69,8 +69,6 @@ const BrokerMemberGroup = objectOf({
   brokerName: required(text),
   cluster: withDefault(text, ''),
 })
-export type BrokerMemberGroup = Of<typeof BrokerMemberGroup>
 
 /** Response body of GET_BROKER_MEMBER_GROUP. */
 export const GetBrokerMemberGroupResponseBody = defineBody({ brokerMemberGroup: optional(BrokerMemberGroup) })
-export type GetBrokerMemberGroupResponseBody = Of<typeof GetBrokerMemberGroupResponseBody>

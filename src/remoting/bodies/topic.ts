@@ -76,7 +76,6 @@ export type TopicConfigWrapper = Of<typeof TopicConfigWrapper>
 
 /** Request body of UPDATE_AND_CREATE_TOPIC_LIST. */
 export const CreateTopicListRequestBody = defineRequestBody({ topicConfigList: withDefault(listOf(TopicConfig), []) })
-export type CreateTopicListRequestBody = Of<typeof CreateTopicListRequestBody>
 
 /** Request body of DELETE_TOPIC_IN_BROKER_LIST. */
 export const DeleteTopicListRequestBody = defineRequestBody({ topicList: withDefault(listOf(text), []) })
@@ -86,4 +85,3 @@ export const TopicConfigAndQueueMapping = defineBody({
   ...TopicConfig.members,
   mappingDetail: optional(TopicQueueMappingDetail),
 })
-export type TopicConfigAndQueueMapping = Of<typeof TopicConfigAndQueueMapping>

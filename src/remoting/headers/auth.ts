@@ -12,7 +12,6 @@ export type UserRequestHeader = HeaderOf<typeof UserRequestHeader.fields>
 export const ListUsersRequestHeader = defineHeader({
   filter: optional(name),
 })
-export type ListUsersRequestHeader = HeaderOf<typeof ListUsersRequestHeader.fields>
 
 /** AUTH_CREATE_ACL and AUTH_GET_ACL. */
 export const AclRequestHeader = defineHeader({
@@ -33,11 +32,9 @@ export const DeleteAclRequestHeader = defineHeader({
   policyType: optional(name),
   resource: optional(name),
 })
-export type DeleteAclRequestHeader = HeaderOf<typeof DeleteAclRequestHeader.fields>
 
 /** AUTH_LIST_ACL. */
 export const ListAclsRequestHeader = defineHeader({
   subjectFilter: optional(name),
   resourceFilter: optional(name),
 })
-export type ListAclsRequestHeader = HeaderOf<typeof ListAclsRequestHeader.fields>

@@ -1,6 +1,6 @@
 /** Headers for client management, including requests that a broker relays to a client. */
 import { flag, int32, integer, name, optional, required } from '../../net/shape.ts'
-import { defineHeader, type HeaderOf } from '../header.ts'
+import { defineHeader } from '../header.ts'
 
 /** UNREGISTER_CLIENT. */
 export const UnregisterClientRequestHeader = defineHeader({
@@ -8,19 +8,16 @@ export const UnregisterClientRequestHeader = defineHeader({
   producerGroup: optional(name),
   consumerGroup: optional(name),
 })
-export type UnregisterClientRequestHeader = HeaderOf<typeof UnregisterClientRequestHeader.fields>
 
 /** GET_CONSUMER_LIST_BY_GROUP. */
 export const GetConsumerListByGroupRequestHeader = defineHeader({
   consumerGroup: required(name),
 })
-export type GetConsumerListByGroupRequestHeader = HeaderOf<typeof GetConsumerListByGroupRequestHeader.fields>
 
 /** NOTIFY_CONSUMER_IDS_CHANGED, broker to client. */
 export const NotifyConsumerIdsChangedRequestHeader = defineHeader({
   consumerGroup: required(name),
 })
-export type NotifyConsumerIdsChangedRequestHeader = HeaderOf<typeof NotifyConsumerIdsChangedRequestHeader.fields>
 
 /** RESET_CONSUMER_CLIENT_OFFSET and INVOKE_BROKER_TO_RESET_OFFSET. `timestamp` -1 is the end of the queue. */
 export const ResetOffsetRequestHeader = defineHeader({
@@ -31,7 +28,6 @@ export const ResetOffsetRequestHeader = defineHeader({
   timestamp: required(integer),
   isForce: optional(flag),
 })
-export type ResetOffsetRequestHeader = HeaderOf<typeof ResetOffsetRequestHeader.fields>
 
 /** GET_CONSUMER_STATUS_FROM_CLIENT and INVOKE_BROKER_TO_GET_CONSUMER_STATUS. */
 export const GetConsumerStatusRequestHeader = defineHeader({
@@ -39,7 +35,6 @@ export const GetConsumerStatusRequestHeader = defineHeader({
   group: required(name),
   clientAddr: optional(name),
 })
-export type GetConsumerStatusRequestHeader = HeaderOf<typeof GetConsumerStatusRequestHeader.fields>
 
 /** GET_CONSUMER_RUNNING_INFO. */
 export const GetConsumerRunningInfoRequestHeader = defineHeader({
@@ -47,7 +42,6 @@ export const GetConsumerRunningInfoRequestHeader = defineHeader({
   clientId: required(name),
   jstackEnable: optional(flag),
 })
-export type GetConsumerRunningInfoRequestHeader = HeaderOf<typeof GetConsumerRunningInfoRequestHeader.fields>
 
 /** CONSUME_MESSAGE_DIRECTLY. */
 export const ConsumeMessageDirectlyResultRequestHeader = defineHeader({
@@ -59,18 +53,13 @@ export const ConsumeMessageDirectlyResultRequestHeader = defineHeader({
   topicSysFlag: optional(int32),
   groupSysFlag: optional(int32),
 })
-export type ConsumeMessageDirectlyResultRequestHeader = HeaderOf<
-  typeof ConsumeMessageDirectlyResultRequestHeader.fields
->
 
 /** GET_CONSUMER_CONNECTION_LIST. */
 export const GetConsumerConnectionListRequestHeader = defineHeader({
   consumerGroup: required(name),
 })
-export type GetConsumerConnectionListRequestHeader = HeaderOf<typeof GetConsumerConnectionListRequestHeader.fields>
 
 /** GET_PRODUCER_CONNECTION_LIST. */
 export const GetProducerConnectionListRequestHeader = defineHeader({
   producerGroup: required(name),
 })
-export type GetProducerConnectionListRequestHeader = HeaderOf<typeof GetProducerConnectionListRequestHeader.fields>

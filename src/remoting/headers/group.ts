@@ -1,6 +1,6 @@
 /** Headers for subscription groups. */
 import { flag, int32, name, optional, required } from '../../net/shape.ts'
-import { defineHeader, type HeaderOf } from '../header.ts'
+import { defineHeader } from '../header.ts'
 
 /** GET_ALL_SUBSCRIPTIONGROUP_CONFIG. Clients up to 5.3.3 send no header and expect the whole table. */
 export const GetAllSubscriptionGroupRequestHeader = defineHeader({
@@ -10,19 +10,12 @@ export const GetAllSubscriptionGroupRequestHeader = defineHeader({
   /** RaftMQ extension that selects one group. GET_SUBSCRIPTIONGROUP_CONFIG would create a missing group. */
   group: optional(name),
 })
-export type GetAllSubscriptionGroupRequestHeader = HeaderOf<typeof GetAllSubscriptionGroupRequestHeader.fields>
-
-export const GetAllSubscriptionGroupResponseHeader = defineHeader({
-  totalGroupNum: required(int32),
-})
-export type GetAllSubscriptionGroupResponseHeader = HeaderOf<typeof GetAllSubscriptionGroupResponseHeader.fields>
 
 /** DELETE_SUBSCRIPTIONGROUP. */
 export const DeleteSubscriptionGroupRequestHeader = defineHeader({
   groupName: required(name),
   cleanOffset: optional(flag),
 })
-export type DeleteSubscriptionGroupRequestHeader = HeaderOf<typeof DeleteSubscriptionGroupRequestHeader.fields>
 
 /** GET_CONSUME_STATS. `topicList` is separated by semicolons. */
 export const GetConsumeStatsRequestHeader = defineHeader({
@@ -30,14 +23,12 @@ export const GetConsumeStatsRequestHeader = defineHeader({
   topic: optional(name),
   topicList: optional(name),
 })
-export type GetConsumeStatsRequestHeader = HeaderOf<typeof GetConsumeStatsRequestHeader.fields>
 
 /** QUERY_CONSUME_TIME_SPAN. */
 export const QueryConsumeTimeSpanRequestHeader = defineHeader({
   topic: required(name),
   group: required(name),
 })
-export type QueryConsumeTimeSpanRequestHeader = HeaderOf<typeof QueryConsumeTimeSpanRequestHeader.fields>
 
 /** QUERY_CORRECTION_OFFSET. */
 export const QueryCorrectionOffsetRequestHeader = defineHeader({
@@ -45,7 +36,6 @@ export const QueryCorrectionOffsetRequestHeader = defineHeader({
   compareGroup: required(name),
   topic: required(name),
 })
-export type QueryCorrectionOffsetRequestHeader = HeaderOf<typeof QueryCorrectionOffsetRequestHeader.fields>
 
 /** CLONE_GROUP_OFFSET. */
 export const CloneGroupOffsetRequestHeader = defineHeader({
@@ -54,26 +44,22 @@ export const CloneGroupOffsetRequestHeader = defineHeader({
   topic: optional(name),
   offline: optional(flag),
 })
-export type CloneGroupOffsetRequestHeader = HeaderOf<typeof CloneGroupOffsetRequestHeader.fields>
 
 /** QUERY_TOPICS_BY_CONSUMER. */
 export const QueryTopicsByConsumerRequestHeader = defineHeader({
   group: required(name),
 })
-export type QueryTopicsByConsumerRequestHeader = HeaderOf<typeof QueryTopicsByConsumerRequestHeader.fields>
 
 /** QUERY_SUBSCRIPTION_BY_CONSUMER. */
 export const QuerySubscriptionByConsumerRequestHeader = defineHeader({
   group: required(name),
   topic: optional(name),
 })
-export type QuerySubscriptionByConsumerRequestHeader = HeaderOf<typeof QuerySubscriptionByConsumerRequestHeader.fields>
 
 /** GET_SUBSCRIPTIONGROUP_CONFIG. */
 export const GetSubscriptionGroupConfigRequestHeader = defineHeader({
   group: required(name),
 })
-export type GetSubscriptionGroupConfigRequestHeader = HeaderOf<typeof GetSubscriptionGroupConfigRequestHeader.fields>
 
 /** UPDATE_AND_GET_GROUP_FORBIDDEN. */
 export const UpdateGroupForbiddenRequestHeader = defineHeader({
@@ -81,7 +67,6 @@ export const UpdateGroupForbiddenRequestHeader = defineHeader({
   topic: required(name),
   readable: optional(flag),
 })
-export type UpdateGroupForbiddenRequestHeader = HeaderOf<typeof UpdateGroupForbiddenRequestHeader.fields>
 
 /** SET_SCRIPT_FILTER and DELETE_SCRIPT_FILTER, RaftMQ extensions. */
 export const ScriptFilterRequestHeader = defineHeader({ group: required(name) })

@@ -17,16 +17,6 @@ export const PopLiteMessageRequestHeader = defineHeader({
 })
 export type PopLiteMessageRequestHeader = HeaderOf<typeof PopLiteMessageRequestHeader.fields>
 
-export const PopLiteMessageResponseHeader = defineHeader({
-  popTime: required(integer),
-  invisibleTime: required(integer),
-  reviveQid: required(int32),
-  startOffsetInfo: optional(name),
-  msgOffsetInfo: optional(name),
-  orderCountInfo: optional(name),
-})
-export type PopLiteMessageResponseHeader = HeaderOf<typeof PopLiteMessageResponseHeader.fields>
-
 /** ACK_LITE_MESSAGE, which RocketMQ defines but does not use. RaftMQ acknowledges a batch with it. */
 export const AckLiteMessageRequestHeader = defineHeader({
   consumerGroup: required(name),
@@ -40,20 +30,17 @@ export const NotifyUnsubscribeLiteRequestHeader = defineHeader({
   consumerGroup: required(name),
   clientId: required(name),
 })
-export type NotifyUnsubscribeLiteRequestHeader = HeaderOf<typeof NotifyUnsubscribeLiteRequestHeader.fields>
 
 /** GET_PARENT_TOPIC_INFO. */
 export const GetParentTopicInfoRequestHeader = defineHeader({
   topic: required(name),
 })
-export type GetParentTopicInfoRequestHeader = HeaderOf<typeof GetParentTopicInfoRequestHeader.fields>
 
 /** GET_LITE_TOPIC_INFO. */
 export const GetLiteTopicInfoRequestHeader = defineHeader({
   parentTopic: required(name),
   liteTopic: required(name),
 })
-export type GetLiteTopicInfoRequestHeader = HeaderOf<typeof GetLiteTopicInfoRequestHeader.fields>
 
 /** GET_LITE_CLIENT_INFO. */
 export const GetLiteClientInfoRequestHeader = defineHeader({
@@ -62,7 +49,6 @@ export const GetLiteClientInfoRequestHeader = defineHeader({
   clientId: optional(name),
   maxCount: optional(int32),
 })
-export type GetLiteClientInfoRequestHeader = HeaderOf<typeof GetLiteClientInfoRequestHeader.fields>
 
 /** GET_LITE_GROUP_INFO. */
 export const GetLiteGroupInfoRequestHeader = defineHeader({
@@ -70,11 +56,9 @@ export const GetLiteGroupInfoRequestHeader = defineHeader({
   liteTopic: optional(name),
   topK: optional(int32),
 })
-export type GetLiteGroupInfoRequestHeader = HeaderOf<typeof GetLiteGroupInfoRequestHeader.fields>
 
 /** TRIGGER_LITE_DISPATCH. */
 export const TriggerLiteDispatchRequestHeader = defineHeader({
   group: required(name),
   clientId: optional(name),
 })
-export type TriggerLiteDispatchRequestHeader = HeaderOf<typeof TriggerLiteDispatchRequestHeader.fields>

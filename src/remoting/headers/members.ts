@@ -1,6 +1,6 @@
 /** Headers for RaftMQ's membership requests. */
 import { flag, name, optional, required } from '../../net/shape.ts'
-import { defineHeader, type HeaderOf } from '../header.ts'
+import { defineHeader } from '../header.ts'
 
 /**
  * CHANGE_MEMBERS. `change` is add or move (with `peerAddress` as host:port), promote, remove, or replace (with `by`,
@@ -12,7 +12,6 @@ export const ChangeMembersRequestHeader = defineHeader({
   peerAddress: optional(name),
   by: optional(name),
 })
-export type ChangeMembersRequestHeader = HeaderOf<typeof ChangeMembersRequestHeader.fields>
 
 /**
  * JOIN_MASTER, sent by a slave. `peerAddress` is its peer address as host:port. Without `id`, the master assigns one.
@@ -26,8 +25,6 @@ export const JoinMasterRequestHeader = defineHeader({
   /** The source of the request replaces the host of `peerAddress`. */
   usesSourceHost: optional(flag),
 })
-export type JoinMasterRequestHeader = HeaderOf<typeof JoinMasterRequestHeader.fields>
 
 /** The id of the node in its group. */
 export const JoinMasterResponseHeader = defineHeader({ id: required(name) })
-export type JoinMasterResponseHeader = HeaderOf<typeof JoinMasterResponseHeader.fields>

@@ -8,19 +8,12 @@ export const PutKvConfigRequestHeader = defineHeader({
   key: required(name),
   value: required(name),
 })
-export type PutKvConfigRequestHeader = HeaderOf<typeof PutKvConfigRequestHeader.fields>
 
 /** GET_KV_CONFIG and DELETE_KV_CONFIG. */
 export const KvConfigRequestHeader = defineHeader({
   namespace: required(name),
   key: required(name),
 })
-export type KvConfigRequestHeader = HeaderOf<typeof KvConfigRequestHeader.fields>
-
-export const GetKvConfigResponseHeader = defineHeader({
-  value: optional(name),
-})
-export type GetKvConfigResponseHeader = HeaderOf<typeof GetKvConfigResponseHeader.fields>
 
 /** REGISTER_BROKER. */
 export const RegisterBrokerRequestHeader = defineHeader({
@@ -60,7 +53,6 @@ export const RegisterBrokerResponseHeader = defineHeader({
   /** Echoes the request's `raftmqStableAddr`, so that the broker can detect a name server that ignores it. */
   raftmqStableAddr: optional(name),
 })
-export type RegisterBrokerResponseHeader = HeaderOf<typeof RegisterBrokerResponseHeader.fields>
 
 /** UNREGISTER_BROKER. */
 export const UnregisterBrokerRequestHeader = defineHeader({
@@ -69,55 +61,46 @@ export const UnregisterBrokerRequestHeader = defineHeader({
   clusterName: required(name),
   brokerId: required(integer),
 })
-export type UnregisterBrokerRequestHeader = HeaderOf<typeof UnregisterBrokerRequestHeader.fields>
 
 /** GET_ROUTEINFO_BY_TOPIC. */
 export const GetRouteInfoRequestHeader = defineHeader({
   topic: required(name),
   acceptStandardJsonOnly: optional(flag),
 })
-export type GetRouteInfoRequestHeader = HeaderOf<typeof GetRouteInfoRequestHeader.fields>
 
 /** WIPE_WRITE_PERM_OF_BROKER and ADD_WRITE_PERM_OF_BROKER. */
 export const WritePermOfBrokerRequestHeader = defineHeader({
   brokerName: required(name),
 })
-export type WritePermOfBrokerRequestHeader = HeaderOf<typeof WritePermOfBrokerRequestHeader.fields>
 
 export const WipeWritePermOfBrokerResponseHeader = defineHeader({
   wipeTopicCount: required(int32),
 })
-export type WipeWritePermOfBrokerResponseHeader = HeaderOf<typeof WipeWritePermOfBrokerResponseHeader.fields>
 
 export const AddWritePermOfBrokerResponseHeader = defineHeader({
   addTopicCount: required(int32),
 })
-export type AddWritePermOfBrokerResponseHeader = HeaderOf<typeof AddWritePermOfBrokerResponseHeader.fields>
 
 /** DELETE_TOPIC_IN_NAMESRV. */
 export const DeleteTopicFromNamesrvRequestHeader = defineHeader({
   topic: required(name),
   clusterName: optional(name),
 })
-export type DeleteTopicFromNamesrvRequestHeader = HeaderOf<typeof DeleteTopicFromNamesrvRequestHeader.fields>
 
 /** REGISTER_TOPIC_IN_NAMESRV. */
 export const RegisterTopicRequestHeader = defineHeader({
   topic: required(name),
 })
-export type RegisterTopicRequestHeader = HeaderOf<typeof RegisterTopicRequestHeader.fields>
 
 /** GET_KVLIST_BY_NAMESPACE. */
 export const GetKvListByNamespaceRequestHeader = defineHeader({
   namespace: required(name),
 })
-export type GetKvListByNamespaceRequestHeader = HeaderOf<typeof GetKvListByNamespaceRequestHeader.fields>
 
 /** GET_TOPICS_BY_CLUSTER. */
 export const GetTopicsByClusterRequestHeader = defineHeader({
   cluster: required(name),
 })
-export type GetTopicsByClusterRequestHeader = HeaderOf<typeof GetTopicsByClusterRequestHeader.fields>
 
 /** QUERY_DATA_VERSION. */
 export const QueryDataVersionRequestHeader = defineHeader({
@@ -126,19 +109,12 @@ export const QueryDataVersionRequestHeader = defineHeader({
   clusterName: required(name),
   brokerId: required(integer),
 })
-export type QueryDataVersionRequestHeader = HeaderOf<typeof QueryDataVersionRequestHeader.fields>
-
-export const QueryDataVersionResponseHeader = defineHeader({
-  changed: required(flag),
-})
-export type QueryDataVersionResponseHeader = HeaderOf<typeof QueryDataVersionResponseHeader.fields>
 
 /** GET_BROKER_MEMBER_GROUP. */
 export const GetBrokerMemberGroupRequestHeader = defineHeader({
   clusterName: required(name),
   brokerName: required(name),
 })
-export type GetBrokerMemberGroupRequestHeader = HeaderOf<typeof GetBrokerMemberGroupRequestHeader.fields>
 
 /** BROKER_HEARTBEAT. `heartbeatTimeoutMills` is RocketMQ's spelling. */
 export const BrokerHeartbeatRequestHeader = defineHeader({
@@ -152,4 +128,3 @@ export const BrokerHeartbeatRequestHeader = defineHeader({
   heartbeatTimeoutMills: optional(integer),
   electionPriority: optional(int32),
 })
-export type BrokerHeartbeatRequestHeader = HeaderOf<typeof BrokerHeartbeatRequestHeader.fields>

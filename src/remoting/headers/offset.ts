@@ -1,6 +1,6 @@
 /** Headers for queue and consumer offsets. */
 import { flag, int32, integer, name, optional, required } from '../../net/shape.ts'
-import { defineHeader, type HeaderOf } from '../header.ts'
+import { defineHeader } from '../header.ts'
 
 /** QUERY_CONSUMER_OFFSET. */
 export const QueryConsumerOffsetRequestHeader = defineHeader({
@@ -9,7 +9,6 @@ export const QueryConsumerOffsetRequestHeader = defineHeader({
   queueId: required(int32),
   setZeroIfNotFound: optional(flag),
 })
-export type QueryConsumerOffsetRequestHeader = HeaderOf<typeof QueryConsumerOffsetRequestHeader.fields>
 
 /** UPDATE_CONSUMER_OFFSET. */
 export const UpdateConsumerOffsetRequestHeader = defineHeader({
@@ -23,7 +22,6 @@ export const UpdateConsumerOffsetRequestHeader = defineHeader({
   /** A RaftMQ extension: respond once the leader has the offset, before it is replicated. */
   raftmqBestEffort: optional(flag),
 })
-export type UpdateConsumerOffsetRequestHeader = HeaderOf<typeof UpdateConsumerOffsetRequestHeader.fields>
 
 /** SEARCH_OFFSET_BY_TIMESTAMP. `boundaryType` is LOWER or UPPER in any case; LOWER when absent. */
 export const SearchOffsetRequestHeader = defineHeader({
@@ -34,7 +32,6 @@ export const SearchOffsetRequestHeader = defineHeader({
   /** A RaftMQ extension: replaces `timestamp` with the time this long ago on the broker's clock. */
   raftmqAgeMs: optional(integer),
 })
-export type SearchOffsetRequestHeader = HeaderOf<typeof SearchOffsetRequestHeader.fields>
 
 /** GET_MAX_OFFSET. */
 export const GetMaxOffsetRequestHeader = defineHeader({
@@ -42,29 +39,24 @@ export const GetMaxOffsetRequestHeader = defineHeader({
   queueId: required(int32),
   committed: optional(flag),
 })
-export type GetMaxOffsetRequestHeader = HeaderOf<typeof GetMaxOffsetRequestHeader.fields>
 
 /** GET_MIN_OFFSET. */
 export const GetMinOffsetRequestHeader = defineHeader({
   topic: required(name),
   queueId: required(int32),
 })
-export type GetMinOffsetRequestHeader = HeaderOf<typeof GetMinOffsetRequestHeader.fields>
 
 /** GET_EARLIEST_MSG_STORETIME. */
 export const GetEarliestMsgStoretimeRequestHeader = defineHeader({
   topic: required(name),
   queueId: required(int32),
 })
-export type GetEarliestMsgStoretimeRequestHeader = HeaderOf<typeof GetEarliestMsgStoretimeRequestHeader.fields>
 
 /** Response header of QUERY_CONSUMER_OFFSET, SEARCH_OFFSET_BY_TIMESTAMP, GET_MAX_OFFSET and GET_MIN_OFFSET. */
 export const OffsetResponseHeader = defineHeader({
   offset: required(integer),
 })
-export type OffsetResponseHeader = HeaderOf<typeof OffsetResponseHeader.fields>
 
 export const GetEarliestMsgStoretimeResponseHeader = defineHeader({
   timestamp: required(integer),
 })
-export type GetEarliestMsgStoretimeResponseHeader = HeaderOf<typeof GetEarliestMsgStoretimeResponseHeader.fields>

@@ -24,17 +24,6 @@ export const PopMessageRequestHeader = defineHeader({
 })
 export type PopMessageRequestHeader = HeaderOf<typeof PopMessageRequestHeader.fields>
 
-export const PopMessageResponseHeader = defineHeader({
-  popTime: required(integer),
-  invisibleTime: required(integer),
-  reviveQid: required(int32),
-  restNum: required(integer),
-  startOffsetInfo: optional(text),
-  msgOffsetInfo: optional(text),
-  orderCountInfo: optional(text),
-})
-export type PopMessageResponseHeader = HeaderOf<typeof PopMessageResponseHeader.fields>
-
 /** ACK_MESSAGE. */
 export const AckMessageRequestHeader = defineHeader({
   consumerGroup: required(name),
@@ -54,7 +43,6 @@ export const PeekMessageRequestHeader = defineHeader({
   maxMsgNums: required(int32),
   consumerGroup: required(name),
 })
-export type PeekMessageRequestHeader = HeaderOf<typeof PeekMessageRequestHeader.fields>
 
 /** CHANGE_MESSAGE_INVISIBLETIME. */
 export const ChangeInvisibleTimeRequestHeader = defineHeader({
@@ -69,14 +57,6 @@ export const ChangeInvisibleTimeRequestHeader = defineHeader({
   /** The redelivery does not count as a retry. */
   suspend: optional(flag),
 })
-export type ChangeInvisibleTimeRequestHeader = HeaderOf<typeof ChangeInvisibleTimeRequestHeader.fields>
-
-export const ChangeInvisibleTimeResponseHeader = defineHeader({
-  popTime: required(integer),
-  invisibleTime: required(integer),
-  reviveQid: required(int32),
-})
-export type ChangeInvisibleTimeResponseHeader = HeaderOf<typeof ChangeInvisibleTimeResponseHeader.fields>
 
 /** NOTIFICATION. */
 export const NotificationRequestHeader = defineHeader({
@@ -90,13 +70,6 @@ export const NotificationRequestHeader = defineHeader({
   expType: optional(name),
   exp: optional(name),
 })
-export type NotificationRequestHeader = HeaderOf<typeof NotificationRequestHeader.fields>
-
-export const NotificationResponseHeader = defineHeader({
-  hasMsg: required(flag),
-  pollingFull: optional(flag),
-})
-export type NotificationResponseHeader = HeaderOf<typeof NotificationResponseHeader.fields>
 
 /** POLLING_INFO. */
 export const PollingInfoRequestHeader = defineHeader({
@@ -104,9 +77,3 @@ export const PollingInfoRequestHeader = defineHeader({
   topic: required(name),
   queueId: required(int32),
 })
-export type PollingInfoRequestHeader = HeaderOf<typeof PollingInfoRequestHeader.fields>
-
-export const PollingInfoResponseHeader = defineHeader({
-  pollingNum: required(int32),
-})
-export type PollingInfoResponseHeader = HeaderOf<typeof PollingInfoResponseHeader.fields>

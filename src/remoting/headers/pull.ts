@@ -40,7 +40,6 @@ export const PullMessageResponseHeader = defineHeader({
   raftmqStopped: optional(flag),
   raftmqWantedBy: optional(name),
 })
-export type PullMessageResponseHeader = HeaderOf<typeof PullMessageResponseHeader.fields>
 
 /** GET_GROUP_SHARES. */
 export const GroupSharesRequestHeader = defineHeader({ consumerGroup: required(name), clientId: required(name) })

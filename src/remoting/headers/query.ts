@@ -1,6 +1,6 @@
 /** Headers for message queries. */
 import { int32, integer, name, optional, required, text } from '../../net/shape.ts'
-import { defineHeader, type HeaderOf } from '../header.ts'
+import { defineHeader } from '../header.ts'
 
 /** QUERY_MESSAGE. `indexType` (from 5.5 on) is K for keys, U for unique keys, T for tags. */
 export const QueryMessageRequestHeader = defineHeader({
@@ -11,20 +11,17 @@ export const QueryMessageRequestHeader = defineHeader({
   endTimestamp: required(integer),
   indexType: optional(name),
 })
-export type QueryMessageRequestHeader = HeaderOf<typeof QueryMessageRequestHeader.fields>
 
 export const QueryMessageResponseHeader = defineHeader({
   indexLastUpdateTimestamp: required(integer),
   indexLastUpdatePhyoffset: required(integer),
 })
-export type QueryMessageResponseHeader = HeaderOf<typeof QueryMessageResponseHeader.fields>
 
 /** VIEW_MESSAGE_BY_ID. `offset` is the byte offset in the CommitLog. */
 export const ViewMessageRequestHeader = defineHeader({
   topic: optional(name),
   offset: required(integer),
 })
-export type ViewMessageRequestHeader = HeaderOf<typeof ViewMessageRequestHeader.fields>
 
 /** QUERY_CONSUME_QUEUE. */
 export const QueryConsumeQueueRequestHeader = defineHeader({
@@ -34,4 +31,3 @@ export const QueryConsumeQueueRequestHeader = defineHeader({
   count: optional(int32),
   consumerGroup: optional(name),
 })
-export type QueryConsumeQueueRequestHeader = HeaderOf<typeof QueryConsumeQueueRequestHeader.fields>

@@ -32,11 +32,6 @@ export const SendToManyQueuesRequestHeader = defineHeader({
   defaultTopicQueueNums: required(int32),
   sendId: optional(text),
 })
-export type SendToManyQueuesRequestHeader = HeaderOf<typeof SendToManyQueuesRequestHeader.fields>
-
-/** `storeHost` is the common prefix of the stored messages' offset ids. */
-export const SendToManyQueuesResponseHeader = defineHeader({ storeHost: required(text) })
-export type SendToManyQueuesResponseHeader = HeaderOf<typeof SendToManyQueuesResponseHeader.fields>
 
 export const SendMessageResponseHeader = defineHeader({
   msgId: required(text),
@@ -46,7 +41,6 @@ export const SendMessageResponseHeader = defineHeader({
   batchUniqId: optional(text),
   recallHandle: optional(text),
 })
-export type SendMessageResponseHeader = HeaderOf<typeof SendMessageResponseHeader.fields>
 
 /** PUSH_REPLY_MESSAGE_TO_CLIENT, broker to client. */
 export const ReplyMessageRequestHeader = defineHeader({
@@ -79,7 +73,6 @@ export const ConsumerSendMsgBackRequestHeader = defineHeader({
   /** RaftMQ only: includes the redeliveries that the record does not count. */
   raftmqReconsumeTimes: optional(int32),
 })
-export type ConsumerSendMsgBackRequestHeader = HeaderOf<typeof ConsumerSendMsgBackRequestHeader.fields>
 
 /** RECALL_MESSAGE. */
 export const RecallMessageRequestHeader = defineHeader({
@@ -87,9 +80,3 @@ export const RecallMessageRequestHeader = defineHeader({
   topic: required(name),
   recallHandle: required(text),
 })
-export type RecallMessageRequestHeader = HeaderOf<typeof RecallMessageRequestHeader.fields>
-
-export const RecallMessageResponseHeader = defineHeader({
-  msgId: required(text),
-})
-export type RecallMessageResponseHeader = HeaderOf<typeof RecallMessageResponseHeader.fields>

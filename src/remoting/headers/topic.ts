@@ -1,6 +1,6 @@
 /** Headers for topic administration. */
 import { flag, int32, name, optional, required } from '../../net/shape.ts'
-import { defineHeader, type HeaderOf } from '../header.ts'
+import { defineHeader } from '../header.ts'
 
 /** UPDATE_AND_CREATE_TOPIC and UPDATE_AND_CREATE_STATIC_TOPIC. `attributes` is `+key=value,-key`. */
 export const CreateTopicRequestHeader = defineHeader({
@@ -15,7 +15,6 @@ export const CreateTopicRequestHeader = defineHeader({
   attributes: optional(name),
   force: optional(flag),
 })
-export type CreateTopicRequestHeader = HeaderOf<typeof CreateTopicRequestHeader.fields>
 
 /** GET_ALL_TOPIC_CONFIG. Clients up to 5.3.3 send no header and expect the whole table. */
 export const GetAllTopicConfigRequestHeader = defineHeader({
@@ -25,33 +24,23 @@ export const GetAllTopicConfigRequestHeader = defineHeader({
   /** RaftMQ extension that selects one topic. Stock brokers ignore it. */
   topic: optional(name),
 })
-export type GetAllTopicConfigRequestHeader = HeaderOf<typeof GetAllTopicConfigRequestHeader.fields>
-
-export const GetAllTopicConfigResponseHeader = defineHeader({
-  totalTopicNum: required(int32),
-})
-export type GetAllTopicConfigResponseHeader = HeaderOf<typeof GetAllTopicConfigResponseHeader.fields>
 
 /** GET_TOPIC_STATS_INFO. */
 export const GetTopicStatsInfoRequestHeader = defineHeader({
   topic: required(name),
 })
-export type GetTopicStatsInfoRequestHeader = HeaderOf<typeof GetTopicStatsInfoRequestHeader.fields>
 
 /** DELETE_TOPIC_IN_BROKER. */
 export const DeleteTopicRequestHeader = defineHeader({
   topic: required(name),
 })
-export type DeleteTopicRequestHeader = HeaderOf<typeof DeleteTopicRequestHeader.fields>
 
 /** QUERY_TOPIC_CONSUME_BY_WHO. */
 export const QueryTopicConsumeByWhoRequestHeader = defineHeader({
   topic: required(name),
 })
-export type QueryTopicConsumeByWhoRequestHeader = HeaderOf<typeof QueryTopicConsumeByWhoRequestHeader.fields>
 
 /** GET_TOPIC_CONFIG. */
 export const GetTopicConfigRequestHeader = defineHeader({
   topic: required(name),
 })
-export type GetTopicConfigRequestHeader = HeaderOf<typeof GetTopicConfigRequestHeader.fields>

@@ -13,7 +13,6 @@ export const EndTransactionRequestHeader = defineHeader({
   msgId: optional(text),
   transactionId: optional(text),
 })
-export type EndTransactionRequestHeader = HeaderOf<typeof EndTransactionRequestHeader.fields>
 
 /** CHECK_TRANSACTION_STATE, broker to client. */
 export const CheckTransactionStateRequestHeader = defineHeader({
@@ -32,4 +31,3 @@ export const ResumeCheckHalfMessageRequestHeader = defineHeader({
   topic: optional(name),
   msgId: optional(text),
 })
-export type ResumeCheckHalfMessageRequestHeader = HeaderOf<typeof ResumeCheckHalfMessageRequestHeader.fields>
