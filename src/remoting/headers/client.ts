@@ -9,15 +9,8 @@ export const UnregisterClientRequestHeader = defineHeader({
   consumerGroup: optional(name),
 })
 
-/** GET_CONSUMER_LIST_BY_GROUP. */
-export const GetConsumerListByGroupRequestHeader = defineHeader({
-  consumerGroup: required(name),
-})
-
-/** NOTIFY_CONSUMER_IDS_CHANGED, broker to client. */
-export const NotifyConsumerIdsChangedRequestHeader = defineHeader({
-  consumerGroup: required(name),
-})
+/** GET_CONSUMER_LIST_BY_GROUP, GET_CONSUMER_CONNECTION_LIST and, from broker to client, NOTIFY_CONSUMER_IDS_CHANGED. */
+export const ConsumerGroupRequestHeader = defineHeader({ consumerGroup: required(name) })
 
 /** RESET_CONSUMER_CLIENT_OFFSET and INVOKE_BROKER_TO_RESET_OFFSET. `timestamp` -1 is the end of the queue. */
 export const ResetOffsetRequestHeader = defineHeader({
@@ -52,11 +45,6 @@ export const ConsumeMessageDirectlyResultRequestHeader = defineHeader({
   topic: optional(name),
   topicSysFlag: optional(int32),
   groupSysFlag: optional(int32),
-})
-
-/** GET_CONSUMER_CONNECTION_LIST. */
-export const GetConsumerConnectionListRequestHeader = defineHeader({
-  consumerGroup: required(name),
 })
 
 /** GET_PRODUCER_CONNECTION_LIST. */

@@ -45,21 +45,14 @@ export const CloneGroupOffsetRequestHeader = defineHeader({
   offline: optional(flag),
 })
 
-/** QUERY_TOPICS_BY_CONSUMER. */
-export const QueryTopicsByConsumerRequestHeader = defineHeader({
-  group: required(name),
-})
-
 /** QUERY_SUBSCRIPTION_BY_CONSUMER. */
 export const QuerySubscriptionByConsumerRequestHeader = defineHeader({
   group: required(name),
   topic: optional(name),
 })
 
-/** GET_SUBSCRIPTIONGROUP_CONFIG. */
-export const GetSubscriptionGroupConfigRequestHeader = defineHeader({
-  group: required(name),
-})
+/** GET_SUBSCRIPTIONGROUP_CONFIG, QUERY_TOPICS_BY_CONSUMER, and RaftMQ's SET_SCRIPT_FILTER and DELETE_SCRIPT_FILTER. */
+export const GroupRequestHeader = defineHeader({ group: required(name) })
 
 /** UPDATE_AND_GET_GROUP_FORBIDDEN. */
 export const UpdateGroupForbiddenRequestHeader = defineHeader({
@@ -67,9 +60,6 @@ export const UpdateGroupForbiddenRequestHeader = defineHeader({
   topic: required(name),
   readable: optional(flag),
 })
-
-/** SET_SCRIPT_FILTER and DELETE_SCRIPT_FILTER, RaftMQ extensions. */
-export const ScriptFilterRequestHeader = defineHeader({ group: required(name) })
 
 /** GET_SCRIPT_FILTERS. Without a group, it lists all filters. */
 export const GetScriptFiltersRequestHeader = defineHeader({ group: optional(name) })

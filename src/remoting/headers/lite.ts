@@ -31,11 +31,6 @@ export const NotifyUnsubscribeLiteRequestHeader = defineHeader({
   clientId: required(name),
 })
 
-/** GET_PARENT_TOPIC_INFO. */
-export const GetParentTopicInfoRequestHeader = defineHeader({
-  topic: required(name),
-})
-
 /** GET_LITE_TOPIC_INFO. */
 export const GetLiteTopicInfoRequestHeader = defineHeader({
   parentTopic: required(name),

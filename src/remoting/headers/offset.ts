@@ -40,17 +40,8 @@ export const GetMaxOffsetRequestHeader = defineHeader({
   committed: optional(flag),
 })
 
-/** GET_MIN_OFFSET. */
-export const GetMinOffsetRequestHeader = defineHeader({
-  topic: required(name),
-  queueId: required(int32),
-})
-
-/** GET_EARLIEST_MSG_STORETIME. */
-export const GetEarliestMsgStoretimeRequestHeader = defineHeader({
-  topic: required(name),
-  queueId: required(int32),
-})
+/** GET_MIN_OFFSET and GET_EARLIEST_MSG_STORETIME. */
+export const QueueRequestHeader = defineHeader({ topic: required(name), queueId: required(int32) })
 
 /** Response header of QUERY_CONSUMER_OFFSET, SEARCH_OFFSET_BY_TIMESTAMP, GET_MAX_OFFSET and GET_MIN_OFFSET. */
 export const OffsetResponseHeader = defineHeader({

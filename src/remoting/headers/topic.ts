@@ -25,22 +25,5 @@ export const GetAllTopicConfigRequestHeader = defineHeader({
   topic: optional(name),
 })
 
-/** GET_TOPIC_STATS_INFO. */
-export const GetTopicStatsInfoRequestHeader = defineHeader({
-  topic: required(name),
-})
-
-/** DELETE_TOPIC_IN_BROKER. */
-export const DeleteTopicRequestHeader = defineHeader({
-  topic: required(name),
-})
-
-/** QUERY_TOPIC_CONSUME_BY_WHO. */
-export const QueryTopicConsumeByWhoRequestHeader = defineHeader({
-  topic: required(name),
-})
-
-/** GET_TOPIC_CONFIG. */
-export const GetTopicConfigRequestHeader = defineHeader({
-  topic: required(name),
-})
+/** A broker's requests that name only a topic, such as GET_TOPIC_CONFIG and DELETE_TOPIC_IN_BROKER. */
+export const TopicRequestHeader = defineHeader({ topic: required(name) })

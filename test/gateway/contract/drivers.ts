@@ -8,13 +8,13 @@ import type {
   ClientQuery,
   ClientReply,
 } from '../../../src/broker/foundation/api/context.ts'
+import { ConsumerGroupRequestHeader } from '../../../src/remoting/headers/client.ts'
 import type { RunningBroker } from '../../../src/server/running-broker.ts'
 import { callAsync, type OperationName, type RequestOf } from '../../../testkit/operations.ts'
 import { topicConfig } from '../../../src/broker/foundation/metadata/topics.ts'
 import { subscriptionGroup } from '../../../src/broker/foundation/metadata/subscription-groups.ts'
 import { ResponseCode, RequestCode, PullFlag } from '../../../src/remoting/codes.ts'
 import { route, Router, type Request } from '../../../src/remoting/route.ts'
-import { NotifyConsumerIdsChangedRequestHeader } from '../../../src/remoting/headers/client.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { RemotingClient } from '../../../src/remoting/client.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
@@ -193,7 +193,7 @@ export function remotingDriver({ listenAddress }: RunningBroker, accessKey: stri
   const rebalances: string[] = []
   const onRebalance = route({
     code: RequestCode.NOTIFY_CONSUMER_IDS_CHANGED,
-    request: NotifyConsumerIdsChangedRequestHeader,
+    request: ConsumerGroupRequestHeader,
     handle: ({ consumerGroup }) => void rebalances.push(consumerGroup),
   })
   const router = new Router({ routes: [onRebalance], log: silentLog })

@@ -51,24 +51,23 @@ import {
 import { RequestCode, ResponseCode } from '../../../remoting/codes.ts'
 import { GetConsumeStatsInBrokerRequestHeader } from '../../../remoting/headers/broker.ts'
 import {
-  ResetOffsetRequestHeader,
-  GetConsumerConnectionListRequestHeader,
-  GetProducerConnectionListRequestHeader,
-  GetConsumerRunningInfoRequestHeader,
   ConsumeMessageDirectlyResultRequestHeader,
+  ConsumerGroupRequestHeader,
+  GetConsumerRunningInfoRequestHeader,
   GetConsumerStatusRequestHeader,
+  GetProducerConnectionListRequestHeader,
+  ResetOffsetRequestHeader,
 } from '../../../remoting/headers/client.ts'
 import {
-  DeleteSubscriptionGroupRequestHeader,
-  GetSubscriptionGroupConfigRequestHeader,
-  GetAllSubscriptionGroupRequestHeader,
-  UpdateGroupForbiddenRequestHeader,
-  GetConsumeStatsRequestHeader,
-  QueryTopicsByConsumerRequestHeader,
-  QuerySubscriptionByConsumerRequestHeader,
   CloneGroupOffsetRequestHeader,
+  DeleteSubscriptionGroupRequestHeader,
+  GetAllSubscriptionGroupRequestHeader,
+  GetConsumeStatsRequestHeader,
+  GroupRequestHeader,
   QueryConsumeTimeSpanRequestHeader,
   QueryCorrectionOffsetRequestHeader,
+  QuerySubscriptionByConsumerRequestHeader,
+  UpdateGroupForbiddenRequestHeader,
   UpdateGroupRequestHeader,
 } from '../../../remoting/headers/group.ts'
 import {
@@ -78,11 +77,8 @@ import {
 } from '../../../remoting/headers/query.ts'
 import {
   CreateTopicRequestHeader,
-  DeleteTopicRequestHeader,
-  GetTopicConfigRequestHeader,
   GetAllTopicConfigRequestHeader,
-  GetTopicStatsInfoRequestHeader,
-  QueryTopicConsumeByWhoRequestHeader,
+  TopicRequestHeader,
 } from '../../../remoting/headers/topic.ts'
 import type { Reply } from '../../../remoting/route.ts'
 import { unsigned } from '../../../remoting/signature.ts'
@@ -175,7 +171,7 @@ const topicBindings: readonly Binding[] = [
   }),
   bind(adminOperations.deleteTopic, {
     code: RequestCode.DELETE_TOPIC_IN_BROKER,
-    header: DeleteTopicRequestHeader,
+    header: TopicRequestHeader,
     invalidHeaderCode: ResponseCode.INVALID_PARAMETER,
   }),
   bind(adminOperations.deleteTopics, {
@@ -184,7 +180,7 @@ const topicBindings: readonly Binding[] = [
   }),
   bind(adminOperations.getTopic, {
     code: RequestCode.GET_TOPIC_CONFIG,
-    header: GetTopicConfigRequestHeader,
+    header: TopicRequestHeader,
     encode: ({ config, mapping }) =>
       withBody(
         TopicConfigAndQueueMapping.encode({
@@ -231,7 +227,7 @@ const topicBindings: readonly Binding[] = [
   }),
   bind(adminOperations.getTopicStats, {
     code: RequestCode.GET_TOPIC_STATS_INFO,
-    header: GetTopicStatsInfoRequestHeader,
+    header: TopicRequestHeader,
     encode: async (stats, _header, _identity, clock) =>
       withBody(
         await encodeLarge(clock, [TopicStatsTable, 'offsetTable'], stats.offsetTable, (offsetTable) => ({
@@ -242,7 +238,7 @@ const topicBindings: readonly Binding[] = [
   }),
   bind(adminOperations.listGroupsOfTopic, {
     code: RequestCode.QUERY_TOPIC_CONSUME_BY_WHO,
-    header: QueryTopicConsumeByWhoRequestHeader,
+    header: TopicRequestHeader,
     encode: (groupList) => withBody(GroupList.encode({ groupList })),
   }),
 ]
@@ -274,7 +270,7 @@ const groupBindings: readonly Binding[] = [
   }),
   bind(adminOperations.getGroup, {
     code: RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG,
-    header: GetSubscriptionGroupConfigRequestHeader,
+    header: GroupRequestHeader,
     encode: (group) => withBody(SubscriptionGroupConfig.encode(groupBody(group))),
   }),
   bind(adminOperations.listGroups, {
@@ -334,7 +330,7 @@ const groupBindings: readonly Binding[] = [
   }),
   bind(adminOperations.listTopicsOfGroup, {
     code: RequestCode.QUERY_TOPICS_BY_CONSUMER,
-    header: QueryTopicsByConsumerRequestHeader,
+    header: GroupRequestHeader,
     encode: (topicList, _header, { address }) => withBody(TopicList.encode({ brokerAddr: address, topicList })),
   }),
   bind(adminOperations.getSubscription, {
@@ -463,7 +459,7 @@ const messageBindings: readonly Binding[] = [
 const clientBindings: readonly Binding[] = [
   bind(adminOperations.describeConsumers, {
     code: RequestCode.GET_CONSUMER_CONNECTION_LIST,
-    header: GetConsumerConnectionListRequestHeader,
+    header: ConsumerGroupRequestHeader,
     decode: ({ consumerGroup }) => ({ group: consumerGroup }),
     encode({ members, subscriptions, consumeType, messageModel, consumeFromWhere }) {
       const subscriptionTable = new Map(subscriptions.map((subscription) => [subscription.topic, subscription]))

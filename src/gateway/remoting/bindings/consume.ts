@@ -22,14 +22,13 @@ import {
 } from '../../../remoting/bodies/queue.ts'
 import { ResponseCode, PullFlag, RaftmqCode, RequestCode } from '../../../remoting/codes.ts'
 import { EXTRA_POP_QUEUE_IDS } from '../../../message/pop-limits.ts'
-import { UnregisterClientRequestHeader, GetConsumerListByGroupRequestHeader } from '../../../remoting/headers/client.ts'
+import { ConsumerGroupRequestHeader, UnregisterClientRequestHeader } from '../../../remoting/headers/client.ts'
 import {
-  QueryConsumerOffsetRequestHeader,
-  UpdateConsumerOffsetRequestHeader,
-  SearchOffsetRequestHeader,
   GetMaxOffsetRequestHeader,
-  GetMinOffsetRequestHeader,
-  GetEarliestMsgStoretimeRequestHeader,
+  QueryConsumerOffsetRequestHeader,
+  QueueRequestHeader,
+  SearchOffsetRequestHeader,
+  UpdateConsumerOffsetRequestHeader,
 } from '../../../remoting/headers/offset.ts'
 import {
   GroupSharesRequestHeader,
@@ -233,12 +232,12 @@ export const consumeBindings: readonly Binding[] = [
   }),
   bind(consumeOperations.getQueueBounds, {
     code: RequestCode.GET_MIN_OFFSET,
-    header: GetMinOffsetRequestHeader,
+    header: QueueRequestHeader,
     encode: ({ min }) => withHeader({ offset: min }),
   }),
   bind(consumeOperations.getEarliestStoreTime, {
     code: RequestCode.GET_EARLIEST_MSG_STORETIME,
-    header: GetEarliestMsgStoretimeRequestHeader,
+    header: QueueRequestHeader,
     encode: (timestamp) => withHeader({ timestamp }),
   }),
   bind(consumeOperations.lockQueues, {
@@ -312,7 +311,7 @@ export const consumeBindings: readonly Binding[] = [
   }),
   bind(sessionOperations.listConsumerIds, {
     code: RequestCode.GET_CONSUMER_LIST_BY_GROUP,
-    header: GetConsumerListByGroupRequestHeader,
+    header: ConsumerGroupRequestHeader,
     decode: ({ consumerGroup }) => ({ group: consumerGroup }),
     encode: encodeConsumerIds,
   }),

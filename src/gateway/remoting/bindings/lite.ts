@@ -29,10 +29,10 @@ import {
   GetLiteClientInfoRequestHeader,
   GetLiteGroupInfoRequestHeader,
   GetLiteTopicInfoRequestHeader,
-  GetParentTopicInfoRequestHeader,
   PopLiteMessageRequestHeader,
   TriggerLiteDispatchRequestHeader,
 } from '../../../remoting/headers/lite.ts'
+import { TopicRequestHeader } from '../../../remoting/headers/topic.ts'
 import type { Reply } from '../../../remoting/route.ts'
 import { type Binding, bind, type RequestFrame, withBody } from './binding.ts'
 import { ORDER_REVIVE_QID } from './pop.ts'
@@ -163,8 +163,7 @@ export const liteAdminBindings: readonly Binding[] = [
   }),
   bind(liteOperations.getParentTopicInfo, {
     code: RequestCode.GET_PARENT_TOPIC_INFO,
-    header: GetParentTopicInfoRequestHeader,
-    decode: ({ topic }) => ({ topic }),
+    header: TopicRequestHeader,
     encode: ({ expirationMinutes: ttl, liteTopicCount, brokerLiteTopicCount: lmqNum, groups }, { topic }) =>
       withBody(GetParentTopicInfoResponseBody.encode({ topic, ttl, liteTopicCount, lmqNum, groups })),
   }),
