@@ -57,8 +57,8 @@ export const MISMATCH_EFFECTS = ['skips', 'strands', 'mayStrand', 'none'] as con
 
 export const Stuck = shape({
   code: literal('stuck'),
-  broker: isString,
   topic: isString,
+  broker: isString,
   queueId: isCount,
   /** The first message that the group has not consumed. */
   queueOffset: isCount,
@@ -75,7 +75,7 @@ export const Stuck = shape({
 export type Stuck = Guarded<typeof Stuck>
 
 /** `failures` are the deliveries that became a retry or a dead letter. */
-const Failing = shape({
+export const Failing = shape({
   code: literal('failing'),
   broker: isString,
   failures: isCount,
@@ -84,7 +84,7 @@ const Failing = shape({
 })
 
 /** The lag of a `slow` group grows. The rates are absent if they are unknown, as for a group with a filter. */
-const Pace = shape({
+export const Pace = shape({
   code: literal('slow', 'behind'),
   broker: isString,
   messages: isCount,
@@ -94,7 +94,7 @@ const Pace = shape({
   outPerSecond: maybe(isNumber),
 })
 
-const Mismatch = shape({
+export const Mismatch = shape({
   code: literal('mismatch'),
   topic: isString,
   effect: literal(...MISMATCH_EFFECTS),
@@ -104,7 +104,7 @@ const Mismatch = shape({
 export type Mismatch = Guarded<typeof Mismatch>
 
 /** Messages in the queues from `readQueues` to `lastQueueId`, which no consumer is given. */
-const Unreadable = shape({
+export const Unreadable = shape({
   code: literal('unreadable'),
   broker: isString,
   topic: isString,

@@ -22,7 +22,7 @@ export type Cause = Guarded<typeof Cause>
 const Limit = literal('age', 'bytes', 'backlog')
 const Policy = literal(...LIMIT_POLICIES)
 
-const Unconsumed = shape({
+export const Unconsumed = shape({
   /** The consumer group; empty if the topic has no consumers. */
   group: isString,
   /** The number of messages. */
@@ -77,7 +77,7 @@ export const Purged = shape({
   unconsumed: arrayOf<UnconsumedMessages>(Unconsumed),
 })
 
-const Holder = shape({
+export const Holder = shape({
   topic: isString,
   group: isString,
   reason: literal('unconsumed', 'popped', 'protected', 'outbox', 'scheduled', 'compacted'),
@@ -87,7 +87,7 @@ const Holder = shape({
 })
 export type Holder = Guarded<typeof Holder>
 
-const Forecast = shape({
+export const Forecast = shape({
   /** 0 while sends are rejected. Absent if the disk is not filling up. */
   fullInMs: maybe(isNumber),
   /** The part of the log that cannot be deleted, and the size of the log at which sends are rejected. */

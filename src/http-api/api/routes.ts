@@ -99,7 +99,7 @@ const only = z.enum(['create', 'update']).optional().describe('Fail if it alread
 
 const done = z.object({})
 /** The result of a cluster-wide change. */
-export const changed = z.object({
+const changed = z.object({
   pending: z
     .array(z.string())
     .optional()

@@ -3,11 +3,19 @@
  * imports this directory too, so it must not depend on Node.js.
  */
 import * as z from 'zod'
+import { AUDIT_OUTCOMES } from '../../domain/contracts/audit.ts'
+import * as drains from '../../domain/contracts/drains.ts'
 import { MIRROR_PHASES } from '../../domain/contracts/mirrors.ts'
+import { ListedSession } from '../../domain/contracts/mqtt.ts'
+import { GatewayConnection } from '../../domain/contracts/nodes.ts'
+import * as retention from '../../domain/contracts/retention.ts'
+import * as usage from '../../domain/contracts/usage.ts'
+import { LIMIT_POLICIES } from '../../domain/topic-flags.ts'
+import * as status from '../../message/status.ts'
 import { STATUS_BY_REASON } from './reasons.ts'
-import { GROUP_REASONS, GROUP_STATES, MESSAGE_STAGES } from '../../message/message-states.ts'
-import { CONSUMER_GROUP_STATES, MISMATCH_EFFECTS, STUCK_CAUSES } from '../../domain/group-diagnosis.ts'
+import { CONSUMER_GROUP_STATES, Failing, Mismatch, Pace, Stuck, Unreadable } from '../../domain/group-diagnosis.ts'
 import { QUOTA_LIMIT_MAX, QUOTA_TYPES } from '../../domain/quota.ts'
+import { objectOf } from './responses.ts'
 
 const text = z.string()
 const number = z.number()
@@ -239,15 +247,11 @@ export const Members = z.object({
 })
 export type Members = z.infer<typeof Members>
 
-const amounts = { bytes: z.number(), rows: z.number(), maxBytes: z.number() }
-
-export const Budget = z.object({
-  name: text,
-  ...amounts,
-  isCache: z.boolean().describe('Old rows make room for new ones, so nothing is refused.'),
-  refusals: z.number().describe('Since the leader started.'),
-  owners: z.array(z.object({ owner: text.describe('Empty for the broker.'), ...amounts })).describe('The largest.'),
-})
+export const Budget = objectOf(usage.Budget, {
+  isCache: 'Old rows make room for new ones, so nothing is refused.',
+  refusals: 'Since the leader started.',
+  owners: z.array(objectOf(usage.BudgetOwner, { owner: 'Empty for the broker.' })).describe('The largest.'),
+}).omit({ ownerCount: true })
 
 export const ConfigEntry = z.object({
   key: text,
@@ -298,8 +302,8 @@ export type TopicSummary = z.infer<typeof TopicSummary>
 
 const queue = { broker: text, queueId: number }
 
-export const LimitPolicy = z.enum(['discard', 'reject'])
-const unconsumed = { group: text.describe('Empty if the topic has no consumers.'), messages: number }
+export const LimitPolicy = z.enum(LIMIT_POLICIES)
+const unconsumed = objectOf(retention.Unconsumed, { group: 'Empty if the topic has no consumers.' }).shape
 
 const TopicStorage = z.object({
   broker: text,
@@ -321,7 +325,17 @@ const TopicStorage = z.object({
     .describe('Messages that were deleted before they were consumed.'),
 })
 
-export const RetentionReport = z.object({
+const Holder = objectOf(retention.Holder, { release: 'The command that gives the messages up; empty for an outbox.' })
+
+const Forecast = objectOf(retention.Forecast, {
+  fullInMs: 'When sends will be rejected at the recent rate; 0 while they are.',
+  keptBytes: 'The part of the log that cannot be deleted.',
+  capacityBytes: 'The size of the log at which sends are rejected.',
+  holders: z.array(Holder).describe('The ten that hold most.'),
+  obstacle: 'What else keeps segments.',
+})
+
+export const RetentionReport = objectOf(retention.RetentionReport, {
   threatened: z
     .array(z.object({ topic: text, ...unconsumed, cause: text, inMs: number.nullable() }))
     .describe('Unconsumed messages that will be deleted unless their consumers catch up.'),
@@ -331,38 +345,14 @@ export const RetentionReport = z.object({
   full: z
     .array(z.object({ topic: text, limit: z.enum(['age', 'bytes', 'backlog']) }))
     .describe('Topics that reject sends.'),
-  overlong: z
-    .array(z.object({ topic: text, maxAgeMs: number }))
-    .describe('Topics for which the log is kept longer than fileReservedTime.'),
-  pinnedBy: text.nullable().describe('The topic whose protected messages keep segments that are due for deletion.'),
-  disk: z
-    .object({
-      fullInMs: number.nullable().describe('When sends will be rejected at the recent rate; 0 while they are.'),
-      keptBytes: number.describe('The part of the log that cannot be deleted.'),
-      capacityBytes: number.describe('The size of the log at which sends are rejected.'),
-      holders: z
-        .array(
-          z.object({
-            topic: text,
-            group: text,
-            reason: z.enum(['unconsumed', 'popped', 'protected', 'outbox', 'scheduled', 'compacted']),
-            bytes: number,
-            release: text.describe('The command that gives the messages up; empty for an outbox.'),
-          }),
-        )
-        .describe('The ten that hold most.'),
-      obstacle: text.nullable().describe('What else keeps segments.'),
-    })
-    .nullable()
-    .describe('Null while the log is small for its disk.'),
+  overlong: 'Topics for which the log is kept longer than fileReservedTime.',
+  pinnedBy: 'The topic whose protected messages keep segments that are due for deletion.',
+  disk: Forecast.omit({ reclaimableRatio: true }).nullable().describe('Null while the log is small for its disk.'),
 })
 export type RetentionReport = z.infer<typeof RetentionReport>
 
-export const Remainder = z.object({
-  kind: text,
-  name: text,
-  count: number,
-  remedy: text.nullable().describe('What an operator must do. Null if it leaves a draining group by itself.'),
+export const Remainder = objectOf(drains.Remainder, {
+  remedy: 'What an operator must do. Null if it leaves a draining group by itself.',
 })
 
 export const Purged = z.object({
@@ -463,63 +453,21 @@ export type Group = z.infer<typeof Group>
 
 const explained = { problem: text.describe('The values in English.'), fix: text.describe('What to do.') }
 
+const rate = number.optional()
+const Variant = z.object({
+  expression: text.optional().describe('Absent if these members do not subscribe.'),
+  clientIds: z.array(text).readonly().describe('The first ten.'),
+  clients: number,
+})
+
 const GroupFinding = z.discriminatedUnion('code', [
-  z.object({
-    code: z.literal('stuck'),
-    topic: text,
-    ...queue,
-    queueOffset: number,
-    messageId: text.optional(),
-    messages: number,
-    waitedMs: number,
-    cause: z.enum(STUCK_CAUSES),
-    client: text.optional(),
-    attempt: number.optional(),
-    isOrdered: flag,
-    ...explained,
-  }),
-  z.object({
-    code: z.literal('failing'),
-    broker: text,
-    failures: number.describe('Deliveries that became a retry or a dead letter.'),
-    deliveries: number,
-    windowMs: number,
-    ...explained,
-  }),
-  z.object({
-    code: z.enum(['slow', 'behind']),
-    broker: text,
-    messages: number,
-    ageMs: number,
-    growthPerSecond: number.optional(),
-    inPerSecond: number.optional(),
-    outPerSecond: number.optional(),
-    ...explained,
-  }),
-  z.object({
-    code: z.literal('mismatch'),
-    topic: text,
-    effect: z.enum(MISMATCH_EFFECTS),
-    variants: z
-      .array(
-        z.object({
-          expression: text.optional().describe('Absent if these members do not subscribe.'),
-          clientIds: z.array(text).readonly().describe('The first ten.'),
-          clients: number,
-        }),
-      )
-      .readonly(),
-    ...explained,
-  }),
-  z.object({
-    code: z.literal('unreadable'),
-    broker: text,
-    topic: text,
-    readQueues: number,
-    lastQueueId: number,
-    messages: number,
-    ...explained,
-  }),
+  objectOf(Stuck, { messageId: text.optional(), client: text.optional(), attempt: number.optional() }).extend(
+    explained,
+  ),
+  objectOf(Failing, { failures: 'Deliveries that became a retry or a dead letter.' }).extend(explained),
+  objectOf(Pace, { growthPerSecond: rate, inPerSecond: rate, outPerSecond: rate }).extend(explained),
+  objectOf(Mismatch, { variants: z.array(Variant).readonly() }).extend(explained),
+  objectOf(Unreadable).extend(explained),
 ])
 
 export const GroupDiagnosis = z.object({
@@ -619,27 +567,18 @@ export type GroupClients = z.infer<typeof GroupClients>
 export const ConnectedProducer = z.object({ group: text, broker: text, ...client })
 export type ConnectedProducer = z.infer<typeof ConnectedProducer>
 
-export const ProtocolConnection = z.object({
-  protocol: text,
-  clientId: text,
-  username: text.describe('Empty for an anonymous client.'),
-  address: text,
-  connectedAtMs: number,
-  detail: text,
+export const ProtocolConnection = objectOf(GatewayConnection, { username: 'Empty for an anonymous client.' }).extend({
   node: text.describe('The client address of the node that holds the connection.'),
 })
 
 export const MqttSession = z.object({
   broker: text,
-  key: text.describe('The client ID, in the namespace of its user.'),
-  clientId: text,
-  username: text.describe('Empty without access control.'),
-  disconnectedAtMs: number.nullable().describe('Null while it is connected.'),
-  expiresAtMs: number.nullable(),
-  subscriptions: number,
-  filters: z.array(text).describe('The first 200 characters of the first five subscriptions.'),
-  unacknowledged: number,
-  hasWill: flag,
+  ...objectOf(ListedSession, {
+    key: 'The client ID, in the namespace of its user.',
+    username: 'Empty without access control.',
+    disconnectedAtMs: 'Null while it is connected.',
+    filters: 'The first 200 characters of the first five subscriptions.',
+  }).shape,
 })
 export type MqttSession = z.infer<typeof MqttSession>
 
@@ -698,33 +637,20 @@ export const Trace = z.object({
 })
 export type Trace = z.infer<typeof Trace>
 
-export const GroupMessageStatus = z.object({
-  group: text,
-  state: z.enum(GROUP_STATES),
-  reason: z.enum(GROUP_REASONS).nullable(),
-  attempt: number
-    .nullable()
-    .describe('Counts deliveries from 1: the next one if it is retrying, and otherwise the latest.'),
-  client: text.nullable().describe('A client ID, or the address of a connection that has none.'),
-  nextAtMs: number.nullable().describe('When it is delivered again, unless it is acknowledged.'),
-  ahead: number.nullable().describe('How many messages of its queue the group has to read first.'),
-  copiedAtMs: number.nullable().describe('When the retry or dead letter that the state describes was stored.'),
+export const GroupMessageStatus = objectOf(status.GroupStatus, {
+  attempt: 'Counts deliveries from 1: the next one if it is retrying, and otherwise the latest.',
+  client: 'A client ID, or the address of a connection that has none.',
+  nextAtMs: 'When it is delivered again, unless it is acknowledged.',
+  ahead: 'How many messages of its queue the group has to read first.',
+  copiedAtMs: 'When the retry or dead letter that the state describes was stored.',
 })
 export type GroupMessageStatus = z.infer<typeof GroupMessageStatus>
 
-export const MessageStatus = z.object({
-  messageId: text,
-  topic: text,
-  broker: text,
-  queueId: number,
-  queueOffset: number.nullable().describe('Null until it has reached its topic.'),
-  stage: z.enum(MESSAGE_STAGES),
-  storedAtMs: number,
-  dueAtMs: number.nullable(),
-  isTransactional: flag,
-  checks: number.nullable().describe('How often the producer was asked for the outcome of the transaction.'),
+export const MessageStatus = objectOf(status.MessageStatus, {
+  queueOffset: 'Null until it has reached its topic.',
+  checks: 'How often the producer was asked for the outcome of the transaction.',
   groups: z.array(GroupMessageStatus),
-  omittedGroups: number.describe('How many more groups read the topic. Name one to see it.'),
+  omittedGroups: 'How many more groups read the topic. Name one to see it.',
 })
 export type MessageStatus = z.infer<typeof MessageStatus>
 
@@ -775,7 +701,7 @@ export const AuditEntry = z.object({
   action: text.describe('The name of the broker operation.'),
   summary: text,
   input: text.describe('The request as JSON, without secrets. It ends with an ellipsis if it was truncated.'),
-  outcome: z.enum(['succeeded', 'failed', 'denied', 'unknown']),
+  outcome: z.enum(AUDIT_OUTCOMES),
   error: text.nullable().describe('An error code.'),
   droppedBefore: number.describe('How many older entries with this user, action and outcome were evicted.'),
 })

@@ -6,7 +6,7 @@ export const auditHandlers = {
     const { entries, cursor, unavailable } = await readAuditLog(client.connection, { before, ...query })
     return {
       items: entries.map((entry) => ({ ...entry, user: entry.user || null, error: entry.error || null })),
-      cursor: cursor ?? null,
+      cursor,
       unavailable: unavailable.map(({ broker }) => broker),
     }
   },

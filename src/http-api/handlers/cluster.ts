@@ -58,60 +58,25 @@ export const clusterHandlers = {
 
   async transferLeader(transfer, { client }) {
     await client.admin.transferLeader(transfer)
-    return {}
   },
 
   async setMode({ broker, ...mode }, { client }) {
     if (Object.keys(mode).length === 0) throw consoleError('CONSOLE_BAD_REQUEST', 'give flush, replication or both')
     await setGroupMode(client.admin, broker, mode)
-    return {}
   },
 
-  async getMembers({ broker }, { client }) {
-    const { term, isChanging, members, removed } = await client.admin.members(broker)
-    return { term, isChanging, members: [...members], removed: [...removed] }
-  },
+  getMembers: ({ broker }, { client }) => client.admin.members(broker),
 
   async changeMembers(input, { client }) {
     await client.admin.changeMembers(input.broker, changeOf(input), CATCH_UP_TIMEOUT_MS)
-    return {}
   },
 
   async getUsage({ broker }, { client }) {
-    const budgets = await new Usage(client.connection).budgets(3, { broker })
-    return {
-      items: budgets.map(({ name, bytes, rows, maxBytes, isCache, refusals, owners }) => ({
-        name,
-        bytes,
-        rows,
-        maxBytes,
-        isCache,
-        refusals,
-        owners: [...owners],
-      })),
-    }
+    return { items: await new Usage(client.connection).budgets(3, { broker }) }
   },
 
-  async getRetention({ broker }, { client: { connection } }) {
-    const report = await connection.call(
-      broker,
-      retentionContracts.getRetentionReport,
-      {},
-      { timeoutMs: REPORT_TIMEOUT_MS },
-    )
-    const { disk } = report
-    return {
-      threatened: report.threatened.map(({ inMs = null, ...row }) => ({ inMs, ...row })),
-      deleted: report.deleted.map(({ causes, ...row }) => ({ causes: [...causes], ...row })),
-      full: report.full.map(({ topic, limit }) => ({ topic, limit })),
-      overlong: [...report.overlong],
-      pinnedBy: report.pinnedBy ?? null,
-      disk:
-        disk === undefined
-          ? null
-          : { ...disk, fullInMs: disk.fullInMs ?? null, obstacle: disk.obstacle ?? null, holders: [...disk.holders] },
-    }
-  },
+  getRetention: ({ broker }, { client }) =>
+    client.connection.call(broker, retentionContracts.getRetentionReport, {}, { timeoutMs: REPORT_TIMEOUT_MS }),
 
   async getConfig({ broker }, { client }) {
     const config = await new BrokerStats(client.connection).config(broker)
@@ -130,7 +95,6 @@ export const clusterHandlers = {
       requireConfirmation([keyMappingWarning(`this changes which queues of ${broker} are writable`)], confirm)
     }
     await client.admin.updateConfig(broker, settings)
-    return {}
   },
 } satisfies Partial<Handlers>
 

@@ -1,5 +1,7 @@
 import { isUnsupported } from '../../client/admin/base/change-clusters.ts'
+import type { MessageQueue } from '../../client/core/message-queue.ts'
 import type { Clock } from '../../lib/clock.ts'
+import type { Source } from '../api/responses.ts'
 import type { Output, ParsedInput, RouteName } from '../api/routes.ts'
 import { type ConsoleClient, within } from '../core/cluster-client.ts'
 import type { ClusterMonitor } from '../core/cluster-monitor.ts'
@@ -16,8 +18,11 @@ export interface Context {
   readonly signal: AbortSignal
 }
 
+/** A change without a result returns nothing. */
+type Result<Name extends RouteName> = {} extends Output<Name> ? void : Source<Output<Name>>
+
 export type Handlers<C = Context> = {
-  readonly [Name in RouteName]: (input: ParsedInput<Name>, context: C) => Promise<Output<Name>> | Output<Name>
+  readonly [Name in RouteName]: (input: ParsedInput<Name>, context: C) => Promise<Result<Name>> | Result<Name>
 }
 
 const DETAIL_TIMEOUT_MS = 700
@@ -67,6 +72,13 @@ export async function requireOnly(
   if (only === 'create') throw consoleError('CONSOLE_EXISTS', `${name} already exists; edit it instead`)
   throw consoleError('CONSOLE_NOT_FOUND', `${name} does not exist`)
 }
+
+/** A row with the fields of its queue, under the names that the API gives them. */
+export const flattened = <Row extends { readonly queue: MessageQueue }>(row: Row) => ({
+  ...row,
+  ...row.queue,
+  broker: row.queue.brokerName,
+})
 
 export { sum } from '../core/traffic.ts'
 

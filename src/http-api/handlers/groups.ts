@@ -19,7 +19,7 @@ import type { OffsetReset } from '../api/schemas.ts'
 import { consoleError } from '../core/errors.ts'
 import { type GroupNumbers, summarizeGroups } from '../core/summaries.ts'
 import { lagAgeOf, liteLagOf, readGroup, recordedOfGroup } from '../core/traffic.ts'
-import { type Context, detail, type Handlers, numbersOf, pageOfNames, summaryOf, sum } from './context.ts'
+import { type Context, detail, flattened, type Handlers, numbersOf, pageOfNames, sum, summaryOf } from './context.ts'
 import { messageViews } from './message-view.ts'
 import { countsOf, readPage, readableRanges } from './topic-reader.ts'
 
@@ -73,30 +73,24 @@ export const groupHandlers = {
   async getGroup({ group }, context) {
     const { connection } = context.client
     const config = await new GroupSettings(connection).get(group)
-    const { consumeEnable, consumeBroadcastEnable, consumeMessageOrderly, retryMaxTimes } = config
-    const lite = liteBindingOf(config) ?? null
+    const lite = liteBindingOf(config)
     const [progress, deadLetters = 0] = await Promise.all([
       progressOf(group, lite?.topic, context),
       detail(context, deadLettersOf(group, context)),
     ])
     return {
       group,
-      settings: { consumeEnable, consumeBroadcastEnable, consumeMessageOrderly, retryMaxTimes },
+      settings: config,
       lite,
       lag: progress.lag,
       lagAgeMs: await ageOf(group, progress, context),
-      queues: progress.rows.map(({ queue: { topic, brokerName, queueId }, ...offsets }) => ({
-        topic,
-        broker: brokerName,
-        queueId,
-        ...offsets,
-      })),
+      queues: progress.rows.map((row) => flattened(row)),
       deadLetters,
     }
   },
 
   async getGroupDiagnosis(input, context) {
-    const { group, state, findings, omitted, members = null, warnings } = await diagnosisOf(input, context)
+    const { group, state, findings, omitted, members, warnings } = await diagnosisOf(input, context)
     const shown = withoutRepetitions(findings).map((finding) => ({ ...finding, ...problemAndFix(group, finding) }))
     return { group, state, findings: shown, omitted: omitted + findings.length - shown.length, members, warnings }
   },
@@ -104,10 +98,7 @@ export const groupHandlers = {
   async listStuckQueues(input, context) {
     const { group, findings, omitted, warnings } = await diagnosisOf(input, context)
     const stuck = findings.filter((finding) => finding.code === 'stuck')
-    const items = withoutRepetitions(stuck).map((finding) => {
-      const { topic, broker, queueId } = finding
-      return { topic, broker, queueId, ...problemAndFix(group, finding) }
-    })
+    const items = withoutRepetitions(stuck).map((finding) => ({ ...finding, ...problemAndFix(group, finding) }))
     return { items, omitted: omitted + stuck.length - items.length, warnings }
   },
 
@@ -120,8 +111,7 @@ export const groupHandlers = {
   async listLiteTopics(query, { client: { connection } }) {
     const topic = liteBindingOf(await new GroupSettings(connection).get(query.group))?.topic
     if (topic === undefined) throw invalid(`${query.group} is not a lite group`)
-    const { liteTopics } = await liteLag(connection, { topic, ...query })
-    return { items: liteTopics.map(({ oldestMs = null, ...row }) => ({ oldestMs, ...row })) }
+    return { items: (await liteLag(connection, { topic, ...query })).liteTopics }
   },
 
   async createGroup({ lite, ...input }, context) {
@@ -138,7 +128,6 @@ export const groupHandlers = {
   async deleteGroup({ group, force }, { client }) {
     if (!force) await checkNoMembers(client.connection, group)
     await client.admin.deleteGroup(group)
-    return {}
   },
 
   async getGroupClients({ group }, { client }) {
@@ -147,18 +136,8 @@ export const groupHandlers = {
       diagnoseGroup(client.connection, { group }),
     ])
     return {
-      clients: states.map(({ member, subscriptions, queues, error = null }) => ({
-        ...member,
-        subscriptions: [...subscriptions],
-        queues: queues.map(({ queue: { topic, brokerName, queueId } }) => ({ topic, broker: brokerName, queueId })),
-        error,
-      })),
-      mismatches: findings
-        .filter((finding) => finding.code === 'mismatch')
-        .map(({ topic, variants }) => ({
-          topic,
-          variants: variants.map(({ expression = null, clientIds }) => ({ expression, clientIds: [...clientIds] })),
-        })),
+      clients: states.map(({ member, queues, ...state }) => ({ ...member, ...state, queues: queues.map(flattened) })),
+      mismatches: findings.filter((finding) => finding.code === 'mismatch'),
     }
   },
 
@@ -168,8 +147,7 @@ export const groupHandlers = {
       source: latestSource(filters),
       brokers: brokers.map(({ broker, isEnabled }) => {
         const filter = filters.find((one) => one.broker === broker)
-        const { source = null, accepted = 0, rejected = 0, failed = 0, lastError = null } = filter ?? {}
-        return { broker, enabled: isEnabled, source, accepted, rejected, failed, lastError }
+        return { broker, enabled: isEnabled, accepted: 0, rejected: 0, failed: 0, ...filter }
       }),
     }
   },
@@ -184,12 +162,10 @@ export const groupHandlers = {
       )
     }
     await scripts.set(group, source)
-    return {}
   },
 
   async deleteGroupFilter({ group }, { client }) {
     await new ScriptFilters(client.connection).delete(group)
-    return {}
   },
 
   previewReset: async (input, context) => summarize(await planReset(input, context), context),
@@ -264,7 +240,6 @@ async function ageOf(group: string, progress: { lag: number; lagAgeMs?: number |
 async function updateGroup({ group, ...settings }: ParsedInput<'updateGroup'>, { client }: Context) {
   const changes = Object.fromEntries(Object.entries(settings).map(([name, value]) => [name, String(value)]))
   await new GroupSettings(client.connection).change(group, changes)
-  return {}
 }
 
 async function diagnosisOf({ group, stuckAfterMs }: ParsedInput<'getGroupDiagnosis'>, { client }: Context) {

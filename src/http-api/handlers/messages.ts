@@ -114,7 +114,6 @@ export const messageHandlers = {
       topic: stored,
       receipt,
     })
-    return {}
   },
 
   async searchMessages({ topic, id, key, tag, fromMs, toMs, cursor, limit }, { client }) {
@@ -164,39 +163,15 @@ export const messageHandlers = {
     const events = await traceOf(connection, message?.messageId ?? id).catch((error: unknown) =>
       isDenied(error) ? [] : Promise.reject(error),
     )
-    return {
-      events: events.map(({ type, atMs, group, isSuccess = null, costMs = null }) => ({
-        type,
-        atMs,
-        group,
-        isSuccess,
-        costMs,
-      })),
-    }
+    return { events }
   },
 
   async getMessageStatus({ topic, id, group, limit }, { client: { connection } }) {
     // A retry or a dead letter stands for its original.
     const copy = isRetryTopic(topic) || isDlqTopic(topic) ? await new Messages(connection).byId(id, topic) : undefined
     const query = { key: id, topic: copy === undefined ? topic : originOf(copy), group, maxCount: limit }
-    const { messages, stale, unavailable, ...limits } = await messageStatus(connection, query)
-    const items = messages.map(({ groups, ...message }) => ({
-      ...message,
-      queueOffset: message.queueOffset ?? null,
-      dueAtMs: message.dueAtMs ?? null,
-      checks: message.checks ?? null,
-      groups: groups.map((status) => ({
-        group: status.group,
-        state: status.state,
-        reason: status.reason ?? null,
-        attempt: status.attempt ?? null,
-        client: status.client ?? null,
-        nextAtMs: status.nextAtMs ?? null,
-        ahead: status.ahead ?? null,
-        copiedAtMs: status.copiedAtMs ?? null,
-      })),
-    }))
-    return { items, stale: [...stale], unavailable: [...unavailable], ...limits }
+    const report = await messageStatus(connection, query)
+    return { items: report.messages, ...report }
   },
 
   async listScheduled(query, { client }) {

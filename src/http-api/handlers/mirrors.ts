@@ -4,18 +4,12 @@ import type { Handlers } from './context.ts'
 export const mirrorHandlers = {
   async listMirrors(_input, { client }) {
     const { mirrors, unavailable } = await new MirrorAdmin(client.connection).list()
-    const items = mirrors.map(({ name, broker, namesrvs, sourceBroker, topics, phase, progress, promotion }) => ({
-      name,
-      broker,
-      nameServers: [...namesrvs],
-      sourceBroker,
-      topics: [...topics],
-      phase,
-      topicCount: progress.topicCount,
-      lagMessages: progress.lagMessages,
-      lagMs: progress.lagMs,
+    const items = mirrors.map(({ namesrvs, progress, promotion, ...mirror }) => ({
+      ...mirror,
+      ...progress,
+      nameServers: namesrvs,
       problems:
-        phase === 'promoted' ? [...(promotion?.obstacles ?? [])] : progress.problems.map(({ message }) => message),
+        mirror.phase === 'promoted' ? (promotion?.obstacles ?? []) : progress.problems.map((one) => one.message),
     }))
     return { items, unavailable: unavailable.map(({ broker }) => broker) }
   },

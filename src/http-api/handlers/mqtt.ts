@@ -26,20 +26,12 @@ export const mqttHandlers = {
           ),
       ),
     )
-    const items = sessions.map(({ disconnectedAtMs = null, expiresAtMs = null, filters, ...session }) => ({
-      broker,
-      disconnectedAtMs,
-      expiresAtMs,
-      filters: [...filters],
-      ...session,
-    }))
-    return { items, total, connected }
+    return { items: sessions.map((session) => ({ broker, ...session })), total, connected }
   },
 
   async endMqttSession({ broker, key }, { client }) {
     const { deleted, failures } = await new Usage(client.connection).delete('mqttSessions', [key], { broker })
     if (failures[0] !== undefined) throw clientErrors.create('CLIENT_REJECTED', failures[0].reason)
     if (deleted === 0) throw consoleError('CONSOLE_NOT_FOUND', `${broker} has no MQTT session ${JSON.stringify(key)}`)
-    return {}
   },
 } satisfies Partial<Handlers>

@@ -6,7 +6,16 @@ import { sleep } from '../../lib/clock.ts'
 import type { Topic } from '../api/schemas.ts'
 import { summarizeTopics, type TopicNumbers } from '../core/summaries.ts'
 import { lagAgeOf, readTopic, recordedOfTopic } from '../core/traffic.ts'
-import { type Context, detail, type Handlers, numbersOf, pageOfNames, requireConfirmation, sum } from './context.ts'
+import {
+  type Context,
+  detail,
+  flattened,
+  type Handlers,
+  numbersOf,
+  pageOfNames,
+  requireConfirmation,
+  sum,
+} from './context.ts'
 import { moveProgress } from '../../client/admin/topics/static-topics.ts'
 import { type TopicStorage, topicStorage } from '../../client/admin/topics/topic-limits.ts'
 import { kindOfTopic } from '../../client/admin/topics/topic-kinds.ts'
@@ -14,13 +23,6 @@ import { kindOfTopic } from '../../client/admin/topics/topic-kinds.ts'
 const GROUPS_WITH_LAG_MAX = 100
 const ROUTE_WAITS = 40
 const ROUTE_WAIT_MS = 50
-const UNKNOWN: TopicNumbers = {
-  queues: null,
-  messages: null,
-  lastMessageAtMs: null,
-  messagesInPerSecond: null,
-  messagesOutPerSecond: null,
-}
 
 export const topicHandlers = {
   async listTopics(input, context) {
@@ -31,10 +33,9 @@ export const topicHandlers = {
       isSystem: (topic) => kindOf(topic) !== 'user',
       verify: (topic) => admin.topicStats(topic),
     })
-    const ofOne = async (topic: string): Promise<TopicNumbers> => {
+    const ofOne = async (topic: string): Promise<Partial<TopicNumbers>> => {
       const queues = await admin.topicStats(topic)
       return {
-        ...UNKNOWN,
         queues: queues.length,
         messages: sum(queues.map(({ messages }) => messages)),
         lastMessageAtMs: Math.max(0, ...queues.map(({ lastUpdateMs }) => lastUpdateMs)) || null,
@@ -55,7 +56,7 @@ export const topicHandlers = {
         isFull: storage.some(({ reachedLimit }) => reachedLimit !== undefined),
         topic,
         kind: kindOf(topic),
-        ...(numbers.get(topic) ?? UNKNOWN),
+        ...numbers.get(topic),
       }
     })
     return { items, total }
@@ -76,17 +77,15 @@ export const topicHandlers = {
       const ofTopic = rows?.filter(({ queue }) => queue.topic === topic)
       const lag = ofTopic === undefined ? null : sum(ofTopic.map((queue) => queue.lag))
       const lagAgeMs = lag === null || lag === 0 ? lag : await detail(context, lagAgeOf(connection, group, [topic]))
-      return { group, lag, lagAgeMs: lagAgeMs ?? null }
+      return { group, lag, lagAgeMs }
     })
     return {
       topic,
       kind: kindOf(topic),
       settings,
-      queues: queues.map(({ queue: { brokerName, queueId }, lastUpdateMs, ...counts }) => ({
-        broker: brokerName,
-        queueId,
-        ...counts,
-        lastMessageAtMs: lastUpdateMs > 0 ? lastUpdateMs : null,
+      queues: queues.map((row) => ({
+        ...flattened(row),
+        lastMessageAtMs: row.lastUpdateMs > 0 ? row.lastUpdateMs : null,
       })),
       groups: await Promise.all(lags),
       storage: storage.map(storageOf),
@@ -105,24 +104,20 @@ export const topicHandlers = {
     const plan = await planTopicCreation(context.client.connection, topic, settings)
     await requireAccepted(plan, confirm)
     await routed(context, topic, await plan.apply())
-    return {}
   },
 
   async updateTopic({ topic, confirm, ...changes }, { client }) {
     const plan = await planTopicUpdate(client.connection, topic, changes)
     await requireAccepted(plan, confirm)
     await plan.apply()
-    return {}
   },
 
   async purgeTopic({ topic, ...options }, { client }) {
-    const results = await client.admin.purgeTopic(topic, options)
-    return { items: results.map(({ unconsumed, ...rest }) => ({ ...rest, unconsumed: [...unconsumed] })) }
+    return { items: await client.admin.purgeTopic(topic, options) }
   },
 
   async deleteTopic({ topic }, { client }) {
     await client.admin.deleteTopic(topic)
-    return {}
   },
 } satisfies Partial<Handlers>
 
@@ -134,22 +129,15 @@ async function requireAccepted(plan: TopicPlan, isConfirmed: boolean): Promise<v
 
 const lowest = (values: readonly (number | undefined)[]): number => Math.min(...values.map((one) => one ?? Infinity))
 
-const storageOf = (row: TopicStorage): Topic['storage'][number] => ({
-  broker: row.broker,
-  bytes: row.bytes,
-  keeper: row.keeper ?? null,
-  olderBytes: row.olderBytes,
-  oldestMessageAtMs: row.oldestMs ?? null,
+const storageOf = (row: TopicStorage) => ({
+  ...row,
+  oldestMessageAtMs: row.oldestMs,
   maxAgeMs: row.maxAgeMs ?? 0,
-  hasOwnAge: row.hasOwnAge,
   agePolicy: row.agePolicy ?? 'discard',
   maxBytes: row.maxBytes ?? 0,
   bytesPolicy: row.bytesPolicy ?? 'discard',
   backlogMessages: row.backlogMessages ?? 0,
-  backlogGroups: [...(row.backlogGroups ?? [])],
-  backlog: row.backlog ?? null,
-  reachedLimit: row.reachedLimit ?? null,
-  deleted: row.deleted.map(({ group, messages, causes, lastMs }) => ({ group, messages, causes: [...causes], lastMs })),
+  backlogGroups: row.backlogGroups ?? [],
 })
 
 async function topicKinds(connection: AdminConnection): Promise<(topic: string) => Topic['kind']> {
@@ -174,17 +162,10 @@ async function homesOf(context: Context, topic: string): Promise<Pick<Topic, 'is
   return { isStatic: true, homes }
 }
 
-async function settingsOf(connection: AdminConnection, topic: string): Promise<Topic['settings']> {
+async function settingsOf(connection: AdminConnection, topic: string) {
   const brokers = [...(await connection.requireRoute(topic)).brokers.keys()].sort()
   const rows = brokers.map(async (broker) =>
-    (await topicSettings(connection, topic, { broker })).map(
-      ({ permission = null, messageType = null, queueType: _queueType, cleanupPolicy: _cleanupPolicy, ...rest }) => ({
-        broker,
-        permission,
-        messageType,
-        ...rest,
-      }),
-    ),
+    (await topicSettings(connection, topic, { broker })).map((settings) => ({ broker, ...settings })),
   )
   return (await Promise.all(rows)).flat()
 }

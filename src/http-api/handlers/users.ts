@@ -1,6 +1,5 @@
-import { Access, usernameOf } from '../../client/admin/access/access.ts'
+import { Access, ruleOf, usernameOf } from '../../client/admin/access/access.ts'
 import { canonicalResource } from '../../domain/acl-resource.ts'
-import type { AclRule, User } from '../api/schemas.ts'
 import { consoleError } from '../core/errors.ts'
 import { detail, type Handlers, requireOnly } from './context.ts'
 
@@ -10,23 +9,12 @@ export const userHandlers = {
     const [users, acls] = await Promise.all([access.users(), access.acls()])
     const policies = new Map(acls.map((acl) => [usernameOf(acl.subject), acl.policies]))
     // Passwords, which brokers reveal with `exposeUserPasswords`, are left out.
-    const items = users.map(
-      ({ username = '', userType, userStatus }): User => ({
-        username,
-        type: userType === 'Super' ? 'Super' : 'Normal',
-        enabled: userStatus !== 'disable',
-        rules: (policies.get(username) ?? [])
-          .flatMap(({ entries }) => entries)
-          .map(
-            ({ resource = '', actions, sourceIps, decision }): AclRule => ({
-              resource,
-              actions: [...actions],
-              sourceIps: [...sourceIps],
-              decision: decision === 'Allow' ? 'Allow' : 'Deny',
-            }),
-          ),
-      }),
-    )
+    const items = users.map(({ username = '', userType, userStatus }) => ({
+      username,
+      type: userType === 'Super' ? ('Super' as const) : ('Normal' as const),
+      enabled: userStatus !== 'disable',
+      rules: (policies.get(username) ?? []).flatMap(({ entries }) => entries.map(ruleOf)),
+    }))
     return { items }
   },
 
@@ -37,18 +25,15 @@ export const userHandlers = {
       throw consoleError('CONSOLE_EXISTS', `user ${username} already exists`)
     }
     await access.createUser(username, { password, userType: type })
-    return {}
   },
 
   async updateUser({ username, password, type, enabled }, { client }) {
     const userStatus = enabled === undefined ? undefined : enabled ? 'enable' : 'disable'
     await new Access(client.connection).updateUser(username, { password, userType: type, userStatus })
-    return {}
   },
 
   async deleteUser({ username }, { client }) {
     await new Access(client.connection).deleteUser(username)
-    return {}
   },
 
   async setAclRule({ username, only, ...rule }, { client }) {
@@ -57,7 +42,6 @@ export const userHandlers = {
     const stored = only && (await access.rules(username)).get(resource)
     await requireOnly(only, `the rule of ${username} for ${resource}`, async () => stored !== undefined)
     await access.editAcl(username, [rule], { only, policyType: stored?.policyType })
-    return {}
   },
 
   async updateAclRule({ username, resource: text, ...changes }, { client }) {
@@ -70,11 +54,9 @@ export const userHandlers = {
     const { actions = stored.actions, sourceIps = stored.sourceIps, decision = stored.decision } = changes
     const edit = { only: 'update', policyType: stored.policyType, changed: Object.keys(changes) } as const
     if (edit.changed.length > 0) await access.editAcl(username, [{ resource, actions, sourceIps, decision }], edit)
-    return {}
   },
 
   async deleteAclRule({ username, resource }, { client }) {
     await new Access(client.connection).deleteAcl(username, resource)
-    return {}
   },
 } satisfies Partial<Handlers>

@@ -13,7 +13,8 @@ import type { Log } from '../../lib/log.ts'
 import { isSameSecret } from '../../lib/same-secret.ts'
 import { plainHost } from '../../net/sockets.ts'
 import type { ChaosController } from '../api/chaos.ts'
-import { API_BASE, changed, hasBody, type Route, routes } from '../api/routes.ts'
+import { responseOf } from '../api/responses.ts'
+import { API_BASE, hasBody, type Route, routes } from '../api/routes.ts'
 import type { ApiError, Session } from '../api/schemas.ts'
 import type { ConsoleClient } from '../core/cluster-client.ts'
 import type { ClusterMonitor } from '../core/cluster-monitor.ts'
@@ -119,7 +120,6 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
     },
     logout(_, { http }) {
       logins.closeSession(deleteCookie(http, cookieOf(http), { path: API_BASE }) ?? '')
-      return {}
     },
   }
 
@@ -168,13 +168,16 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
         const isWanted = (): boolean => incoming.socket.readable
         const acting = isChange ? client.changing(isWanted, pending) : isReport ? client.allowingStale(stale) : client
         const context = { client: acting, monitor, traffic: deps.traffic, clock, signal: c.req.raw.signal, http: c }
-        const [output, missing] = await limited(owner, () =>
+        const [result = {}, missing] = await limited(owner, () =>
           Promise.all([Reflect.apply(handler, undefined, [input, context]), omittedGroups(route, input, client)]),
         )
         for (const broker of missing) stale.add(broker)
         record(null)
-        if (stale.size > 0) return c.json({ ...output, stale: [...stale] })
-        return c.json(pending.size === 0 || route.output !== changed ? output : { ...output, pending: [...pending] })
+        const notes = {
+          ...(stale.size > 0 && { stale: [...stale] }),
+          ...(pending.size > 0 && { pending: [...pending] }),
+        }
+        return c.json(responseOf(route.output, { ...result, ...notes }))
       } catch (error) {
         record(errorMessage(error))
         throw error

@@ -126,15 +126,9 @@ export class Access {
       (a, b) => Number(b.policyType === 'Default') - Number(a.policyType === 'Default'),
     )
     const rules = defaultsFirst.flatMap(({ policyType = 'Custom', entries }) =>
-      entries.map(
-        ({ resource = '', actions, sourceIps, decision }): StoredRule => ({
-          policyType,
-          resource: canonicalResource(resource),
-          actions,
-          sourceIps,
-          decision: decision === 'Allow' ? 'Allow' : 'Deny',
-        }),
-      ),
+      entries
+        .map(ruleOf)
+        .map((rule): StoredRule => ({ policyType, ...rule, resource: canonicalResource(rule.resource) })),
     )
     return new Map(rules.map((rule) => [rule.resource, rule]))
   }
@@ -186,6 +180,11 @@ export class Access {
   async #sendToAll(selector: BrokerSelector, request: Parameters<AdminConnection['leader']>[1]): Promise<void> {
     await sendToClusters(this.#connection, await this.#connection.brokersOf(selector), request)
   }
+}
+
+/** @internal */
+export function ruleOf({ resource = '', decision, ...entry }: AclInfo['policies'][number]['entries'][number]): AclRule {
+  return { resource, ...entry, decision: decision === 'Allow' ? 'Allow' : 'Deny' }
 }
 
 export function usernameOf(subject = ''): string {
