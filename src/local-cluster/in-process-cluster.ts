@@ -322,12 +322,8 @@ class InProcessCluster implements Cluster {
   }
 
   async #withAdmin(callback: (admin: Admin) => Promise<void>): Promise<void> {
-    const admin = new Admin(this.#access)
-    try {
-      await callback(admin)
-    } finally {
-      admin.close()
-    }
+    using admin = new Admin(this.#access)
+    await callback(admin)
   }
 
   close(): Promise<void> {

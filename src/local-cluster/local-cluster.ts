@@ -5,9 +5,8 @@ import type { ClientTls } from '../client/core/client-tls.ts'
 import type { Clock } from '../lib/clock.ts'
 import { silentLog } from '../lib/log.ts'
 import { systemRandom } from '../lib/prng.ts'
-import type { Namesrv } from '../namesrv/namesrv.ts'
 import { formatNamesrvOptions } from '../namesrv/options.ts'
-import { type DirectoryLock, nodeFileSystem, rejectRocketMqStore } from '../store/index.ts'
+import { nodeFileSystem, rejectRocketMqStore } from '../store/index.ts'
 import type { EnvironmentCredentials } from '../process/environment-credentials.ts'
 import { startNamesrv } from '../process/start-namesrv.ts'
 import {
@@ -106,7 +105,7 @@ export async function startLocalCluster(
   await rejectRocketMqStore(nodeFileSystem, dir)
   const topology = chooseTopology(given, readTopology(dir), given.dir)
   const request = given.freePorts === true ? { ...given, ...(await freeFirstPorts(topology, systemRandom)) } : given
-  const plans = await planNodes(request, { dir, topology, print: deps.print })
+  const plans = await planNodes(request, topology, deps.print)
   checkNamesrvPort(plans, request.namesrvPort)
   // For a new directory, check ports first so that a failed start creates nothing. For an existing one, take the lock
   // first, because its error is more helpful.
@@ -119,48 +118,36 @@ export async function startLocalCluster(
     localSecretFile(dir),
     request.port + NAMESRV_METRICS_PORT_OFFSET,
   )
-  const lock = await nodeFileSystem.lock(dir)
-  let namesrv: Namesrv | undefined
-  let supervisor: Supervisor | undefined
-  const balancers: Balancer[] = []
-  let tls: ClientTls | undefined
-  let credentials: EnvironmentCredentials
+  await using starting = new AsyncDisposableStack()
+  starting.adopt(await nodeFileSystem.lock(dir), (lock) => lock.release())
+  if (!isNew) await checkPortsAreFree(plans, request.namesrvPort, request.command)
+  const nodeProperties = plans.map((plan) => withUserSettings(plan).properties)
+  // Read the certificates before starting anything, so that a failure leaves no processes running.
+  const tls = localClusterTls([new Map(formatNamesrvOptions(namesrvOptions)), ...nodeProperties])
+  const credentials = nodeCredentials(nodeProperties[0] ?? new Map())
+  ensureLocalSecret(dir)
+  starting.adopt(await startNamesrv(namesrvOptions, silentLog), (namesrv) => namesrv.close())
+  writeTopology(dir, topology)
   const address = `${HOST}:${request.namesrvPort}`
-  try {
-    if (!isNew) await checkPortsAreFree(plans, request.namesrvPort, request.command)
-    const nodeProperties = plans.map((plan) => withUserSettings(plan).properties)
-    // Read the certificates before starting anything, so that a failure leaves no processes running.
-    tls = localClusterTls([new Map(formatNamesrvOptions(namesrvOptions)), ...nodeProperties])
-    credentials = nodeCredentials(nodeProperties[0] ?? new Map())
-    ensureLocalSecret(dir)
-    namesrv = await startNamesrv(namesrvOptions, silentLog)
-    writeTopology(dir, topology)
-    const writeConfig = (plan: NodePlan): string =>
-      writeNodeProperties({ ...plan, properties: propertiesOf(plan, request) }, address)
-    const { restart, verbose } = request
-    const removedNodes = [...topology.removed]
-    const onRemoved = (plan: NodePlan): void => {
-      removedNodes.push(nodeKey(plan))
-      writeTopology(dir, { ...topology, removed: removedNodes })
-    }
-    supervisor = supervise({
-      nodes: plans,
-      writeConfig,
-      delays: delayFaults(delays),
-      restart,
-      verbose,
-      onRemoved,
-      ...deps,
-    })
-    for (const balancer of balancersOf(plans, supervisor, deps.clock)) {
-      balancers.push(balancer)
-      await balancer.listen()
-    }
-  } catch (error) {
-    supervisor?.kill()
-    await release(namesrv, balancers, lock)
-    throw error
+  const removed = [...topology.removed]
+  const supervisor = supervise({
+    ...deps,
+    nodes: plans,
+    delays: delayFaults(delays),
+    restart: request.restart,
+    verbose: request.verbose,
+    writeConfig: (plan) => writeNodeProperties({ ...plan, properties: propertiesOf(plan, request) }, address),
+    onRemoved(plan) {
+      removed.push(nodeKey(plan))
+      writeTopology(dir, { ...topology, removed })
+    },
+  })
+  starting.defer(() => supervisor.kill())
+  for (const balancer of balancersOf(plans, supervisor, deps.clock)) {
+    starting.defer(() => balancer.close())
+    await balancer.listen()
   }
+  const running = starting.move()
   // The plan may contain nodes that are not members yet: requested in this run, or in one that crashed.
   const joiner = isNew
     ? undefined
@@ -191,7 +178,7 @@ export async function startLocalCluster(
       const stopped = supervisor.stop()
       namedFaults.close()
       await stopped
-      await release(namesrv, balancers, lock)
+      await running.disposeAsync()
     },
     kill() {
       joiner?.stop()
@@ -203,12 +190,10 @@ export async function startLocalCluster(
 /** Chooses the ports and the settings of each node. */
 async function planNodes(
   request: LocalClusterRequest,
-  {
-    dir,
-    topology,
-    print,
-  }: { readonly dir: string; readonly topology: ClusterTopology; readonly print: (line: string) => void },
+  topology: ClusterTopology,
+  print: (line: string) => void,
 ): Promise<readonly NodePlan[]> {
+  const dir = resolve(request.dir)
   const grpc =
     request.grpcPort === undefined ? undefined : await grpcPorts(request.grpcPort, request.port, topology, print)
   return planCluster({
@@ -247,14 +232,4 @@ function* balancersOf(plans: readonly NodePlan[], supervisor: Supervisor, clock:
     const backends = supervisor.backendsOf(broker)
     yield new Balancer({ port, sidePort: port - 2, grpcPort: stableGrpcPort, backends, clock })
   }
-}
-
-async function release(
-  namesrv: Namesrv | undefined,
-  balancers: readonly Balancer[],
-  lock: DirectoryLock,
-): Promise<void> {
-  for (const balancer of balancers) await balancer.close()
-  await namesrv?.close()
-  await lock.release()
 }

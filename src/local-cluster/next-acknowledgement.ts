@@ -16,17 +16,13 @@ export async function nextAcknowledgement(
   access: Pick<ClientOptions, 'namesrv' | 'tls' | 'accessKey' | 'secretKey'>,
   { ports }: NodePlan,
 ): Promise<void> {
-  const connection = new AdminConnection({ ...access, clock, log: silentLog })
+  using connection = new AdminConnection({ ...access, clock, log: silentLog })
   const count = async (): Promise<string | undefined> => {
     const response = await connection.invoke(`${HOST}:${ports.client}`, { code: RequestCode.GET_BROKER_RUNTIME_INFO })
     return decodeResponse(KvTable, succeeded(response).body).table.get('putMessageTimesTotal')
   }
-  try {
-    const before = await count()
-    while ((await count()) === before) await sleep(clock, POLL_MS)
-    // The response to that send may still be on its way.
-    await sleep(clock, POLL_MS)
-  } finally {
-    connection.close()
-  }
+  const before = await count()
+  while ((await count()) === before) await sleep(clock, POLL_MS)
+  // The response to that send may still be on its way.
+  await sleep(clock, POLL_MS)
 }

@@ -1,7 +1,7 @@
 /** Keeps the node processes of `raftmq up` running: restarts those that exit, and reports their progress. */
 import type { BrokerStatus } from '../server/running-broker.ts'
 import { present } from '../lib/assert.ts'
-import type { Clock } from '../lib/clock.ts'
+import type { Clock, Timer } from '../lib/clock.ts'
 import { defineErrors } from '../lib/errors.ts'
 import { countCrash, restartDelayMs } from '../process/restart-backoff.ts'
 import { describeError } from '../process/user-errors.ts'
@@ -67,12 +67,36 @@ interface Child {
   consecutiveCrashes: number
 }
 
+/** The wait until the cluster serves for the first time. */
+class Startup {
+  readonly ready = Promise.withResolvers<void>()
+  readonly progress: Timer
+  readonly #nodes: readonly NodeProcess[]
+  isReady = false
+
+  constructor(nodes: readonly NodeProcess[], { clock, print }: SupervisorDeps) {
+    this.#nodes = nodes
+    // Avoids an unhandled rejection before the caller awaits the promise.
+    this.ready.promise.catch(() => undefined)
+    let waitedMs = 0
+    this.progress = clock.every(PROGRESS_PERIOD_MS, () => {
+      waitedMs += PROGRESS_PERIOD_MS
+      const isMissing = nodes.some(({ pid, isRemoved }) => pid === undefined && !isRemoved)
+      const hint = isMissing ? '; see the node.log files for details' : ''
+      print(`still starting after ${waitedMs / 1000} s: ${describeUnreadyNodes(nodes)}${hint}`)
+    })
+  }
+
+  check(): void {
+    if (this.isReady || !isServing(this.#nodes)) return
+    this.isReady = true
+    this.progress.cancel()
+    this.ready.resolve()
+  }
+}
+
 export function supervise(deps: SupervisorDeps): Supervisor {
   const { clock, print: printLine } = deps
-  const ready = Promise.withResolvers<void>()
-  // Avoids an unhandled rejection before the caller awaits the promise.
-  ready.promise.catch(() => undefined)
-  let isReady = false
   let isStopping = false
   const children = deps.nodes.map((plan) => {
     const node = new NodeProcess(plan, {
@@ -82,8 +106,8 @@ export function supervise(deps: SupervisorDeps): Supervisor {
       disk: 'faulty',
       faults: deps.delays,
       onStatus(status, previous) {
-        for (const event of statusEvents(previous, status, isReady)) printLine(`${nodeName(plan)} ${event}`)
-        checkReady()
+        for (const event of statusEvents(previous, status, startup.isReady)) printLine(`${nodeName(plan)} ${event}`)
+        startup.check()
       },
       onRemoved() {
         node.isRemoved = true
@@ -101,13 +125,7 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     print: printLine,
     start: (node) => start(present(children[nodes.indexOf(node)], 'a supervised node')),
   })
-  let waitedMs = 0
-  const progressTimer = clock.every(PROGRESS_PERIOD_MS, () => {
-    waitedMs += PROGRESS_PERIOD_MS
-    const isMissing = nodes.some(({ pid, isRemoved }) => pid === undefined && !isRemoved)
-    const hint = isMissing ? '; see the node.log files for details' : ''
-    printLine(`still starting after ${waitedMs / 1000} s: ${describeUnreadyNodes(nodes)}${hint}`)
-  })
+  const startup = new Startup(nodes, deps)
   for (const child of children) start(child)
 
   /** A failure here counts as a crash of this node and does not affect the others. */
@@ -120,24 +138,17 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     }
   }
 
-  function checkReady(): void {
-    if (isReady || !isServing(nodes)) return
-    isReady = true
-    progressTimer.cancel()
-    ready.resolve()
-  }
-
   function onExit(child: Child, cause: string, failure: string | undefined): void {
     const name = nodeName(child.node.plan)
     if (isStopping || faults.keepsDown(child.node.plan)) return
     if (child.node.isRemoved) {
       printLine(`${name} was removed from its group and will not be restarted`)
-      return checkReady()
+      return startup.check()
     }
     const reason = failure === undefined ? cause : `${cause}: ${failure}`
-    if (!isReady && failure !== undefined) {
+    if (!startup.isReady && failure !== undefined) {
       const message = `${name} failed to start: ${failure}`
-      return ready.reject(supervisorErrors.create('CLUSTER_NODE_FAILED', message))
+      return startup.ready.reject(supervisorErrors.create('CLUSTER_NODE_FAILED', message))
     }
     if (!deps.restart) return printLine(`${name} exited (${reason}); not restarting because of --no-restart`)
     child.consecutiveCrashes = countCrash(child.consecutiveCrashes, clock.monotonicMs() - child.startedMs)
@@ -147,6 +158,12 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     clock.after(delayMs, () => {
       if (!isStopping) start(child)
     })
+  }
+
+  function beginStop(): void {
+    isStopping = true
+    startup.progress.cancel()
+    faults.close()
   }
 
   function killAll(): void {
@@ -159,11 +176,9 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     },
     faults,
     backendsOf: (broker) => nodes.filter(({ plan }) => plan.broker === broker),
-    ready: ready.promise,
+    ready: startup.ready.promise,
     async stop() {
-      isStopping = true
-      progressTimer.cancel()
-      faults.close()
+      beginStop()
       const exits = nodes.map((node) => node.stop())
       const timeout = clock.after(SHUTDOWN_TIMEOUT_MS, () => {
         printLine(`killing the nodes that did not stop within ${SHUTDOWN_TIMEOUT_MS / 1000} s`)
@@ -173,9 +188,7 @@ export function supervise(deps: SupervisorDeps): Supervisor {
       timeout.cancel()
     },
     kill() {
-      isStopping = true
-      progressTimer.cancel()
-      faults.close()
+      beginStop()
       killAll()
     },
   }

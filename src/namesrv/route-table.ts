@@ -333,11 +333,7 @@ export class RouteTable {
   /** Names of broker groups by cluster. */
   #clusters(): Map<string, string[]> {
     const clusters = new Map<string, string[]>()
-    for (const { cluster, brokerName } of this.#groups.values()) {
-      const names = clusters.get(cluster) ?? []
-      names.push(brokerName)
-      clusters.set(cluster, names)
-    }
+    for (const { cluster, brokerName } of this.#groups.values()) clusters.getOrInsert(cluster, []).push(brokerName)
     return clusters
   }
 

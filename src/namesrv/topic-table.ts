@@ -66,11 +66,9 @@ export class TopicTable {
   }
 
   put(topic: string, queues: QueueData): void {
-    const byBroker = this.#topics.get(topic)
     this.#grow(queues.brokerName, this.has(topic, queues.brokerName) ? 0 : 1)
     this.#byBroker.add(queues.brokerName, topic)
-    if (byBroker === undefined) this.#topics.set(topic, new Map([[queues.brokerName, queues]]))
-    else byBroker.set(queues.brokerName, queues)
+    this.#topics.getOrInsertComputed(topic, () => new Map()).set(queues.brokerName, queues)
   }
 
   putConfig(brokerName: string, config: TopicConfig, perm: number): void {
@@ -81,9 +79,9 @@ export class TopicTable {
   /** Ignored unless the broker has the topic: the mapping is deleted with it. */
   putMapping(topic: string, brokerName: string, mapping: TopicQueueMappingInfo): void {
     if (!this.has(topic, brokerName)) return
-    const byBroker = this.#mappings.get(topic) ?? new Map<string, TopicQueueMappingInfo>()
+    const byBroker = this.#mappings.getOrInsertComputed(topic, () => new Map())
     this.#grow(brokerName, mappingSize(mapping) - mappingSize(byBroker.get(brokerName)))
-    this.#mappings.set(topic, byBroker.set(brokerName, mapping))
+    byBroker.set(brokerName, mapping)
   }
 
   /** An upper bound on the growth of `size` if `topics` were registered for `brokerName`. */

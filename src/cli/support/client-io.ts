@@ -87,16 +87,12 @@ export async function withConnection<Result>(
   io: ClientIo,
   callback: (connection: AdminConnection) => Promise<Result>,
 ): Promise<Result> {
-  const connection = new AdminConnection({ namesrv, clock: io.clock, ...io.connectionOptions })
+  using connection = new AdminConnection({ namesrv, clock: io.clock, ...io.connectionOptions })
   connection.onPending = ({ applied, pending }) => {
     const where = applied.length === 0 ? 'stored' : `applied to ${applied.join(', ')}`
     printStatus(io, `warning: the change was ${where}, and takes effect on ${pending.join(', ')} once reachable`)
   }
-  try {
-    return await callback(connection)
-  } finally {
-    connection.close()
-  }
+  return await callback(connection)
 }
 
 /** Like `withConnection`, but passes an `Admin`. */

@@ -5,6 +5,8 @@ import type { LocalCluster } from '../../local-cluster/local-cluster.ts'
 import { optionalProtocols, protocolNames, type ProtocolName } from '../../local-cluster/optional-protocols.ts'
 import type { Mode } from '../../broker/foundation/config/mode.ts'
 import { killCommand } from '../../lib/platform.ts'
+import { leaderAmong } from '../../local-cluster/readiness.ts'
+import { modeText } from '../../tools/report/text.ts'
 
 type ClusterSummary = Pick<LocalCluster, 'namesrv' | 'nodes' | 'dir' | 'topology' | 'namesrvMetricsPort'> & {
   readonly delays?: LocalCluster['delays']
@@ -20,10 +22,7 @@ export function describeClusterJson(
 ): string {
   return JSON.stringify({
     namesrv,
-    grpc: endpointsOf(
-      nodes.map(({ plan }) => plan),
-      'grpc',
-    ),
+    grpc: endpoints(nodes, 'grpc'),
     grpcStableAddress: grpcStableAddress(nodes),
     ...Object.fromEntries(protocolEndpoints(nodes)),
     console: consoleUrl,
@@ -47,13 +46,15 @@ export function describeClusterJson(
   })
 }
 
+function endpoints(nodes: ClusterSummary['nodes'], name: ProtocolName | 'grpc'): string | undefined {
+  const plans = nodes.map(({ plan }) => plan)
+  return endpointsOf(plans, name)
+}
+
 function protocolEndpoints(nodes: ClusterSummary['nodes']): (readonly [ProtocolName, string])[] {
   return protocolNames.flatMap((name) => {
-    const endpoints = endpointsOf(
-      nodes.map(({ plan }) => plan),
-      name,
-    )
-    return endpoints === undefined ? [] : [[name, endpoints] as const]
+    const list = endpoints(nodes, name)
+    return list === undefined ? [] : [[name, list] as const]
   })
 }
 
@@ -74,12 +75,11 @@ function metricsAddress(plan: NodePlan): string | undefined {
 
 /** The mode of each group as reported by its leader. */
 function modesOf(nodes: ClusterSummary['nodes']): readonly { readonly broker: string; readonly mode: Mode }[] {
-  return nodes.flatMap(({ plan: { broker }, status }) =>
-    status?.role === 'leader' && status.mode !== null ? [{ broker, mode: status.mode }] : [],
-  )
+  return [...new Set(nodes.map(({ plan }) => plan.broker))].flatMap((broker) => {
+    const mode = leaderAmong(nodes, broker)?.status?.mode ?? null
+    return mode === null ? [] : [{ broker, mode }]
+  })
 }
-
-const modeText = ({ flush, replication }: Mode): string => `${flush} flush, ${replication} replication`
 
 /**
  * One warning for each existing group whose stored mode differs from the requested one. The stored mode takes
@@ -105,17 +105,13 @@ export function describeCluster(
     const address = `${HOST}:${plan.ports.client}`
     return `  ${plan.broker} ${plan.id}  ${address}  pid ${String(pid).padEnd(7)}  ${status?.role ?? ''}`
   })
-  const leader = nodes.find(({ status }) => status?.role === 'leader')
+  const leader = leaderAmong(nodes, nodes[0]?.plan.broker ?? '')
   const stableGrpc = grpcStableAddress(nodes)
-  const grpc = endpointsOf(
-    nodes.map(({ plan }) => plan),
-    'grpc',
-  )
+  const grpc = endpoints(nodes, 'grpc')
   const raftmq = 'npx raftmq'
   const groups = topology.brokers === 1 ? '1 broker group' : `${topology.brokers} broker groups`
   // Count the actual nodes, because some planned ones may have been removed.
-  const names = nodes.map(({ plan }) => plan.broker)
-  const sizes = [...new Set(names)].map((name) => names.filter((other) => other === name).length)
+  const sizes = Array.from(Map.groupBy(nodes, ({ plan }) => plan.broker).values(), ({ length }) => length)
   const minSize = Math.min(...sizes)
   const maxSize = Math.max(...sizes)
   const groupSize =
@@ -128,7 +124,7 @@ export function describeCluster(
     '',
     ...(grpc === undefined ? [] : [`  gRPC         ${grpc}`]),
     ...(stableGrpc === undefined ? [] : [`  gRPC         ${stableGrpc}  stable address`]),
-    ...protocolEndpoints(nodes).map(([name, endpoints]) => `  ${optionalProtocols[name].label.padEnd(13)}${endpoints}`),
+    ...protocolEndpoints(nodes).map(([name, list]) => `  ${optionalProtocols[name].label.padEnd(13)}${list}`),
     ...(consoleUrl === undefined ? [] : [`  console      ${consoleUrl}`]),
     ...(exposed === undefined ? [] : [`  exposed      ${exposed}  remoting, gRPC and HTTP`]),
     `  name server  ${namesrv}`,

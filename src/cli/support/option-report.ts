@@ -16,9 +16,7 @@ export function describeOptions({ effective, keys, configured: { entries } }: Op
   const configured = new Map(entries.map(({ key, value }) => [keys.spelling(key) ?? key, maskedIfSecret(key, value)]))
   const sections = new Map<string, string[]>()
   const add = (section: string, key: string, value: string): void => {
-    const lines = sections.get(section) ?? []
-    lines.push(`${key}=${value}`)
-    sections.set(section, lines)
+    sections.getOrInsert(section, []).push(`${key}=${value}`)
   }
   for (const [key, value] of effective) add('supported', key, value)
   for (const [key, value] of configured) {

@@ -23,19 +23,15 @@ export async function readSecret(path: string, io: SecretIo): Promise<string> {
 /** Prompts for each secret in turn without echo. Throws if the input is empty or the prompt is cancelled. */
 export async function promptSecrets(prompts: readonly string[], { input, stderr }: SecretIo): Promise<string[]> {
   // In terminal mode readline does the echoing, and it has no output to echo to.
-  const terminal = createInterface({ input, terminal: true, historySize: 0 })
+  using terminal = createInterface({ input, terminal: true, historySize: 0 })
   const lines = terminal[Symbol.asyncIterator]()
   const secrets: string[] = []
-  try {
-    for (const prompt of prompts) {
-      stderr.write(prompt)
-      const line = await lines.next()
-      stderr.write('\n')
-      if (line.done === true || line.value.trim() === '') throw new Error('no password was entered')
-      secrets.push(line.value)
-    }
-  } finally {
-    terminal.close()
+  for (const prompt of prompts) {
+    stderr.write(prompt)
+    const line = await lines.next()
+    stderr.write('\n')
+    if (line.done === true || line.value.trim() === '') throw new Error('no password was entered')
+    secrets.push(line.value)
   }
   return secrets
 }

@@ -111,8 +111,7 @@ export class LostAcks {
 
   #planReplay(client: ClientSession, request: PullRequest, { slices: _slices, loan: _loan, ...result }: PullResult) {
     if (!isApplicationTopic(request.topic) || !isApplicationGroup(request.group)) return
-    const replays = this.#replays.get(client) ?? lruCache<string, Replay>(QUEUES_PER_CLIENT_MAX)
-    this.#replays.set(client, replays)
+    const replays = this.#replays.getOrInsertComputed(client, () => lruCache<string, Replay>(QUEUES_PER_CLIENT_MAX))
     const nowMs = this.#clock.monotonicMs()
     const last = replays.get(keyOf(request))
     if (last !== undefined && nowMs < last.untilMs) return

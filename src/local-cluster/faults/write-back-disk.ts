@@ -98,14 +98,8 @@ export class WriteBackDisk implements FileSystem {
   }
 
   #wrap(file: OpenFile, path: string): OpenFile {
-    const overlay = (): Overlay => {
-      let found = this.#overlays.get(path)
-      if (found === undefined) {
-        found = { held: [], syncing: Promise.resolve() }
-        this.#overlays.set(path, found)
-      }
-      return found
-    }
+    const overlay = (): Overlay =>
+      this.#overlays.getOrInsertComputed(path, () => ({ held: [], syncing: Promise.resolve() }))
     return {
       pread: async (target, position) => {
         const got = await file.pread(target, position)

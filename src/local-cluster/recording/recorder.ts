@@ -104,11 +104,7 @@ export class Recorder implements ClientTap {
     if (deliveries.length === 0 || !isApplicationGroup(group)) return
     const waited = pulledQueue === undefined ? null : ([pulledQueue, machineMs() - askedMs] as const)
     const byTopic = new Map<string, RecordedDelivery[]>()
-    for (const [topic, delivery] of deliveries.splice(0)) {
-      const messages = byTopic.get(topic) ?? []
-      messages.push(delivery)
-      byTopic.set(topic, messages)
-    }
+    for (const [topic, delivery] of deliveries.splice(0)) byTopic.getOrInsert(topic, []).push(delivery)
     for (const [topic, messages] of byTopic) {
       if (isSystemTopic(topic)) continue
       this.#writer.write('deliveries', ['delivered', this.#numberOf(client), group, topic, messages, waited])

@@ -2,7 +2,7 @@
 import { junitXml, type TestCase } from '../report/junit.ts'
 import { page, renderTable } from '../report/page.ts'
 import { type Provenance, provenanceText } from '../report/provenance.ts'
-import { escapeHtml, formatNumber, type Rows, spreadText } from '../report/text.ts'
+import { escapeHtml, formatNumber, modeText, type Rows, spreadText } from '../report/text.ts'
 import type { Traffic } from '../traffic/traffic.ts'
 import { VERDICT_STYLE } from '../verify/page.ts'
 import { failureText } from '../verify/verdict.ts'
@@ -10,7 +10,7 @@ import { boundText, lossText } from '../verify/verification.ts'
 import type { ApplicationComparison, ModeRuns } from './comparison.ts'
 import { exitText } from './judge-application.ts'
 import { resultHtml, rowsText } from './report.ts'
-import { gapText, modeText, type Section, verdictText } from './tables.ts'
+import { gapText, type Section, verdictText } from './tables.ts'
 
 /** `application.json`. */
 export interface ComparisonReport extends ApplicationComparison {

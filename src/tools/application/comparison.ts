@@ -4,9 +4,9 @@ import type { Clock } from '../../lib/clock.ts'
 import { setupsOf } from '../compare/setups.ts'
 import { exposes, type Fault } from '../faults/plan.ts'
 import { evenSchedule, type Schedule } from '../faults/schedule.ts'
+import { modeText } from '../report/text.ts'
 import { NODES } from './fresh-group.ts'
 import type { ApplicationResult } from './judge-application.ts'
-import { modeText } from './tables.ts'
 
 export interface ModeRuns {
   readonly mode: Mode

@@ -71,7 +71,7 @@ export async function freshGroup(deps: FreshGroupDeps): Promise<TestedGroup> {
     return logs
   }
   const access = { namesrv }
-  const admin = new Admin({ ...access, clock })
+  using admin = new Admin({ ...access, clock })
   try {
     await untilMode({ admin, clock, signal }, mode)
     for (const topic of deps.topics) await admin.createTopic({ topic })
@@ -93,7 +93,5 @@ export async function freshGroup(deps: FreshGroupDeps): Promise<TestedGroup> {
   } catch (error) {
     await close({ keepsLogs: false })
     throw error
-  } finally {
-    admin.close()
   }
 }

@@ -2,12 +2,12 @@
 import { junitXml, type TestCase, type TestSuite } from '../report/junit.ts'
 import { page, renderFigure, renderTable } from '../report/page.ts'
 import { type Provenance, provenanceText } from '../report/provenance.ts'
-import { escapeHtml, type Rows } from '../report/text.ts'
+import { escapeHtml, modeText, type Rows } from '../report/text.ts'
 import { resultCases, roundCases } from '../verify/junit.ts'
 import { timelineCharts, VERDICT_STYLE } from '../verify/page.ts'
 import { checkRows } from '../verify/verification.ts'
 import type { ApplicationResult } from './judge-application.ts'
-import { modeText, notes, PARTS, roundRows, sections, verdictText } from './tables.ts'
+import { notes, PARTS, roundRows, sections, verdictText } from './tables.ts'
 
 /** `verify.json`. */
 export interface ApplicationReport extends ApplicationResult {

@@ -1,5 +1,4 @@
 /** The tables and sentences of a run of a command, which all formats of its report share. */
-import type { Mode } from '../../http-api/api/schemas.ts'
 import { EFFECTS } from '../faults/plan.ts'
 import { endsProcess } from '../faults/target.ts'
 import { formatNumber, type Rows } from '../report/text.ts'
@@ -15,9 +14,6 @@ export interface Section {
 }
 
 export const PARTS = ['command', 'safety', 'recovery'] as const
-
-export const modeText = (mode: Mode | null): string =>
-  mode === null ? 'stock RocketMQ' : `${mode.flush} flush, ${mode.replication} replication`
 
 /** The reports name only the program, because its arguments may contain passwords. */
 export function workloadText(program: string, traffic: Traffic | null | undefined): string {

@@ -238,23 +238,19 @@ export interface VerifiedBackup
 export function readBackupFile({ path, passphrase: text }: BackupFile): ReadBackup {
   const passphrase = passphraseFrom(text)
   return async (sink, onProgress) => {
-    const file = await open(path, 'r')
+    await using file = await open(path, 'r')
     const readAt = async (position: number, length: number): Promise<Buffer> => {
       const { buffer, bytesRead } = await file.read(Buffer.alloc(length), 0, length, position)
       return buffer.subarray(0, bytesRead)
     }
-    try {
-      const { size } = await file.stat()
-      const [reader, header] = await BackupReader.open({ name: path, size, passphrase, readAt }, onProgress)
-      if (header.chain !== undefined || header.snapshotBytes === 0 || header.index !== header.commitIndex) {
-        throw damaged(path, 'it is only a part of a chain; name the store that contains it')
-      }
-      await sink.snapshot(header, reader.snapshot(header))
-      for await (const frames of reader.frames(header)) await sink.frames(frames)
-      return { ...header, checksum: reader.checksum }
-    } finally {
-      await file.close()
+    const { size } = await file.stat()
+    const [reader, header] = await BackupReader.open({ name: path, size, passphrase, readAt }, onProgress)
+    if (header.chain !== undefined || header.snapshotBytes === 0 || header.index !== header.commitIndex) {
+      throw damaged(path, 'it is only a part of a chain; name the store that contains it')
     }
+    await sink.snapshot(header, reader.snapshot(header))
+    for await (const frames of reader.frames(header)) await sink.frames(frames)
+    return { ...header, checksum: reader.checksum }
   }
 }
 

@@ -93,9 +93,7 @@ export async function splitMoves(
     await readCommands(access, plan, sinceMs, (command, atMs) => {
       const move = moveIn(command, atMs)
       if (move === undefined || atMs < (homes.get(move.home)?.timeMs ?? Infinity) - SKEW_MS) return
-      const moves = byHome.get(move.home) ?? []
-      moves.push(move)
-      byHome.set(move.home, moves)
+      byHome.getOrInsert(move.home, []).push(move)
     })
   }
   const split: Move[][] = []

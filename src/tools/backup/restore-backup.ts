@@ -35,14 +35,7 @@ import {
   nodeFileSystem,
   rejectRocketMqStore,
 } from '../../store/index.ts'
-import {
-  type BackupFile,
-  type BackupSink,
-  type OnProgress,
-  type ReadBackup,
-  readBackupFile,
-  type VerifiedBackup,
-} from './backup-file.ts'
+import type { BackupSink, OnProgress, ReadBackup, VerifiedBackup } from './backup-file.ts'
 import { backupErrors } from './errors.ts'
 import { chooseMembers, listMembers, type Member, type MemberSource, verifyWithMembership } from './restored-members.ts'
 
@@ -70,9 +63,6 @@ export interface RestoredBackup extends VerifiedBackup {
 const LOST_AND_FOUND = 'lost+found'
 
 const refused = (message: string): Error => backupErrors.create('BACKUP_REFUSED', message)
-
-export const restoreBackup = (deps: RestoreDeps & BackupFile): Promise<RestoredBackup> =>
-  restoreFrom(readBackupFile(deps), deps)
 
 /** Rejects with `BACKUP_*` before anything is written. After a later failure, it removes what it has written. */
 export async function restoreFrom(read: ReadBackup, deps: RestoreDeps): Promise<RestoredBackup> {

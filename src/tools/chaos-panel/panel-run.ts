@@ -71,7 +71,7 @@ export class PanelRun {
   static async start(deps: PanelRunDeps): Promise<PanelRun> {
     const { clock, access, request, signal } = deps
     const topic = `${NAME}-${clock.nowMs()}`
-    const connection = new AdminConnection({ ...access, clock })
+    using connection = new AdminConnection({ ...access, clock })
     const admin = new Admin(connection)
     let load: CheckedLoad | undefined
     try {
@@ -94,8 +94,6 @@ export class PanelRun {
     } catch (error) {
       await load?.close()
       throw error
-    } finally {
-      connection.close()
     }
   }
 

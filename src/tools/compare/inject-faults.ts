@@ -40,7 +40,7 @@ export async function injectFaults(
     clock,
     access,
     topic,
-    queues: await queuesOf(deps),
+    queues: await queuesOf(clock, group),
     run: RUN,
     group: readerGroup(topic),
     liveGroup: topic,
@@ -93,14 +93,11 @@ export async function injectFaults(
   }
 }
 
-async function queuesOf({
-  clock,
-  group: { access, topic, signal },
-}: InjectFaultsDeps): Promise<readonly MessageQueue[]> {
-  const admin = new Admin({ ...access, clock })
+async function queuesOf(clock: Clock, { access, topic, signal }: Group): Promise<readonly MessageQueue[]> {
+  using admin = new Admin({ ...access, clock })
   const read = async (): Promise<readonly MessageQueue[]> =>
     (await admin.route(topic))?.writeQueues ?? Promise.reject(new Error(`topic ${topic} has no route`))
-  return retryUntilSuccess(clock, read, signal).finally(() => admin.close())
+  return await retryUntilSuccess(clock, read, signal)
 }
 
 /** Counts `ackTimes` in the slots of `TIMELINE` around `atMs`, as far as they lie before `endMs`. */

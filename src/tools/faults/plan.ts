@@ -59,54 +59,50 @@ export interface PlanDeps {
  * @throws if the group is degraded or too small for a fault, or if the target cannot inject one.
  */
 export async function planFaults({ clock, access, target, faults, ...deps }: PlanDeps): Promise<FaultPlan> {
-  const connection = new AdminConnection({ ...access, clock, log: silentLog })
-  try {
-    const names = (await connection.brokersOf({ broker: deps.broker })).map(({ brokerName }) => brokerName)
-    const [broker = ''] = names
-    if (names.length > 1) throw new Error(`choose a broker group with --broker: ${names.join(', ')}`)
-    const watcher = new GroupWatcher(clock, connection, broker)
-    let view = watcher.view(-Infinity)
-    for (let polls = 0; polls < MAX_POLLS && degradation(view, 0).length > 0; polls++) {
-      await watcher.poll()
-      view = watcher.view(-Infinity)
-    }
-    const refuseIf = (problems: readonly string[]): void => {
-      if (problems.length > 0) {
-        throw new Error(`${broker} is degraded, so a fault could stop it: ${problems.join('; ')}. See raftmq status.`)
-      }
-    }
-    refuseIf(degradation(view, 0))
-    const config = await new BrokerStats(connection).config(broker)
-    const { mode } = view
-    // A stock node that is down leaves no trace at the name server.
-    const isDledger = mode === null && config.get('enableDLegerCommitLog') === 'true'
-    refuseIf(degradation(view, isDledger ? (config.get('dLegerPeers')?.match(/[^;\s]+/g)?.length ?? 0) : 0))
-    const voters = view.nodes.filter(({ role }) => mode === null || role === 'leader' || role === 'follower').length
-    const needsFailover = faults.find((fault) => EFFECTS[fault].on !== 'all')
-    if (needsFailover !== undefined && voters < (mode === null && !isDledger ? 2 : 3)) {
-      throw new Error(`${broker} has too few voters (${voters}) to survive ${needsFailover}; use --fault restart-all`)
-    }
-    const nodes = targetNodes(view)
-    const modeText = mode === null ? 'stock RocketMQ' : `flush ${mode.flush}, replication ${mode.replication}`
-    const lines = [`${broker} (${modeText}) is led by ${view.leader}. Its other clients will notice the faults.`]
-    const simulatedActions = new Set<FaultAction>()
-    for (const action of new Set(faults.map((fault) => EFFECTS[fault].action))) {
-      const namesByText = new Map<string, readonly string[]>()
-      for (const node of nodes) {
-        const text = await target.describe(action, node)
-        if (text.startsWith(SIMULATED)) simulatedActions.add(action)
-        namesByText.set(text, [...(namesByText.get(text) ?? []), nodeName(node)])
-      }
-      for (const [text, subjects] of namesByText) lines.push(`  ${action} ${subjects.join(', ')}: ${text}`)
-    }
-    const simulated = faults.filter((fault) => simulatedActions.has(EFFECTS[fault].action))
-    if (mode?.replication === 'async' || (mode?.flush === 'async' && faults.includes('power-loss'))) {
-      lines.push('In this mode, the faults can also lose acknowledged messages of other clients.')
-    }
-    return { broker, faults, simulated, size: nodes.length, mode, limits: lossLimits(config), lines }
-  } finally {
-    connection.close()
+  using connection = new AdminConnection({ ...access, clock, log: silentLog })
+  const names = (await connection.brokersOf({ broker: deps.broker })).map(({ brokerName }) => brokerName)
+  const [broker = ''] = names
+  if (names.length > 1) throw new Error(`choose a broker group with --broker: ${names.join(', ')}`)
+  const watcher = new GroupWatcher(clock, connection, broker)
+  let view = watcher.view(-Infinity)
+  for (let polls = 0; polls < MAX_POLLS && degradation(view, 0).length > 0; polls++) {
+    await watcher.poll()
+    view = watcher.view(-Infinity)
   }
+  const refuseIf = (problems: readonly string[]): void => {
+    if (problems.length > 0) {
+      throw new Error(`${broker} is degraded, so a fault could stop it: ${problems.join('; ')}. See raftmq status.`)
+    }
+  }
+  refuseIf(degradation(view, 0))
+  const config = await new BrokerStats(connection).config(broker)
+  const { mode } = view
+  // A stock node that is down leaves no trace at the name server.
+  const isDledger = mode === null && config.get('enableDLegerCommitLog') === 'true'
+  refuseIf(degradation(view, isDledger ? (config.get('dLegerPeers')?.match(/[^;\s]+/g)?.length ?? 0) : 0))
+  const voters = view.nodes.filter(({ role }) => mode === null || role === 'leader' || role === 'follower').length
+  const needsFailover = faults.find((fault) => EFFECTS[fault].on !== 'all')
+  if (needsFailover !== undefined && voters < (mode === null && !isDledger ? 2 : 3)) {
+    throw new Error(`${broker} has too few voters (${voters}) to survive ${needsFailover}; use --fault restart-all`)
+  }
+  const nodes = targetNodes(view)
+  const modeText = mode === null ? 'stock RocketMQ' : `flush ${mode.flush}, replication ${mode.replication}`
+  const lines = [`${broker} (${modeText}) is led by ${view.leader}. Its other clients will notice the faults.`]
+  const simulatedActions = new Set<FaultAction>()
+  for (const action of new Set(faults.map((fault) => EFFECTS[fault].action))) {
+    const namesByText = new Map<string, string[]>()
+    for (const node of nodes) {
+      const text = await target.describe(action, node)
+      if (text.startsWith(SIMULATED)) simulatedActions.add(action)
+      namesByText.getOrInsert(text, []).push(nodeName(node))
+    }
+    for (const [text, subjects] of namesByText) lines.push(`  ${action} ${subjects.join(', ')}: ${text}`)
+  }
+  const simulated = faults.filter((fault) => simulatedActions.has(EFFECTS[fault].action))
+  if (mode?.replication === 'async' || (mode?.flush === 'async' && faults.includes('power-loss'))) {
+    lines.push('In this mode, the faults can also lose acknowledged messages of other clients.')
+  }
+  return { broker, faults, simulated, size: nodes.length, mode, limits: lossLimits(config), lines }
 }
 
 export const targetNodes = ({ broker, nodes }: BrokerView): readonly TargetNode[] =>

@@ -87,17 +87,13 @@ export function temporaryHistory(path: string): History {
 
 /** Yields the events in order, skipping a final line that was truncated by a crash. */
 export async function* readHistory(path: string): AsyncGenerator<HistoryEvent> {
-  const file = await open(path)
-  try {
-    let previousLine: string | undefined
-    for await (const line of file.readLines()) {
-      if (previousLine !== undefined) yield parseEvent(previousLine)
-      previousLine = line
-    }
-    if (previousLine !== undefined && previousLine.endsWith('}')) yield parseEvent(previousLine)
-  } finally {
-    await file.close()
+  await using file = await open(path)
+  let previousLine: string | undefined
+  for await (const line of file.readLines()) {
+    if (previousLine !== undefined) yield parseEvent(previousLine)
+    previousLine = line
   }
+  if (previousLine !== undefined && previousLine.endsWith('}')) yield parseEvent(previousLine)
 }
 
 function parseEvent(line: string): HistoryEvent {

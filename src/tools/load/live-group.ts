@@ -15,7 +15,7 @@ import { RequestCode } from '../../remoting/codes.ts'
 import type { HistoryChecker } from '../history/checker.ts'
 import type { HistoryEvent, MessageId } from '../history/events.ts'
 import type { ClusterAccess } from './topic-follower.ts'
-import type { Workload } from './workload.ts'
+import { messageKey, type Workload } from './workload.ts'
 
 export interface LiveGroupDeps {
   readonly clock: Clock
@@ -198,8 +198,6 @@ function addressOf({ brokers }: TopicRoute, { brokerName }: MessageQueue): strin
   return address
 }
 
-const keyOf = ({ producer, sequence }: MessageId): string => `${producer}/${sequence}`
-
 /**
  * Resolves when each of `groups` has received every acknowledged message except the `lost` ones, or when no group has
  * received a new message for `idleTimeoutMs`.
@@ -213,9 +211,9 @@ export async function waitUntilDrained(deps: {
   readonly signal?: AbortSignal
 }): Promise<void> {
   const { clock, checker, groups, idleTimeoutMs, signal } = deps
-  const lost = new Set(deps.lost.map(keyOf))
+  const lost = new Set(deps.lost.map(messageKey))
   const isBehind = (group: string): boolean => {
-    for (const message of checker.backlog(group)) if (!lost.has(keyOf(message))) return true
+    for (const message of checker.backlog(group)) if (!lost.has(messageKey(message))) return true
     return false
   }
   let delivered = checker.totals.delivered

@@ -55,27 +55,23 @@ export class ReplicaReader {
   /** Reads every node that is in the topic's route. Rejects if there is no route. */
   async read(deps: ReadReplicasDeps): Promise<readonly ReplicaRead[]> {
     const { clock, access, topic } = deps
-    const connection = new AdminConnection({ ...access, clock, log: silentLog })
-    try {
-      const route = await retryUntilSuccess(clock, () => connection.requireRoute(topic))
-      const nodes = [...route.brokers.values()].flatMap(({ brokerName, addresses }) =>
-        [...addresses.values()].map((address) => ({ brokerName, address, replica: `${brokerName} (${address})` })),
-      )
-      return await Promise.all(
-        nodes.map(async (node): Promise<ReplicaRead> => {
-          try {
-            for (const range of this.#ranges.values()) {
-              if (range.queue.brokerName === node.brokerName) await readRange(deps, connection, node, range)
-            }
-            return { replica: node.replica, error: null }
-          } catch (error) {
-            return { replica: node.replica, error: errorMessage(error) }
+    using connection = new AdminConnection({ ...access, clock, log: silentLog })
+    const route = await retryUntilSuccess(clock, () => connection.requireRoute(topic))
+    const nodes = [...route.brokers.values()].flatMap(({ brokerName, addresses }) =>
+      [...addresses.values()].map((address) => ({ brokerName, address, replica: `${brokerName} (${address})` })),
+    )
+    return await Promise.all(
+      nodes.map(async (node): Promise<ReplicaRead> => {
+        try {
+          for (const range of this.#ranges.values()) {
+            if (range.queue.brokerName === node.brokerName) await readRange(deps, connection, node, range)
           }
-        }),
-      )
-    } finally {
-      connection.close()
-    }
+          return { replica: node.replica, error: null }
+        } catch (error) {
+          return { replica: node.replica, error: errorMessage(error) }
+        }
+      }),
+    )
   }
 }
 

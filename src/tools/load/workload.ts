@@ -87,6 +87,8 @@ function positionOf({ storedTopic, brokerName, queueId, queueOffset }: ReceivedM
   return { queue: queueKey({ topic: storedTopic, brokerName, queueId }), queueOffset }
 }
 
+export const messageKey = ({ producer, sequence }: MessageId): string => `${producer}/${sequence}`
+
 export function workloadBody(run: string, { producer, sequence }: MessageId, bytes: number): Buffer {
   const name = `${run}/${producer}/${sequence}/`
   const body = Buffer.alloc(Math.max(bytes, name.length), 0x2e)

@@ -76,11 +76,7 @@ export class Tally {
 
   add(message: StoredMessage, queueOffset = message.queueOffset, properties = message.properties): void {
     const key = queueKey(message.topic, message.queueId)
-    let queue = this.queues.get(key)
-    if (queue === undefined) {
-      queue = { messages: 0, checksum: 0 }
-      this.queues.set(key, queue)
-    }
+    const queue = this.queues.getOrInsertComputed(key, () => ({ messages: 0, checksum: 0 }))
     const { bodyCrc, flag, sysFlag, bornTimestampMs, bornHost, storeTimestampMs, reconsumeTimes } = message
     let { checksum } = queue
     for (const field of [

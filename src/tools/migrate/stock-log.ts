@@ -96,7 +96,7 @@ export class FileWindow {
     return this.#buffer.subarray(at, Math.min(this.#length, at + length))
   }
 
-  close(): void {
+  [Symbol.dispose](): void {
     closeSync(this.#descriptor)
   }
 }
@@ -131,21 +131,17 @@ export class StockLog {
       if (file.start >= until) return
       if (file.start !== expected) this.#gap ??= { path: file.path, offset: expected, reason: 'a file is missing' }
       expected = file.start + file.bytes
-      const window = new FileWindow(file.path, Math.min(WINDOW_BYTES, file.bytes))
-      try {
-        for (let at = 0; at + BLANK_BYTES <= file.bytes && file.start + at < until;) {
-          const found = this.#read(file, window, at)
-          if (typeof found === 'number') at += found
-          else if (typeof found === 'string') {
-            at = this.#skip(file, window, at, found)
-            yield undefined
-          } else {
-            at = this.end - file.start
-            yield found
-          }
+      using window = new FileWindow(file.path, Math.min(WINDOW_BYTES, file.bytes))
+      for (let at = 0; at + BLANK_BYTES <= file.bytes && file.start + at < until;) {
+        const found = this.#read(file, window, at)
+        if (typeof found === 'number') at += found
+        else if (typeof found === 'string') {
+          at = this.#skip(file, window, at, found)
+          yield undefined
+        } else {
+          at = this.end - file.start
+          yield found
         }
-      } finally {
-        window.close()
       }
     }
   }

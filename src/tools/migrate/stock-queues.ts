@@ -42,25 +42,21 @@ export function queueIdsIn(directory: string): number[] {
 
 function endOf(directory: string, unitBytes: number): Omit<QueueEnd, 'topic' | 'queueId'> | undefined {
   for (const { path, start, bytes } of mappedFiles(directory).toReversed()) {
-    const window = new FileWindow(path, unitBytes)
-    try {
-      const unitAt = (at: number): Buffer => window.read(at * unitBytes, unitBytes)
-      // The units are followed by zeros.
-      let count = 0
-      let high = Math.floor(bytes / unitBytes)
-      while (count < high) {
-        const middle = (count + high) >>> 1
-        if (unitAt(middle).readInt32BE(8) > 0) count = middle + 1
-        else high = middle
-      }
-      if (count === 0) continue
-      const unit = unitAt(count - 1)
-      const isBatch = unitBytes === UNIT_BYTES.batchconsumequeue
-      const max = isBatch ? readInt64(unit, 28) + unit.readInt16BE(36) : Math.floor(start / unitBytes) + count
-      return { max, lastOffset: readInt64(unit, 0), lastTagsCode: readInt64(unit, 12) }
-    } finally {
-      window.close()
+    using window = new FileWindow(path, unitBytes)
+    const unitAt = (at: number): Buffer => window.read(at * unitBytes, unitBytes)
+    // The units are followed by zeros.
+    let count = 0
+    let high = Math.floor(bytes / unitBytes)
+    while (count < high) {
+      const middle = (count + high) >>> 1
+      if (unitAt(middle).readInt32BE(8) > 0) count = middle + 1
+      else high = middle
     }
+    if (count === 0) continue
+    const unit = unitAt(count - 1)
+    const isBatch = unitBytes === UNIT_BYTES.batchconsumequeue
+    const max = isBatch ? readInt64(unit, 28) + unit.readInt16BE(36) : Math.floor(start / unitBytes) + count
+    return { max, lastOffset: readInt64(unit, 0), lastTagsCode: readInt64(unit, 12) }
   }
   return undefined
 }

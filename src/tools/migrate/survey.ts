@@ -104,7 +104,7 @@ export class Survey {
     const { store, definitions, options } = deps
     this.#log = new StockLog(store.files, (damage) => this.#damage.push(describeDamage(damage)))
     this.#pending = new PendingState(store, delayLevels(options))
-    this.#dispatchedOffset = [...store.queueEnds.values()].reduce((last, end) => Math.max(last, end.lastOffset), -1)
+    this.#dispatchedOffset = store.queueEnds.values().reduce((last, end) => Math.max(last, end.lastOffset), -1)
     for (const [key, end] of store.queueEnds) {
       if (!end.topic.startsWith(LMQ_PREFIX)) this.#queues.set(key, new SourceQueue(end.topic, end.queueId, end))
     }
@@ -168,11 +168,7 @@ export class Survey {
     const topic = recordTopic(record, 0)
     const queueId = recordQueueId(record, 0)
     const key = queueKey(topic, queueId)
-    let queue = this.#queues.get(key)
-    if (queue === undefined) {
-      queue = new SourceQueue(topic, queueId, undefined)
-      this.#queues.set(key, queue)
-    }
+    const queue = this.#queues.getOrInsertComputed(key, () => new SourceQueue(topic, queueId, undefined))
     queue.lastStoreMs = recordStoreTimestampMs(record, 0)
     const isExpired = !this.#deps.hasBuiltInAge && nowMs - queue.lastStoreMs > options.fileReservedTime * HOUR_MS
     try {

@@ -1,5 +1,5 @@
 /** Renders line and bar charts as static SVG. */
-import { Plot } from './plot.ts'
+import { type Band, Plot } from './plot.ts'
 import { categoryScale, compact, linearScale, logScale, type Scale } from './scale.ts'
 import type { Points } from './statistics.ts'
 import { formatNumber } from './text.ts'
@@ -31,13 +31,8 @@ export interface Chart {
   readonly series: readonly Series[]
   /** For a chart that has the width of the page to itself. */
   readonly isWide?: boolean
-  /** Shaded ranges of x, such as faults. `text` stands above a range if there is room, and `title` is its tooltip. */
-  readonly marks?: readonly {
-    readonly from: number
-    readonly to: number
-    readonly text: string
-    readonly title: string
-  }[]
+  /** Shaded ranges of x, such as faults. */
+  readonly marks?: readonly Band[]
   /** A horizontal reference line, such as a target. */
   readonly bar?: { readonly value: number; readonly text: string }
 }

@@ -18,6 +18,14 @@ export interface Layout {
   readonly y: Scale & { readonly label: string }
 }
 
+/** A shaded range of x. `text` stands above it if there is room, and `title` is its tooltip. */
+export interface Band {
+  readonly from: number
+  readonly to: number
+  readonly text: string
+  readonly title: string
+}
+
 const GRID = { stroke: 'currentColor', 'stroke-opacity': 0.12 }
 /** Of the font size, on average. */
 const CHARACTER_WIDTH = 0.58
@@ -80,16 +88,7 @@ export class Plot {
   }
 
   /** Shades a range of x. Its `text` is left out if it would reach `next`, where the following band begins. */
-  band(
-    {
-      from,
-      to,
-      text,
-      title,
-    }: { readonly from: number; readonly to: number; readonly text: string; readonly title: string },
-    next: number | undefined,
-    color: string,
-  ): void {
+  band({ from, to, text, title }: Band, next: number | undefined, color: string): void {
     const { width, height, fontSize, margins } = this.#layout
     const x = this.#x(from)
     const frame = { x, y: margins[0], height: height - margins[0] - margins[2], fill: color, title }

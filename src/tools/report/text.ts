@@ -22,6 +22,10 @@ export function spreadText({ values, unit }: { readonly values: readonly number[
   return `${spread} ${unit}`.trimEnd()
 }
 
+/** Null stands for a group that has no mode. */
+export const modeText = (mode: { readonly flush: string; readonly replication: string } | null): string =>
+  mode === null ? 'stock RocketMQ' : `${mode.flush} flush, ${mode.replication} replication`
+
 /** Formats rows as a Markdown table. The first row is the header. */
 export function markdownTable(rows: readonly (readonly string[])[]): string {
   return formatMarkdownTable(

@@ -2,6 +2,7 @@
 import type { HistoryChecker, Report } from '../history/checker.ts'
 import type { HistoryEvent } from '../history/events.ts'
 import type { ReplicaRead } from '../load/read-replicas.ts'
+import { messageKey } from '../load/workload.ts'
 import { formatNumber } from '../report/text.ts'
 import type { RecoveryEvidence } from './recovery.ts'
 import {
@@ -98,7 +99,7 @@ async function sendsOutsideRounds({ events, faults }: RunEvidence): Promise<Reco
   for await (const event of events()) {
     const { type, atMs } = event
     if (type !== 'sent' && type !== 'acknowledged' && type !== 'failed' && type !== 'indeterminate') continue
-    const key = `${event.producer}/${event.sequence}`
+    const key = messageKey(event)
     const sentMs = inFlightSinceMs.get(key) ?? atMs
     if (type === 'sent') {
       inFlightSinceMs.set(key, atMs)

@@ -9,6 +9,7 @@ import type { Mode } from '../../http-api/api/schemas.ts'
 import { type LossLimits, lossLimits } from '../faults/plan.ts'
 import type { HistoryEvent, MessageId } from '../history/events.ts'
 import { BODY_BYTES } from '../load/recorded-load.ts'
+import { messageKey } from '../load/workload.ts'
 
 /** The maximum size of one tail. Zero if the mode allows no loss. */
 export interface LossBound {
@@ -106,7 +107,7 @@ async function tailsOf(
   events: AsyncIterable<HistoryEvent> | Iterable<HistoryEvent>,
   lost: readonly MessageId[],
 ): Promise<readonly Tail[]> {
-  const missing = new Set(lost.map(nameOf))
+  const missing = new Set(lost.map(messageKey))
   const tails: Tail[] = []
   if (missing.size === 0) return tails
   let positions = new Set<string>()
@@ -123,18 +124,18 @@ async function tailsOf(
     lastSentMs = 0
   }
   for await (const event of events) {
-    if (event.type === 'sent' && missing.has(nameOf(event))) sentMs.set(nameOf(event), event.atMs)
+    if (event.type === 'sent' && missing.has(messageKey(event))) sentMs.set(messageKey(event), event.atMs)
     if (event.type !== 'acknowledged') continue
     const { atMs, queue, queueOffset } = event
     const position = `${queue}:${queueOffset}`
-    const isLost = missing.has(nameOf(event))
+    const isLost = missing.has(messageKey(event))
     const last = ends.get(queue) ?? Infinity
     const isBeyondGap = queueOffset - (queueOffset % GAP_STEP) > last + 1
     if (isLost ? positions.has(position) || isBeyondGap : queueOffset >= last) end()
     if (!isLost) continue
     if (positions.size === 0) firstMs = atMs
     lastMs = atMs
-    lastSentMs = Math.max(lastSentMs, sentMs.get(nameOf(event)) ?? atMs)
+    lastSentMs = Math.max(lastSentMs, sentMs.get(messageKey(event)) ?? atMs)
     positions.add(position)
     ends.set(queue, Math.max(queueOffset, ends.get(queue) ?? 0))
   }
@@ -147,5 +148,3 @@ function maxMessages({ isUnclean, maxBytes, found }: LossStatus, bodyBytes: numb
   if (isUnclean || found === null) return Math.floor(maxBytes / bodyBytes)
   return found.messages + Math.ceil(found.unrecoverableBytes / bodyBytes)
 }
-
-const nameOf = ({ producer, sequence }: MessageId): string => `${producer}/${sequence}`

@@ -10,6 +10,7 @@ import { type AllowedLoss, allowedLossOf } from '../history/allowed-losses.ts'
 import type { HistoryEvent, MessageId } from '../history/events.ts'
 import type { Finding } from '../history/findings.ts'
 import { brokerOf } from '../load/load-monitor.ts'
+import { messageKey } from '../load/workload.ts'
 import { formatNumber } from '../report/text.ts'
 import { excessOf, type LossBound, lossBound, type RoundLoss, roundLosses } from './round-losses.ts'
 import { type Check, resultOf } from './verdict.ts'
@@ -136,15 +137,15 @@ export async function roundResults(
   const { plan, observed, events, read, bodyBytes } = deps
   const episodes = episodesOf(deps)
   const lastEndMs = episodes.at(-1)?.endMs ?? -Infinity
-  const missing = new Set(read?.lost.map(keyOf))
-  const repeated = new Set(read?.storedTwice.map(keyOf))
+  const missing = new Set(read?.lost.map(messageKey))
+  const repeated = new Set(read?.storedTwice.map(messageKey))
   const duplicates = episodes.map(() => 0)
   const lost: (MessageId & { readonly atMs: number })[] = []
   for await (const event of missing.size + repeated.size === 0 ? [] : events()) {
-    if (event.type === 'sent' && repeated.has(keyOf(event))) {
+    if (event.type === 'sent' && repeated.has(messageKey(event))) {
       const at = episodes.findLastIndex(({ startMs }) => startMs <= event.atMs)
       if (at >= 0) duplicates[at] = (duplicates[at] ?? 0) + 1
-    } else if (event.type === 'acknowledged' && missing.has(keyOf(event))) {
+    } else if (event.type === 'acknowledged' && missing.has(messageKey(event))) {
       if (brokerOf(event.queue) === plan.broker && event.atMs <= lastEndMs) lost.push(event)
     }
   }
@@ -236,5 +237,3 @@ export function roundsCheck(rounds: readonly Round[], planned: number): Check {
     meaning: 'the group served the load during the fault, and all its nodes caught up afterwards',
   }
 }
-
-const keyOf = ({ producer, sequence }: MessageId): string => `${producer}/${sequence}`

@@ -56,40 +56,36 @@ const POLL_INTERVAL_MS = 50
 export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
   const { clock, access, maxGapMs, faults, isSafetyOnly, print } = deps
   const begunAt = new Date(clock.nowMs()).toISOString()
-  const admin = new Admin({ ...access, clock })
-  try {
-    const target = await prepareTarget(deps, admin)
-    const { topic } = target
-    const modes = faults ? { [faults.plan.broker]: faults.plan.mode } : await modesOf(admin, target.queues)
-    const { verdict, report, statistics, ...results } = await runLoad(deps, admin, target)
-    const violations = [...new Set([...verdict.safety.problems, ...(isSafetyOnly ? [] : verdict.recovery.problems)])]
-    const passed = violations.length === 0
-    // The topic of any other run is kept as evidence.
-    if (deps.topic === undefined && (passed || report.sent === 0)) {
-      await removeTarget(admin, target).catch((error) =>
-        print(`failed to delete ${topic} or its groups: ${errorMessage(error)}`),
-      )
-    }
-    const workload = `${BODY_BYTES} B messages, batched, at ${formatNumber(results.ratePerSecond)} messages/s`
-    return {
-      passed,
-      violations,
-      ...verdict,
-      isSafetyOnly,
-      provenance: provenanceOf(deps.version, workload),
-      namesrv: access.namesrv,
-      topic,
-      begunAt,
-      maxGapMs: maxGapMs ?? null,
-      broker: faults?.plan.broker ?? null,
-      mode: faults?.plan.mode ?? null,
-      modes,
-      ...results,
-      ...report,
-      ...statistics,
-    }
-  } finally {
-    admin.close()
+  using admin = new Admin({ ...access, clock })
+  const target = await prepareTarget(deps, admin)
+  const { topic } = target
+  const modes = faults ? { [faults.plan.broker]: faults.plan.mode } : await modesOf(admin, target.queues)
+  const { verdict, report, statistics, ...results } = await runLoad(deps, admin, target)
+  const violations = [...new Set([...verdict.safety.problems, ...(isSafetyOnly ? [] : verdict.recovery.problems)])]
+  const passed = violations.length === 0
+  // The topic of any other run is kept as evidence.
+  if (deps.topic === undefined && (passed || report.sent === 0)) {
+    await removeTarget(admin, target).catch((error) =>
+      print(`failed to delete ${topic} or its groups: ${errorMessage(error)}`),
+    )
+  }
+  const workload = `${BODY_BYTES} B messages, batched, at ${formatNumber(results.ratePerSecond)} messages/s`
+  return {
+    passed,
+    violations,
+    ...verdict,
+    isSafetyOnly,
+    provenance: provenanceOf(deps.version, workload),
+    namesrv: access.namesrv,
+    topic,
+    begunAt,
+    maxGapMs: maxGapMs ?? null,
+    broker: faults?.plan.broker ?? null,
+    mode: faults?.plan.mode ?? null,
+    modes,
+    ...results,
+    ...report,
+    ...statistics,
   }
 }
 

@@ -1,6 +1,7 @@
 /** Derives availability over time from a recorded history. */
 import type { HistoryEvent, MessageId } from '../history/events.ts'
 import { brokerOf } from '../load/load-monitor.ts'
+import { messageKey } from '../load/workload.ts'
 import { Timeline } from './timeline.ts'
 
 /** A period in which a broker group acknowledged no send. Times are relative to the start of the load. */
@@ -38,7 +39,7 @@ export async function sendStatistics(
   run: { readonly startMs: number; readonly endMs: number; readonly lost: readonly MessageId[] },
 ): Promise<SendStatistics> {
   const { startMs, endMs } = run
-  const lostKeys = new Set(run.lost.map(keyOf))
+  const lostKeys = new Set(run.lost.map(messageKey))
   const counts = new Timeline<'acknowledged' | 'failed' | 'lost'>(run)
   const errors = new Map<string, number>()
   const lastAckMs = new Map<string, number>()
@@ -57,7 +58,7 @@ export async function sendStatistics(
   for await (const event of events) {
     if (event.type === 'acknowledged') {
       counts.count('acknowledged', event.atMs)
-      if (lostKeys.has(keyOf(event))) counts.count('lost', event.atMs)
+      if (lostKeys.has(messageKey(event))) counts.count('lost', event.atMs)
       // Nothing is sent after `endMs`, so a silence that begins later is not an outage.
       const broker = brokerOf(event.queue)
       if ((lastAckMs.get(broker) ?? startMs) < endMs) endGap(broker, event.atMs)
@@ -75,5 +76,3 @@ export async function sendStatistics(
   }
   return { gaps, downMs: Object.fromEntries(downMs), timeline, errors: Object.fromEntries(errors) }
 }
-
-const keyOf = ({ producer, sequence }: MessageId): string => `${producer}/${sequence}`

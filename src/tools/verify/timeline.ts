@@ -23,8 +23,6 @@ export class Timeline<Series extends string> {
   }
 
   of(name: Series): number[] {
-    const series = this.#series.get(name) ?? Array.from({ length: this.#steps }, () => 0)
-    this.#series.set(name, series)
-    return series
+    return this.#series.getOrInsertComputed(name, () => Array.from({ length: this.#steps }, () => 0))
   }
 }

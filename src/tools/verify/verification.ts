@@ -4,7 +4,7 @@ import type { Mode } from '../../http-api/api/schemas.ts'
 import type { Report } from '../history/checker.ts'
 import type { ReplicaRead } from '../load/read-replicas.ts'
 import type { Provenance } from '../report/provenance.ts'
-import { formatNumber, type Rows } from '../report/text.ts'
+import { formatNumber, modeText, type Rows } from '../report/text.ts'
 import type { StockReport } from '../stock-probe/probe.ts'
 import { stockCell } from '../stock-probe/text.ts'
 import { type Round, untestedText } from './round-results.ts'
@@ -131,10 +131,7 @@ export function briefTables(result: Verification): readonly Rows[] {
 /** For example `broker-a: sync flush, async replication`. */
 export const modesText = ({ modes }: Verification): string =>
   Object.entries(modes)
-    .map(
-      ([broker, mode]) =>
-        `${broker}: ${mode === null ? 'stock RocketMQ' : `${mode.flush} flush, ${mode.replication} replication`}`,
-    )
+    .map(([broker, mode]) => `${broker}: ${modeText(mode)}`)
     .join('; ')
 
 /** Explains what `raftmq status` shows instead of this run's count. Empty if nothing was lost. */

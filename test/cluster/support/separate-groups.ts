@@ -37,7 +37,8 @@ import { environmentCredentials } from '../../../src/process/environment-credent
 import { startNamesrv } from '../../../src/process/start-namesrv.ts'
 import { startBroker } from '../../../src/server/main.ts'
 import type { RunningBroker } from '../../../src/server/running-broker.ts'
-import { restoreBackup } from '../../../src/tools/backup/restore-backup.ts'
+import { readBackupFile } from '../../../src/tools/backup/backup-file.ts'
+import { restoreFrom } from '../../../src/tools/backup/restore-backup.ts'
 import { takeBackup } from '../../../src/tools/backup/take-backup.ts'
 import { type OperationName, operations, type RequestOf, type ResultOf } from '../../../testkit/operations.ts'
 import { opened } from '../../support/open.ts'
@@ -173,7 +174,11 @@ export class SeparateGroups {
     await takeBackup({ connection, group: await connection.brokerOf(name), path })
     return async () => {
       await this.wipe(name)
-      await restoreBackup({ path, options: (await this.#configure(name, {})).options, parts: this.#parts })
+      await restoreFrom(readBackupFile({ path }), {
+        path,
+        options: (await this.#configure(name, {})).options,
+        parts: this.#parts,
+      })
     }
   }
 

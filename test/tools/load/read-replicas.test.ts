@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { systemClock as clock } from '../../../src/lib/clock.ts'
 import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import { ReplicaReader } from '../../../src/tools/load/read-replicas.ts'
-import { readTopic } from '../../../src/tools/load/read-topic.ts'
+import { readTopic } from '../../../testkit/read-topic.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
 

@@ -3,9 +3,9 @@ import { systemClock } from '../../../src/lib/clock.ts'
 import { checkHistory } from '../../../src/tools/history/checker.ts'
 import type { HistoryEvent } from '../../../src/tools/history/events.ts'
 import { LoadRecord } from '../../../src/tools/load/load-record.ts'
-import { readTopic } from '../../../src/tools/load/read-topic.ts'
 import { RecordedLoad } from '../../../src/tools/load/recorded-load.ts'
 import { Workload } from '../../../src/tools/load/workload.ts'
+import { readTopic } from '../../../testkit/read-topic.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 
 const clock = systemClock

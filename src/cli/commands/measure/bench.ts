@@ -125,7 +125,7 @@ async function benchSend(flags: SendFlags, io: ClientIo, admin: Admin): Promise<
     await print(
       io,
       json
-        ? `${JSON.stringify({ provenance, topic, size, connections, inFlight, ...rounded(sendJson(report)), leaderCost: rounded(leaderCost) })}\n`
+        ? `${JSON.stringify({ provenance, topic, size, connections, inFlight, ...rounded(report), leaderCost: rounded(leaderCost) })}\n`
         : `${sendText(report)}${costText(leaderCost, 'sent')}${provenanceText(provenance)}\n`,
     )
     const { failed, indeterminate } = report
@@ -227,10 +227,6 @@ function costText(cost: CostEstimate, verb: string): string {
 
 function latencyText({ p50, p99, p999, max }: LatencySummary): string {
   return `p50 ${formatMs(p50)}, p99 ${formatMs(p99)}, p99.9 ${formatMs(p999)}, max ${formatMs(max)}`
-}
-
-function sendJson({ indeterminate, ...report }: SendReport): object {
-  return { ...report, indeterminate }
 }
 
 function rounded(report: object): object {

@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import { join, resolve } from 'node:path'
 import type { Command } from 'commander'
 import {
@@ -38,7 +39,7 @@ import {
 import { ComparedGroups } from '../../../tools/compare/compared-groups.ts'
 import { nodeFileSystem } from '../../../store/index.ts'
 import { machineFacts } from '../../../tools/compare/machine-facts.ts'
-import { printStatus, print, formatTable, namesrvOption } from '../../support/client-io.ts'
+import { formatTable, namesrvOption, pluralize, print, printStatus } from '../../support/client-io.ts'
 import type { ClientIo } from '../../support/client-io.ts'
 import { addTargetOptions, faultIo, type FaultSession, withFaultSession } from '../../support/fault-session.ts'
 import { inspectGroup, RunningGroups } from '../../../tools/compare/running-group.ts'
@@ -68,6 +69,8 @@ interface CompareFlags {
   readonly fresh?: boolean
   readonly json?: boolean
 }
+
+type GivenFlags = Omit<CompareFlags, 'minutes'> & Partial<CompareFlags>
 
 const INTERRUPTED_EXIT_CODE = 130
 /** Any of these on the command line selects a running group. */
@@ -144,45 +147,47 @@ export function register(program: Command, io: ClientIo = faultIo()): void {
       'after',
       `\nDefaults: ${parametersText(FULL)}\n--quick:  ${parametersText(QUICK)}\nWith a command: ${applicationText('full')}; with --quick, ${applicationText('quick')}\n\nProfiles:${profilesText()}`,
     )
-    .action(async (_words: readonly string[], given: Omit<CompareFlags, 'minutes'> & Partial<CompareFlags>) => {
-      const version = program.version() ?? ''
-      const isGiven = (name: string): boolean => command.getOptionValueSource(name) === 'cli'
-      const limit = MINUTES[`${given.quick === true ? 'quick' : 'full'}${isGiven('target') ? 'WithTarget' : ''}`]
-      const flags = { ...given, minutes: given.minutes ?? limit }
-      const isRunning = RUNNING_GROUP_OPTIONS.some(isGiven)
-      const application = programOf(command)
-      if (application !== undefined) {
-        refuseOptions(
-          command,
-          RUNNING_GROUP_OPTIONS,
-          'cannot be used with a command, because a running group does not record its messages; use raftmq verify',
-        )
-        refuseOptions(command, OWN_LOAD_OPTIONS, 'cannot be used with a command')
-        return withFaultSession(command, io, Object.values(APPLICATION_FILES), (session) =>
-          compareWithApplication(session, flags, { program: application, version }),
-        )
-      }
-      refuseOptions(command, ['topic'], 'needs a command after --')
-      if (isRunning) refuseOptions(command, LOCAL_ONLY_OPTIONS, 'cannot be used with --namesrv, --broker or --target')
-      else refuseOptions(command, RUNNING_ONLY_OPTIONS, 'needs --namesrv, --broker or --target')
-      if (flags.size * flags.senders * flags.batch > PATTERN_LIMITS.inFlightBytes) {
-        const most = `${PATTERN_LIMITS.inFlightBytes / 2 ** 20} MiB`
-        usageError(
-          command,
-          `--size × --senders × --batch is more than the ${most} that may be in flight; lower one of them`,
-        )
-      }
-      if (!isRunning) return compareLocally(flags, io, version)
-      if (!isGiven('target') && (flags.kills ?? 0) > 0) usageError(command, '--kills needs --target')
-      const parameters = { ...parametersOf(flags), ...PROFILES.local, ...(!isGiven('target') && { kills: 0 }) }
-      return withFaultSession(
-        command,
-        io,
-        COMPARISON_FILES,
-        (session) => compareRunning(session, flags, { parameters, version }),
-        () => keepEarlier(flags.out, io),
-      )
-    })
+    .action((_words: readonly string[], given: GivenFlags) => compare(command, given, io, program.version() ?? ''))
+}
+
+/** Chooses the subject and the load, and refuses the options that do not apply to them. */
+async function compare(command: Command, given: GivenFlags, io: ClientIo, version: string): Promise<void> {
+  const isGiven = (name: string): boolean => command.getOptionValueSource(name) === 'cli'
+  const limit = MINUTES[`${given.quick === true ? 'quick' : 'full'}${isGiven('target') ? 'WithTarget' : ''}`]
+  const flags = { ...given, minutes: given.minutes ?? limit }
+  const isRunning = RUNNING_GROUP_OPTIONS.some(isGiven)
+  const application = programOf(command)
+  if (application !== undefined) {
+    refuseOptions(
+      command,
+      RUNNING_GROUP_OPTIONS,
+      'cannot be used with a command, because a running group does not record its messages; use raftmq verify',
+    )
+    refuseOptions(command, OWN_LOAD_OPTIONS, 'cannot be used with a command')
+    return withFaultSession(command, io, Object.values(APPLICATION_FILES), (session) =>
+      compareWithApplication(session, flags, { program: application, version }),
+    )
+  }
+  refuseOptions(command, ['topic'], 'needs a command after --')
+  if (isRunning) refuseOptions(command, LOCAL_ONLY_OPTIONS, 'cannot be used with --namesrv, --broker or --target')
+  else refuseOptions(command, RUNNING_ONLY_OPTIONS, 'needs --namesrv, --broker or --target')
+  if (flags.size * flags.senders * flags.batch > PATTERN_LIMITS.inFlightBytes) {
+    const most = `${PATTERN_LIMITS.inFlightBytes / 2 ** 20} MiB`
+    usageError(
+      command,
+      `--size × --senders × --batch is more than the ${most} that may be in flight; lower one of them`,
+    )
+  }
+  if (!isRunning) return compareLocally(flags, io, version)
+  if (!isGiven('target') && (flags.kills ?? 0) > 0) usageError(command, '--kills needs --target')
+  const parameters = { ...parametersOf(flags), ...PROFILES.local, ...(!isGiven('target') && { kills: 0 }) }
+  return withFaultSession(
+    command,
+    io,
+    COMPARISON_FILES,
+    (session) => compareRunning(session, flags, { parameters, version }),
+    () => keepEarlier(flags.out, io),
+  )
 }
 
 function keepEarlier(out: string, io: ClientIo): void {
@@ -285,7 +290,7 @@ function parametersOf(flags: CompareFlags): Parameters {
 }
 
 const limitText = (minutes: number): string =>
-  `This takes at most ${minutes} ${minutes === 1 ? 'minute' : 'minutes'} (--minutes). The report lists what did not fit.`
+  `This takes at most ${pluralize(minutes, 'minute')} (--minutes). The report lists what did not fit.`
 
 function newComparison(
   dir: string,
@@ -320,9 +325,7 @@ async function run(
     latest = comparison
     write(comparison)
   }
-  const aborted = new Promise<undefined>((done) =>
-    signal.addEventListener('abort', () => done(undefined), { once: true }),
-  )
+  const aborted = once(signal, 'abort')
   try {
     const running = runComparison(initial, { clock, groups, signal, minutes, save, onProgress: progress.update })
     // Ignore errors that occur after an interrupt.

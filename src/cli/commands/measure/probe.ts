@@ -55,7 +55,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 async function probe(connection: AdminConnection, flags: ProbeFlags, io: ClientIo): Promise<void> {
   const { namesrv, count, size, json = false } = flags
   const targets = await writableQueues(connection, flags)
-  const producer = new Producer({
+  await using producer = new Producer({
     namesrv,
     group: 'raftmq_probe',
     clock: io.clock,
@@ -66,15 +66,11 @@ async function probe(connection: AdminConnection, flags: ProbeFlags, io: ClientI
   await producer.start()
   const interrupted = io.interrupted()
   const attempts: Attempt[] = []
-  try {
-    for (const queues of targets) {
-      for (let n = 0; n < count && !interrupted.aborted; n++) {
-        const queue = queues[n % queues.length]
-        if (queue !== undefined) attempts.push(await attempt(producer, queue, size, io))
-      }
+  for (const queues of targets) {
+    for (let n = 0; n < count && !interrupted.aborted; n++) {
+      const queue = queues[n % queues.length]
+      if (queue !== undefined) attempts.push(await attempt(producer, queue, size, io))
     }
-  } finally {
-    await producer.close()
   }
   await print(io, json ? `${JSON.stringify(attempts)}\n` : attemptTable(attempts))
   const stored = attempts.filter(({ isStored }) => isStored)

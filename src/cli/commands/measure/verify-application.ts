@@ -7,17 +7,11 @@ import { freshGroup, NODES } from '../../../tools/application/fresh-group.ts'
 import { applicationJunit, applicationPage, type ApplicationReport } from '../../../tools/application/report.ts'
 import { testApplication } from '../../../tools/application/run.ts'
 import { runningGroup } from '../../../tools/application/running-group.ts'
-import {
-  modeText,
-  notes,
-  type Section,
-  sections,
-  verdictText,
-  workloadText,
-} from '../../../tools/application/tables.ts'
+import { notes, type Section, sections, verdictText, workloadText } from '../../../tools/application/tables.ts'
 import { planFaults } from '../../../tools/faults/plan.ts'
 import { type Schedule, scheduleText } from '../../../tools/faults/schedule.ts'
 import { provenanceOf, provenanceText } from '../../../tools/report/provenance.ts'
+import { modeText } from '../../../tools/report/text.ts'
 import { formatTable, pluralize, print, printStatus } from '../../support/client-io.ts'
 import type { FaultSession } from '../../support/fault-session.ts'
 import { topicsOf } from './command-argument.ts'

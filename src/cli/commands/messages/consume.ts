@@ -1,4 +1,4 @@
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdtempDisposable } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Command } from 'commander'
@@ -67,13 +67,9 @@ async function consume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
     return printStatus(io, `${pluralize(printed, 'message')} consumed by group ${group}`)
   }
   // A broadcast consumer reads every queue and stores its offsets in a local file, which is discarded here.
-  const dir = await mkdtemp(join(tmpdir(), 'raftmq-consume-'))
-  try {
-    const membership = { group: DEFAULT_GROUP, model: 'broadcast', offsetFile: join(dir, 'offsets.json') } as const
-    printStatus(io, `${pluralize(await printMessages(flags, membership, io), 'message')} consumed`)
-  } finally {
-    await rm(dir, { recursive: true, force: true })
-  }
+  await using dir = await mkdtempDisposable(join(tmpdir(), 'raftmq-consume-'))
+  const membership = { group: DEFAULT_GROUP, model: 'broadcast', offsetFile: join(dir.path, 'offsets.json') } as const
+  printStatus(io, `${pluralize(await printMessages(flags, membership, io), 'message')} consumed`)
 }
 
 /** Resolves with the number of messages printed. */
@@ -85,7 +81,14 @@ async function printMessages(
   const { namesrv, topic, from, count = Number.POSITIVE_INFINITY, json = false } = flags
   const topicExists = (await findTopic(flags, io)) !== undefined
   const log = topicExists ? stderrLog(io) : silentLog
-  const consumer = new PushConsumer({ namesrv, ...membership, from, log, clock: io.clock, ...io.connectionOptions })
+  await using consumer = new PushConsumer({
+    namesrv,
+    ...membership,
+    from,
+    log,
+    clock: io.clock,
+    ...io.connectionOptions,
+  })
   consumer.subscribe(topic, flags.filter)
   const interrupted = io.interrupted()
   interrupted.addEventListener('abort', () => void consumer.close(), { once: true })
@@ -109,8 +112,6 @@ async function printMessages(
   } catch (error) {
     // An interruption closes the consumer, which may still be starting.
     if (!interrupted.aborted || errorCode(error) !== 'CLIENT_CLOSED') throw error
-  } finally {
-    await consumer.close()
   }
   return printed
 }

@@ -122,26 +122,22 @@ function resend({ group, id, toTopic = false, discardSkipped, ...flags }: Resend
   return withConnection(flags, io, async (connection) => {
     const missing = id === undefined ? await missingGroups(connection) : []
     const letters = new DeadLetters(connection, group)
-    const producer = new Producer({
+    await using producer = new Producer({
       namesrv: flags.namesrv,
       group: RESEND_GROUP,
       clock: io.clock,
       ...io.connectionOptions,
     })
     await producer.start()
-    try {
-      const options = { ids: id, toTopic, discardSkipped, concurrent: true }
-      const count = await letters.resend((message) => producer.send(message), options)
-      const summary = `resent ${pluralize(count, 'message')}`
-      const line = `${summary} to ${toTopic ? 'the original topics' : `group ${group}`}`
-      if (missing.length > 0) {
-        throw new Error(
-          `${line}, but not the dead letters of ${missing.join(', ')}, which is missing; repeat the command later`,
-        )
-      }
-      await reportChange(io, flags, line, { command: 'dlq resend', group, toTopic, count })
-    } finally {
-      await producer.close()
+    const options = { ids: id, toTopic, discardSkipped, concurrent: true }
+    const count = await letters.resend((message) => producer.send(message), options)
+    const summary = `resent ${pluralize(count, 'message')}`
+    const line = `${summary} to ${toTopic ? 'the original topics' : `group ${group}`}`
+    if (missing.length > 0) {
+      throw new Error(
+        `${line}, but not the dead letters of ${missing.join(', ')}, which is missing; repeat the command later`,
+      )
     }
+    await reportChange(io, flags, line, { command: 'dlq resend', group, toTopic, count })
   })
 }

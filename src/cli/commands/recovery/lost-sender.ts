@@ -62,7 +62,7 @@ export class LostMessageSender {
     return this.#producer.start()
   }
 
-  close(): Promise<void> {
+  [Symbol.asyncDispose](): Promise<void> {
     this.#connection.close()
     return this.#producer.close()
   }
@@ -156,9 +156,7 @@ export class LostMessageSender {
   }
 
   #route(topic: string): Promise<TopicRoute | undefined> {
-    const route = this.#routes.get(topic) ?? this.#connection.route(topic)
-    this.#routes.set(topic, route)
-    return route
+    return this.#routes.getOrInsertComputed(topic, () => this.#connection.route(topic))
   }
 }
 

@@ -90,14 +90,10 @@ async function retriedIn(
 ): Promise<Map<LostFile, Set<number>>> {
   const retried = new Map<LostFile, Set<number>>()
   if (files.every((file) => unmarked(file).length === 0)) return retried
-  const sender = new LostMessageSender({ ...flags, group: await groupOfDirectory(flags.dir) }, io)
-  try {
-    await sender.start()
-    for (const file of files) retried.set(file, new Set(await sender.findStored(unmarked(file), file.offset)))
-    return retried
-  } finally {
-    await sender.close()
-  }
+  await using sender = new LostMessageSender({ ...flags, group: await groupOfDirectory(flags.dir) }, io)
+  await sender.start()
+  for (const file of files) retried.set(file, new Set(await sender.findStored(unmarked(file), file.offset)))
+  return retried
 }
 
 interface Row {
@@ -134,7 +130,7 @@ async function resend(flags: LostFlags, io: ClientIo): Promise<void> {
     ...file,
     messages: unmarked(file),
   }))
-  const sender = new LostMessageSender({ ...flags, group: await groupOfDirectory(flags.dir) }, io)
+  await using sender = new LostMessageSender({ ...flags, group: await groupOfDirectory(flags.dir) }, io)
   const rejections = new Map<string, number>()
   const counts = { sent: 0, stored: 0 }
   try {
@@ -160,8 +156,6 @@ async function resend(flags: LostFlags, io: ClientIo): Promise<void> {
     const pending = files.reduce((sum, { messages }) => sum + messages.length, 0) - counts.stored
     printStatus(io, `resent ${counts.sent} of ${pluralize(pending, 'message')}; repeat the command to resend the rest`)
     throw error
-  } finally {
-    await sender.close()
   }
   const { sent: count, stored: skipped } = counts
   const skips = skipped === 0 ? '' : `; skipped ${skipped} that ${skipped === 1 ? 'is' : 'are'} already stored`

@@ -5,7 +5,7 @@ import { describeCluster, describeClusterJson, modeMismatchWarnings } from '../.
 import { startLocalCluster, type LocalCluster } from '../../../local-cluster/local-cluster.ts'
 import { argument, directoryArgument, integerArgument, listArgument, usageError } from '../../support/arguments.ts'
 import { MAX_BROKERS, MAX_NODES } from '../../../local-cluster/cluster-plan.ts'
-import { CONSOLE_PORT, type LocalConsole, startLocalConsole } from '../../support/local-console.ts'
+import { CONSOLE_PORT, startLocalConsole } from '../../support/local-console.ts'
 import { stopSignal } from '../../../process/stop-signal.ts'
 import { STANDARD_ERROR, STANDARD_OUTPUT, writeOut } from '../../../process/safe-output.ts'
 import { DEFAULT_NAMESRV_PORT } from '../../../domain/rocketmq-constants.ts'
@@ -152,40 +152,36 @@ async function run(flags: UpFlags, verbose: boolean, version: string): Promise<v
     { clock: systemClock, print: printLine },
   )
   started = cluster
+  await using servers = new AsyncDisposableStack()
+  servers.defer(() => cluster.stop())
   const { expose } = flags
   const allowedHosts = [...(flags.allowedHosts ?? []), ...(expose === undefined ? [] : DOCKER_HOSTS)]
-  let web: LocalConsole | undefined
-  let control: { close(): void } | undefined
-  let exposed: ExposedPort | undefined
-  try {
-    const port = flags.consolePort ?? (flags.freePorts === true ? 0 : undefined)
-    if (flags.console) web = await startLocalConsole(cluster, { port, allowedHosts, version })
-    const stopped = await Promise.race([cluster.ready, signal.requested])
-    if (stopped === undefined) {
-      const faults = web?.faults ?? cluster.namedFaults
-      control = await serveControlPort(cluster.dir, (call) => [
-        targetSession(cluster, call),
-        faultSession(cluster, faults),
-      ])
-      const warnings = [...modeMismatchWarnings(cluster, flags)]
-      if (expose !== undefined && web !== undefined) {
-        // It opens only now, so that a container is ready as soon as its port responds.
-        const { exposeCluster } = await import('../../../local-cluster/exposed-port.ts')
-        exposed = await exposeCluster(cluster, { ...expose, allowedHosts, consolePort: Number(new URL(web.url).port) })
-        if (!isLoopback(expose.host)) warnings.push(`everyone who can reach ${exposed.address} controls this cluster`)
-      }
-      for (const warning of warnings) process.stderr.write(`warning: ${warning}\n`)
-      const summary = { ...cluster, exposed: exposed?.address }
-      process.stdout.write(
-        json ? `${describeClusterJson(summary, web?.url, web?.token)}\n` : describeCluster(summary, web?.link),
-      )
-      await signal.requested
+  const port = flags.consolePort ?? (flags.freePorts === true ? 0 : undefined)
+  const web = flags.console ? await startLocalConsole(cluster, { port, allowedHosts, version }) : undefined
+  servers.defer(() => web?.close())
+  const stopped = await Promise.race([cluster.ready, signal.requested])
+  if (stopped === undefined) {
+    const faults = web?.faults ?? cluster.namedFaults
+    const control = await serveControlPort(cluster.dir, (call) => [
+      targetSession(cluster, call),
+      faultSession(cluster, faults),
+    ])
+    let exposed: ExposedPort | undefined
+    servers.defer(() => exposed?.close())
+    servers.defer(() => control.close())
+    const warnings = [...modeMismatchWarnings(cluster, flags)]
+    if (expose !== undefined && web !== undefined) {
+      // It opens only now, so that a container is ready as soon as its port responds.
+      const { exposeCluster } = await import('../../../local-cluster/exposed-port.ts')
+      exposed = await exposeCluster(cluster, { ...expose, allowedHosts, consolePort: Number(new URL(web.url).port) })
+      if (!isLoopback(expose.host)) warnings.push(`everyone who can reach ${exposed.address} controls this cluster`)
     }
-    if (!json) printLine('Stopping (Ctrl-C again to force)')
-  } finally {
-    control?.close()
-    await exposed?.close()
-    await web?.close()
-    await cluster.stop()
+    for (const warning of warnings) process.stderr.write(`warning: ${warning}\n`)
+    const summary = { ...cluster, exposed: exposed?.address }
+    process.stdout.write(
+      json ? `${describeClusterJson(summary, web?.url, web?.token)}\n` : describeCluster(summary, web?.link),
+    )
+    await signal.requested
   }
+  if (!json) printLine('Stopping (Ctrl-C again to force)')
 }
