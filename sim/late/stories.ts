@@ -2,6 +2,8 @@
 import { GroupOffsets } from '../../src/client/admin/consumer-groups/group-offsets.ts'
 import { Access, Admin, type AdminConnection } from '../../src/client/index.ts'
 import { errorCode } from '../../src/lib/errors.ts'
+import { RequestCode } from '../../src/remoting/codes.ts'
+import type { Request } from '../../src/remoting/route.ts'
 import { BROKER } from '../node/machine.ts'
 
 /** A change, or a query, by the CLI or another user of `Admin`. */
@@ -10,6 +12,8 @@ export type Step<Result = unknown> = (connection: AdminConnection) => Promise<Re
 export interface Story {
   readonly before: readonly Step[]
   readonly late: Step
+  /** The same change as a stock tool requests it, without a ticket. */
+  readonly stock?: Request
   readonly since: readonly Step[]
   /** Whether the steps of `since` are still in effect. */
   readonly holds: Step<boolean>
@@ -66,6 +70,7 @@ export const stories: Readonly<Record<string, Teller>> = {
   'topic deletion, repeated': (name, send) => ({
     before: [createTopic(name)],
     late: deleteTopic(name),
+    stock: { code: RequestCode.DELETE_TOPIC_IN_BROKER, header: { topic: name } },
     since: [deleteTopic(name), createTopic(name), send, send],
     holds: hasMessages(name, 2),
   }),
@@ -79,6 +84,10 @@ export const stories: Readonly<Record<string, Teller>> = {
   'topic setting': (name) => ({
     before: [createTopic(name)],
     late: createTopic(name, 2),
+    stock: {
+      code: RequestCode.UPDATE_AND_CREATE_TOPIC,
+      header: { topic: name, defaultTopic: 'TBW102', readQueueNums: 2, writeQueueNums: 2, perm: 6 },
+    },
     since: [createTopic(name, 3)],
     holds: async (connection) => (await new Admin(connection).topicStats(name)).length === 3,
   }),
@@ -91,6 +100,7 @@ export const stories: Readonly<Record<string, Teller>> = {
   'group deletion': (name, send) => ({
     before: [createTopic(name), createGroup(name), send],
     late: (connection) => new Admin(connection).deleteGroup(name),
+    stock: { code: RequestCode.DELETE_SUBSCRIPTIONGROUP, header: { groupName: name, cleanOffset: true } },
     since: [createGroup(name), reset(name, 'last')],
     holds: async (connection) => (await lagOf(connection, name)) !== undefined,
   }),

@@ -13,10 +13,12 @@ import type { Feature, FeatureDeps } from '../node/feature.ts'
 import { BROKER } from '../node/machine.ts'
 import { mayHaveLostCommitted } from '../node/untrusted-logs.ts'
 import { LateTool } from './late-tool.ts'
-import { type Step, stories } from './stories.ts'
+import { StockTool } from './stock-tool.ts'
+import { type Step, stories, type Story } from './stories.ts'
 
 const ADMINISTRATORS = 4
 const PAUSE_SHARE = 0.05
+const STOCK_SHARE = 0.2
 /** Long enough for a delivered request to take effect in a healthy group. */
 const ARRIVAL_MS = 100
 
@@ -28,12 +30,14 @@ export class LateChangesWorkload implements Feature {
   readonly #checks: (() => Promise<void>)[] = []
   readonly #unfinished = new Set<string>()
   readonly #tools: LateTool[] = []
+  readonly #stockTool: StockTool
   #told = 0
   #isStopped = false
 
   constructor(deps: FeatureDeps) {
     this.#deps = deps
     this.#connection = new AdminConnection(deps.host.options())
+    this.#stockTool = new StockTool(deps.cluster, deps.host)
     this.fixture = {
       prepare: async () => {},
       close: async () => {
@@ -79,8 +83,28 @@ export class LateChangesWorkload implements Feature {
   async #tell(name: string, tool: LateTool): Promise<void> {
     const { cluster, host } = this.#deps
     const [kind, tell] = pick(Object.entries(stories), host.random)
-    const { before, late, since, holds, needsTimeout = false } = tell(name, (connection) => send(connection, name))
-    for (const step of before) await this.#complete(step)
+    const story = tell(name, (connection) => send(connection, name))
+    for (const step of story.before) await this.#complete(step)
+    const { stock } = story
+    if (stock !== undefined && !this.#isStopped && !this.#stockTool.isBusy && host.random.next() < STOCK_SHARE) {
+      await this.#stockTool.abandon(stock, async () => {
+        cluster.log(`${name}: a stock tool has given up its ${kind}`)
+        for (const step of story.since) await this.#complete(step)
+        cluster.counts.add(`paused stock ${kind}`)
+      })
+    } else if (!(await this.#abandon(name, kind, story, tool))) return
+    await host.sleep(ARRIVAL_MS)
+    const check = async (): Promise<void> => {
+      if ((await this.#complete(story.holds)) || mayHaveLostCommitted(cluster)) return
+      throw new Violation('late request', `the late ${kind} of ${name} has undone what was acknowledged since`)
+    }
+    this.#checks.push(check)
+    await check()
+  }
+
+  /** Gives up the change of `story`, moves on and delivers the change. False if the story promises nothing. */
+  async #abandon(name: string, kind: string, { late, since, needsTimeout }: Story, tool: LateTool): Promise<boolean> {
+    const { cluster, host } = this.#deps
     const isPaused = !needsTimeout && host.random.next() < PAUSE_SHARE
     const hold = (): void => {
       if (this.#isStopped) return
@@ -89,18 +113,15 @@ export class LateChangesWorkload implements Feature {
     }
     const ending = needsTimeout || host.random.next() < 0.2 ? 'timedOut' : 'killed'
     const wasSent = await tool.abandon(late, ending, hold)
-    if (needsTimeout && !tool.isHeld) return tool.deliver()
+    if (needsTimeout && !tool.isHeld) {
+      tool.deliver()
+      return false
+    }
     cluster.log(`${name}: the tool has given up its ${kind} (${ending})`)
     for (const step of since) await this.#complete(step)
     if (wasSent) cluster.counts.add(tool.isHeld ? `late ${kind}` : 'abandoned change')
     tool.deliver()
-    await host.sleep(ARRIVAL_MS)
-    const check = async (): Promise<void> => {
-      if ((await this.#complete(holds)) || mayHaveLostCommitted(cluster)) return
-      throw new Violation('late request', `the late ${kind} of ${name} has undone what was acknowledged since`)
-    }
-    this.#checks.push(check)
-    await check()
+    return true
   }
 
   /** Repeats `step` until it succeeds. Each attempt that fails may be a late request too. */

@@ -135,8 +135,8 @@ export const forwardingMutants: readonly Mutant[] = [
   {
     name: 'the deadline of a request starts when it is read',
     file: 'net/arrivals',
-    find: 'Math.min(nowMs, sinceMs + PROCESS_PAUSE_MS)',
-    replace: 'nowMs',
+    find: 'nowMs - waitedMs + timeoutMs',
+    replace: 'nowMs + timeoutMs',
     scope: 'test',
     test: {
       file: 'test/net/arrivals.test.ts',
@@ -146,10 +146,19 @@ export const forwardingMutants: readonly Mutant[] = [
     reference: 'arrivals.ts: a request may have waited in its socket',
   },
   {
+    name: 'a connection that is accepted after a pause has not waited',
+    seed: 1,
+    file: 'net/arrivals',
+    find: 'this.#pausedMs = backlog.pausedMs',
+    replace: 'this.#pausedMs = shared.pausedMs(shared.clock.monotonicMs())',
+    scope: 'late',
+    reference: 'past RaftMQ bug: a paused follower deleted 80 recreated topics for a stock tool',
+  },
+  {
     name: 'a connection from the listen backlog counts as new',
     file: 'net/arrivals',
-    find: 'new ConnectionArrivals(this, this.#backlogTerm)',
-    replace: 'new ConnectionArrivals(this, this.term)',
+    find: 'this.#term = backlog.term',
+    replace: 'this.#term = shared.term',
     scope: 'test',
     test: {
       file: 'test/net/arrivals.test.ts',

@@ -66,6 +66,8 @@ export class StreamNetwork implements SocketNetwork {
   damage: ((link: Link, bytes: Buffer) => void) | undefined
   /** By host: the speed of each connection on which it sends. Unlimited by default. */
   readonly bytesPerMs = new Map<string, number>()
+  /** By host: how long the turn takes that accepts its connection. The socket is read only in the next one. */
+  readonly acceptingTurnMs = new Map<string, number>()
 
   constructor(deps: StreamNetworkDeps) {
     this.#deps = deps
@@ -187,7 +189,12 @@ export class StreamNetwork implements SocketNetwork {
         remotePort: localPort,
       })
       server.peer = client
-      listener.endpoint.clock.input(() => listener.deps.accept(server))
+      const { clock } = listener.endpoint
+      clock.input(() => {
+        listener.deps.accept(server)
+        const turnMs = this.acceptingTurnMs.get(endpoint.host)
+        if (turnMs !== undefined) clock.stall(turnMs)
+      })
       this.transmit(server, () => client.connected(server))
     })
     return client

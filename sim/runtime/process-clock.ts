@@ -72,11 +72,11 @@ export class ProcessClock implements Clock {
     if (this.cpu.isActive) return this.cpu.enqueue('endOfTurn', () => this.#whenAwake(run))
     this.#turn.push(run)
     if (this.#turn.length === 1) {
-      this.#arm(0, () => {
-        const runs = this.#turn
-        this.#turn = []
-        for (const each of runs) each()
-      })
+      const endTurn = (): void => {
+        for (const each of this.#turn.splice(0)) each()
+      }
+      // The input that has waited through a pause is read before the turn ends.
+      this.#arm(0, () => (this.#inputs.length > 0 ? this.input(endTurn) : endTurn()))
     }
   }
 

@@ -10,9 +10,11 @@ import { MetricsServer } from '../net/metrics/metrics-server.ts'
 import { nodeSockets, type Sockets } from '../net/sockets.ts'
 import type { TlsStatus } from '../net/tls/status.ts'
 import { invalidOptions } from '../lib/options.ts'
+import { Arrivals } from '../net/arrivals.ts'
 import { AuthThrottle } from '../net/auth-throttle.ts'
 import { NamesrvAccess } from './access.ts'
 import { AdminCheck } from './admin-check.ts'
+import { unlessLate } from './late-changes.ts'
 import { Rejections } from './rejections.ts'
 import { KvConfig } from './kv-config.ts'
 import { LeaderWatchers } from './leader-watchers.ts'
@@ -51,6 +53,7 @@ export class Namesrv {
   readonly #table: RouteTable
   readonly #kv: KvConfig
   readonly #admins: AdminCheck
+  readonly #arrivals: Arrivals
   readonly #server: RemotingServer
   readonly #metrics: MetricsServer | undefined
   readonly #watchers: LeaderWatchers
@@ -86,9 +89,10 @@ export class Namesrv {
     const watchers = new LeaderWatchers(clock)
     this.#watchers = watchers
     const routes = namesrvRoutes({ ...parts, watchers, clock, log, registered, certificates }).map((route) =>
-      access.guard(route),
+      unlessLate(access.guard(route), clock),
     )
-    const listeners = new Listeners({ clock, log })
+    this.#arrivals = new Arrivals(clock)
+    const listeners = new Listeners({ clock, log, arrivals: this.#arrivals })
     this.#server = new RemotingServer({
       listeners,
       host: options.bindAddress,
@@ -144,6 +148,7 @@ export class Namesrv {
 
   async close(): Promise<void> {
     this.#scan?.cancel()
+    this.#arrivals.close()
     await this.#metrics?.close()
     await this.#server.close(CLOSE_GRACE_MS)
     this.#watchers.close()

@@ -2,7 +2,9 @@
  * Tells since when a request may have been on its way (`broker/foundation/forwarding/late-requests.ts`). The time at
  * which it is read says little: it may have waited in a socket, in the listen backlog, or in the network.
  *
- * - Its deadline counts from the last time at which this process had read its sockets.
+ * - Its deadline is brought forward by the pauses of this process since its socket was last found empty. Only pauses
+ *   count, because a client that keeps its socket full may have short waits. For a new connection, the listen backlog
+ *   stands in for the socket.
  * - Its term is that of its connection. When this node is deposed, a connection stays in the old term until it has
  *   made a round trip, because all that the client had sent before is then ahead of the answer.
  */
@@ -10,7 +12,8 @@ import type { EventEmitter } from 'node:events'
 import { CLIENT_TIMEOUT_MS } from '../domain/wait-limits.ts'
 import { afterPoll, type Clock, type Timer } from '../lib/clock.ts'
 import { PROCESS_PAUSE_MS } from '../lib/pause-detector.ts'
-import type { InputWait } from './input-wait.ts'
+import { SHORT_READ_BYTES } from './input-wait.ts'
+import { BACKLOG, type StreamSocket } from './sockets.ts'
 
 export interface Arrival {
   /** The value of `Arrivals.term` before the request was sent. */
@@ -21,10 +24,22 @@ export interface Arrival {
   readonly hasWaited: boolean
 }
 
+/** How far a connection has been read. */
+export interface Input {
+  /** The bytes that have been passed to the protocol. */
+  readonly parsedBytes: number
+  /** The bytes that have left the kernel, and wait for their turn. */
+  readonly waitingBytes: number
+  /** Changes whenever reading stops or continues. */
+  readonly flowChanges: number
+}
+
 const TICK_MS = 200
+/** The time for a client to send what it had to keep back until its socket had room, or its TLS handshake ended. */
+const REFILL_MS = 50
 /** A client that cannot make a round trip has delivered its delayed requests this long after the first of them. */
 const CATCH_UP_MS = 1_000
-/** What has accumulated in a socket during a pause is read within this time, even if its client keeps it full. */
+/** What has accumulated in a socket is read within this time of reading, even if its client keeps it full. */
 const DRAIN_MS = 10_000
 
 export class Arrivals {
@@ -34,49 +49,45 @@ export class Arrivals {
   /** For a client that does not state its timeout. */
   readonly timeoutMs: number
   readonly #timer: Timer
-  readonly #connections = new WeakMap<EventEmitter, ConnectionArrivals>()
+  readonly #connections = new WeakMap<object, ConnectionArrivals>()
   readonly #open = new Set<ConnectionArrivals>()
-  /** The input that is read now was not in its socket before this time. */
-  #sinceMs: number
-  /** The last time that lagged far behind, and when the sockets had been read again. */
-  #gap = { fromMs: 0, toMs: -Infinity }
+  /** Those that have not been found empty since the last pause. */
+  readonly #behind = new Set<ConnectionArrivals>()
+  #tickMs: number
+  /** The sum of the pauses before the last tick. */
+  #pausedMs = 0
   #ledTerm = Infinity
-  /** The term of the connections in the listen backlog. */
-  #backlogTerm = 0
+  /** The values of `term` and `#pausedMs` when the listen backlog was last found empty. */
+  #backlog = { term: 0, pausedMs: 0 }
   #accepted = 0
 
   /** `holdMs`: how long a request waits for a leader. Clients are taken to wait longer. */
-  constructor(clock: Clock, holdMs: number) {
+  constructor(clock: Clock, holdMs = 0) {
     this.clock = clock
     this.timeoutMs = Math.max(CLIENT_TIMEOUT_MS, holdMs + PROCESS_PAUSE_MS)
-    let tickMs = clock.monotonicMs()
-    this.#sinceMs = tickMs
-    // The sockets are read between two ticks.
-    this.#timer = clock.every(TICK_MS, () => {
-      const nowMs = clock.monotonicMs()
-      if (nowMs - this.#sinceMs > TICK_MS + PROCESS_PAUSE_MS) this.#gap = { fromMs: this.#sinceMs, toMs: nowMs }
-      this.#sinceMs = tickMs
-      tickMs = nowMs
-    })
+    this.#tickMs = clock.monotonicMs()
+    this.#timer = clock.every(TICK_MS, () => this.#tick())
   }
 
-  /** When the input that is parsed at `nowMs` may have arrived. See `InputWait.deferredSinceMs`. */
-  arrivedMs(nowMs: number, deferredSinceMs: number): number {
-    const { fromMs, toMs } = this.#gap
-    const sinceMs = deferredSinceMs <= toMs && nowMs < toMs + DRAIN_MS ? fromMs : this.#sinceMs
-    // While the process runs, `sinceMs` lags by less than this.
-    return Math.min(nowMs, sinceMs + PROCESS_PAUSE_MS)
+  /** A clock that runs only while this process does not. After a pause, sockets may be read before any timer fires. */
+  pausedMs(nowMs: number): number {
+    const sinceTickMs = nowMs - this.#tickMs
+    return this.#pausedMs + (sinceTickMs > TICK_MS + PROCESS_PAUSE_MS ? sinceTickMs : 0)
   }
 
-  /** Must first be called as soon as the kernel has handed over `socket`. */
-  of(socket: EventEmitter): ConnectionArrivals {
-    const known = this.#connections.get(socket)
+  /** Must first be called as soon as the kernel has handed over `socket`, or the socket that it encrypts. */
+  of(socket: EventEmitter & Pick<StreamSocket, 'tcpSocket'>): ConnectionArrivals {
+    const known = this.#connections.get(socket.tcpSocket ?? socket)
     if (known !== undefined) return known
-    const connection = new ConnectionArrivals(this, this.#backlogTerm)
+    const connection = new ConnectionArrivals(this, this.#backlog)
     this.#accepted++
     this.#connections.set(socket, connection)
     this.#open.add(connection)
-    socket.once('close', () => this.#open.delete(connection))
+    if (this.#backlog.pausedMs < this.#pausedMs) this.#behind.add(connection)
+    socket.once('close', () => {
+      this.#open.delete(connection)
+      this.#behind.delete(connection)
+    })
     return connection
   }
 
@@ -85,7 +96,7 @@ export class Arrivals {
       this.term = term
       this.#ledTerm = Infinity
       for (const connection of this.#open) connection.confirm(term)
-      this.#awaitEmptyBacklog(term)
+      this.#awaitEmptyBacklog()
     }
     if (isOwn) this.#ledTerm = term
   }
@@ -94,27 +105,70 @@ export class Arrivals {
     this.#timer.cancel()
   }
 
-  /** The event loop accepts a connection in every turn until the backlog is empty. */
-  #awaitEmptyBacklog(term: number): void {
+  #tick(): void {
+    const nowMs = this.clock.monotonicMs()
+    const pausedMs = this.pausedMs(nowMs)
+    this.#tickMs = nowMs
+    if (pausedMs > this.#pausedMs) {
+      this.#pausedMs = pausedMs
+      for (const connection of this.#open) this.#behind.add(connection)
+      this.#awaitEmptyBacklog()
+    }
+    for (const connection of this.#behind) if (connection.pausedMs === pausedMs) this.#behind.delete(connection)
+    if (this.#behind.size === 0) return
+    const connections = [...this.#behind].filter(({ isShakingHands }) => !isShakingHands)
+    this.clock.after(REFILL_MS, () => {
+      const probes = connections.map((connection) => connection.probe(pausedMs))
+      // The sockets are polled between the timers and the end of a turn.
+      this.clock.endOfTurn(() => probes.forEach((finish) => finish()))
+    })
+  }
+
+  /** The event loop accepts a connection in every turn until the backlog is empty, which further ones may prevent. */
+  #awaitEmptyBacklog(backlog = { term: this.term, pausedMs: this.#pausedMs }, turnsLeft = BACKLOG): void {
     const accepted = this.#accepted
     afterPoll(this.clock, () => {
-      if (accepted === this.#accepted) this.#backlogTerm = term
-      else this.#awaitEmptyBacklog(term)
+      if (accepted !== this.#accepted && turnsLeft > 0) this.#awaitEmptyBacklog(backlog, turnsLeft - 1)
+      else if (backlog.term >= this.#backlog.term && backlog.pausedMs >= this.#backlog.pausedMs) this.#backlog = backlog
     })
   }
 }
 
+const NO_INPUT: Input = { parsedBytes: 0, waitingBytes: 0, flowChanges: 0 }
+
 export class ConnectionArrivals {
   /** Set by the protocol. Resolves with whether the client has answered something that was written after the call. */
   roundTrip: (() => Promise<boolean>) | undefined
-  inputWait: Pick<InputWait, 'deferredSinceMs'> = { deferredSinceMs: Infinity }
+  input = NO_INPUT
+  /** Until its TLS handshake ends, a client keeps its requests back, so an empty socket shows nothing. */
+  isShakingHands = false
   readonly #shared: Arrivals
   #term: number
   #catchingUpTerm = 0
+  #pausedMs: number
+  /** The input after `parsedBytes` has arrived after the pauses that add up to `pausedMs`. */
+  #fresh: { readonly parsedBytes: number; readonly pausedMs: number } | undefined
+  /** The pauses whose input is being read, and for how much longer that can take. */
+  #drain: { readonly pausedMs: number; parsedBytes: number; leftMs: number } | undefined
 
-  constructor(shared: Arrivals, term: number) {
+  constructor(shared: Arrivals, backlog: { readonly term: number; readonly pausedMs: number }) {
     this.#shared = shared
-    this.#term = term
+    this.#term = backlog.term
+    this.#pausedMs = backlog.pausedMs
+  }
+
+  /** The value of `Arrivals.pausedMs` before the input that is parsed now has arrived. */
+  get pausedMs(): number {
+    if (this.#fresh !== undefined && this.input.parsedBytes >= this.#fresh.parsedBytes) {
+      this.#pausedMs = Math.max(this.#pausedMs, this.#fresh.pausedMs)
+      this.#fresh = undefined
+    }
+    return this.#pausedMs
+  }
+
+  /** The term of a request that answers what is written now. */
+  get currentTerm(): number {
+    return this.#shared.term
   }
 
   /** For the request that has just been read. */
@@ -126,12 +180,38 @@ export class ConnectionArrivals {
       clock.after(CATCH_UP_MS, () => this.#advance(term))
     }
     const nowMs = clock.monotonicMs()
-    const arrivedMs = this.#shared.arrivedMs(nowMs, this.inputWait.deferredSinceMs)
-    return { term: this.#term, deadlineMs: arrivedMs + timeoutMs, hasWaited: nowMs - arrivedMs > TICK_MS }
+    const waitedMs = this.#shared.pausedMs(nowMs) - this.pausedMs
+    return { term: this.#term, deadlineMs: nowMs - waitedMs + timeoutMs, hasWaited: waitedMs > 0 }
   }
 
   confirm(term: number): void {
     void this.roundTrip?.().then((isAnswered) => isAnswered && this.#advance(term))
+  }
+
+  /** Looks for the end of the input that has arrived during `pausedMs`. Call the result after the next poll. */
+  probe(pausedMs: number): () => void {
+    const { parsedBytes, flowChanges } = this.input
+    this.#limitDrain(pausedMs)
+    return () => {
+      const { input } = this
+      const receivedBytes = input.parsedBytes + input.waitingBytes
+      // Even a paused socket takes all input from the kernel, until its own buffer is full.
+      const hadRoom = receivedBytes - parsedBytes < SHORT_READ_BYTES
+      const hasKeptUp = input.flowChanges === flowChanges && input.waitingBytes === 0
+      if ((hadRoom || hasKeptUp) && this.pausedMs < pausedMs) this.#fresh ??= { parsedBytes: receivedBytes, pausedMs }
+    }
+  }
+
+  /** Called once per tick. Only the ticks in which the connection was read count. */
+  #limitDrain(pausedMs: number): void {
+    const { parsedBytes } = this.input
+    if (this.#drain === undefined || this.#drain.pausedMs <= this.pausedMs) {
+      this.#drain = { pausedMs, parsedBytes, leftMs: DRAIN_MS }
+    }
+    const drain = this.#drain
+    if (parsedBytes > drain.parsedBytes) drain.leftMs -= TICK_MS
+    drain.parsedBytes = parsedBytes
+    if (drain.leftMs <= 0) this.#pausedMs = drain.pausedMs
   }
 
   #advance(term: number): void {

@@ -44,7 +44,7 @@ export class Inbound {
     this.socket = socket
     this.remoteHost = plainHost(socket.remoteAddress)
     this.inputWait = new InputWait(deps.inputWaits)
-    if (arrivals !== undefined) arrivals.inputWait = this.inputWait
+    if (arrivals !== undefined) arrivals.isShakingHands = false
     this.#owner = this.remoteHost
     this.#deps = deps
   }
@@ -109,6 +109,7 @@ export class Inbound {
     const { clock } = this.#deps
     const { socket, inputWait } = this
     this.#intake = new Intake({ socket, inputWait, owner: this.#owner, pool: this.#pool, clock, ...deps })
+    if (this.arrivals !== undefined) this.arrivals.input = this.#intake
     return this.#intake
   }
 

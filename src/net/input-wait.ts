@@ -24,7 +24,7 @@ export const OVERDUE = 'the request waited too long to be read'
 /**
  * A read of fewer bytes than this means that the kernel had no more input. A full read returns more, also after TLS.
  */
-const SHORT_READ_BYTES = 49_152
+export const SHORT_READ_BYTES = 49_152
 const CLIENTS_MAX = 1_024
 /** While no request waits, a connection looks at one timestamp in this time. */
 const SAMPLE_PERIOD_MS = 100
@@ -85,15 +85,10 @@ export class InputWait {
     this.#shared = shared
   }
 
-  /** Since when the connection has had input that there was no time to read, or Infinity. */
-  get deferredSinceMs(): number {
-    return this.#resumedMs > this.#shared.polledMs ? this.#sinceMs : Infinity
-  }
-
   /** Whether a request may be overdue. */
   get isBehind(): boolean {
-    const sinceMs = this.deferredSinceMs
-    return sinceMs < Infinity && this.#shared.clock.monotonicMs() - sinceMs > this.#shared.maxMs()
+    const { polledMs, clock, maxMs } = this.#shared
+    return this.#resumedMs > polledMs && clock.monotonicMs() - this.#sinceMs > maxMs()
   }
 
   /** Whether `isOverdue` has any use for the next request. This is cheaper than finding the request's timestamp. */

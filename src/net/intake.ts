@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer'
 import type { Clock, Timer } from '../lib/clock.ts'
+import type { Input } from './arrivals.ts'
 import type { BufferBudget, BufferHolder } from './buffer-budget.ts'
 import type { FrameSplitter } from './frame.ts'
 import type { InputWait } from './input-wait.ts'
@@ -44,8 +45,10 @@ const ADMISSION_RETRY_MS = 10
 
 const always = (): boolean => true
 
-export class Intake implements BufferHolder, Reader {
+export class Intake implements BufferHolder, Input, Reader {
   owner: string
+  parsedBytes = 0
+  flowChanges = 0
   readonly isStream: boolean
   readonly #deps: IntakeDeps
   readonly #splitter: Parser
@@ -77,6 +80,10 @@ export class Intake implements BufferHolder, Reader {
     const readAhead = this.#isBlocked && !this.isStream ? READ_AHEAD_BYTES : 0
     const unread = this.#isPaused ? Math.max(this.#deps.socket.readableLength, readAhead) : 0
     return this.#splitter.assemblyBytes + unread + this.#deps.otherBytes()
+  }
+
+  get waitingBytes(): number {
+    return this.#deps.socket.readableLength
   }
 
   get pendingFrameBytes(): number {
@@ -120,6 +127,7 @@ export class Intake implements BufferHolder, Reader {
       this.#charge(startMs)
     }
     if (this.#isClosed) return
+    this.parsedBytes += taken
     this.#deps.inputWait?.consumed(taken)
     if (!this.#isAdmitted && this.pendingFrameBytes > LARGE_FRAME_BYTES && this.#admissionRetry === undefined) {
       this.#seekAdmission(startMs + ADMISSION_WAIT_MS)
@@ -252,6 +260,7 @@ export class Intake implements BufferHolder, Reader {
     const isPaused = this.#isBlocked || this.#isQueued || this.#admissionRetry !== undefined
     if (isPaused === this.#isPaused) return
     this.#isPaused = isPaused
+    this.flowChanges++
     if (isPaused) this.#deps.socket.pause()
     else this.#deps.socket.resume()
   }

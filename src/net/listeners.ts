@@ -217,6 +217,10 @@ export class Port {
       port,
       ...(alpnProtocols && { alpnProtocols }),
       firstByteTimeoutMs: authenticateWithinMs,
+      onHandshake: (socket) => {
+        const arrivals = this.#shared.arrivals?.of(socket)
+        if (arrivals !== undefined) arrivals.isShakingHands = true
+      },
       scheduleHandshake: (socket, start) => this.#scheduleHandshake(socket, start),
       accept: (socket) => this.accept(socket),
       admits: (socket, pending) => this.#admits(socket, pending),

@@ -14,6 +14,8 @@ export type StreamSocket = Duplex &
     setNoDelay(on: boolean): unknown
     /** See `Origin`. */
     readonly hasNodeCertificate?: boolean
+    /** The accepted socket that a TLS socket encrypts. */
+    readonly tcpSocket?: object
   }
 
 export const isTlsSocket = (socket: StreamSocket): boolean => 'encrypted' in socket
@@ -37,6 +39,8 @@ export interface ListenDeps extends HostPort {
    * still in their handshake. It may destroy one of them to make room. Returns false after rejecting the socket.
    */
   readonly admits?: (socket: StreamSocket, pending: ConnectionLimiter<StreamSocket>) => boolean
+  /** The client of `socket` has begun a TLS handshake. */
+  readonly onHandshake?: (socket: StreamSocket) => void
   /** Calls `start` when there is CPU time for the TLS handshake of `socket`. By default it starts at once. */
   readonly scheduleHandshake?: (socket: StreamSocket, start: () => void) => void
   /** Shortens the time for which such a listener waits for the first byte. */
@@ -119,7 +123,7 @@ export const nodeSockets: Sockets = {
 /**
  * A client whose handshake is dropped waits seconds to retry, so a burst should queue instead. Node's default is 511.
  */
-const BACKLOG = 4_096
+export const BACKLOG = 4_096
 
 function listenOn({ host, port, accept, failed }: ListenDeps, ipv6Only: boolean): Promise<Listener> {
   const server = createServer({ noDelay: true, keepAlive: true }, accept)

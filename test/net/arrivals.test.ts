@@ -24,25 +24,88 @@ test('a request has its whole timeout while the process runs', () => {
   }
 })
 
-test('a pause counts against the requests that are read after it, until the sockets are drained', () => {
+test('a pause counts against the requests that are read after it, until the socket is found empty', () => {
   const { clock, accept, leftMs } = leader()
   const connection = accept()
   clock.stall(10_000)
   expect(leftMs(connection)).toBeLessThan(0)
-  clock.advance(100)
+  clock.advance(40)
   expect(leftMs(connection)).toBeLessThan(0)
-  clock.advance(400)
+  clock.advance(20)
+  expect([leftMs(connection), connection.stamp().hasWaited]).toEqual([3_000, false])
+})
+
+test('pauses add up until the socket is found empty, and only then', () => {
+  const { clock, accept, leftMs } = leader()
+  const connection = accept()
+  for (let count = 0; count < 10; count++) {
+    clock.stall(2_000)
+    expect(leftMs(connection)).toBeGreaterThan(0)
+    clock.advance(100)
+  }
+  clock.stall(2_000)
+  clock.stall(2_000)
+  expect(leftMs(connection)).toBeLessThan(0)
+})
+
+test.each([100, 1_000_000])('a pause counts until the %i bytes that a blocked connection has are read', (bytes) => {
+  const { clock, accept, leftMs } = leader()
+  const input = { parsedBytes: 0, waitingBytes: bytes, flowChanges: 1 }
+  const connection = Object.assign(accept(), { input })
+  clock.stall(10_000)
+  clock.advance(60_000)
+  expect([leftMs(connection) < 0, leftMs(accept())]).toEqual([true, 3_000])
+  Object.assign(input, { parsedBytes: bytes - 1, waitingBytes: 1 })
+  clock.advance(1_000)
+  expect(leftMs(connection)).toBeLessThan(0)
+  Object.assign(input, { parsedBytes: bytes, waitingBytes: 0 })
+  clock.advance(300)
   expect(leftMs(connection)).toBe(3_000)
 })
 
-test('a pause counts for as long as its input is deferred, but not against a client that always has a backlog', () => {
+test('a client that always has a backlog loses only the time of a pause, and only for a while', () => {
   const { clock, accept, leftMs } = leader()
-  clock.stall(10_000)
-  const connection = Object.assign(accept(), { inputWait: { deferredSinceMs: clock.monotonicMs() + 50 } })
-  clock.advance(5_000)
-  expect([leftMs(connection) < 0, leftMs(accept())]).toEqual([true, 3_000])
-  clock.advance(6_000)
+  const input = { parsedBytes: 0, waitingBytes: 100_000, flowChanges: 0 }
+  const connection = Object.assign(accept(), { input })
+  clock.every(10, () => {
+    input.parsedBytes += 1_000
+  })
+  clock.advance(60_000)
   expect(leftMs(connection)).toBe(3_000)
+  clock.stall(1_000)
+  clock.advance(9_000)
+  expect(leftMs(connection)).toBe(2_000)
+  clock.advance(2_000)
+  expect(leftMs(connection)).toBe(3_000)
+})
+
+test('a pause counts against the first requests after a TLS handshake that it has delayed', () => {
+  const { clock, arrivals, leftMs } = leader()
+  const tcpSocket = new PassThrough()
+  arrivals.of(tcpSocket).isShakingHands = true
+  clock.stall(5_000)
+  clock.advance(2_000)
+  const connection = arrivals.of(Object.assign(new PassThrough(), { tcpSocket }))
+  connection.isShakingHands = false
+  clock.advance(40)
+  expect(leftMs(connection)).toBeLessThan(0)
+  clock.advance(300)
+  expect(leftMs(connection)).toBe(3_000)
+})
+
+test('a pause counts against a connection until the listen backlog is found empty, however slow the turns', () => {
+  const clock = new ManualClock()
+  const turn: (() => void)[] = []
+  const arrivals = new Arrivals(Object.assign(clock, { endOfTurn: (run: () => void) => void turn.push(run) }))
+  const slowTurn = (): void => {
+    for (const run of turn.splice(0)) run()
+    clock.advance(300)
+  }
+  const hasWaited = (): boolean => arrivals.of(new PassThrough()).stamp().hasWaited
+  clock.stall(10_000)
+  for (let waiting = 0; waiting < 100; waiting++, slowTurn()) expect(hasWaited()).toBe(true)
+  for (let idle = 0; idle < 10; idle++) slowTurn()
+  expect(hasWaited()).toBe(false)
 })
 
 test('only the loss of its own leadership changes the term of a node', () => {

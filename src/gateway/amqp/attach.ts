@@ -67,7 +67,7 @@ export async function attachIncoming(port: Port, attach: Composite): Promise<Att
 /** For a client that receives. Without a source, it names a durable subscription to resume or delete. */
 export async function attachOutgoing(port: Port, attach: Composite): Promise<Attached> {
   const { peer } = port
-  const { containerId, origin } = peer
+  const { containerId, origin, arrival } = peer
   const linkName = attach.text(0) ?? ''
   const source = attach.composite(5)
   if (source !== undefined && source.name !== 'source') {
@@ -84,7 +84,7 @@ export async function attachOutgoing(port: Port, attach: Composite): Promise<Att
   const link = new OutgoingLink(port, reader, isPresettled, integerOf(attach.value(10)) ?? 0)
   const temporary = dynamic && (await createTemporary(peer, dynamic))
   try {
-    await link.open()
+    await link.open(arrival)
   } catch (error) {
     await link.close('detached')
     await temporary?.delete()

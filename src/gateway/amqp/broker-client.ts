@@ -13,6 +13,7 @@ import type { SendRequest } from '../../broker/foundation/api/shapes.ts'
 import { homeOfSend } from '../../broker/extensions/jms/names.ts'
 import { produceOperations } from '../../broker/messaging/produce/operations.ts'
 import { type Clock, nextTurn, sleep } from '../../lib/clock.ts'
+import type { Arrival } from '../../net/arrivals.ts'
 import { Perm } from '../../domain/topic-flags.ts'
 import type { ClusterApi } from '../routing/cluster-api.ts'
 import { isTemporaryTopic } from '../../message/topic-name.ts'
@@ -103,14 +104,15 @@ export class BrokerClient {
 
   /**
    * Calls an operation. If it is safe to repeat, it is retried through outages and overload for up to 30 s or two lease
-   * durations, whichever is longer.
+   * durations, whichever is longer. A change that could undo a later one needs the `arrival` of its frame.
    */
   request<Request, Result>(
     broker: string,
     operation: Operation<Request, Result>,
     request: NoInfer<Request>,
+    arrival?: Arrival,
   ): Promise<Result> {
-    return callAsync(this.#api(broker), operation, this.#patientContext(broker), request)
+    return callAsync(this.#api(broker), operation, this.#patientContext(broker, arrival), request)
   }
 
   /** Like `request`, but waits only through an election, not through an overload or a longer outage. */
@@ -305,10 +307,10 @@ export class BrokerClient {
     return broker === HOLDER ? cluster.holder('jms') : cluster.broker(broker)
   }
 
-  #patientContext(broker: string): RequestContext {
+  #patientContext(broker: string, arrival?: Arrival): RequestContext {
     const { session, leaseMs } = this.#deps
     const isWanted = (): boolean => !session.closed && !this.isRemoved(broker)
-    return { patience: { ms: Math.max(PATIENCE_MS, 2 * leaseMs), isWanted }, ...this.#context }
+    return { patience: { ms: Math.max(PATIENCE_MS, 2 * leaseMs), isWanted }, arrival, ...this.#context }
   }
 
   #isPatient(sinceMs: number): boolean {

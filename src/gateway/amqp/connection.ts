@@ -13,6 +13,7 @@ import { present } from '../../lib/assert.ts'
 import { type Clock, oncePerTurn, type Timer } from '../../lib/clock.ts'
 import { errorCode, formatErrorForLog } from '../../lib/errors.ts'
 import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import type { Arrival } from '../../net/arrivals.ts'
 import type { Inbound } from '../../net/inbound.ts'
 import { MeteredSocket } from '../../net/metered-socket.ts'
 import { WORK_OVERHEAD_BYTES } from '../../net/pending-work.ts'
@@ -94,6 +95,7 @@ export class Connection implements Peer {
   maxFrameBytes = 512
   reportsFailures = false
   linkCount = 0
+  arrival: Arrival | undefined
   readonly #deps: ConnectionDeps
   readonly #socket: MeteredSocket
   readonly #sessions = new Map<number, Session>()
@@ -139,6 +141,9 @@ export class Connection implements Peer {
     socket.on('data', (chunk: Buffer) => {
       if (this.#phase === 'closing') return
       if (this.#phase === 'open') this.#lastInputMs = clock.monotonicMs()
+      const arrival = inbound.arrivals?.stamp()
+      // AMQP clients wait through an election, however long it takes, so only a pause starts a deadline.
+      this.arrival = arrival?.hasWaited === false ? { ...arrival, deadlineMs: Infinity } : arrival
       this.#input = Buffer.concat([this.#input, chunk])
       this.#process()
     })
@@ -158,6 +163,10 @@ export class Connection implements Peer {
 
   get username(): string {
     return this.#principal?.username ?? ''
+  }
+
+  get currentTerm(): number {
+    return this.#socket.inbound.arrivals?.currentTerm ?? 0
   }
 
   get isCongested(): boolean {

@@ -3,6 +3,7 @@ import { jmsOperations } from '../../broker/extensions/jms/operations.ts'
 import type { History, Outcome, QueuePosition, SubscriptionDefinition } from '../../broker/extensions/jms/shapes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { decodeRecord, type StoredMessage } from '../../message/record.ts'
+import type { Arrival } from '../../net/arrivals.ts'
 import { randomId } from './addresses.ts'
 import { isTransient } from './errors.ts'
 import type { Delivery, Peer } from './link.ts'
@@ -16,7 +17,7 @@ export interface Fetched extends History {
 
 export interface Feed {
   /** A new subscription starts with the messages stored since `sinceMs`, or else at the end. */
-  open(sinceMs?: number): Promise<void>
+  open(sinceMs?: number, arrival?: Arrival): Promise<void>
   /** Does not wait for messages. If `hasMore` is set, call it again without calling `wait` first. */
   fetch(maxCount: number, isDraining: boolean): Promise<{ readonly messages: Fetched[]; readonly hasMore: boolean }>
   /** Resolves with true when a fetch is worthwhile, or with false after some time. */
@@ -49,11 +50,11 @@ export class ConsumerFeed implements Feed {
     this.#definition = definition
   }
 
-  async open(sinceMs?: number): Promise<void> {
+  async open(sinceMs?: number, arrival?: Arrival): Promise<void> {
     const { client } = this.#peer
     await client.openLease(this.#broker)
     const request = { lease: client.lease, consumer: this.#id, definition: this.#definition, sinceMs }
-    await client.request(this.#broker, jmsOperations.openConsumer, { waitedMs: 0, ...request })
+    await client.request(this.#broker, jmsOperations.openConsumer, { waitedMs: 0, ...request }, arrival)
   }
 
   async fetch(maxCount: number, isDraining: boolean) {

@@ -1,6 +1,7 @@
 /** What links, their session and their connection need from one another. */
 import type { Outcome } from '../../broker/extensions/jms/shapes.ts'
 import type { Clock } from '../../lib/clock.ts'
+import type { Arrival } from '../../net/arrivals.ts'
 import type { ClusterApi } from '../routing/cluster-api.ts'
 import type { BrokerClient } from './broker-client.ts'
 import type { Composite, Value } from './codec.ts'
@@ -27,6 +28,10 @@ export interface Peer {
   /** Whether the client settles every message that its application saw, so that unsettled ones were only prefetched. */
   readonly reportsFailures: boolean
   readonly isCongested: boolean
+  /** Of the frame that is being processed. */
+  readonly arrival: Arrival | undefined
+  /** See `ConnectionArrivals.currentTerm`. */
+  readonly currentTerm: number
   linkCount: number
   write(channel: number, performative: Value, payload?: Buffer): void
   /** Accounts for memory that is held until the client acts. Negative to release it. */

@@ -6,6 +6,7 @@ import { Perm } from '../../domain/topic-flags.ts'
 import { pacedDecompress, PLAIN_BODY_BYTES_MAX } from '../../message/paced-compression.ts'
 import { isCompressed } from '../../message/plain-bodies.ts'
 import { isDlqTopic } from '../../message/topic-name.ts'
+import type { Arrival } from '../../net/arrivals.ts'
 import type { Reader } from './addresses.ts'
 import { type Composite, entriesOf } from './codec.ts'
 import { AmqpError, isTransient } from './errors.ts'
@@ -36,6 +37,8 @@ export class OutgoingLink implements Link {
   /** Fetched and not sent yet, last first. */
   #fetched: Fetched[] = []
   #openedMs = 0
+  /** A detach answers the attach, so it was sent in this term or later. */
+  #openedTerm = 0
   #deliveryCount = 0
   #credit = 0
   #isDraining = false
@@ -58,13 +61,16 @@ export class OutgoingLink implements Link {
   }
 
   /** Call `close` if it fails. */
-  async open(): Promise<void> {
+  async open(arrival: Arrival | undefined): Promise<void> {
     const { definition } = this.#reader
     compileSelector(definition.selector)
     this.#openedMs = this.#port.peer.clock.nowMs()
     const brokers = await this.#port.peer.client.brokersOf(definition.topic, Perm.read)
-    for (const broker of brokers) await this.#add(broker)
-    if (definition.kind === 'durable') this.#deleteReplaced(brokers).catch(() => undefined)
+    const isDurable = definition.kind === 'durable'
+    // A durable subscription replaces one of the same name that has another topic or selector.
+    for (const broker of brokers) await this.#add(broker, undefined, isDurable ? arrival : undefined)
+    this.#openedTerm = this.#port.peer.currentTerm
+    if (isDurable) this.#deleteReplaced(brokers).catch(() => undefined)
   }
 
   start(): void {}
@@ -115,7 +121,7 @@ export class OutgoingLink implements Link {
   }
 
   async close(ending: Ending): Promise<void> {
-    const { client, isolation } = this.#port.peer
+    const { client, isolation, arrival } = this.#port.peer
     const { kind, name, topic } = this.#reader.definition
     this.#isClosed = true
     isolation.forget(this)
@@ -123,17 +129,18 @@ export class OutgoingLink implements Link {
     this.#releaseFetched()
     await Promise.all(Array.from(this.#supplies.values(), ({ feed }) => feed.close()))
     if (kind !== 'durable' || ending !== 'closed') return
+    const detach = arrival && { ...arrival, term: Math.max(arrival.term, this.#openedTerm) }
     for (const broker of this.#supplies.keys()) {
-      await client.request(broker, jmsOperations.deleteSubscription, { name, topic })
+      await client.request(broker, jmsOperations.deleteSubscription, { name, topic }, detach)
     }
   }
 
-  async #add(broker: string, sinceMs?: number): Promise<void> {
+  async #add(broker: string, sinceMs?: number, arrival?: Arrival): Promise<void> {
     const { definition, isBrowser } = this.#reader
     const feed: Feed = new (isBrowser ? BrowserFeed : ConsumerFeed)(this.#port.peer, broker, definition)
     const supply = { feed, isReady: false, isWaiting: false, misses: 0 }
     this.#supplies.set(broker, supply)
-    await feed.open(sinceMs)
+    await feed.open(sinceMs, arrival)
     supply.isReady = true
   }
 

@@ -37,6 +37,10 @@ export const consoleErrors = defineErrors({
   CONSOLE_NOT_JSON: { retriable: false, doc: 'The content type of the HTTP request is not `application/json`.' },
   CONSOLE_THROTTLED: { retriable: true, doc: 'Too many logins from this address have failed.' },
   CONSOLE_BUSY: { retriable: true, doc: 'The console has too many requests in flight. Nothing was done.' },
+  CONSOLE_EXPIRED: {
+    retriable: true,
+    doc: 'The HTTP request has waited in a paused console until its caller may have given up. Nothing was done.',
+  },
   CONSOLE_INTERNAL: { retriable: false, doc: "An unexpected error. The console's log has the details." },
 })
 
@@ -59,7 +63,7 @@ const codesByReason: { readonly [Name in Reason]?: readonly string[] } = {
   internal: ['CONSOLE_INTERNAL', 'CLIENT_STATE'],
   badResponse: ['CLIENT_PROTOCOL'],
   busy: ['CONSOLE_BUSY', 'CLIENT_BUSY', 'CLIENT_OVERLOADED'],
-  unavailable: ['CLIENT_CONNECT', 'CLIENT_NO_LEADER', 'CLIENT_NO_NAMESRV', 'CLUSTER_NOT_READY'],
+  unavailable: ['CONSOLE_EXPIRED', 'CLIENT_CONNECT', 'CLIENT_NO_LEADER', 'CLIENT_NO_NAMESRV', 'CLUSTER_NOT_READY'],
   unknownOutcome: [
     'CLIENT_ABORTED',
     'CLIENT_CLOSED',

@@ -37,7 +37,7 @@ import { userHandlers } from '../handlers/users.ts'
 import { browserHeaders, hostGuard, originGuard, workerHeaders } from './guards.ts'
 import { logChange } from './audit.ts'
 import { parseInput, readBody } from './input.ts'
-import { markAuthenticated } from './listener.ts'
+import { isOverdue, markAuthenticated } from './listener.ts'
 import { openApiDocument } from './openapi.ts'
 
 export interface AppDeps {
@@ -147,16 +147,23 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
   }
 
   async function serve(c: Http, action: string, route: Route, handler: Function): Promise<Response> {
-    const client = route.kind === 'public' ? deps.client : await clientOf(c)
     const { incoming } = c.env
+    const isChange = route.kind === 'audited' || route.kind === 'destructive'
+    const requireTimely = (): void => {
+      const expires = isChange || route === routes.sendMessage || route === routes.receiveMessages
+      if (!expires || !isOverdue(incoming, clock)) return
+      throw consoleError('CONSOLE_EXPIRED', 'the request has waited while the console was paused; repeat it')
+    }
+    requireTimely()
+    const client = route.kind === 'public' ? deps.client : await clientOf(c)
     if (route.kind !== 'public') markAuthenticated(incoming, client.user)
     const owner = (route.kind === 'public' ? undefined : client.user) ?? addressOf(c)
     const isLarge = route === routes.sendMessage && !(Number(incoming.headers['content-length']) <= BODY_BYTES_MAX)
     const run = async (): Promise<Response> => {
       const body = hasBody(route) ? await readBody(incoming, isLarge ? SEND_BODY_BYTES_MAX : BODY_BYTES_MAX) : {}
+      requireTimely()
       const input = parseInput(route, { path: c.req.param(), query: c.req.query(), body })
       const address = addressOf(c)
-      const isChange = route.kind === 'audited' || route.kind === 'destructive'
       const record = (error: string | null): void => {
         if (isChange) logChange(log, { user: client.user ?? null, address, action, input, error })
       }

@@ -3,6 +3,7 @@ import type { IncomingMessage, RequestListener } from 'node:http'
 import { getBuiltinModule } from 'node:process'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
+import { Arrivals } from '../../net/arrivals.ts'
 import type { Inbound } from '../../net/inbound.ts'
 import { Listeners } from '../../net/listeners.ts'
 import { MeteredSocket } from '../../net/metered-socket.ts'
@@ -96,6 +97,12 @@ export function markAuthenticated({ socket }: IncomingMessage, username: string 
   if (refusal !== undefined) throw consoleError('CONSOLE_BUSY', refusal)
 }
 
+/** Whether what has just been read of `request` has waited through a pause that its caller may not have outwaited. */
+export function isOverdue({ socket }: IncomingMessage, clock: Clock): boolean {
+  const arrival = socket instanceof Connection ? socket.inbound.arrivals?.stamp() : undefined
+  return arrival !== undefined && arrival.deadlineMs < clock.monotonicMs()
+}
+
 /** Rejects with the system error if the port cannot be opened. */
 export async function listen(options: ListenOptions, serve: RequestListener): Promise<Listener> {
   const { clock, log } = options
@@ -106,20 +113,30 @@ export async function listen(options: ListenOptions, serve: RequestListener): Pr
       serve(request, response)
     } else socket.destroy()
   })
-  const listeners = new Listeners({ clock, log, unauthenticatedBufferBytesMax: UNAUTHENTICATED_BUFFER_BYTES_MAX })
+  const arrivals = new Arrivals(clock)
+  const listeners = new Listeners({
+    clock,
+    log,
+    arrivals,
+    unauthenticatedBufferBytesMax: UNAUTHENTICATED_BUFFER_BYTES_MAX,
+  })
   const port = listeners.port({
     protocol: 'console',
     sockets: socketsFor(options),
     accept: (inbound) => server.emit('connection', new Connection(inbound, clock)),
     ...PORT_LIMITS,
   })
-  await port.bind(options)
+  await port.bind(options).catch((error: unknown) => {
+    arrivals.close()
+    throw error
+  })
   // The HTTP server never listens itself, because the listener layer hands it its connections. It starts to enforce its
   // timeouts only on this event.
   server.emit('listening')
   return {
     port: port.port,
     close() {
+      arrivals.close()
       server.close()
       return port.close()
     },

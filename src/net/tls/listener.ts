@@ -186,6 +186,7 @@ class TlsAcceptor {
       arrival.deadline.cancel()
       arrival.deadline = this.#deadline(HANDSHAKE_TIMEOUT_MS, socket)
       this.#handshakes.add(socket)
+      this.#deps.onHandshake?.(socket)
       return this.#startHandshakes()
     }
     this.#removePending(socket)
@@ -251,7 +252,7 @@ class TlsAcceptor {
     setRemoteAddress(socket, rawSocket.remoteAddress, rawSocket.remotePort)
     if (reason !== undefined) return this.#reject(socket, 'invalid certificate', reason)
     const hasNodeCertificate = this.#options.check.isNode?.(socket) === true
-    this.#accept(Object.assign(socket, { hasNodeCertificate }), socket.alpnProtocol === 'h2')
+    this.#accept(Object.assign(socket, { hasNodeCertificate, tcpSocket: rawSocket }), socket.alpnProtocol === 'h2')
   }
 
   #removePending(socket: StreamSocket): void {

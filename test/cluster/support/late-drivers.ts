@@ -2,6 +2,7 @@
 import { validValue } from '../../../chaos/abuse/requests.ts'
 import type { Operation } from '../../../src/broker/foundation/api/operation.ts'
 import { CLIENT_TIMEOUT_MS } from '../../../src/domain/wait-limits.ts'
+import { composite, symbols } from '../../../src/gateway/amqp/codec.ts'
 import { encodeReceipt } from '../../../src/gateway/grpc/handles.ts'
 import { fromMs } from '../../../src/gateway/grpc/protocol.ts'
 import { consumeBindings } from '../../../src/gateway/remoting/bindings/consume.ts'
@@ -17,9 +18,10 @@ import { RaftmqCode, RequestCode } from '../../../src/remoting/codes.ts'
 import type { Request } from '../../../src/remoting/route.ts'
 import { GrpcClient, message } from '../../../testkit/grpc-client.ts'
 import { RawMqttClient } from '../../../testkit/mqtt-client.ts'
+import { RawClient } from '../../gateway/amqp/raw-client.ts'
 import { opened } from '../../support/open.ts'
 
-export type Ports = { readonly remoting: number; readonly grpc: number; readonly mqtt?: number }
+export type Ports = { readonly remoting: number; readonly grpc: number; readonly mqtt?: number; readonly amqp?: number }
 
 export interface LateDriver {
   readonly name: string
@@ -123,6 +125,8 @@ const grpcCalls: Readonly<Record<string, readonly [method: string, request: obje
   sendBack: ['ForwardMessageToDeadLetterQueue', settled],
 }
 
+const SHARED = symbols('shared')
+
 export const lateDrivers: readonly LateDriver[] = [
   {
     name: 'remoting',
@@ -171,6 +175,29 @@ export const lateDrivers: readonly LateDriver[] = [
         client.socket.destroy()
         client = new RawMqttClient(`127.0.0.1:${port}`)
         await sleep(systemClock, 200)
+      }
+    },
+  },
+  {
+    name: 'AMQP',
+    port: 'amqp',
+    isProxied: false,
+    serves: ({ name }) => name === 'deleteSubscription',
+    connect(port) {
+      // Closing the link of a durable subscription deletes it. The link is attached before the fault begins.
+      async function subscribe() {
+        const client = new RawClient(port)
+        const source = composite('source', `topic://${topic}`, 1, ...Array.from({ length: 8 }, () => undefined), SHARED)
+        return { client, handle: await client.attach(true, source) }
+      }
+      let subscribed = subscribe()
+      return async () => {
+        const { client, handle } = await subscribed
+        client.write(composite('detach', handle, true))
+        await client.next('detach').catch(() => undefined)
+        client.close()
+        subscribed = subscribe()
+        await subscribed
       }
     },
   },

@@ -9,17 +9,23 @@ import { defineFeature } from '../../../../src/broker/foundation/api/feature.ts'
 import { type Expiry, intercept } from '../../../../src/broker/foundation/api/operation.ts'
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
 import { CLIENT_TIMEOUT_MS } from '../../../../src/domain/wait-limits.ts'
+import { API_BASE, routes } from '../../../../src/http-api/api/routes.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { sleep, systemClock } from '../../../../src/lib/clock.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
 import { localNamesrvOptions } from '../../../../src/local-cluster/cluster-directory.ts'
 import { FaultyNetwork } from '../../../../src/local-cluster/faults/faulty-network.ts'
 import { pausableClock } from '../../../../src/local-cluster/faults/pausable-clock.ts'
+import { Namesrv } from '../../../../src/namesrv/namesrv.ts'
+import { nodeTextFiles } from '../../../../src/namesrv/text-files.ts'
 import { nodeSockets } from '../../../../src/net/sockets.ts'
 import { startNamesrv } from '../../../../src/process/start-namesrv.ts'
+import { RemotingClient } from '../../../../src/remoting/client.ts'
+import { RequestCode, ResponseCode } from '../../../../src/remoting/codes.ts'
 import { startBroker } from '../../../../src/server/main.ts'
 import { callAsync, operationsByName } from '../../../../testkit/operations.ts'
 import { freePorts } from '../../../../testkit/ports.ts'
+import { Api, consoleOf } from '../../http-api/harness.ts'
 import { clusterSecret, local, startProxy, TestSession } from '../../support/proxy-fixture.ts'
 import { nodeConfiguration } from '../../../support/cluster.ts'
 import { opened } from '../../../support/open.ts'
@@ -52,6 +58,9 @@ async function start() {
       changes.map((operation) =>
         intercept(operation, (next) => (request, context, done) => {
           if (!state.isArmed || context.protocolRequest === undefined) return next(request, context, done)
+          // An AMQP client needs a lease and a consumer before it can delete a subscription.
+          const isPreparation = context.protocolRequest.name === 'AMQP' && operation.expires !== 'withTerm'
+          if (isPreparation) return next(request, context, done)
           state.executed.add(operation.name)
           if (context.arrival === undefined) state.unstamped.add(operation.name)
           throw brokerError('BROKER_REJECTED', 'recorded')
@@ -61,10 +70,10 @@ async function start() {
   const directory = temporaryDirectory()
   const namesrv = opened(await startNamesrv(localNamesrvOptions(directory, 0), local.log))
   const namesrvAddr = `127.0.0.1:${namesrv.port}`
-  const base = await freePorts(12)
+  const base = await freePorts(15)
   const nodes = await Promise.all(
     [0, 1, 2].map(async (id) => {
-      const ports: Ports = { remoting: base + 3 + id, grpc: base + 6 + id, mqtt: base + 9 + id }
+      const ports: Ports = { remoting: base + 3 + id, grpc: base + 6 + id, mqtt: base + 9 + id, amqp: base + 12 + id }
       const properties = {
         brokerName: 'broker-a',
         enableDLegerCommitLog: true,
@@ -81,6 +90,8 @@ async function start() {
         grpcMessageTypeCheck: false,
         enableMqtt: true,
         mqttPort: base + 9 + id,
+        enableAmqp: true,
+        amqpPort: base + 12 + id,
         proposalTimeoutMs: HOLD_MS,
       }
       const { clock, network, setPaused } = pausable()
@@ -144,7 +155,7 @@ async function start() {
     expect(executed.map(({ name }) => name)).toEqual(expect.arrayContaining(['ack', 'endTransaction']))
   }
 
-  return { state, nodes, leaderOtherThan, proxied, connect, expectOnTime, expectRefused }
+  return { namesrvAddr, state, nodes, leaderOtherThan, proxied, connect, expectOnTime, expectRefused }
 }
 
 interface Client {
@@ -153,11 +164,11 @@ interface Client {
   readonly deliver: () => Promise<unknown>
 }
 
-test('every change that expires with its term has a driver, except that of AMQP', () => {
+const makesRoundTrips = ({ driver }: Client): boolean => driver.port === 'remoting' || driver.port === 'grpc'
+
+test('every change that expires with its term has a driver', () => {
   const unserved = changes.filter((operation) => !lateDrivers.some((driver) => driver.serves(operation, false)))
-  expect(unserved.filter(({ expires }) => expires === 'withTerm').map(({ name }) => name)).toEqual([
-    'deleteSubscription',
-  ])
+  expect(unserved.filter(({ expires }) => expires === 'withTerm').map(({ name }) => name)).toEqual([])
 })
 
 describe('a change whose caller may have given up is not executed', () => {
@@ -192,7 +203,8 @@ describe('a change whose caller may have given up is not executed', () => {
       'a follower',
     )
     const { ports } = role === 'proxy' ? await proxied() : follower
-    const clients = (await connect(ports, role === 'proxy')).filter(({ driver }) => driver.port !== 'mqtt')
+    // The other gateways repeat the change for a client that still waits.
+    const clients = (await connect(ports, role === 'proxy')).filter(makesRoundTrips)
     state.executed.clear()
     if (role === 'proxy') leader.network.set({ reachesOnlyPeers: true })
     else follower.network.set({ holdsPeerWrites: true })
@@ -207,6 +219,56 @@ describe('a change whose caller may have given up is not executed', () => {
     for (const { name, runsOn } of changes) if (runsOn === 'node') state.executed.delete(name)
     expectRefused('atDeadline', 'withTerm')
     for (const client of clients) await expectOnTime(client)
+  })
+
+  test('after a pause of the server of the HTTP API', async () => {
+    const { namesrvAddr, state } = await start()
+    const clock = pausableClock(systemClock)
+    const { url } = opened(await consoleOf(namesrvAddr, { clock }))
+    const link = opened(await HoldingLink.to(Number(new URL(url).port)))
+    const api = new Api({ url: `http://127.0.0.1:${link.port}` })
+    const expiring = Object.entries(routes).filter(
+      ([name, { kind }]) => kind === 'audited' || kind === 'destructive' || /^(send|receive)Messages?$/.test(name),
+    )
+    const expectDeletedOnTime = () =>
+      untilPasses(async () => {
+        await api.status('deleteTopic', { topic: SUBJECT.topic })
+        expect([...state.executed].join()).toContain('deleteTopic')
+        state.executed.clear()
+      }, 20_000)
+    await expectDeletedOnTime()
+    clock.setPaused(true)
+    link.hold()
+    const codes = expiring.map(async ([name, { method, path }]) => {
+      const response = await fetch(api.url + API_BASE + path.replaceAll(/:\w+/g, SUBJECT.topic), { method })
+      return `${name}: ${response.status} ${JSON.parse(await response.text()).error?.code}`
+    })
+    await sleep(systemClock, CLIENT_TIMEOUT_MS + 1_500)
+    link.release()
+    clock.setPaused(false)
+    expect(await Promise.all(codes)).toEqual(expiring.map(([name]) => `${name}: 503 CONSOLE_EXPIRED`))
+    expect([...state.executed]).toEqual([])
+    await expectDeletedOnTime()
+  })
+
+  test('after a pause of a name server', async () => {
+    const { clock, network, setPaused } = pausable()
+    const { sockets } = network.wrap({ sockets: nodeSockets, peerSockets: nodeSockets })
+    const options = localNamesrvOptions(temporaryDirectory(), 0)
+    const namesrv = opened(new Namesrv({ options, files: nodeTextFiles, clock, sockets, log: local.log }))
+    await namesrv.start()
+    const client = opened(new RemotingClient({ clock: systemClock, log: local.log }))
+    const call = (code: number, value = '') =>
+      client.invoke(`127.0.0.1:${namesrv.port}`, { code, header: { namespace: 'n', key: 'k', value } }, 60_000)
+    await call(RequestCode.PUT_KV_CONFIG, 'kept')
+    setPaused(true)
+    const late = Promise.all([call(RequestCode.PUT_KV_CONFIG, 'late'), call(RequestCode.DELETE_KV_CONFIG)])
+    const read = call(RequestCode.GET_KV_CONFIG)
+    await sleep(systemClock, CLIENT_TIMEOUT_MS + 1_500)
+    setPaused(false)
+    expect((await late).map(({ code }) => code)).toEqual(Array(2).fill(ResponseCode.SERVICE_NOT_AVAILABLE))
+    expect((await read).fields.get('value')).toBe('kept')
+    await untilPasses(async () => expect(await call(RequestCode.DELETE_KV_CONFIG)).toMatchObject({ code: 0 }))
   })
 
   test('after a partition that has deposed the leader', async () => {
@@ -233,7 +295,7 @@ describe('a change whose caller may have given up is not executed', () => {
 test('a deposed leader serves the first request on a connection that has been idle since its term', async () => {
   const { state, nodes, leaderOtherThan, connect } = await start()
   const leader = await leaderOtherThan()
-  const clients = (await connect(leader.ports)).filter(({ driver }) => driver.port !== 'mqtt')
+  const clients = (await connect(leader.ports)).filter(makesRoundTrips)
   for (const { link } of clients) link.upstreamBytes = 0
   leader.network.set({ isIsolated: true })
   await leaderOtherThan(leader)

@@ -4,6 +4,7 @@
  * however long a step takes, so further stalls of a busy machine cannot fail them.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
+import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
@@ -86,6 +87,7 @@ function heartbeatOf(clientID: string, groupName: string) {
   return { code: RequestCode.HEART_BEAT, body }
 }
 
+const deletionOf = (topic: string) => ({ code: RequestCode.DELETE_TOPIC_IN_BROKER, header: { topic } })
 const ignore = (response: Promise<unknown>): void => void response.catch(() => undefined)
 
 describe.skipIf(process.platform === 'win32').each(['leader', 'follower'] as const)('a paused %s', (role) => {
@@ -119,9 +121,32 @@ describe.skipIf(process.platform === 'win32').each(['leader', 'follower'] as con
     const send = { code: RequestCode.SEND_MESSAGE_V2, header, body: Buffer.from('late') }
     for (const client of [patient, departed]) {
       ignore(client.invoke(address, send, WAIT_MS))
-      ignore(client.invoke(address, { code: RequestCode.DELETE_TOPIC_IN_BROKER, header: { topic } }, WAIT_MS))
+      ignore(client.invoke(address, deletionOf(topic), WAIT_MS))
     }
     await resume(CLIENT_TIMEOUT_MS + 2 * PROCESS_PAUSE_MS)
     expect(await retry(() => admin.topicStats(topic))).toMatchObject([{ maxOffset: MESSAGES }])
+  })
+
+  test('deletes no recreated topic for a client that stays connected, and whose connection it has not read yet', async () => {
+    const topics = Array.from({ length: 80 }, (_, at) => `recreated-${role}-${at}`)
+    const { address, admin, invoke, atLeader, resume } = await pause(role, `other-${role}`)
+    // A node accepts one connection per turn, so it reaches the last ones long after it has resumed.
+    for (let count = 0; count < 500; count++) {
+      const socket = connect(Number(address.split(':')[1]), '127.0.0.1').on('error', () => {})
+      opened({ close: () => socket.destroy() })
+    }
+    const late = newClient()
+    const responses = Promise.all(topics.map((topic) => late.invoke(address, deletionOf(topic), WAIT_MS)))
+    await sleep(systemClock, CLIENT_TIMEOUT_MS)
+    for (const topic of topics) {
+      const header = { topic, defaultTopic: 'TBW102', readQueueNums: 1, writeQueueNums: 1, perm: 6 }
+      const creation = { code: RequestCode.UPDATE_AND_CREATE_TOPIC, header }
+      await atLeader(async (leader) => expect(await invoke(leader, creation)).toMatchObject({ code: 0 }))
+    }
+    await resume(PROCESS_PAUSE_MS)
+    expect(new Set((await responses).map(({ remark }) => remark?.split(':')[0]))).toEqual(new Set(['BROKER_EXPIRED']))
+    await retry(async () => expect(await admin.topics()).toEqual(expect.arrayContaining(topics)))
+    // The connection serves its next request.
+    await retry(async () => expect(await late.invoke(address, deletionOf('later'), WAIT_MS)).toMatchObject({ code: 0 }))
   })
 })
