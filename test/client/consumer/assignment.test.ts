@@ -7,30 +7,18 @@ import { RequestCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
 import { uniformRound } from '../../support/rebalance-round.ts'
-import { until } from '../../support/until.ts'
 
 test('fetches the member list once per rebalance for all topics', async () => {
-  const fake = await FakeCluster.start()
+  const fake = opened(await FakeCluster.start())
   for (const topic of ['T', 'U', 'V']) fake.createTopic(topic)
-  const consumer = new PushConsumer({
-    namesrv: fake.namesrv,
-    group: 'G',
-    rebalanceIntervalMs: 60_000,
-    closeTimeoutMs: 100,
-  })
-  const requested = (): number => fake.requests.filter((code) => code === RequestCode.GET_CONSUMER_LIST_BY_GROUP).length
-  await consumer
-    .subscribe('T')
-    .subscribe('U')
-    .subscribe('V')
-    .run(() => Promise.resolve())
-  await until('all queues', () => consumer.assigned.length === 13)
-  const before = requested()
-  consumer.unsubscribe('V')
-  await until('the queues of two topics', () => consumer.assigned.length === 9)
-  expect(requested()).toBe(before + 1)
-  await consumer.close()
-  await fake.close()
+  // Further rounds may follow at any time, so the requests cannot be counted. One answer must be enough.
+  let requested = 0
+  fake.fault = ({ code }) =>
+    code === RequestCode.GET_CONSUMER_LIST_BY_GROUP && ++requested > 1 ? 'silence' : undefined
+  const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100 }))
+  for (const topic of ['T', 'U', 'V']) consumer.subscribe(topic)
+  await consumer.run(() => Promise.resolve())
+  await expect.poll(() => consumer.assigned.map(({ topic }) => topic).join('')).toContain('TTTTUUUUVVVV')
 })
 
 test('queries an unresponsive broker only once per rebalance', async () => {
@@ -41,7 +29,8 @@ test('queries an unresponsive broker only once per rebalance', async () => {
   const core = opened(new ClientCore({ options }))
   const round = uniformRound()
   await expect(assignmentOf(core, options, 'T', round)).rejects.toMatchObject({ code: 'CLIENT_TIMEOUT' })
-  fake.requests.length = 0
   for (const topic of ['U', 'V']) expect(await assignmentOf(core, options, topic, round)).toBeUndefined()
-  expect(fake.requests).toEqual([])
+  await expect
+    .poll(() => fake.requests.filter((code) => code === RequestCode.GET_CONSUMER_LIST_BY_GROUP))
+    .toHaveLength(1)
 })

@@ -57,7 +57,7 @@ test('fetches the member list when the digest changes, and periodically only wit
   await heartbeats(3)
   expect(requested()).toBe(before)
   fake.groupMembers = 'y'
-  await until('the member list is fetched', () => requested() === before + 1)
+  await until('the member list is fetched', () => requested() > before)
   await heartbeats(3)
   expect(requested()).toBe(before + 1)
   fake.groupMembers = undefined

@@ -218,14 +218,17 @@ describe('handler', () => {
     for (let n = 0; n < 500; n++) fake.put('T', 0, `${n}`)
     const gate = Promise.withResolvers<void>()
     const received = collector(() => gate.promise)
+    let pulls = 0
+    fake.fault = ({ code, fields }) => {
+      if (code === RequestCode.PULL_MESSAGE && fields.get('topic') === 'T' && fields.get('queueId') === '0') pulls++
+      return undefined
+    }
     const consumer = consumerOf(fake, { maxMessagesPerQueue: 20, pullBatch: 10 })
     await consumer.subscribe('T').run(received.handler)
     await received.count(1)
-    const pulls = (): number => fake.requests.filter((code) => code === RequestCode.PULL_MESSAGE).length
-    await until(() => pulls() >= 6)
-    const before = pulls()
+    await until(() => pulls >= 2)
     await sleep(systemClock, 50)
-    expect(pulls()).toBe(before)
+    expect(pulls).toBe(2)
     gate.resolve()
     await received.count(500)
   })

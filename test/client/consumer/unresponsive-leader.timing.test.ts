@@ -59,7 +59,7 @@ describe('a producer fails over', () => {
     await producer.send({ topic: 'T', body: 'before' })
     fake.fault = (call, node) => (node === first && isSend(call.code) ? 'silence' : undefined)
     const sending = producer.send({ topic: 'T', body: 'in flight' })
-    await until('the send is in flight', () => fake.requests.filter(isSend).length === 2)
+    await until('the send is in flight', () => fake.requests.filter(isSend).length >= 2)
     fake.leader = second
     expect(await sending).toMatchObject({ mayBeDuplicate: true })
   })
@@ -94,7 +94,7 @@ describe('a producer fails over', () => {
     await producer.send({ topic: 'T', body: 'before' })
     fake.fault = (call) => (isSend(call.code) ? 'silence' : undefined)
     const sending = producer.send({ topic: 'T', body: 'in flight' }).catch((error: unknown) => error)
-    await until('the send is in flight', () => fake.requests.filter(isSend).length === 2)
+    await until('the send is in flight', () => fake.requests.filter(isSend).length >= 2)
     fake.leader = undefined
     expect(await sending).toMatchObject({
       code: 'CLIENT_OUTCOME_UNKNOWN',

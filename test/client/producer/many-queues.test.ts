@@ -107,7 +107,7 @@ test('falls back to single sends without broker support, and probes once per con
     return 'disconnect'
   }
   for (let turn = 0; turn < 4; turn++) await sendAll(producer, `again ${turn}`)
-  expect(fake.requests.at(-1)).toBe(MANY)
+  expect(sends(fake).at(-1)).toBe(MANY)
 })
 
 test('is not used with batch: false or for a single message', async () => {
