@@ -80,6 +80,15 @@ export const ticketMutants: readonly Mutant[] = [
     reference,
   },
   {
+    name: 'the deletion of a group ignores its later resets',
+    file: TICKETS,
+    find: 'keyOf(target), partsKeyOf(target)]',
+    replace: 'keyOf(target)]',
+    scope: 'test',
+    test: { file: UNIT, title: 'a reset and the deletion of its group', failure: 'expected' },
+    reference: 'targets.ts: a target conflicts with its parts',
+  },
+  {
     name: 'a ticket of an earlier term is valid',
     file: TICKETS,
     find: 'issuer !== this.#issuerId() ||',
@@ -91,8 +100,8 @@ export const ticketMutants: readonly Mutant[] = [
   {
     name: 'a target that is forgotten accepts any ticket',
     file: TICKETS,
-    find: '?? this.#forgotten)',
-    replace: '?? 0)',
+    find: '?? this.#forgotten) > number',
+    replace: '?? 0) > number',
     scope: 'test',
     test: { file: UNIT, title: 'more targets than it remembers', failure: 'expected' },
     reference: 'CONTRIBUTING.md: fail closed',

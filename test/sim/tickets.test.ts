@@ -54,6 +54,20 @@ test('a deletion that arrives after its timeout changes nothing, even if the wal
   expect(await stored()).toBe(5)
 })
 
+test.each([200, 2_000])('%i resets of one group in different topics need one ticket each', async (count) => {
+  const { host, connection, run, sendRequest } = await group(1)
+  const topics = Array.from({ length: count }, (_, at) => `T${at}`)
+  const queues = { readQueueNums: 1, writeQueueNums: 1, perm: 6 }
+  const topicConfigList = topics.map((topicName) => ({ topicName, ...queues }))
+  await sendRequest(RequestCode.UPDATE_AND_CREATE_TOPIC_LIST, {}, Buffer.from(JSON.stringify({ topicConfigList })))
+  await run(host.admin.createGroup('G'))
+  let repetitions = 0
+  connection.isWanted = () => ++repetitions > 0
+  const offsets = new GroupOffsets(connection)
+  const positions = await run(Promise.all(topics.map((name) => offsets.reset({ group: 'G', topic: name, to: 'last' }))))
+  expect([positions.flat().length, repetitions]).toEqual([count, count])
+})
+
 test('a late purge removes only the messages from before it', async () => {
   const { tool, run, wait, sendMany, deliver, stored } = await group()
   await sendMany(7)

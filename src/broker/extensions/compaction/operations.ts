@@ -8,6 +8,7 @@ export const compactionOperations = defineOperations({
     runsOn: 'leader',
     expires: 'withTerm',
     permissions: onCluster('Update'),
+    targets: ({ topic }) => [[`Topic:${topic}`, 'the compaction']],
     audit: ({ topic }) => ['compaction requested', { topic }],
   }),
 })

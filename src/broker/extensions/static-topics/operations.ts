@@ -76,6 +76,7 @@ export const staticTopicOperations = defineOperations({
     expires: 'withTerm',
     // A move copies all messages of a queue, so owning the topic is not enough.
     permissions: onCluster('Update'),
+    targets: ({ moves }) => moves.map(({ topic, queueId }) => [`Topic:${topic}`, `queue ${queueId}`]),
     audit: ({ moves }) => ['queue moves started', { queues: moves.length, first: moves[0] }],
   }),
   listStaticTopics: query({

@@ -66,10 +66,10 @@ export interface Ticket {
   /** The end of the CommitLog at that moment. A change that discards messages must spare those after it. */
   readonly logEnd: number
   /**
-   * Throws `BROKER_NEEDS_TICKET` if a later change has begun on `targets`, by default those of this change. A handler
-   * calls it if it has waited before it proposes.
+   * Throws `BROKER_NEEDS_TICKET` if a later change has recorded one of `conflicts`, by default those of this change.
+   * A handler calls it if it has waited before it proposes.
    */
-  check(this: void, targets?: readonly string[]): void
+  check(this: void, conflicts?: readonly string[]): void
 }
 
 /** How the client's protocol identifies a request. Used only in logs and error messages. */

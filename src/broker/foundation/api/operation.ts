@@ -82,6 +82,9 @@ export interface OperationPolicy {
   readonly staleReads?: 'readOnlyLeader' | 'isolatedSlave'
 }
 
+/** What a change concerns, from the whole to the part, such as a group, a topic and a queue. */
+export type Target = readonly string[]
+
 export interface OperationSpec<Request, Result> extends OperationPolicy, Signature<Request, Result> {
   /**
    * All of them are required. An empty list requires `All` on the cluster, unless `anyUser` or `checkedByHandler` is
@@ -102,6 +105,8 @@ export interface OperationSpec<Request, Result> extends OperationPolicy, Signatu
    * request.
    */
   audit?(this: void, request: NoInfer<Request>): readonly [message: string, details?: object] | undefined
+  /** What an audited change concerns, unless its permissions and fields say so (`tickets/targets.ts`). */
+  targets?(this: void, request: NoInfer<Request>): readonly Target[]
   /** For a send whose client has a timeout: the wall-clock time at which it was made. See `net/input-wait.ts`. */
   bornMs?(this: void, request: NoInfer<Request>): number | undefined
   /**

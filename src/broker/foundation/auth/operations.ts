@@ -1,11 +1,18 @@
 /** The operations of users and ACLs. */
+import { canonicalResource } from '../../../domain/acl-resource.ts'
 import { Propagation } from '../../../domain/contracts/cluster.ts'
 import * as field from '../api/fields.ts'
 import { arrayOf, maybe, shape } from '../../../lib/guards.ts'
-import { defineOperations, type Handlers, operation, query } from '../api/operation.ts'
+import { defineOperations, type Handlers, operation, query, type Target } from '../api/operation.ts'
 import { onCluster } from '../api/permissions.ts'
 import { AclDetails, UserDetails } from '../api/shapes.ts'
 import { Edit } from '../api/edits.ts'
+
+/** A rule is part of its user. Without a resource, the target is the user with all of its rules. */
+function ruleOf(subject = '', resource = ''): Target {
+  const user = subject.replace(/^user:/i, 'User:')
+  return resource.trim() === '' ? [user] : [user, `the rule for ${canonicalResource(resource)}`]
+}
 
 export const authOperations = defineOperations({
   createUser: operation({
@@ -54,6 +61,8 @@ export const authOperations = defineOperations({
     runsOn: 'cluster',
     expires: 'withTerm',
     permissions: onCluster('Update'),
+    targets: ({ subject, policies }) =>
+      policies.flatMap(({ entries }) => entries.map(({ resource }) => ruleOf(subject, resource))),
     audit: ({ subject, policies, changed }) => [
       'ACL created or updated',
       { subject, policies, ...(changed && { changed }) },
@@ -70,6 +79,7 @@ export const authOperations = defineOperations({
     runsOn: 'cluster',
     expires: 'withTerm',
     permissions: onCluster('Update'),
+    targets: ({ subject, resource }) => [ruleOf(subject, resource)],
     audit: (request) => ['ACL deleted', request],
   }),
   getAcl: query({

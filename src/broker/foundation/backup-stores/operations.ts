@@ -11,12 +11,14 @@ export const backupStoreOperations = defineOperations({
     ...maintenanceContracts.recordBackupStore,
     ...policy,
     expires: 'withTerm',
+    targets: ({ store }) => [[`the backup store ${store}`]],
     audit: ({ store, sinceMs }) => ['backup store recorded', { store, sinceMs }],
   }),
   forgetBackupStore: operation({
     ...maintenanceContracts.forgetBackupStore,
     ...policy,
     expires: 'withTerm',
+    targets: ({ store }) => [[`the backup store ${store}`]],
     audit: ({ store }) => ['backup store forgotten', { store }],
   }),
 })

@@ -3,7 +3,8 @@
  *
  * A ticket is a fencing token. It shows that the caller was still waiting when this node issued it, so the change may
  * take effect as of that moment. It is refused if
- * - a change with a later ticket has begun on the same target. A change without a ticket draws one when it begins;
+ * - a change with a later ticket has begun on a conflicting target (`targets.ts`). A change without a ticket draws one
+ *   when it begins;
  * - the caller's timeout has passed since, on this node's monotonic clock;
  * - another node, process or term has issued it. Nothing about tickets therefore needs to be stored or replicated.
  *
@@ -11,15 +12,15 @@
  */
 import { ticketRefusal } from '../../../domain/tickets.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import { isObject, isString } from '../../../lib/guards.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { Random } from '../../../lib/prng.ts'
 import type { RequestContext, Ticket } from '../api/context.ts'
-import type { Operation } from '../api/operation.ts'
+import type { Operation, Target } from '../api/operation.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { Leadership } from '../replication/leadership.ts'
+import { type Targets, targetsOf } from './targets.ts'
 
 export interface TicketsDeps {
   readonly leadership: Leadership
@@ -35,9 +36,9 @@ export const TARGETS_MAX = 10_000
 
 export class Tickets {
   readonly #deps: TicketsDeps
-  /** By target, the highest number with which a change has begun. The least recently changed target is first. */
+  /** By key, the highest number with which a change has begun. The least recently changed key is first. */
   readonly #latest = new Map<string, number>()
-  /** Stands for every target that is not in `#latest`. */
+  /** Stands for every key that is not in `#latest`. */
   #forgotten = 0
   #issued = 0
   #issuer = { tenure: '', id: 0 }
@@ -53,17 +54,18 @@ export class Tickets {
   admit<Request>(operation: Operation<Request>, context: RequestContext, request: Request): RequestContext {
     const { principal, session, isOneway } = context
     const { ticket: text, ...withoutTicket } = principal
-    const targets = this.#targetsOf(operation, request)
+    const targets = targetsOf(operation, request, this.#deps.identity.clusterName)
+    const conflicts = conflictsOf(targets)
     // The steps of a change share its ticket.
     let { ticket } = context
-    if (text !== undefined) ticket = this.#redeem(text, operation, context, targets)
-    ticket?.check(targets)
-    this.#record(targets, ticket?.number ?? ++this.#issued)
+    if (text !== undefined) ticket = this.#redeem(text, operation, context, conflicts)
+    ticket?.check(conflicts)
+    this.#record(targets.changed, ticket?.number ?? ++this.#issued)
     // A step that another group executes must not present this node's ticket there.
     return ticket === undefined ? context : { ...context, principal: withoutTicket, session, isOneway, ticket }
   }
 
-  #redeem(text: string, { name }: Operation, { session }: RequestContext, ownTargets: readonly string[]): Ticket {
+  #redeem(text: string, { name }: Operation, { session }: RequestContext, ownConflicts: readonly string[]): Ticket {
     const { clock, state, log } = this.#deps
     const [timeoutMs = 0, issuer, number = 0, issuedMs = 0, logEnd = 0] = text.split(':', 5).map(Number)
     const refusal = (reason: string): Error => {
@@ -72,9 +74,9 @@ export class Tickets {
       const message = `this attempt of ${name} was not executed, because ${reason}; repeat it if it is still wanted`
       return brokerError('BROKER_NEEDS_TICKET', ticketRefusal(next.join(':'), message))
     }
-    const check = (targets = ownTargets): void => {
+    const check = (conflicts = ownConflicts): void => {
       if (issuer !== this.#issuerId() || !(number <= this.#issued)) throw refusal('it has no ticket of this leader')
-      const changed = targets.find((target) => (this.#latest.get(target) ?? this.#forgotten) > number)
+      const changed = conflicts.find((key) => (this.#latest.get(key) ?? this.#forgotten) > number)
       if (changed !== undefined) throw refusal(`a later request has changed ${changed}`)
     }
     check()
@@ -90,31 +92,27 @@ export class Tickets {
     return this.#issuer.id
   }
 
-  #targetsOf<Request>(operation: Operation<Request>, request: Request): readonly string[] {
-    const permissions = operation.permissions(request, this.#deps.identity.clusterName)
-    const named = permissions.filter(({ type }) => type !== 'Cluster')
-    return named.length === 0 ? [targetIn(request)] : named.map(({ type, name }) => `${type}:${name}`)
-  }
-
-  #record(targets: readonly string[], number: number): void {
-    // A change to what a group has in a topic depends on the topic, but does not change it.
-    const groups = targets.filter((target) => target.startsWith('Group:'))
-    for (const target of groups.length > 0 ? groups : targets) {
-      this.#latest.delete(target)
-      this.#latest.set(target, number)
+  #record(targets: readonly Target[], number: number): void {
+    for (const key of targets.flatMap((target) => [keyOf(target), ...containersOf(target).map(partsKeyOf)])) {
+      const latest = Math.max(number, this.#latest.get(key) ?? this.#forgotten)
+      this.#latest.delete(key)
+      this.#latest.set(key, latest)
     }
-    for (const [target, latest] of this.#latest) {
+    for (const [key, latest] of this.#latest) {
       if (this.#latest.size <= TARGETS_MAX) break
-      this.#latest.delete(target)
+      this.#latest.delete(key)
       this.#forgotten = Math.max(this.#forgotten, latest)
     }
   }
 }
 
-/** What a change without a topic or group concerns: a user with its ACL, a named quota or mirror, or all the rest. */
-function targetIn(request: unknown): string {
-  const { username, subject, name } = isObject(request) ? request : {}
-  if (isString(username)) return `User:${username}`
-  if (isString(subject)) return subject.replace(/^user:/i, 'User:')
-  return isString(name) ? JSON.stringify(name) : 'the cluster'
-}
+const keyOf = (target: Target): string => target.toReversed().join(' in ')
+/** Stands for all the targets within `target`. */
+const partsKeyOf = (target: Target): string => `a part of ${keyOf(target)}`
+const containersOf = (target: Target): Target[] => target.slice(1).map((_, at) => target.slice(0, at + 1))
+
+/** The keys under which the changes that conflict with this one are recorded. */
+const conflictsOf = ({ changed, needed }: Targets): string[] => [
+  ...changed.flatMap((target) => [...containersOf(target).map(keyOf), keyOf(target), partsKeyOf(target)]),
+  ...needed.map(keyOf),
+]

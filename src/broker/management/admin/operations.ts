@@ -473,6 +473,7 @@ export const adminOperations = defineOperations({
     expires: 'withTerm',
     callsAuditedOperations: true,
     permissions: onCluster('Update'),
+    targets: ({ budget, keys }) => keys.map((key) => [`the budget ${budget}`, key]),
     audit: ({ budget, keys }) => ['rows deleted', { budget, count: keys.length, first: keys[0]?.slice(0, 255) }],
   }),
   /** The effective configuration of this node, in properties format. */

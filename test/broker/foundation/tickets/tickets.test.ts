@@ -1,9 +1,13 @@
 import { expect, test } from 'vitest'
+import { compactionOperations } from '../../../../src/broker/extensions/compaction/operations.ts'
+import { staticTopicOperations } from '../../../../src/broker/extensions/static-topics/operations.ts'
+import { topicLimitOperations } from '../../../../src/broker/extensions/topic-limits/operations.ts'
 import { ForwardedSession, type RequestContext } from '../../../../src/broker/foundation/api/context.ts'
 import type { Operation } from '../../../../src/broker/foundation/api/operation.ts'
 import { authOperations } from '../../../../src/broker/foundation/auth/operations.ts'
 import { TARGETS_MAX, Tickets } from '../../../../src/broker/foundation/tickets/tickets.ts'
 import { adminOperations } from '../../../../src/broker/management/admin/operations.ts'
+import { consumeOperations } from '../../../../src/broker/messaging/consume/operations.ts'
 import { ticketIn } from '../../../../src/domain/tickets.ts'
 import { errorMessage } from '../../../../src/lib/errors.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
@@ -59,6 +63,73 @@ test('a reset depends on its topic, but not on the resets of other groups', () =
   expect(attempt(resetOffsets, resetOf('G'), ticket)).toBe('admitted')
   attempt(deleteTopic, { topic: 'T' })
   expect(attempt(resetOffsets, resetOf('G'), ticket)).toContain('has changed Topic:T')
+})
+
+const { cloneOffsets, deleteGroup, deleteRows, setGroupReadable } = adminOperations
+const { deleteAcl, deleteUser, updateAcl } = authOperations
+
+type Change = (attempt: ReturnType<typeof node>['attempt'], ticket?: string) => string
+const change =
+  <Request>(operation: Operation<Request>, request: NoInfer<Request>): Change =>
+  (attempt, ticket) =>
+    attempt(operation, request, ticket)
+const reset = (topic: string, queueId = -1) => change(resetOffsets, { group: 'G', topic, queueId, timestampMs: 0 })
+const commit = (queueId: number) =>
+  change(consumeOperations.commitOffset, { group: 'G', topic: 'T', queueId, queueOffset: 0 })
+const clone = (group: string, topic = '') => change(cloneOffsets, { fromGroup: 'source', group, topic })
+const forbid = (topic: string) => change(setGroupReadable, { group: 'G', topic, readable: false })
+const purge = (queueId?: number) => change(topicLimitOperations.purgeTopic, { topic: 'T', queueId })
+const compact = (topic: string) => change(compactionOperations.compactTopic, { topic })
+const move = (queueId: number) =>
+  change(staticTopicOperations.moveQueues, { moves: [{ topic: 'T', queueId, brokerName: 'b' }] })
+const deleteRow = (key: string) => change(deleteRows, { budget: 'b', keys: [key] })
+function grant(resource: string): Change {
+  const entries = [{ resource, actions: ['Pub'], sourceIps: [], decision: 'Allow' }]
+  return change(updateAcl, { subject: 'User:ann', policies: [{ policyType: 'Custom', entries }] })
+}
+
+/** Whether each of two changes is refused after the other has overtaken it. */
+function refusals(one: Change, other: Change): boolean[] {
+  const isRefused = (late: Change, later: Change): boolean => {
+    const { attempt, draw } = node()
+    const ticket = draw()
+    later(attempt, draw())
+    return late(attempt, ticket) !== 'admitted'
+  }
+  return [isRefused(one, other), isRefused(other, one)]
+}
+
+test.each([
+  ['resets in two topics', reset('T'), reset('U')],
+  ['resets in a topic and in the retry topic', reset('T'), reset('%RETRY%G')],
+  ['resets of two queues', reset('T', 0), reset('T', 1)],
+  ['commits to two queues', commit(0), commit(1)],
+  ['clones of one group', clone('G'), clone('H')],
+  ['clones in two topics', clone('G', 'T'), clone('G', 'U')],
+  ['permissions of a group for two topics', forbid('T'), forbid('U')],
+  ['purges of two queues', purge(0), purge(1)],
+  ['compactions of two topics', compact('T'), compact('U')],
+  ['moves of two queues', move(0), move(1)],
+  ['deletions of two rows', deleteRow('a'), deleteRow('b')],
+  ['two rules of a user', grant('Topic:T'), grant('Topic:U')],
+])('%s do not conflict', (_, one, other) => {
+  expect(refusals(one, other)).toEqual([false, false])
+})
+
+test.each([
+  ['two resets in one topic', reset('T'), reset('T')],
+  ['the resets of a topic and of its queue', reset('T'), reset('T', 1)],
+  ['a reset and a commit', reset('T'), commit(1)],
+  ['a reset and the deletion of its group', reset('T', 1), change(deleteGroup, { group: 'G', withOffsets: true })],
+  ['a reset and a clone into its group', reset('T'), clone('G')],
+  ['the purges of a topic and of its queue', purge(), purge(1)],
+  ['a purge and the deletion of its topic', purge(1), change(deleteTopic, { topic: 'T' })],
+  ['two moves of a queue', move(0), move(0)],
+  ['two spellings of a rule', grant('topic:T'), change(deleteAcl, { subject: 'user:ann', resource: 'Topic:T' })],
+  ['a rule and the deletion of all rules', grant('Topic:T'), change(deleteAcl, { subject: 'User:ann' })],
+  ['a rule and the deletion of its user', grant('Topic:T'), change(deleteUser, { username: 'ann' })],
+])('%s conflict', (_, one, other) => {
+  expect(refusals(one, other)).toEqual([true, true])
 })
 
 test('a user and its ACL are one target, and each user is another', () => {
