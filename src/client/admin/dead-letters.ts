@@ -383,10 +383,9 @@ class SkippedLetters {
   }
 
   add({ messageId }: ReceivedMessage, { reason, detail }: SkipReason): void {
-    const same = this.#byReason.get(reason) ?? { count: 0, ids: [], detail }
+    const same = this.#byReason.getOrInsert(reason, { count: 0, ids: [], detail })
     same.count += 1
     if (same.ids.length < REPORTED_IDS_MAX) same.ids.push(messageId.slice(0, REPORTED_LENGTH_MAX))
-    this.#byReason.set(reason, same)
   }
 
   describe(): string {

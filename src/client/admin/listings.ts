@@ -30,8 +30,7 @@ const rank = (group: BrokerGroup): number => group.addresses.size + (leaderOf(gr
 export function registeredIn(listings: readonly Pick<Listing, 'groups'>[]): BrokerGroup[] {
   const combined = new Map<string, BrokerGroup & { readonly addresses: Map<number, string> }>()
   for (const group of listings.flatMap(({ groups }) => groups).sort((a, b) => rank(b) - rank(a))) {
-    const fullest = combined.get(group.brokerName) ?? { ...group, addresses: new Map(group.addresses) }
-    combined.set(group.brokerName, fullest)
+    const fullest = combined.getOrInsert(group.brokerName, { ...group, addresses: new Map(group.addresses) })
     const listed = new Set(fullest.addresses.values())
     for (const [brokerId, address] of group.addresses) {
       if (!fullest.addresses.has(brokerId) && !listed.has(address)) fullest.addresses.set(brokerId, address)

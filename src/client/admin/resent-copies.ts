@@ -37,9 +37,7 @@ export class ResentCopies {
   async among<One extends Letter>(letters: readonly One[], mark: string): Promise<One[]> {
     const routes = new Map<string, Promise<TopicRoute | undefined>>()
     const isIn = async (topic: string, { messageId }: ReceivedMessage): Promise<boolean> => {
-      const routing = routes.get(topic) ?? this.#connection.route(topic)
-      routes.set(topic, routing)
-      const route = await routing
+      const route = await routes.getOrInsertComputed(topic, () => this.#connection.route(topic))
       const copies =
         route === undefined ? [] : await queryIndex(this.#connection, route, { topic }, messageId, 'unique')
       return copies.some((copy) => copy.property(RESEND_MARK) === mark)

@@ -6,16 +6,13 @@ import type { AdminConnection } from '../../client/admin/base/connection.ts'
 import { LISTED_TOPICS_MAX, reportContracts } from '../../domain/contracts/reports.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
 import type { GroupSummary, TopicSummary } from '../api/schemas.ts'
-import { oldestOf, sum } from './traffic.ts'
+import { oldestOf, sum, sumIfKnown } from './traffic.ts'
 
 export type GroupNumbers = Pick<GroupSummary, 'topics' | 'lag' | 'lagAgeMs' | 'clients' | 'deadLetters'>
 export type TopicNumbers = Pick<
   TopicSummary,
   'queues' | 'messages' | 'lastMessageAtMs' | 'messagesInPerSecond' | 'messagesOutPerSecond'
 >
-
-const sumIfKnown = (values: readonly (number | undefined)[]): number | null =>
-  values.includes(undefined) ? null : Math.round(100 * sum(values.map((value) => value ?? 0))) / 100
 
 /** `parents` has each group, with the topic of a lite group. Groups that the user may not view are left out. */
 export async function summarizeGroups(
@@ -72,10 +69,8 @@ export async function summarizeTopics(
 ): Promise<Map<string, TopicNumbers>> {
   const brokers = await connection.brokers()
   const reports = brokers.map((broker) => connection.call(broker, reportContracts.summarizeTopics, { topics }))
-  const all = (await Promise.all(reports)).flat()
   const numbers = new Map<string, TopicNumbers>()
-  for (const topic of new Set(all.map((row) => row.topic))) {
-    const rows = all.filter((row) => row.topic === topic)
+  for (const [topic, rows] of Map.groupBy((await Promise.all(reports)).flat(), (row) => row.topic)) {
     numbers.set(topic, {
       queues: sum(rows.map(({ queues }) => queues)),
       messages: sum(rows.map(({ messages }) => messages)),

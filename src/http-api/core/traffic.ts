@@ -142,8 +142,8 @@ interface History {
   readonly points: TrafficPoint[]
 }
 
-const total = (values: readonly (number | null)[]): number | null =>
-  values.includes(null) ? null : Math.round(100 * sum(values.map((value) => value ?? 0))) / 100
+export const sumIfKnown = (values: readonly (number | null | undefined)[]): number | null =>
+  values.every((value) => typeof value === 'number') ? Math.round(100 * sum(values)) / 100 : null
 
 const highest = (values: readonly (number | null)[]): number | null =>
   values.includes(null) ? null : Math.max(0, ...values.map((value) => value ?? 0))
@@ -182,9 +182,9 @@ async function recordedIn(
     if (parts.length < histories.length) return []
     return {
       atMs,
-      messagesInPerSecond: total(parts.map((part) => part.messagesInPerSecond)),
-      messagesOutPerSecond: total(parts.map((part) => part.messagesOutPerSecond)),
-      lag: total(parts.map(({ lag }) => lag)),
+      messagesInPerSecond: sumIfKnown(parts.map((part) => part.messagesInPerSecond)),
+      messagesOutPerSecond: sumIfKnown(parts.map((part) => part.messagesOutPerSecond)),
+      lag: sumIfKnown(parts.map(({ lag }) => lag)),
       lagAgeMs: highest(parts.map(({ lagAgeMs }) => lagAgeMs)),
     }
   })
@@ -222,7 +222,7 @@ export async function recordedOfTopic({ connection }: ConsoleClient, topic: stri
     return {
       atMs,
       messagesInPerSecond,
-      messagesOutPerSecond: total(parts.map((part) => part.messagesOutPerSecond)),
+      messagesOutPerSecond: sumIfKnown(parts.map((part) => part.messagesOutPerSecond)),
       lag: highest(parts.map(({ lag }) => lag)),
       lagAgeMs: highest(parts.map(({ lagAgeMs }) => lagAgeMs)),
     }

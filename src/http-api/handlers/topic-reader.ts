@@ -124,11 +124,7 @@ function after(ranges: readonly QueueRange[], cursor: string | undefined): reado
 
 function cursorOf(ranges: readonly QueueRange[], offsetOf: (range: QueueRange) => number): string {
   const offsets = new Map<string, number[]>()
-  for (const range of ranges) {
-    const ofBroker = offsets.get(range.queue.brokerName) ?? []
-    ofBroker[range.queue.queueId] = offsetOf(range)
-    offsets.set(range.queue.brokerName, ofBroker)
-  }
+  for (const range of ranges) offsets.getOrInsert(range.queue.brokerName, [])[range.queue.queueId] = offsetOf(range)
   return encodeToken([...offsets])
 }
 

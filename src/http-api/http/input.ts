@@ -75,11 +75,8 @@ function fromText(type: unknown, text: string | undefined): unknown {
 }
 
 function typesOf(route: Route): ReadonlyMap<string, unknown> {
-  let known = types.get(route)
-  if (known === undefined) {
+  return types.getOrInsertComputed(route, () => {
     const fields = Object.entries(jsonSchemaOf(route.input, 'input').properties ?? {})
-    known = new Map(fields.map(([name, schema]) => [name, typeof schema === 'object' ? schema.type : undefined]))
-    types.set(route, known)
-  }
-  return known
+    return new Map(fields.map(([name, schema]) => [name, typeof schema === 'object' ? schema.type : undefined]))
+  })
 }

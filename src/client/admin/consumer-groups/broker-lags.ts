@@ -106,9 +106,7 @@ async function omittedTopics(
     const [topic = '', group = ''] = key.split('@')
     const config = topicConfigTable.get(topic)
     if (config === undefined || (ordered && !config.order) || (own.has(key) && known.has(group))) continue
-    const topics = omitted.get(group) ?? []
-    omitted.set(group, topics)
-    topics.push(topic)
+    omitted.getOrInsert(group, []).push(topic)
   }
   return omitted
 }

@@ -186,9 +186,7 @@ export class TableImport {
     if (reason !== undefined) return { ...item, result: 'skipped', detail: reason }
     if (current === queueOffset) return { ...item, result: 'unchanged' }
     const queue = { topic, brokerName: broker.brokerName, queueId }
-    const bounds = known.get(queueKey(queue)) ?? this.#bounds(broker, queue)
-    known.set(queueKey(queue), bounds)
-    const { low, high } = await bounds
+    const { low, high } = await known.getOrInsertComputed(queueKey(queue), () => this.#bounds(broker, queue))
     const isCopied = !this.#newTopics.has(topic) && queueOffset >= low && queueOffset <= high
     const targetOffset = isCopied ? queueOffset : low
     const detail =

@@ -192,7 +192,7 @@ async function activeGroups({ connection, configs }: Topic): Promise<string[]> {
       members.map(({ name, state }) => [name, { cluster, state }] as const),
     ),
   ] satisfies (readonly [string, { cluster: string; state: string }])[])
-  const clusters = new Set([...configs.keys()].map((name) => groups.get(name)?.cluster))
+  const clusters = new Set(configs.keys().map((name) => groups.get(name)?.cluster))
   return [...groups]
     .flatMap(([name, { cluster, state }]) => (state === 'active' && clusters.has(cluster) ? name : []))
     .sort(compareText)
@@ -279,7 +279,7 @@ async function planOrdinary(found: Topic, changes: TopicChanges, updates: Config
   const after = new Map(configs)
   for (const [name, update] of updates) after.set(name, applied(configs.get(name), update))
   const lists = new OrderedTopics(connection)
-  const isOrdered = changes.ordered !== undefined || [...after.values()].some(({ order }) => order)
+  const isOrdered = changes.ordered !== undefined || after.values().some(({ order }) => order)
   const list = isOrdered ? await lists.get(topic) : undefined
   const newList = isOrdered ? changedList(list, configs, after, changes) : undefined
   // Only name servers with `orderMessageEnable` apply an ordered topic's list. Keys therefore keep their queues only if

@@ -149,9 +149,8 @@ const spaceSeparated = (names: readonly string[] = []): string | undefined =>
 const encodedIdLists = new WeakMap<readonly string[], Buffer>()
 
 function encodeConsumerIds(consumerIdList: readonly string[]): Reply {
-  const body = encodedIdLists.get(consumerIdList) ?? GetConsumerListByGroupResponseBody.encode({ consumerIdList })
-  encodedIdLists.set(consumerIdList, body)
-  return withBody(body)
+  const encode = (): Buffer => GetConsumerListByGroupResponseBody.encode({ consumerIdList })
+  return withBody(encodedIdLists.getOrInsertComputed(consumerIdList, encode))
 }
 
 export const consumeBindings: readonly Binding[] = [
@@ -278,8 +277,7 @@ export const consumeBindings: readonly Binding[] = [
     encode(modes) {
       const messageRequestModeMap = new Map<string, Map<string, SetMessageRequestModeRequestBody>>()
       for (const { group, ...mode } of modes) {
-        const byGroup = messageRequestModeMap.get(mode.topic) ?? new Map<string, SetMessageRequestModeRequestBody>()
-        messageRequestModeMap.set(mode.topic, byGroup.set(group, { consumerGroup: group, ...mode }))
+        messageRequestModeMap.getOrInsert(mode.topic, new Map()).set(group, { consumerGroup: group, ...mode })
       }
       return withBody(MessageRequestModeSerializeWrapper.encode({ messageRequestModeMap }))
     },

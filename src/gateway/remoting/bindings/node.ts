@@ -165,11 +165,8 @@ export const nodeBindings: readonly Binding[] = [
   }),
   bind(adminOperations.getRuntimeInfo, {
     code: RequestCode.GET_BROKER_RUNTIME_INFO,
-    encode(rows) {
-      const body = encodedRuntimeInfo.get(rows) ?? KvTable.encode({ table: new Map(rows) })
-      encodedRuntimeInfo.set(rows, body)
-      return withBody(body)
-    },
+    encode: (rows) =>
+      withBody(encodedRuntimeInfo.getOrInsertComputed(rows, () => KvTable.encode({ table: new Map(rows) }))),
   }),
   bind(adminOperations.getStatistic, {
     code: RequestCode.VIEW_BROKER_STATS_DATA,
