@@ -1,11 +1,9 @@
 /** How far resends have got in a dead-letter queue, which is kept in the offsets of two consumer groups. */
-import { literal, shape } from '../../lib/guards.ts'
 import { RESEND_GROUP, RESEND_HELD_GROUP } from '../../message/topic-name.ts'
 import { ResponseCode } from '../../remoting/codes.ts'
+import { responseCodeOf } from '../core/errors.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 import type { GroupOffsets } from './consumer-groups/group-offsets.ts'
-
-const isDenial = shape({ responseCode: literal(ResponseCode.NO_PERMISSION) })
 
 /** The queueOffsets of the first letter that is not consumed, and of the first that no resend has processed. */
 export async function resendProgress(
@@ -15,7 +13,7 @@ export async function resendProgress(
   const consumed = (await offsets.committed(RESEND_GROUP, queue)) ?? 0
   const held = await offsets.committed(RESEND_HELD_GROUP, queue).catch((error: unknown) => {
     // Ignore a denial. Permission for this group is needed only to get past a skipped letter.
-    if (error instanceof Error && isDenial(error.cause)) return undefined
+    if (responseCodeOf(error) === ResponseCode.NO_PERMISSION) return undefined
     throw error
   })
   return { consumed, processed: Math.max(consumed, held ?? 0) }

@@ -21,6 +21,23 @@ export const LISTED_TOPICS_MAX = 1_000
 export const TopicList = shape({ names: arrayOf(field.name, LISTED_TOPICS_MAX), count: isCount })
 export type TopicList = Guarded<typeof TopicList>
 
+export const ClusterFacts = shape({
+  /** The `brokerClusterName` of its groups. */
+  clusterName: isString,
+  /** Distinguishes clusters of the same name that were founded separately. */
+  clusterId: isString,
+  /** The broker group whose log defines the metadata. */
+  metadataGroup: isString,
+  /** Increases whenever the metadata group changes. */
+  epoch: isCount,
+  /** Increases with every cluster-wide change. */
+  version: isCount,
+  /** The name servers that the groups are configured with. */
+  nameServers: strings,
+  /** Broker groups with the same cluster name that have founded a separate cluster. The metadata group reports them. */
+  conflicts: strings,
+})
+
 const merge = {
   request: shape({ to: field.name, force: maybe(isBoolean) }),
   result: shape({ isMerged: isBoolean, differing: strings, differingCount: isCount }),
@@ -31,16 +48,9 @@ export const clusterContracts = defineContracts({
   describeCluster: {
     request: noFields,
     result: shape({
-      clusterName: isString,
-      clusterId: isString,
+      ...ClusterFacts.fields,
       brokerName: isString,
-      metadataGroup: isString,
-      epoch: isCount,
-      version: isCount,
       groups: arrayOf(shape({ name: isString, state: BrokerGroupState, members: MemberAddresses })),
-      nameServers: strings,
-      /** Groups with the same cluster name that were founded separately. Only the metadata group reports them. */
-      conflicts: strings,
       /** Why this group takes no traffic, or accepts no cluster-wide changes although it is the metadata group. */
       problem: maybe(isString),
     }),

@@ -10,11 +10,14 @@ import * as field from './fields.ts'
 export const propertyValue = stringOf(PROPERTIES_BYTES_MAX)
 
 export const messageContracts = defineContracts({
-  /** The newest messages with a key or ID. Without `topic` or `group`, it covers those that the user may read. */
+  /** The newest messages with a key or ID. */
   getMessageStatus: {
     request: shape({
+      /** A key, a producer's message ID or, for the admin client, an offset message ID. */
       key: propertyValue,
+      /** Default: every topic that the user may read. */
       topic: maybe(field.name),
+      /** Default: the first groups, by name, of those that the user may read. */
       group: maybe(field.name),
       maxCount: between(1, STATUS_MESSAGES_MAX),
     }),

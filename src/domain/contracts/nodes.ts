@@ -15,16 +15,20 @@ import { defineContracts, noFields, strings } from './contract.ts'
 import * as field from './fields.ts'
 
 const MemberRow = shape({
+  /** The node ID, such as `n0`. */
   id: isString,
   /** A `leaving` member still votes until the membership change completes. */
   role: literal('voter', 'learner', 'leaving'),
-  /** The peer address (`host:port`), or null if it is unknown. */
+  /** Peer address (`host:port`), or null if it is set only in configuration files. */
   peerAddress: either(isString, literal(null)),
+  /** Whether the node is the current leader. */
   isLeader: isBoolean,
   /** False during the member's initial sync. */
   isSynced: isBoolean,
   matchIndex: isInteger,
+  /** Number of log entries by which the node trails the leader. */
   lagEntries: isInteger,
+  /** Milliseconds since the leader last received a message from the node. */
   lastContactMs: isNumber,
 })
 export type MemberRow = Guarded<typeof MemberRow>
@@ -46,11 +50,14 @@ export const nodeContracts = defineContracts({
   listMembers: {
     request: noFields,
     result: shape({
+      /** The name of the broker group. */
       broker: isString,
+      /** The leader's Raft term. */
       term: isInteger,
+      /** Whether a membership change is in progress. */
       isChanging: isBoolean,
       members: arrayOf(MemberRow),
-      /** The most recently removed ids. */
+      /** The IDs of the most recently removed nodes. They cannot be reused. */
       removed: strings,
     }),
   },

@@ -74,7 +74,6 @@ export const DeleteSubscriptionGroupListRequestBody = defineRequestBody({
 
 /** Response body of QUERY_TOPIC_CONSUME_BY_WHO. */
 export const GroupList = defineBody({ groupList: withDefault(listOf(text), []) })
-export type GroupList = Of<typeof GroupList>
 
 /** Response body of UPDATE_AND_GET_GROUP_FORBIDDEN. */
 export const GroupForbidden = defineBody({ group: required(text), readable: optional(flag), topic: required(text) })

@@ -1,6 +1,7 @@
 /** The cluster-wide metadata of RaftMQ broker groups (docs/operations/scaling.md). */
-import { clusterContracts } from '../../../domain/contracts/cluster.ts'
+import { clusterContracts, type ClusterFacts } from '../../../domain/contracts/cluster.ts'
 import type { Contract, ResultOf } from '../../../domain/contracts/contract.ts'
+import type { Guarded } from '../../../lib/guards.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
 import { call } from '../../core/broker-client.ts'
 import { responseCodeOf } from '../../core/errors.ts'
@@ -25,23 +26,9 @@ export interface ClusterGroup {
 }
 
 /** A cluster, according to the newest metadata that any of its groups has. */
-export interface ClusterDescription {
-  /** The `brokerClusterName` of its groups. */
-  readonly clusterName: string
-  /** Distinguishes clusters of the same name that were founded separately. */
-  readonly clusterId: string
-  /** The broker group whose log defines the metadata. */
-  readonly metadataGroup: string
-  /** Increases whenever the metadata group changes. */
-  readonly epoch: number
-  /** Increases with every cluster-wide change. */
-  readonly version: number
+export interface ClusterDescription extends Guarded<typeof ClusterFacts> {
   /** Sorted by name. */
   readonly groups: readonly ClusterGroup[]
-  /** The name servers that the groups are configured with. */
-  readonly nameServers: readonly string[]
-  /** Broker groups with the same cluster name that have founded a separate cluster. */
-  readonly conflicts: readonly string[]
 }
 
 export type NodeView = ResultOf<typeof clusterContracts.describeCluster>

@@ -2,7 +2,8 @@
  * Reads and changes the Raft membership of a broker group through any reachable node; followers forward to the leader.
  */
 import * as z from 'zod/mini'
-import { nodeContracts } from '../../../domain/contracts/nodes.ts'
+import type { ResultOf } from '../../../domain/contracts/contract.ts'
+import { type MemberRow, nodeContracts } from '../../../domain/contracts/nodes.ts'
 import { withKeepAlive, sleep, type Clock } from '../../../lib/clock.ts'
 import { errorCode, RaftmqError } from '../../../lib/errors.ts'
 import { oneOf, string } from '../../../lib/value-types.ts'
@@ -15,35 +16,17 @@ import { parseOptions } from '../../core/validation.ts'
 import { LEADER_ID } from '../../../domain/rocketmq-constants.ts'
 
 /** One node of a broker group's Raft membership. */
-export interface GroupMemberNode {
-  /** The node ID, such as `n0`. */
-  readonly id: string
+export interface GroupMemberNode extends Omit<MemberRow, 'role' | 'isSynced' | 'matchIndex'> {
   /** Raft role. During a membership change, a node with the role `leaving` still votes. */
   readonly role: string
-  /** Peer address (`host:port`), or null if it is set only in configuration files. */
-  readonly peerAddress: string | null
-  /** Whether the node is the current leader. */
-  readonly isLeader: boolean
   /** False while the node performs its initial sync. */
   readonly isInitialSyncComplete: boolean
-  /** Number of log entries by which the node trails the leader. */
-  readonly lagEntries: number
-  /** Milliseconds since the leader last received a message from the node. */
-  readonly lastContactMs: number
 }
 
 /** The Raft membership of a broker group. */
-export interface GroupMembers {
-  /** The name of the broker group. */
-  readonly broker: string
-  /** The leader's Raft term. */
-  readonly term: number
-  /** Whether a membership change is in progress. */
-  readonly isChanging: boolean
+export interface GroupMembers extends Omit<ResultOf<typeof nodeContracts.listMembers>, 'members'> {
   /** Voters and learners. */
   readonly members: readonly GroupMemberNode[]
-  /** IDs of removed nodes. They cannot be reused. */
-  readonly removed: readonly string[]
 }
 
 /** A membership change for {@link Admin.changeMembers}. */

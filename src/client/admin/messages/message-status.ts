@@ -2,7 +2,7 @@
  * Asks all broker groups where a message is, and in which queues a consumer group is stuck. Needs RaftMQ brokers.
  */
 import { clusterContracts } from '../../../domain/contracts/cluster.ts'
-import type { Contract } from '../../../domain/contracts/contract.ts'
+import type { Contract, RequestOf } from '../../../domain/contracts/contract.ts'
 import { messageContracts } from '../../../domain/contracts/messages.ts'
 import { isUnsupported } from '../base/change-clusters.ts'
 import { PropertyName } from '../../../message/properties.ts'
@@ -17,15 +17,7 @@ import { missingGroups } from '../base/change-groups.ts'
 import { type AdminConnection, isUnavailable } from '../base/connection.ts'
 import { Messages } from './messages.ts'
 
-export interface StatusQuery {
-  /** A key, a producer's message ID or an offset message ID. */
-  readonly key: string
-  /** Default: every topic that the user may read. */
-  readonly topic?: string | undefined
-  /** Default: the first groups, by name, of those that the user may read. */
-  readonly group?: string | undefined
-  readonly maxCount: number
-}
+export type StatusQuery = RequestOf<typeof messageContracts.getMessageStatus>
 
 export interface StatusReport {
   /** Newest first. */

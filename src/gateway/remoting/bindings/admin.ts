@@ -6,7 +6,7 @@ import { staticTopicOperations } from '../../../broker/extensions/static-topics/
 import { STATIC_SCOPE } from '../../../message/topic-name.ts'
 import { encodeLarge } from '../../../net/large-body.ts'
 import type { ClientReply } from '../../../broker/foundation/api/context.ts'
-import type { ClientInfo } from '../../../broker/foundation/api/shapes.ts'
+import type { ClientInfo, GroupProgress } from '../../../broker/foundation/api/shapes.ts'
 import { parseAttributeChanges } from '../../../broker/foundation/metadata/attributes.ts'
 import type { SubscriptionGroup } from '../../../broker/foundation/metadata/subscription-groups.ts'
 import { type TopicConfig, topicConfig } from '../../../broker/foundation/metadata/topics.ts'
@@ -83,7 +83,6 @@ import {
 import type { Reply } from '../../../remoting/route.ts'
 import { unsigned } from '../../../remoting/signature.ts'
 import { type Binding, bind, withBody, withHeader, SUCCESS } from './binding.ts'
-import type { GroupProgress } from '../../../broker/foundation/api/shapes.ts'
 
 export function topicBody(topic: TopicConfig): TopicBody {
   return { ...topic, attributes: new Map(Object.entries(topic.attributes)) }
@@ -142,25 +141,10 @@ const topicBindings: readonly Binding[] = [
   bind(adminOperations.updateTopics, {
     code: RequestCode.UPDATE_AND_CREATE_TOPIC,
     header: CreateTopicRequestHeader,
-    decode({
-      topic,
-      readQueueNums,
-      writeQueueNums,
-      perm,
-      topicFilterType,
-      topicSysFlag = 0,
-      order = false,
-      attributes,
-    }) {
-      const settings = {
-        readQueueNums,
-        writeQueueNums,
-        perm,
-        topicFilterType: filterType(topicFilterType),
-        topicSysFlag,
-        order,
-      }
-      return { topics: [{ ...topicConfig(topic, settings), attributes: parseAttributeChanges(attributes) }] }
+    decode({ topic, readQueueNums, writeQueueNums, perm, topicSysFlag = 0, order = false, ...texts }) {
+      const topicFilterType = filterType(texts.topicFilterType)
+      const config = topicConfig(topic, { readQueueNums, writeQueueNums, perm, topicFilterType, topicSysFlag, order })
+      return { topics: [{ ...config, attributes: parseAttributeChanges(texts.attributes) }] }
     },
   }),
   bind(adminOperations.updateTopics, {
