@@ -8,7 +8,7 @@ import { Namesrv } from '../../src/namesrv/namesrv.ts'
 import { readNamesrvOptions } from '../../src/namesrv/options.ts'
 import { KvTable } from '../../src/remoting/bodies/broker.ts'
 import { DataVersion } from '../../src/remoting/bodies/data-version.ts'
-import { bodyCrc32, encodeCompressed, RegisterBrokerBody } from '../../src/remoting/bodies/register-broker.ts'
+import { bodyCrc32, RegisterBrokerBody } from '../../src/remoting/bodies/register-broker.ts'
 import {
   ClusterInfo,
   GetBrokerMemberGroupResponseBody,
@@ -19,6 +19,7 @@ import { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import type { RemotingCommand } from '../../src/remoting/command.ts'
 import type { HeaderRecord } from '../../src/remoting/fields.ts'
+import { encodeCompressed } from '../remoting/compressed-body.ts'
 import { MemoryFiles } from './memory-files.ts'
 import { untilPasses } from '../support/until.ts'
 

@@ -6,10 +6,11 @@ import { ConsumerRunningInfo, HeartbeatData } from '../../src/remoting/bodies/cl
 import { compareDataVersions, sameDataVersion } from '../../src/remoting/bodies/data-version.ts'
 import { SubscriptionGroupConfig } from '../../src/remoting/bodies/group.ts'
 import { ConsumeStats, GetConsumerStatusBody, ResetOffsetBody } from '../../src/remoting/bodies/queue.ts'
-import { decodeCompressed, encodeCompressed, RegisterBrokerBody } from '../../src/remoting/bodies/register-broker.ts'
+import { decodeCompressed, RegisterBrokerBody } from '../../src/remoting/bodies/register-broker.ts'
 import { TopicRouteData } from '../../src/remoting/bodies/route.ts'
 import { TopicConfig } from '../../src/remoting/bodies/topic.ts'
 import { anything, bodyOf, decimal, flag, integer, listOf, mapOf, text } from '../../src/net/shape.ts'
+import { encodeCompressed } from './compressed-body.ts'
 
 const queue = { brokerName: 'b', queueId: 3, topic: 't' }
 const body = (json: string): Buffer => Buffer.from(json)

@@ -22,7 +22,7 @@ import { SerializeType } from '../../src/remoting/codes.ts'
 import { decodeCommand, type RemotingCommand } from '../../src/remoting/command.ts'
 import { Fields } from '../../src/remoting/fields.ts'
 import { encodeFrame } from '../../src/remoting/frame-writer.ts'
-import type { HeaderSchema } from '../../src/remoting/header.ts'
+import { defineHeader, type HeaderSchema } from '../../src/remoting/header.ts'
 import * as client from '../../src/remoting/headers/client.ts'
 import * as group from '../../src/remoting/headers/group.ts'
 import * as namesrv from '../../src/remoting/headers/namesrv.ts'
@@ -34,7 +34,7 @@ import * as topic from '../../src/remoting/headers/topic.ts'
 import { languageName } from '../../src/domain/client-versions.ts'
 import { FrameSplitter } from '../../src/net/frame.ts'
 import { parseJson } from '../../src/net/json-dialect.ts'
-import type { Body } from '../../src/net/shape.ts'
+import { type Body, int32, integer, optional, required, text } from '../../src/net/shape.ts'
 
 interface Golden {
   readonly file: string
@@ -167,18 +167,37 @@ test.for(find('request', requestHeaders))('the header schema covers every field 
   expect(schema?.decode(Fields.ofRecord(fields.toRecord()))).toEqual(header)
 })
 
+// The bindings build these responses without a schema, and the client reads only single fields of them.
+const GetEarliestMsgStoretimeResponseHeader = defineHeader({
+  timestamp: required(integer),
+})
+
+const QueryMessageResponseHeader = defineHeader({
+  indexLastUpdateTimestamp: required(integer),
+  indexLastUpdatePhyoffset: required(integer),
+})
+
+const SendMessageResponseHeader = defineHeader({
+  msgId: required(text),
+  queueId: required(int32),
+  queueOffset: required(integer),
+  transactionId: optional(text),
+  batchUniqId: optional(text),
+  recallHandle: optional(text),
+})
+
 const responseHeaders = new Map<number, HeaderSchema<unknown>>([
   [11, pull.PullMessageResponseHeader],
-  [12, query.QueryMessageResponseHeader],
+  [12, QueryMessageResponseHeader],
   [14, offset.OffsetResponseHeader],
   [29, offset.OffsetResponseHeader],
   [30, offset.OffsetResponseHeader],
   [31, offset.OffsetResponseHeader],
-  [32, offset.GetEarliestMsgStoretimeResponseHeader],
+  [32, GetEarliestMsgStoretimeResponseHeader],
   [103, namesrv.RegisterBrokerResponseHeader],
   [205, namesrv.WipeWritePermOfBrokerResponseHeader],
-  [310, send.SendMessageResponseHeader],
-  [320, send.SendMessageResponseHeader],
+  [310, SendMessageResponseHeader],
+  [320, SendMessageResponseHeader],
   [327, namesrv.AddWritePermOfBrokerResponseHeader],
   [361, pull.PullMessageResponseHeader],
 ])

@@ -6,13 +6,14 @@ import { expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { HeartbeatData } from '../../src/remoting/bodies/client.ts'
-import { decodeCompressed, encodeCompressed, RegisterBrokerBody } from '../../src/remoting/bodies/register-broker.ts'
+import { decodeCompressed, RegisterBrokerBody } from '../../src/remoting/bodies/register-broker.ts'
 import { decodeCommand, Flag } from '../../src/remoting/command.ts'
 import { encodeFrame } from '../../src/remoting/frame-writer.ts'
 import { EmptyHeader } from '../../src/remoting/header.ts'
 import { route, Router } from '../../src/remoting/route.ts'
 import { RemotingServer } from '../../src/remoting/server.ts'
 import { Version } from '../../src/domain/client-versions.ts'
+import { encodeCompressed } from './compressed-body.ts'
 
 const head = { form: 0, code: 1, language: 0, version: 0, opaque: 1, flag: 0 } as const
 const times = (count: number, item: (at: number) => string): string =>

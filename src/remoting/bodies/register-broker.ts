@@ -6,10 +6,9 @@
  *
  * A TopicConfig is encoded as space-separated fields: name, read queues, write queues, perm, filter type, attributes.
  */
-import { crc32, deflateSync, inflateSync } from 'node:zlib'
+import { crc32, inflateSync } from 'node:zlib'
 import { errorMessage } from '../../lib/errors.ts'
 import { remotingErrors } from '../../net/errors.ts'
-import { toJson } from '../../net/json-dialect.ts'
 import { checkJsonLimits, JsonValuesMax } from '../../net/json-limits.ts'
 import { bodyOf, defineRequestBody, listOf, mapOf, type Of, text, withDefault } from '../../net/shape.ts'
 import { DataVersion, noDataVersion } from './data-version.ts'
@@ -74,16 +73,6 @@ export function decodeCompressed(body: Buffer, version: number): RegisterBrokerB
   return { filterServerList, topicConfigSerializeWrapper: wrapper }
 }
 
-/** Encodes in the format of RocketMQ 5.0 and later. */
-export function encodeCompressed(body: RegisterBrokerBody): Buffer {
-  const { dataVersion, topicConfigTable, topicQueueMappingInfoMap } = body.topicConfigSerializeWrapper
-  const pieces = [sized(DataVersion.encode(dataVersion)), int32(topicConfigTable.size)]
-  for (const config of topicConfigTable.values()) pieces.push(sized(Buffer.from(formatTopicConfig(config))))
-  pieces.push(sized(filterServers.encode(body.filterServerList)), int32(topicQueueMappingInfoMap.size))
-  for (const mapping of topicQueueMappingInfoMap.values()) pieces.push(sized(TopicQueueMappingInfo.encode(mapping)))
-  return deflateSync(Buffer.concat(pieces), { level: 9 })
-}
-
 function parseTopicConfig(line: string, onUnreadable: () => void): TopicConfig {
   const fields = line.split(' ', 5)
   const [topicName = '', readQueueNums, writeQueueNums, perm, topicFilterType] = fields
@@ -105,11 +94,6 @@ function attributesOf(json: string, onUnreadable: () => void): unknown {
     onUnreadable()
     return undefined
   }
-}
-
-function formatTopicConfig(config: TopicConfig): string {
-  const { topicName, readQueueNums, writeQueueNums, perm, topicFilterType } = config
-  return [topicName, readQueueNums, writeQueueNums, perm, topicFilterType, toJson(config.attributes)].join(' ')
 }
 
 function inflate(body: Buffer): Buffer {
@@ -159,14 +143,4 @@ function truncated(): Error {
 
 function invalid(detail: string): Error {
   return remotingErrors.create('REMOTING_BODY_INVALID', `the decompressed body ${detail}`)
-}
-
-function int32(value: number): Buffer {
-  const bytes = Buffer.alloc(4)
-  bytes.writeInt32BE(value)
-  return bytes
-}
-
-function sized(bytes: Buffer): Buffer {
-  return Buffer.concat([int32(bytes.length), bytes])
 }

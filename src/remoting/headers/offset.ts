@@ -47,7 +47,3 @@ export const QueueRequestHeader = defineHeader({ topic: required(name), queueId:
 export const OffsetResponseHeader = defineHeader({
   offset: required(integer),
 })
-
-export const GetEarliestMsgStoretimeResponseHeader = defineHeader({
-  timestamp: required(integer),
-})

@@ -12,11 +12,6 @@ export const QueryMessageRequestHeader = defineHeader({
   indexType: optional(name),
 })
 
-export const QueryMessageResponseHeader = defineHeader({
-  indexLastUpdateTimestamp: required(integer),
-  indexLastUpdatePhyoffset: required(integer),
-})
-
 /** VIEW_MESSAGE_BY_ID. `offset` is the byte offset in the CommitLog. */
 export const ViewMessageRequestHeader = defineHeader({
   topic: optional(name),

@@ -33,15 +33,6 @@ export const SendToManyQueuesRequestHeader = defineHeader({
   sendId: optional(text),
 })
 
-export const SendMessageResponseHeader = defineHeader({
-  msgId: required(text),
-  queueId: required(int32),
-  queueOffset: required(integer),
-  transactionId: optional(text),
-  batchUniqId: optional(text),
-  recallHandle: optional(text),
-})
-
 /** PUSH_REPLY_MESSAGE_TO_CLIENT, broker to client. */
 export const ReplyMessageRequestHeader = defineHeader({
   producerGroup: required(name),
