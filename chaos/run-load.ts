@@ -1,8 +1,9 @@
 /** A scenario's plain load: recorded sends, a consumer, and checks that offsets and topics are never rolled back. */
-import { parseLosses, type LossStatus } from '../src/client/admin/brokers/loss-status.ts'
+import { readNodes } from '../src/client/admin/base/node-statuses.ts'
 import { Admin } from '../src/client/index.ts'
 import { queueKey } from '../src/client/core/message-queue.ts'
 import { sleep, systemClock } from '../src/lib/clock.ts'
+import type { LossStatus } from '../src/net/status/loss-status.ts'
 import { type HistoryWriter, historyWriter } from '../src/tools/load/history.ts'
 import { LoadRecord, type Note, waitForCount } from '../src/tools/load/load-record.ts'
 import { BODY_BYTES } from '../src/tools/load/recorded-load.ts'
@@ -192,11 +193,9 @@ export class RunLoad {
     const endMs = systemClock.monotonicMs() + withinMs
     for (;;) {
       // A removed node stays registered for a while but does not respond.
-      const alive = (await this.#callAdmin((admin) => admin.nodes())).flatMap(({ runtime }) =>
-        runtime === undefined ? [] : [runtime],
-      )
-      const indexes = alive.map((runtime) => ['lastIndex', 'commitIndex'].map((name) => runtime.get(`raftmq.${name}`)))
-      const damaged = alive.filter((runtime) => runtime.get('raftmq.corruptRanges') !== '0').length
+      const alive = (await this.#callAdmin(readNodes)).flatMap(({ status }) => status ?? [])
+      const indexes = alive.map(({ lastIndex, commitIndex }) => [lastIndex, commitIndex])
+      const damaged = alive.filter(({ corruptRanges }) => corruptRanges > 0).length
       const [first] = indexes.flat()
       const isSame = indexes.length === count && first !== undefined && indexes.flat().every((index) => index === first)
       if (isSame && damaged === 0) return
@@ -215,10 +214,8 @@ export class RunLoad {
 
   /** The group keeps only its newest losses, so call this after every round. */
   async readLosses(): Promise<void> {
-    const nodes = await this.#callAdmin((admin) => admin.nodes())
-    for (const loss of nodes.flatMap(({ runtime }) => parseLosses(runtime?.get('raftmq.losses') ?? null))) {
-      this.#losses.set(loss.term, loss)
-    }
+    const nodes = await this.#callAdmin(readNodes)
+    for (const loss of nodes.flatMap(({ status }) => status?.losses ?? [])) this.#losses.set(loss.term, loss)
   }
 
   /**

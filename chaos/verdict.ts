@@ -1,6 +1,6 @@
 /** Verifies a run from its history, the final read and the nodes' logs. */
-import type { LossStatus } from '../src/client/admin/brokers/loss-status.ts'
 import { systemClock } from '../src/lib/clock.ts'
+import type { LossStatus } from '../src/net/status/loss-status.ts'
 import { type AllowedLoss, allowedLossOf } from '../src/tools/history/allowed-losses.ts'
 import { checkHistory, type Report } from '../src/tools/history/checker.ts'
 import type { HistoryEvent } from '../src/tools/history/events.ts'

@@ -5,6 +5,7 @@ import { parseSync } from 'oxc-parser'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { features } from '../src/broker/features.ts'
 import { type Directory, type Located, mayUse } from '../src/broker/foundation/api/layers.ts'
+import { parseNodeStatus } from '../src/net/status/node-status.ts'
 import { createHarness } from './gateway/remoting/bindings/harness.ts'
 
 interface Import {
@@ -123,6 +124,11 @@ const mutualImports: readonly (readonly [string, string])[] = [
   // A connection offers its transactions to its links, and the transactions commit through the connection.
   ['src/gateway/amqp/link.ts', 'src/gateway/amqp/transactions.ts'],
 ]
+
+/** A key of the runtime information that `NodeStatus` has, or one that is put together from its prefix. */
+const namesStatusRow = new RegExp(
+  String.raw`['"\x60]raftmq\.(?:\$\{|['"]|(?:${Object.keys(parseNodeStatus(new Map())).join('|')})\b)`,
+)
 
 const root = new URL('../', import.meta.url)
 const read = (path: string): string => readFileSync(new URL(path, root), 'utf8')
@@ -322,6 +328,11 @@ describe('src', () => {
     ])
   })
 
+  test('reads and writes the status of a node only through its type', () => {
+    const others = [...sources, ...['testkit', 'sim', 'chaos', 'bench'].flatMap(filesIn)]
+    expect(others.filter((path) => namesStatusRow.test(read(path)))).toEqual([])
+  })
+
   test('imports only types from node:http, because Node.js would also load its HTTP client', () => {
     expect(sources.filter((path) => /^import (?!type\b).* from 'node:http'$/m.test(read(path)))).toEqual([])
   })
@@ -383,6 +394,11 @@ describe('the import checks', () => {
     ['isLiteTopic(topic) && mirrors.has(topic)', ['lite', 'mirror']],
     ["literal('no MQTT client') // Unlike a mirror.", []],
   ])('detect that %s names the extensions %j', (text, names) => expect(extensionsNamedIn(text)).toEqual(names))
+
+  test.each(["runtime.get('raftmq.role')", "get('raftmq.mode.flush')", 'get(`raftmq.${key}`)', "'raftmq.' + key"])(
+    'detect the row of a status in %s',
+    (text) => expect(text).toMatch(namesStatusRow),
+  )
 
   test('detect a directory cycle that is not a file cycle', () => {
     const edges = [

@@ -1,6 +1,7 @@
 /** What the tests, the simulator, the chaos suite and the benchmarks of tiered storage share. */
-import { TierReport } from '../src/broker/extensions/tier/report.ts'
 import { type Invoke, succeeded } from '../src/client/core/broker-client.ts'
+import type { TierReport } from '../src/domain/tier-report.ts'
+import { parseNodeStatus } from '../src/net/status/node-status.ts'
 import { RequestCode } from '../src/remoting/codes.ts'
 
 export const YEAR = { 'reserve.time': '8760' } as const
@@ -27,7 +28,7 @@ export async function deleteExpired(invoke: Invoke, address: string): Promise<vo
 
 /** From a node's runtime information. `logStart` is the CommitLog offset before which it has no message. */
 export function tierStateOf(runtime: ReadonlyMap<string, string>): TierReport & { readonly logStart: number } {
-  const report: unknown = JSON.parse(runtime.get('raftmq.tier') ?? 'null')
-  if (!TierReport(report)) throw new Error('the node has no tiered storage')
-  return { ...report, logStart: Number(runtime.get('commitLogMinOffset')) }
+  const { tier, commitLogMinOffset } = parseNodeStatus(runtime)
+  if (tier === undefined) throw new Error('the node has no tiered storage')
+  return { ...tier, logStart: commitLogMinOffset }
 }

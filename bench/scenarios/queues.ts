@@ -4,12 +4,14 @@ import { join } from 'node:path'
 import { Admin } from '../../src/client/admin/admin.ts'
 import { clean } from '../../src/client/admin/brokers/cleanup.ts'
 import { AdminConnection, leaderAddress } from '../../src/client/admin/base/connection.ts'
+import { readStatus } from '../../src/client/admin/base/node-statuses.ts'
 import { succeeded, updateOffset } from '../../src/client/core/broker-client.ts'
 import { present } from '../../src/lib/assert.ts'
 import { systemClock as clock, sleep } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import type { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
+import type { NodeStatus } from '../../src/net/status/node-status.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { markdownTable, spreadText } from '../../src/tools/report/text.ts'
 import { checkout } from '../../testkit/paths.ts'
@@ -187,15 +189,15 @@ class Run {
     const leader = await cluster.waitForLeader()
     const follower = present(cluster.followers[0], 'a follower')
     await follower.kill()
-    const followerEnd = await this.#read(leader, 'commitLogMaxOffset')
+    const followerEnd = (await this.#status(leader)).commitLogMaxOffset
     await this.#touchQueues()
     if (how === 'Snapshot') await this.#deleteLogThrough(leader, followerEnd)
-    const commitIndex = await this.#read(leader, 'raftmq.commitIndex')
+    const commitIndex = (await this.#status(leader)).commitIndex
     await this.#phase(how, { leader, follower }, async () => {
       follower.start()
       await cluster.waitUntilServing(TIMEOUT_MS)
       await retry(async () => {
-        if ((await this.#read(follower, 'raftmq.appliedIndex')) < commitIndex) throw new Error('the follower is behind')
+        if ((await this.#status(follower)).appliedIndex < commitIndex) throw new Error('the follower is behind')
       })
     })
   }
@@ -212,7 +214,7 @@ class Run {
       await retain(0)
       await retry(async () => {
         await clean(this.#connection, 'log')
-        if ((await this.#read(leader, 'commitLogMinOffset')) <= offset) throw new Error('retention has not run')
+        if ((await this.#status(leader)).commitLogMinOffset <= offset) throw new Error('retention has not run')
       }, 200)
       await retain(72)
     })
@@ -238,8 +240,8 @@ class Run {
     succeeded(await this.#connection.invoke(address, { code: RequestCode.SEND_MESSAGE_V2, header, body: content }))
   }
 
-  async #read(node: NodeProcess, key: string): Promise<number> {
-    return Number(present((await this.#admin.runtimeInfo(addressOf(node))).get(key), key))
+  #status(node: NodeProcess): Promise<NodeStatus> {
+    return readStatus(this.#admin, addressOf(node))
   }
 
   /**

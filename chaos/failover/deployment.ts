@@ -3,6 +3,7 @@ import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { closeSync, openSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { readStatus } from '../../src/client/admin/base/node-statuses.ts'
 import { Admin } from '../../src/client/index.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { haproxyCommand } from '../../testkit/haproxy.ts'
@@ -155,7 +156,7 @@ export async function deploy(dir: string, layoutName: LayoutName, clients: reado
   const ownObserver: Observer = {
     leads: (host) => passes(host, '/leader'),
     // No partial failure applies to n2.
-    term: async () => Number((await admin.runtimeInfo(`${nodes[2].name}:${PORT.broker}`)).get('raftmq.term')),
+    term: async () => (await readStatus(admin, `${nodes[2].name}:${PORT.broker}`)).term,
     async isHealthy() {
       const checks = [
         ...nodeHosts.map((host) => passes(host, '/health')),

@@ -3,7 +3,9 @@ import { appendFileSync, readFileSync } from 'node:fs'
 import { get } from 'node:https'
 import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
+import { readStatus } from '../../src/client/admin/base/node-statuses.ts'
 import { present } from '../../src/lib/assert.ts'
+import { groupView } from '../../src/net/status/group-view.ts'
 import type { Cell } from './cells.ts'
 import type { Deployment } from './deployment.ts'
 import { PORT } from './hosts.ts'
@@ -42,13 +44,15 @@ async function scrape({ nodes, access }: Deployment): Promise<Blame[]> {
  * unreachable.
  */
 export async function isDiagnosedByLeader({ nodes, admin }: Deployment, { causes = [] }: Cell): Promise<boolean> {
-  const infos = await Promise.all(
-    nodes.map(({ name }) => admin.runtimeInfo(`${name}:${PORT.broker}`).catch(() => undefined)),
+  const statuses = await Promise.all(
+    nodes.map(({ name }) => readStatus(admin, `${name}:${PORT.broker}`).catch(() => undefined)),
   )
-  const unfit = infos.find((info) => info?.get('raftmq.role') === 'leader')?.get('raftmq.unfitMembers')
-  if (causes.length > 0) return causes.some((cause) => unfit?.includes(cause) === true)
-  const applied = infos.map((info) => Number(info?.get('raftmq.appliedIndex')))
-  return unfit === '[]' && Math.max(...applied) - Math.min(...applied) < ENTRIES_IN_FLIGHT_MAX
+  const { leader } = groupView(statuses.map((status) => ({ brokerId: undefined, status })))
+  if (leader === undefined) return false
+  const { unfitMembers } = leader.status
+  if (causes.length > 0) return unfitMembers.some(({ cause }) => causes.includes(cause))
+  const applied = statuses.map((status) => status?.appliedIndex ?? Number.NaN)
+  return unfitMembers.length === 0 && Math.max(...applied) - Math.min(...applied) < ENTRIES_IN_FLIGHT_MAX
 }
 
 export async function checkDiagnosis(site: Deployment, { name, causes = [] }: Cell, logFile: string) {

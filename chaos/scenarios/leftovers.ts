@@ -1,4 +1,5 @@
 /** A scenario in which forgotten messages are carried again and again, while leaders lose power. */
+import { readNodes } from '../../src/client/admin/base/node-statuses.ts'
 import { type LeftoverOptions, LeftoverWorkload } from '../../testkit/workloads/leftovers.ts'
 import { until } from '../consumer-round.ts'
 import { type OwnGroup, WITHOUT_PLAIN_TRAFFIC, withOwnGroup } from '../own-group.ts'
@@ -21,10 +22,10 @@ export async function carryWhileLeadersDie(
   const options = { capacityBytes: Infinity, backlogBytes: SEGMENT_BYTES, bodyBytes: 12_000, pauseMs: 10, ...names }
   const workload = new LeftoverWorkload(driver, options)
 
-  const logOffset = async (key: string): Promise<number> => {
-    const nodes = await driver.retry(() => driver.admin.nodes())
+  const logOffset = async (key: 'commitLogMinOffset' | 'commitLogMaxOffset'): Promise<number> => {
+    const nodes = await driver.retry(() => readNodes(driver.admin))
     const members = nodes.filter(({ brokerName }) => brokerName === driver.brokerName)
-    return Math.max(...members.map(({ runtime }) => Number(runtime?.get(key) ?? 0)))
+    return Math.max(...members.map(({ status }) => status?.[key] ?? 0))
   }
 
   /** Other files keep the disks nearly full, until all that the log has now is deleted. */

@@ -1,4 +1,5 @@
 /** Scenarios of a master and a slave, checked against the guarantees in docs/concepts/durability.md. */
+import { readNodes } from '../../src/client/admin/base/node-statuses.ts'
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
@@ -31,8 +32,8 @@ function propertiesOf(role: Role, id: string, plans: readonly NodePlan[]): [stri
 
 async function haveSameCommitIndex(namesrv: string): Promise<boolean> {
   const admin = new Admin({ namesrv })
-  const nodes = await admin.nodes().finally(() => admin.close())
-  const [first, second] = nodes.map(({ runtime }) => runtime?.get('raftmq.commitIndex'))
+  const nodes = await readNodes(admin).finally(() => admin.close())
+  const [first, second] = nodes.map(({ status }) => status?.commitIndex)
   return first !== undefined && first === second
 }
 

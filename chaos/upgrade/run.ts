@@ -4,6 +4,7 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { readStatus } from '../../src/client/admin/base/node-statuses.ts'
 import { LATEST_LEVEL, MINIMUM_LEVEL } from '../../src/domain/feature-levels.ts'
 import { succeeded } from '../../src/client/core/broker-client.ts'
 import { present } from '../../src/lib/assert.ts'
@@ -12,6 +13,7 @@ import { errorMessage } from '../../src/lib/errors.ts'
 import { HOST } from '../../src/local-cluster/cluster-plan.ts'
 import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import type { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
+import type { NodeStatus } from '../../src/net/status/node-status.ts'
 import { RaftmqCode } from '../../src/remoting/codes.ts'
 import { historyWriter } from '../../src/tools/load/history.ts'
 import { GapMeter } from '../../src/tools/load/gap.ts'
@@ -263,8 +265,8 @@ class UpgradeRun {
         await restart(group, 2, (node) => node.kill())
       }),
     )
-    await this.#expectRuntime(this.#primary.nodes, 'featureLevel', MINIMUM_LEVEL)
-    await this.#expectRuntime(this.#primary.nodes, 'supportedFeatureLevel', LATEST_LEVEL - (to === thisBuild ? 0 : 1))
+    await this.#expectStatus(this.#primary.nodes, 'featureLevel', MINIMUM_LEVEL)
+    await this.#expectStatus(this.#primary.nodes, 'supportedFeatureLevel', LATEST_LEVEL - (to === thisBuild ? 0 : 1))
   }
 
   async #restart({ distDir }: Release, group: ProcessCluster, at: number, end = (node: NodeProcess) => node.stop()) {
@@ -293,7 +295,7 @@ class UpgradeRun {
         await leader.kill()
         leader.start({ distDir: thisBuild.distDir })
       })
-      await this.#expectRuntime(group.nodes, 'featureLevel', LATEST_LEVEL)
+      await this.#expectStatus(group.nodes, 'featureLevel', LATEST_LEVEL)
     }
     const { standby } = this.#deps.sites
     for (const group of standby.groups) {
@@ -309,10 +311,10 @@ class UpgradeRun {
     })
   }
 
-  #expectRuntime(nodes: readonly NodeProcess[], name: string, value: number | boolean): Promise<void> {
+  #expectStatus(nodes: readonly NodeProcess[], name: keyof NodeStatus, value: number | boolean): Promise<void> {
     return until(`the nodes report ${name}=${value}`, async () => {
-      const runtimes = await Promise.all(nodes.map((node) => this.#primary.admin.runtimeInfo(addressOf(node))))
-      return runtimes.every((runtime) => runtime.get(`raftmq.${name}`) === String(value))
+      const statuses = await Promise.all(nodes.map((node) => readStatus(this.#primary.admin, addressOf(node))))
+      return statuses.every((status) => status[name] === value)
     })
   }
 
@@ -326,7 +328,7 @@ class UpgradeRun {
     await change()
     const changedMs = clock.monotonicMs()
     await primary.recovered(this.#waitMs)
-    await this.#expectRuntime(primary.nodes, 'trusted', true)
+    await this.#expectStatus(primary.nodes, 'trusted', true)
     const recoveryMs = Math.round(clock.monotonicMs() - changedMs)
     const target = this.rounds.length % 2 === 0 ? SECOND : FIRST
     const reorganize = async (): Promise<void> => {

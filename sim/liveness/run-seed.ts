@@ -5,6 +5,7 @@
  *
  * Some seeds give a fault to all nodes instead. No remedy can help then, so none may be applied.
  */
+import { readNodes } from '../../src/client/admin/base/node-statuses.ts'
 import { present } from '../../src/lib/assert.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
 import { fitnessFindings } from '../../src/tools/doctor/fitness.ts'
@@ -137,7 +138,7 @@ export async function runLivenessSeed({
   async function expectDiagnosis(): Promise<void> {
     const expected = Array.from(faulty, ([{ id }, { cause }]) => `${id} is unfit (${cause})`)
     for (const deadlineMs = cluster.scheduler.nowMs + DIAGNOSIS_MS; ; await wait(500)) {
-      const observed = await runWithTimeout(cluster, DIAGNOSIS_MS, 'the nodes report', host.admin.nodes())
+      const observed = await runWithTimeout(cluster, DIAGNOSIS_MS, 'the nodes report', readNodes(host.admin))
       const problems = fitnessFindings(observed).map(({ problem }) => problem)
       if (problems.length === expected.length && expected.every((text) => problems.join().includes(text))) return
       if (cluster.scheduler.nowMs > deadlineMs) {

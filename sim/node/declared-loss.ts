@@ -1,7 +1,8 @@
-/** Data loss that the group reports for its elections (`raftmq.losses` in GET_BROKER_RUNTIME_INFO). */
+/** Data loss that the group reports for its elections in the status of its nodes. */
 import { LOSS_ROWS_MAX } from '../../src/broker/foundation/metadata/losses.ts'
 import { CLOCK_TOLERANCE_MS } from '../../src/broker/foundation/peers/group-clock.ts'
-import { type LossStatus, parseLosses } from '../../src/client/admin/brokers/loss-status.ts'
+import type { LossStatus } from '../../src/net/status/loss-status.ts'
+import { parseNodeStatus } from '../../src/net/status/node-status.ts'
 import { type AllowedLoss, allowedLossOf } from '../../src/tools/history/allowed-losses.ts'
 import { WALL_START_MS } from '../runtime/process-clock.ts'
 import { BROKER, type Machine } from './machine.ts'
@@ -33,7 +34,7 @@ interface Observer {
 
 /** Confines each declared interval to what the simulator has observed. */
 export function declaredLossOf(runtime: ReadonlyMap<string, string>, cluster: Observer, group = BROKER): DeclaredLoss {
-  const rows = parseLosses(runtime.get('raftmq.losses') ?? '')
+  const rows = parseNodeStatus(runtime).losses
   const losses = rows.map((row, at) => {
     const endMs = cluster.electedMs(group, row.term) + AFTER_ELECTION_MS
     const { firstShiftMs } = cluster.wallClocks

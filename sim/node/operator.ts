@@ -1,6 +1,7 @@
 /** A simulated operator: changes modes and membership, transfers leadership and reads loss reports. */
 import { present } from '../../src/lib/assert.ts'
 import { errorCode } from '../../src/lib/errors.ts'
+import { parseNodeStatus } from '../../src/net/status/node-status.ts'
 import { RaftmqCode, RequestCode } from '../../src/remoting/codes.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import type { ClientHost } from './client-host.ts'
@@ -95,12 +96,11 @@ export class Operator {
     const endMs = scheduler.nowMs + RETURN_MS
     for (;;) {
       const runtime = await this.#host.retryForever(() => this.#host.admin.runtimeInfo(addressOf(machine)))
-      const flush = runtime.get('raftmq.mode.flush')
-      const replication = runtime.get('raftmq.mode.replication')
+      const { flush, replication, returnsTo } = parseNodeStatus(runtime).mode
       // An election with untrusted logs may undo a change of the operator.
       const own = declaredLossOf(runtime, this.#cluster).isUntrusted ? undefined : modes.known
       const isOwn = own === undefined || (own.flush === flush && own.replication === replication)
-      if (isOwn && !runtime.has('raftmq.mode.returnsTo')) return
+      if (isOwn && returnsTo === '') return
       if (scheduler.nowMs > endMs) {
         throw new Violation('temporary-mode', `${machine.id} has not returned from ${flush} × ${replication}`)
       }

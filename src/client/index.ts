@@ -64,7 +64,7 @@ export type { FilteredMessage, ScriptFilterListing, ScriptFilterState } from './
 export { groupModes, setGroupMode } from './admin/group-modes.ts'
 export type { GroupModeChange, GroupModeState } from './admin/group-modes.ts'
 export type { GroupConfig, GroupQueueStats, LeaderTransfer, QueueStats } from './admin/admin.ts'
-export type { BrokerNode } from './admin/broker-node.ts'
+export type { BrokerNode } from './admin/base/broker-node.ts'
 export type { CreateTopicOptions } from './admin/topics/define-topic.ts'
 export type { AllocateQueues, AllocateStrategy, Allocation } from './consumer/allocate-queues.ts'
 export { machineRoom, machineRoomNearby, fixedQueues } from './consumer/allocate-by-location.ts'

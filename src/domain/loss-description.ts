@@ -28,7 +28,7 @@ export interface Saver {
   readonly resentMessages: Readonly<Record<string, number>>
 }
 
-/** A row of `raftmq.losses`. */
+/** A loss in the status of a node. */
 interface DeclaredLoss {
   readonly term: number
   readonly maxBytes: number

@@ -1,10 +1,9 @@
 import { AdminConnection } from '../client/admin/base/connection.ts'
+import { statusIn } from '../client/admin/base/node-statuses.ts'
 import { succeeded } from '../client/core/broker-client.ts'
 import type { ClientOptions } from '../client/core/options.ts'
-import { decodeResponse } from '../client/core/responses.ts'
 import { type Clock, sleep } from '../lib/clock.ts'
 import { silentLog } from '../lib/log.ts'
-import { KvTable } from '../remoting/bodies/broker.ts'
 import { RequestCode } from '../remoting/codes.ts'
 import { HOST, type NodePlan } from './cluster-plan.ts'
 
@@ -17,9 +16,9 @@ export async function nextAcknowledgement(
   { ports }: NodePlan,
 ): Promise<void> {
   using connection = new AdminConnection({ ...access, clock, log: silentLog })
-  const count = async (): Promise<string | undefined> => {
+  const count = async (): Promise<number> => {
     const response = await connection.invoke(`${HOST}:${ports.client}`, { code: RequestCode.GET_BROKER_RUNTIME_INFO })
-    return decodeResponse(KvTable, succeeded(response).body).table.get('putMessageTimesTotal')
+    return statusIn(succeeded(response)).putMessageTimesTotal
   }
   const before = await count()
   while ((await count()) === before) await sleep(clock, POLL_MS)

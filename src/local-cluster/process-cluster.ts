@@ -9,7 +9,7 @@ import { HOST, type NodePlan, planCluster, planNewNode } from './cluster-plan.ts
 import type { NodeDisk, NodeFaults } from './faults/node-faults.ts'
 import { unusedPorts } from './free-ports.ts'
 import { type NamesrvProcess, type Properties, startNamesrvProcess } from './namesrv-process.ts'
-import { isServing } from './readiness.ts'
+import { isServing, leaderAmong } from './readiness.ts'
 import { startNamesrv } from '../process/start-namesrv.ts'
 import { sleep, systemClock } from '../lib/clock.ts'
 import { silentLog } from '../lib/log.ts'
@@ -141,9 +141,8 @@ export class ProcessCluster {
     return this.#grpc?.address
   }
 
-  /** The node that reports being a ready leader, if any. */
   get leader(): NodeProcess | undefined {
-    return this.nodes.find(({ status }) => status?.role === 'leader' && status.isReady)
+    return leaderAmong(this.nodes)
   }
 
   get followers(): readonly NodeProcess[] {

@@ -35,9 +35,11 @@ export function isServing(nodes: readonly NodeState[]): boolean {
 }
 
 /** The ready leader with the highest term, because a deposed one may not know it yet. */
-export const leaderAmong = <Node extends NodeState>(nodes: readonly Node[], broker: string): Node | undefined =>
+export const leaderAmong = <Node extends NodeState>(nodes: readonly Node[], broker?: string): Node | undefined =>
   nodes
-    .filter(({ plan, status }) => plan.broker === broker && status?.role === 'leader' && status.isReady)
+    .filter(
+      ({ plan, status }) => plan.broker === (broker ?? plan.broker) && status?.role === 'leader' && status.isReady,
+    )
     .sort((a, b) => (b.status?.term ?? 0) - (a.status?.term ?? 0))[0]
 
 /** Whether every group among `all` serves with its `available` nodes, and these agree on the leader. */

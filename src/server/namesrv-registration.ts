@@ -13,8 +13,8 @@
 import { type Clock, oncePerTurn, type Timer } from '../lib/clock.ts'
 import { errorCode, errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
+import type { NodeStatus } from '../net/status/node-status.ts'
 import { DataVersion } from '../remoting/bodies/data-version.ts'
-import type { NamesrvRejections } from '../remoting/bodies/namesrv.ts'
 import { RequestCode, ResponseCode } from '../remoting/codes.ts'
 import type { Request } from '../remoting/route.ts'
 import type { RemotingCommand } from '../remoting/command.ts'
@@ -184,7 +184,7 @@ export class NamesrvRegistration {
   }
 
   /** The reachable name servers that reject this node. */
-  get rejections(): NamesrvRejections {
+  get rejections(): NodeStatus['namesrvRejections'] {
     return [...this.#targets].flatMap(([namesrv, { rejection, failedChecks }]) => {
       const reason = rejection ?? (failedChecks >= FAILED_CHECKS_MAX ? NOT_LISTED : undefined)
       return reason === undefined ? [] : [{ namesrv, reason }]

@@ -1,19 +1,19 @@
-/** Collects node-level data for GET_BROKER_RUNTIME_INFO. `raftmq status` reads the `raftmq.*` keys. */
+/** Collects what a node reports about itself in GET_BROKER_RUNTIME_INFO and in its metrics. */
 import { resolve } from 'node:path'
 import type { LiveConfiguration } from '../broker/foundation/config/live-configuration.ts'
 import { flushDiskTypeOf } from '../broker/foundation/config/mode.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Tables } from '../broker/features.ts'
 import { frameTimestampMs } from '../message/entry-frame.ts'
+import type { NodeStatus, StatusReport } from '../net/status/node-status.ts'
 import type { Role } from '../raft/protocol/types.ts'
 import type { TruncatedQueues } from '../broker/messaging/consume/truncated-queues.ts'
 import type { Leadership } from '../broker/foundation/replication/leadership.ts'
-import type { NamesrvRejections, PeerRejections } from '../remoting/bodies/namesrv.ts'
 import type { Declared } from '../broker/foundation/api/feature.ts'
 import type { NodeCore } from './node-core.ts'
 import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import type { BrokerParts } from './running-broker.ts'
-import type { FollowerRuntime, NodeRuntime } from '../broker/management/metrics/runtime-table.ts'
+import type { NodeRuntime } from '../broker/management/metrics/runtime-table.ts'
 import type { BrokerStats } from '../broker/foundation/stats/broker-stats.ts'
 import type { NodeState } from './node-state.ts'
 import { type Ledger, pressureOf } from '../broker/foundation/limits/ledger.ts'
@@ -32,12 +32,12 @@ export interface NodeRuntimeDeps {
   readonly core: NodeCore
   readonly leadership: Leadership
   readonly bootTimestampMs: number
-  readonly namesrvRejections: () => NamesrvRejections
-  readonly peerRejections: PeerRejections
-  readonly dialFailures: PeerRejections
+  readonly namesrvRejections: () => NodeStatus['namesrvRejections']
+  readonly peerRejections: NodeStatus['peerRejections']
+  readonly dialFailures: NodeStatus['dialFailures']
   readonly truncatedQueues: Pick<TruncatedQueues, 'all'>
   readonly stats: Pick<BrokerStats, 'sums'>
-  readonly declared: Pick<Declared, 'runtimeInfo'>
+  readonly declared: Pick<Declared, 'status'>
   readonly configuration: Pick<LiveConfiguration, 'fileMode'>
   readonly groupSettings: Pick<GroupSettings, 'overridden' | 'hasBuiltInAge'>
   readonly tasks: Pick<Tasks, 'failing'>
@@ -52,8 +52,7 @@ export async function nodeRuntime(deps: NodeRuntimeDeps): Promise<NodeRuntime> {
   const { log, store, directory } = state
   const bytesOnDisk = await state.bytesOnDisk()
   const disks = await directory.space()
-  const resent = deps.tables.losses.lastTerm === 0 ? {} : await state.lost.resentCounts()
-  const followers = followersOf(deps)
+  const resentMessages = deps.tables.losses.lastTerm === 0 ? {} : await state.lost.resentCounts()
   return {
     bootTimestampMs,
     nowMs: parts.clock.nowMs(),
@@ -63,9 +62,8 @@ export async function nodeRuntime(deps: NodeRuntimeDeps): Promise<NodeRuntime> {
     dispatchedOffset: store.endOffset,
     earliestMessageTimestampMs: await earliestTime(log),
     disks,
-    followers,
     lossTerm: deps.tables.losses.lastTerm,
-    more: { ...raftRows(deps, { bytesOnDisk, followers }), 'raftmq.resentMessages': JSON.stringify(resent) },
+    status: { ...processStatus(deps), ...replicaStatus(deps), ...problems(deps), bytesOnDisk, resentMessages },
   }
 }
 
@@ -93,78 +91,79 @@ function followersOf({ state, core }: NodeRuntimeDeps) {
   }))
 }
 
-function raftRows(
-  deps: NodeRuntimeDeps,
-  { bytesOnDisk, followers }: { readonly bytesOnDisk: number; readonly followers: readonly FollowerRuntime[] },
-): Record<string, string> {
-  const { options, parts, state, tables, core } = deps
-  const mode = tables.mode.current
-  const { log } = state
-  const replica = core.replica.status()
-  const cpu = Object.entries(parts.cpuPressure?.() ?? {}).map(([key, value]) => [`cpu.${key}`, value] as const)
-  const mainThreadCpuMs = parts.mainThreadCpuMs?.()
-  const rows: Record<string, string | number> = {
+function processStatus({ options, parts, localClock, declared }: NodeRuntimeDeps): StatusReport {
+  return {
     nodeId: options.nodeId,
     pid: parts.pid,
+    version: parts.version ?? null,
     dataDirectory: resolve(options.storePathRootDir),
-    nowMs: deps.localClock.nowMs(),
-    ...Object.fromEntries(cpu),
-    ...(mainThreadCpuMs !== undefined && { mainThreadCpuMs }),
-    hasClusterSecret: String(parts.clusterSecret !== undefined),
-    tls: JSON.stringify(parts.certificates?.status) ?? '',
-    ...deps.declared.runtimeInfo(),
-    ...parts.clientTap?.runtimeInfo(),
-    version: parts.version ?? '',
+    nowMs: localClock.nowMs(),
+    cpu: parts.cpuPressure?.(),
+    mainThreadCpuMs: parts.mainThreadCpuMs?.(),
+    hasClusterSecret: parts.clusterSecret !== undefined,
+    tls: parts.certificates?.status ?? null,
+    ...declared.status(),
+    ...parts.clientTap?.status(),
+  }
+}
+
+function replicaStatus(deps: NodeRuntimeDeps): StatusReport {
+  const { state, tables, core } = deps
+  const { log } = state
+  const { current: mode, temporary } = tables.mode
+  const replica = core.replica.status()
+  return {
     featureLevel: tables.featureLevel.current,
     supportedFeatureLevel: tables.featureLevel.supported,
     role: roleText(deps, replica.role),
     term: replica.term,
-    leader: replica.leader ?? '',
-    elections: JSON.stringify(deps.leadership.elections),
-    clusterId: replica.clusterId ?? '',
-    'mode.flush': mode?.flush ?? '',
-    'mode.replication': mode?.replication ?? '',
-    // True if a leader in async flush mode has fallen back to sync flush, because the group cannot tolerate another
-    // failure.
-    'mode.flushing': String(replica.isFlushing),
-    unreplicatedBytes: core.pending.unreplicatedBytes,
-    inFlightBytes: core.pending.inFlightBytes,
-    tailCacheBytes: log.cachedBytes,
-    isSynced: String(replica.isSynced),
-    trusted: String(replica.trusted),
-    electedUncleanly: String(replica.electedUncleanly),
+    leader: replica.leader,
+    elections: deps.leadership.elections,
+    clusterId: replica.clusterId,
+    ...replica.members,
+    followers: followersOf(deps),
+    mode: {
+      flush: mode?.flush ?? null,
+      replication: mode?.replication ?? null,
+      flushing: replica.isFlushing,
+      returnsTo: temporary && `flush ${temporary.returnsTo.flush}, replication ${temporary.returnsTo.replication}`,
+    },
+    isSynced: replica.isSynced,
+    trusted: replica.trusted,
+    electedUncleanly: replica.electedUncleanly,
     startIndex: replica.startIndex,
     lastIndex: replica.lastIndex,
     commitIndex: replica.commitIndex,
     stableIndex: replica.stableIndex,
     durableIndex: replica.durableIndex,
     appliedIndex: replica.appliedIndex,
-    voters: replica.members.voters.join(','),
-    learners: replica.members.learners.join(','),
     endOffset: log.end.offset,
     flushedOffset: log.flushed.offset,
-    bytesOnDisk,
-    corruptRanges: log.corruptRanges().length,
-    namesrvsRejecting: deps.namesrvRejections().length,
-    namesrvRejections: JSON.stringify(deps.namesrvRejections()),
-    fullBudgets: JSON.stringify({ budgets: deps.ledger.usage(3).filter((usage) => pressureOf(usage) >= FULL_RATIO) }),
-    peerRejections: JSON.stringify(deps.peerRejections),
-    dialFailures: JSON.stringify(deps.dialFailures),
-    overriddenSettings: JSON.stringify({ ...deps.groupSettings.overridden, ...overriddenMode(deps) }),
-    hasBuiltInAge: String(deps.groupSettings.hasBuiltInAge),
-    failingTasks: JSON.stringify(deps.tasks.failing()),
-    // A leader rejects sends before any write fails, to leave space for consumers and for deleting segments.
-    diskFull: String(
-      state.isDiskFull || state.reserve.isReleased || (deps.leadership.isReady && deps.retention.rejectsSends),
-    ),
-    followers: JSON.stringify(followers),
-    // Possible data losses caused by elections (losses.ts), oldest first.
-    losses: JSON.stringify(tables.losses.all),
-    declaredTerm: tables.losses.declared.term,
-    truncatedQueues: JSON.stringify(deps.truncatedQueues.all),
-    corruptMessages: JSON.stringify(deps.stats.sums('CORRUPT_NUMS').map(([topic, messages]) => ({ topic, messages }))),
+    unreplicatedBytes: core.pending.unreplicatedBytes,
+    inFlightBytes: core.pending.inFlightBytes,
+    tailCacheBytes: log.cachedBytes,
   }
-  return Object.fromEntries(Object.entries(rows).map(([key, value]) => [`raftmq.${key}`, String(value)]))
+}
+
+function problems(deps: NodeRuntimeDeps): StatusReport {
+  const { state, tables, groupSettings } = deps
+  return {
+    // A leader rejects sends before any write fails, to leave space for consumers and for deleting segments.
+    diskFull: state.isDiskFull || state.reserve.isReleased || (deps.leadership.isReady && deps.retention.rejectsSends),
+    corruptRanges: state.log.corruptRanges().length,
+    namesrvsRejecting: deps.namesrvRejections().length,
+    namesrvRejections: deps.namesrvRejections(),
+    peerRejections: deps.peerRejections,
+    dialFailures: deps.dialFailures,
+    fullBudgets: { budgets: deps.ledger.usage(3).filter((usage) => pressureOf(usage) >= FULL_RATIO) },
+    overriddenSettings: { ...groupSettings.overridden, ...overriddenMode(deps) },
+    hasBuiltInAge: groupSettings.hasBuiltInAge,
+    failingTasks: deps.tasks.failing(),
+    losses: tables.losses.all,
+    declaredTerm: tables.losses.declared.term,
+    truncatedQueues: deps.truncatedQueues.all,
+    corruptMessages: deps.stats.sums('CORRUPT_NUMS').map(([topic, messages]) => ({ topic, messages })),
+  }
 }
 
 /** A slave is reported as such regardless of its Raft role, because it never campaigns. */

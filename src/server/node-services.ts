@@ -19,8 +19,8 @@ import type { Clock } from '../lib/clock.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import { uniqueIdGenerator } from '../message/message-id.ts'
 import { nodeSockets } from '../net/sockets.ts'
+import type { NodeStatus } from '../net/status/node-status.ts'
 import { tlsMetrics } from '../net/tls/status.ts'
-import type { NamesrvRejections } from '../remoting/bodies/namesrv.ts'
 import type { NodeCore } from './node-core.ts'
 import { identityOf, masterHostLookup } from './node-identity.ts'
 import type { NodeNetwork } from './node-network.ts'
@@ -50,7 +50,7 @@ export interface NodeServicesDeps
   readonly core: NodeCore
   readonly network: NodeNetwork
   readonly gateways: Pick<ProtocolGateways, 'metrics' | 'connections'>
-  readonly namesrvRejections: () => NamesrvRejections
+  readonly namesrvRejections: () => NodeStatus['namesrvRejections']
 }
 
 export type NodeServices = RunningFeatures<NodeContext & Tables & Services & { readonly declared: Declared }>

@@ -248,6 +248,19 @@ describe('status', () => {
     expect(lines[5]).toMatch(/^ {2}n3 +– +– +down /)
   })
 
+  test('describes the successor of a deposed leader that is still registered as the leader', async () => {
+    const fake = await clusterWithTopic({ nodes: 2 })
+    const followers = [{ id: 'n0', matchIndex: 90, lagEntries: 10, lagBytes: 2_500, lastContactMs: 900 }]
+    const deposed = { 'raftmq.nodeId': 'n0', 'raftmq.term': '7' }
+    const successor = { 'raftmq.nodeId': 'n1', 'raftmq.term': '8', 'raftmq.followers': JSON.stringify(followers) }
+    fake.runtime = (node) => ({ 'raftmq.role': 'leader', ...(node === fake.leader ? deposed : successor) })
+    const { out, error } = await run(['status', '-n', fake.namesrv])
+    expect(out).toMatch(/^broker-a \(DefaultCluster\): term 8\n/)
+    expect(out).toMatch(/^ {2}n0 .* deposed leader .* 10 \(2\.5 kB\)/m)
+    expect(out).toMatch(/^ {2}n1 .*\d +leader /m)
+    expect(error).toBeUndefined()
+  })
+
   test('marks a node whose disk is full', async () => {
     const fake = await clusterWithTopic({ nodes: 2 })
     fake.runtime = () => ({ 'raftmq.nodeId': 'n0', 'raftmq.role': 'follower', 'raftmq.diskFull': 'true' })

@@ -3,6 +3,7 @@ import { register } from '../../src/cli/commands/cluster/doctor.ts'
 import { register as mode } from '../../src/cli/commands/cluster/mode.ts'
 import { diagnose } from '../../src/tools/doctor/diagnose.ts'
 import type { ObservedNamesrv, ObservedNode } from '../../src/tools/doctor/observe.ts'
+import { statusOf } from '../support/node-status.ts'
 import { runWith } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
 import { startCluster } from '../support/cluster.ts'
@@ -40,7 +41,7 @@ function node(index: number, { rows, settings, ...fields }: Change = {}): Observ
     brokerId: index,
     address: `10.0.0.${index + 1}:10911`,
     error: undefined,
-    runtime: new Map(Object.entries(runtime).map(([key, value]) => [`raftmq.${key}`, value])),
+    status: statusOf(runtime),
     config: new Map(Object.entries(config)),
     isOpen: false,
     stableAddressGroup: 'a',
@@ -72,7 +73,7 @@ function statusWith(...ids: string[]): string | undefined {
     lastContactMs: 1,
     state: 'replicate',
   }))
-  const nodes = [node(0, { rows: { followers: JSON.stringify(followers) } }), node(1), node(2, { runtime: undefined })]
+  const nodes = [node(0, { rows: { followers: JSON.stringify(followers) } }), node(1), node(2, { status: undefined })]
   const results = diagnose({ nowMs: 0, problems: [], moves: [], namesrvs: [], nodes })
   return results.find(({ check }) => check === 'advertised addresses')?.status
 }
@@ -90,7 +91,7 @@ describe('checks', () => {
   test.each<[string, Change, Record<string, string>]>([
     ['a healthy cluster', {}, {}],
     ['a loopback address', { address: '127.0.0.1:10911' }, { 'advertised addresses': 'error' }],
-    ['an unreachable leader', { runtime: undefined }, { 'advertised addresses': 'error', replication: 'error' }],
+    ['an unreachable leader', { status: undefined }, { 'advertised addresses': 'error', replication: 'error' }],
     ['a dead balancer', { stableAddressGroup: undefined }, { 'advertised addresses': 'error' }],
     ['a missing voter', { rows: { voters: 'n0,n1,n2,n3' } }, { replication: 'error' }],
     [
@@ -108,10 +109,10 @@ describe('checks', () => {
     ['a busy event loop that keeps up', { rows: { 'cpu.busyPercent': '98', 'cpu.delayMs': '1' } }, {}],
     [
       'a node that times out',
-      { runtime: undefined, errorCode: 'CLIENT_TIMEOUT' },
+      { status: undefined, errorCode: 'CLIENT_TIMEOUT' },
       { CPU: 'error', replication: 'error' },
     ],
-    ['a node that is busy', { runtime: undefined, responseCode: 2 }, { CPU: 'error', replication: 'error' }],
+    ['a node that is busy', { status: undefined, responseCode: 2 }, { CPU: 'error', replication: 'error' }],
     [
       'no stable address',
       { settings: { stableAddress: '' } },

@@ -1,14 +1,14 @@
 import { expect, test } from 'vitest'
 import { describeNodes } from '../../src/cli/commands/cluster/status.ts'
-import type { BrokerNode } from '../../src/client/admin/broker-node.ts'
+import type { NodeWithStatus } from '../../src/client/admin/base/node-statuses.ts'
+import { statusOf } from '../support/node-status.ts'
 
-function node(brokerId: number, rows?: Readonly<Record<string, string>>): BrokerNode {
-  const runtime = rows && new Map(Object.entries(rows).map(([key, value]) => [`raftmq.${key}`, value]))
+function node(brokerId: number, rows?: Readonly<Record<string, string>>): NodeWithStatus {
   const error = rows === undefined ? 'timed out' : undefined
-  return { brokerName: 'a', cluster: 'c', brokerId, address: `h${brokerId}:1`, runtime, error }
+  return { brokerName: 'a', cluster: 'c', brokerId, address: `h${brokerId}:1`, status: rows && statusOf(rows), error }
 }
 
-function leader(...followers: string[]): BrokerNode {
+function leader(...followers: string[]): NodeWithStatus {
   const rows = followers.map((id) => ({
     id,
     matchIndex: 1,
@@ -20,7 +20,7 @@ function leader(...followers: string[]): BrokerNode {
   return node(0, { nodeId: 'n0', role: 'leader', followers: JSON.stringify(rows) })
 }
 
-const rolesOf = (nodes: readonly BrokerNode[]): string[] =>
+const rolesOf = (nodes: readonly NodeWithStatus[]): string[] =>
   Array.from(
     describeNodes(nodes).matchAll(/^ {2}(\S.*?) {2,}– +h\d:1 +(\S.*?) {2}/gm),
     ([, id, role]) => `${id}: ${role}`,
@@ -28,7 +28,7 @@ const rolesOf = (nodes: readonly BrokerNode[]): string[] =>
 
 test('shows a learner as such, even before it has received the membership', () => {
   const first = leader('n3')
-  const knowing = { ...first, runtime: new Map(first.runtime).set('raftmq.learners', 'n3') }
+  const knowing = { ...first, status: first.status && { ...first.status, learners: ['n3'] } }
   const learner = node(4, { nodeId: 'n3', role: 'follower', learners: '' })
   expect(rolesOf([knowing, learner])).toEqual(['n0: leader', 'n3: learner'])
 })

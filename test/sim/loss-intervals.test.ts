@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { addressOf, type Machine } from '../../sim/node/machine.ts'
 import { LossReport } from '../../src/broker/foundation/group/loss-report.ts'
 import type { Mode } from '../../src/broker/foundation/config/mode.ts'
-import { parseLosses } from '../../src/client/admin/brokers/loss-status.ts'
+import { readStatus } from '../../src/client/admin/base/node-statuses.ts'
 import { present } from '../../src/lib/assert.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
@@ -46,8 +46,7 @@ async function groupIn(modes: Mode, { nodes = 3 } = {}) {
     }
   }
 
-  const losses = async () =>
-    parseLosses((await run(host.admin.runtimeInfo(addressOf(leader())))).get('raftmq.losses') ?? null)
+  const losses = async () => (await run(readStatus(host.admin, addressOf(leader())))).losses
 
   /** The acknowledged messages that are lost, and those that the declared intervals contain. */
   async function outcome() {

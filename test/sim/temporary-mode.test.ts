@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { addressOf, BROKER } from '../../sim/node/machine.ts'
 import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
+import { readNodes } from '../../src/client/admin/base/node-statuses.ts'
 import { present } from '../../src/lib/assert.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { ResponseCode } from '../../src/remoting/codes.ts'
@@ -52,7 +53,7 @@ describe('a temporary mode', () => {
       expect(await call('renewTemporaryMode', { id: 'a' })).toEqual({ isByElection: false })
     }
     expect(await modes()).toBe(TEMPORARY)
-    expect(describeNodes(await run(host.admin.nodes()))).toContain(
+    expect(describeNodes(await run(readNodes(host.admin)))).toContain(
       'flush async, replication async (temporary; returns to flush sync, replication sync)',
     )
     await wait(TIMEOUT_MS)

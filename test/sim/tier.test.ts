@@ -8,6 +8,7 @@ import { addressOf, BROKER, type Machine } from '../../sim/node/machine.ts'
 import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
 import { SimulatedStore } from '../../sim/tier/store.ts'
 import { decodeClaim, encodeClaim } from '../../src/broker/extensions/tier/stored-claim.ts'
+import { readNodes } from '../../src/client/admin/base/node-statuses.ts'
 import { present } from '../../src/lib/assert.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
 import { decodeRecords } from '../../src/message/record.ts'
@@ -85,7 +86,7 @@ async function tieredGroup(nodes = 1) {
   }
   const isStored = (text: string): boolean => [...store.objects.values()].some(({ data }) => data.includes(text))
   const findings = async () =>
-    [...tierFindings(await run(host.admin.nodes()), host.nowMs)].map(({ problem }) => problem)
+    [...tierFindings(await run(readNodes(host.admin)), host.nowMs)].map(({ problem }) => problem)
   const restart = async (machine: Machine): Promise<void> => {
     cluster.kill(machine)
     cluster.boot(machine)

@@ -8,6 +8,7 @@ import { KvTable } from '../../remoting/bodies/broker.ts'
 import { TopicStatsTable } from '../../remoting/bodies/queue.ts'
 import { TopicList } from '../../remoting/bodies/route.ts'
 import { decodeResponse } from '../core/responses.ts'
+import { readNodes } from './base/node-statuses.ts'
 import { compactTopic } from './topics/compaction.ts'
 import { groupProgress, positionOf } from './consumer-groups/group-progress.ts'
 import { allGroupConfigs } from './base/config-tables.ts'
@@ -74,7 +75,7 @@ import {
   NEW_TOPIC,
   staticChanges,
 } from './topics/define-topic.ts'
-import type { BrokerNode } from './broker-node.ts'
+import type { BrokerNode } from './base/broker-node.ts'
 
 const queueCount = integer(0, INT32_MAX)
 
@@ -190,7 +191,7 @@ export class Admin {
    * outage affects. An outage is part of the result, not an error.
    */
   async health(): Promise<ClusterHealth> {
-    return clusterHealth(this.#connection, leaderlessIn(await this.nodes().catch(() => [])))
+    return clusterHealth(this.#connection, leaderlessIn(await readNodes(this).catch(() => [])))
   }
 
   /**

@@ -4,11 +4,11 @@
 import { clusterContracts } from '../../domain/contracts/cluster.ts'
 import { sleep, withKeepAlive } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
+import { groupViews } from '../../net/status/group-view.ts'
 import { ResponseCode } from '../../remoting/codes.ts'
 import { responseCodeOf } from '../core/errors.ts'
 import { compareText } from '../core/message-queue.ts'
 import { type BrokerGroup, leaderOf } from '../core/topic-route.ts'
-import type { BrokerNode } from './broker-node.ts'
 import { askAnyNode, type ClusterDescription, clustersOf, type NodeView, viewOf } from './base/cluster.ts'
 import type { AdminConnection } from './base/connection.ts'
 import { problemsOf } from './health-problems.ts'
@@ -16,6 +16,7 @@ import { unreachableLeaderOf } from './leader-reach.ts'
 import { listingAt, listingsOf, registeredIn } from './listings.ts'
 import { LEADER_ID } from '../../domain/rocketmq-constants.ts'
 import type { GroupHealth, ClusterHealth } from './health-report.ts'
+import type { NodeWithStatus } from './base/node-statuses.ts'
 
 const { describeHealth } = clusterContracts
 
@@ -79,17 +80,16 @@ export async function clusterHealth(
   return { ...observed, problems: problemsOf(observed) }
 }
 
-/** Stock brokers report no role. */
-const leads = ({ brokerId, runtime, responseCode }: BrokerNode): boolean =>
-  brokerId === LEADER_ID &&
-  (runtime === undefined ? responseCode !== undefined : (runtime.get('raftmq.role') ?? 'leader') === 'leader')
-
 /**
- * The groups whose node with brokerId 0 does not confirm that it leads. One that rejects the request is not counted.
+ * The groups that have no leader, or whose node with brokerId 0 does not respond, so that routes do not lead to one.
+ * If that node rejects the request, nothing is known, and its group is not counted.
  */
-export function leaderlessIn(nodes: readonly BrokerNode[]): string[] {
-  const led = new Set(nodes.filter(leads).map(({ brokerName }) => brokerName))
-  return [...new Set(nodes.map(({ brokerName }) => brokerName))].filter((name) => !led.has(name))
+export function leaderlessIn(readings: readonly NodeWithStatus[]): string[] {
+  return [...groupViews(readings)].flatMap(([name, { nodes, leader }]) => {
+    const routed = nodes.find(({ brokerId }) => brokerId === LEADER_ID)
+    const isLed = routed?.status === undefined ? routed?.responseCode !== undefined : leader !== undefined
+    return isLed ? [] : name
+  })
 }
 
 const canonical = (address: string): string => address.replace(/^localhost:/, '127.0.0.1:')

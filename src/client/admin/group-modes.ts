@@ -5,6 +5,7 @@ import { clientErrors } from '../core/errors.ts'
 import { leaderOf } from '../core/topic-route.ts'
 import { parseOptions, type Fields } from '../core/validation.ts'
 import type { Admin } from './admin.ts'
+import { readStatus } from './base/node-statuses.ts'
 
 /** A change of durability mode. Omitted fields keep their current values. */
 export interface GroupModeChange {
@@ -47,15 +48,8 @@ export async function groupModes(admin: Admin, broker?: string): Promise<GroupMo
     groups.map(async (group) => {
       const leader = leaderOf(group)
       if (leader === undefined) throw clientErrors.create('CLIENT_NO_LEADER', `${group.brokerName} has no leader`)
-      const runtime = await admin.runtimeInfo(leader)
-      const text = (key: string): string => runtime.get(`raftmq.mode.${key}`) ?? ''
-      return {
-        brokerName: group.brokerName,
-        flush: text('flush'),
-        replication: text('replication'),
-        isFlushing: text('flushing') === 'true',
-        ...(text('returnsTo') !== '' && { returnsTo: text('returnsTo') }),
-      }
+      const { flush, replication, flushing: isFlushing, returnsTo } = (await readStatus(admin, leader)).mode
+      return { brokerName: group.brokerName, flush, replication, isFlushing, ...(returnsTo !== '' && { returnsTo }) }
     }),
   )
 }

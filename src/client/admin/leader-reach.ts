@@ -1,16 +1,15 @@
 /** Tells a group without a leader from one whose leader this host cannot reach, and finds out why it cannot. */
 import { type MemberRow, nodeContracts } from '../../domain/contracts/nodes.ts'
 import { withoutBrackets } from '../../lib/hosts.ts'
-import { KvTable } from '../../remoting/bodies/broker.ts'
 import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
 import { resultOf } from '../core/broker-client.ts'
 import { ClientCore } from '../core/client-core.ts'
 import type { ResolvedClientOptions } from '../core/options.ts'
-import { decodeResponse } from '../core/responses.ts'
 import { type BrokerGroup, leaderOf } from '../core/topic-route.ts'
 import { readConfig } from './base/config-text.ts'
 import type { UnreachableLeader } from './health-report.ts'
+import { statusIn } from './base/node-statuses.ts'
 
 const PROBE_TIMEOUT_MS = 2_000
 
@@ -76,7 +75,7 @@ async function leaderVia(probe: Probe, address: string): Promise<MemberRow | und
 }
 
 const nodeIdIn = (status: RemotingCommand | undefined): string | undefined =>
-  status?.code === 0 ? decodeResponse(KvTable, status.body).table.get('raftmq.nodeId') : undefined
+  status?.code === 0 ? statusIn(status).nodeId || undefined : undefined
 
 /** Whether the node that advertises `address` responds at the same port of `host` instead. */
 async function misadvertisedAt(

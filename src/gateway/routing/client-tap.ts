@@ -4,14 +4,15 @@
  */
 import type { ClientSession } from '../../broker/foundation/api/context.ts'
 import type { CallOutcome, Operation } from '../../broker/foundation/api/operation.ts'
+import type { StatusReport } from '../../net/status/node-status.ts'
 
 export type ExchangeKind = 'send' | 'oneWaySend' | 'other'
 
 export interface ClientTap {
   /** Called for each request. Undefined if the tap has no interest in it. */
   open(client: ClientSession, kind: ExchangeKind): Exchange | undefined
-  /** Added to the node's runtime information. */
-  runtimeInfo(): Readonly<Record<string, number>>
+  /** Added to the node's status. */
+  status(): StatusReport
 }
 
 export interface OperationCall<Request = unknown, Result = unknown> {

@@ -1,19 +1,14 @@
 /** Reads every node once per second, so that pages never wait for a node that is down, and keeps a short history. */
+import { readStatus } from '../../client/admin/base/node-statuses.ts'
 import { clientErrors } from '../../client/core/errors.ts'
 import type { BrokerGroup } from '../../client/core/topic-route.ts'
 import { type Clock, nextTurn, type Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
+import { groupView } from '../../net/status/group-view.ts'
+import type { NodeStatus } from '../../net/status/node-status.ts'
 import type { Cluster, ClusterEvent, SeriesPoint } from '../api/schemas.ts'
-import {
-  type BrokerView,
-  brokerView,
-  isResponding,
-  leaderIn,
-  type NodeReading,
-  type Runtime,
-  seriesPoint,
-} from './broker-view.ts'
+import { brokerView, type BrokerView, type NodeReading, seriesPoint, withoutMoved } from './broker-view.ts'
 import { type ConsoleClient, within } from './cluster-client.ts'
 import { isDenied } from './errors.ts'
 import { clusterHealth } from '../../client/admin/cluster-health.ts'
@@ -94,7 +89,7 @@ const isSlowness = (error: unknown): boolean =>
 interface WatchedGroup {
   registered: BrokerGroup
   registeredAtMs: number
-  readonly nodes: Map<string, { readonly poll: Poll<Runtime>; id: string | undefined }>
+  readonly nodes: Map<string, { readonly poll: Poll<NodeStatus>; id: string | undefined }>
   readonly points: SeriesPoint[]
   /** The readings from which the last chart point was computed. */
   readings: readonly NodeReading[]
@@ -203,7 +198,7 @@ export class ClusterMonitor {
     await this.#registry.refresh(clock, () => client.connection.brokers())
     this.#register()
     const nodes = [...this.#groups.values()].flatMap((group) => [...group.nodes])
-    await Promise.all(nodes.map(([address, { poll }]) => poll.refresh(clock, () => client.admin.runtimeInfo(address))))
+    await Promise.all(nodes.map(([address, { poll }]) => poll.refresh(clock, () => readStatus(client.admin, address))))
     const polls = nodes.map(([, { poll }]) => poll)
     if (polls.some(({ error }) => isDenied(error)) && polls.every(({ value }) => value === undefined)) {
       // Stop polling with this client, which would otherwise fill the brokers' logs with authentication failures.
@@ -268,14 +263,14 @@ export class ClusterMonitor {
       }
       this.#groups.set(registered.brokerName, Object.assign(group, { registered, registeredAtMs: nowMs }))
       for (const address of registered.addresses.values()) {
-        if (!group.nodes.has(address)) group.nodes.set(address, { poll: new Poll<Runtime>(), id: undefined })
+        if (!group.nodes.has(address)) group.nodes.set(address, { poll: new Poll<NodeStatus>(), id: undefined })
       }
     }
     for (const { name, state, members } of expected) {
       if (state === 'removed') this.#groups.delete(name)
       const nodes = this.#groups.get(name)?.nodes
       for (const { id, address } of members) {
-        if (address !== '' && nodes?.has(address) === false) nodes.set(address, { poll: new Poll<Runtime>(), id })
+        if (address !== '' && nodes?.has(address) === false) nodes.set(address, { poll: new Poll<NodeStatus>(), id })
       }
     }
     for (const [name, group] of this.#groups) {
@@ -286,24 +281,18 @@ export class ClusterMonitor {
   #update(group: WatchedGroup, atMs: number, isContinuous: boolean): BrokerView {
     const { brokerName: broker, cluster, addresses } = group.registered
     const brokerIds = new Map(Array.from(addresses, ([brokerId, address]) => [address, brokerId]))
-    for (const node of group.nodes.values()) node.id = node.poll.value?.get('raftmq.nodeId') ?? node.id
+    for (const node of group.nodes.values()) node.id = node.poll.value?.nodeId || node.id
     const all = Array.from(group.nodes, ([address, { poll, id }]): NodeReading => {
       const error = poll.error === undefined ? undefined : errorMessage(poll.error)
-      const { value: runtime, readAtMs, silentMs } = poll
-      return { address, brokerId: brokerIds.get(address), id, runtime, error, readAtMs, silentMs }
+      const { value: status, readAtMs, silentMs } = poll
+      return { address, brokerId: brokerIds.get(address), id, status, error, readAtMs, silentMs }
     })
-    // A node that came back at another address replaces its old one.
-    const readings = all.filter(
-      (node) =>
-        isResponding(node) ||
-        node.id === undefined ||
-        !all.some((other) => other.id === node.id && isResponding(other)),
-    )
+    const readings = withoutMoved(all)
     const view = brokerView({ broker, cluster }, readings)
     for (const address of group.nodes.keys()) {
       if (!brokerIds.has(address) && !view.nodes.some((node) => node.address === address)) group.nodes.delete(address)
     }
-    const leader = leaderIn(readings)
+    const { leader } = groupView(readings)
     const before = group.readings.find(({ address }) => address === leader?.address)
     // A busy leader can miss a round. A point without a new reading would look like an outage.
     const isLate = leader !== undefined && leader.readAtMs === before?.readAtMs

@@ -2,9 +2,9 @@
  * Turns what the nodes of a broker group report into events. That the console has no response from a node proves only
  * that one of the two is slow, so every other event needs the word of a node.
  */
-import { ElectionList } from '../../remoting/bodies/members.ts'
+import { isResponding, type Reported, SILENT_AFTER_MS } from '../../net/status/group-view.ts'
 import type { ClusterEvent, ClusterNode, Mode } from '../api/schemas.ts'
-import { type BrokerView, isResponding, type NodeReading, SILENT_AFTER_MS } from './broker-view.ts'
+import type { BrokerView, NodeReading } from './broker-view.ts'
 
 export interface Change
   extends Pick<ClusterEvent, 'type'>,
@@ -35,7 +35,6 @@ interface KnownNode {
 const FIRST_RESPONSE_MS = 10_000
 
 const nameOf = ({ id, address }: Pick<ClusterNode, 'id' | 'address'>): string => id ?? address ?? ''
-const termOf = ({ runtime }: NodeReading): number => Number(runtime?.get('raftmq.term') ?? 0)
 
 export class GroupTimeline {
   readonly #nodes = new Map<string, KnownNode>()
@@ -96,9 +95,8 @@ export class GroupTimeline {
     }
     const witnesses = readings.filter(isResponding)
     const isHeard =
-      (lastContactMs ?? Infinity) < SILENT_AFTER_MS &&
-      witnesses.some(({ runtime }) => runtime?.get('raftmq.role') === 'leader')
-    const isFollowed = witnesses.some(({ runtime }) => runtime?.get('raftmq.leader') === name)
+      (lastContactMs ?? Infinity) < SILENT_AFTER_MS && witnesses.some(({ status }) => status.role === 'leader')
+    const isFollowed = witnesses.some(({ status }) => status.leader === name)
     if (isHeard || isFollowed || (witnesses.length === 0 && !hasNamesrv)) return []
     this.#nodes.set(name, { ...known, state: 'down' })
     return [down(known)]
@@ -106,18 +104,12 @@ export class GroupTimeline {
 
   #leaderChanges({ view, readings, nowMs }: Observation): Change[] {
     const witnesses = readings.filter(isResponding)
-    const clusterId = witnesses
-      .find(({ runtime }) => runtime?.get('raftmq.clusterId'))
-      ?.runtime?.get('raftmq.clusterId')
+    const clusterId = witnesses.map(({ status }) => status.clusterId).find(Boolean)
     // A group that was founded again counts its terms from the start.
     if (clusterId !== undefined && clusterId !== (this.#clusterId ?? clusterId)) this.#term = 0
     this.#clusterId = clusterId ?? this.#clusterId
-    const elections = witnesses.flatMap(({ runtime, readAtMs }) =>
-      ElectionList.decode(Buffer.from(runtime?.get('raftmq.elections') ?? '[]')).map(({ term, leader, ageMs }) => ({
-        term,
-        leader,
-        ageMs: ageMs + nowMs - readAtMs,
-      })),
+    const elections = witnesses.flatMap(({ status, readAtMs }) =>
+      status.elections.map((election) => ({ ...election, ageMs: election.ageMs + nowMs - readAtMs })),
     )
     const changes: Change[] = []
     // The node that heard of an election first has its time.
@@ -142,15 +134,15 @@ export class GroupTimeline {
     return changes
   }
 
-  #isLost(leader: string, { nodes }: BrokerView, witnesses: readonly NodeReading[]): boolean {
+  #isLost(leader: string, { nodes }: BrokerView, witnesses: readonly Reported<NodeReading>[]): boolean {
     const own = nodes.find((node) => nameOf(node) === leader)
     const hasResigned =
       witnesses.some(({ address }) => address === own?.address) && !/^(?:leader|master)/.test(own?.role ?? '')
-    const leaderless = witnesses.filter(({ runtime }) => runtime?.get('raftmq.leader') === '')
+    const leaderless = witnesses.filter(({ status }) => !status.isStock && status.leader === '')
     return (
       hasResigned ||
       this.#nodes.get(leader)?.state === 'down' ||
-      leaderless.some((witness) => termOf(witness) > this.#term) ||
+      leaderless.some(({ status }) => status.term > this.#term) ||
       leaderless.length * 2 > nodes.length
     )
   }

@@ -1,16 +1,17 @@
 /** How a parent process controls the faults of a node process through `fault-agent.ts`. */
 import { type Clock, sleep } from '../../lib/clock.ts'
+import type { NodeStatus } from '../../net/status/node-status.ts'
 import type { ProcessOptions } from '../../process/node-environment.ts'
 import type { DiskFault } from './faulty-disk.ts'
 import type { NetworkFaults } from './faulty-network.ts'
 
 export type ClientFault = 'lose-send-response' | 'lose-ack'
 
-/** The `raftmq.*` runtime rows that count what each fault has dropped since the process started. */
-export const DROPPED_ROWS: Readonly<Record<ClientFault, string>> = {
+/** The rows of a node's status that count what each fault has dropped since the process started. */
+export const DROPPED_ROWS = {
   'lose-send-response': 'lostSendResponses',
   'lose-ack': 'lostAcks',
-}
+} as const satisfies Record<ClientFault, keyof NodeStatus>
 
 export const isClientFault = (fault: string): fault is ClientFault => Object.hasOwn(DROPPED_ROWS, fault)
 

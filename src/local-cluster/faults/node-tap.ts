@@ -2,9 +2,10 @@
 import type { ClientSession } from '../../broker/foundation/api/context.ts'
 import type { ClientTap, Exchange, ExchangeKind } from '../../gateway/routing/client-tap.ts'
 import type { Clock } from '../../lib/clock.ts'
+import type { StatusReport } from '../../net/status/node-status.ts'
 import { LostAcks } from './lost-acks.ts'
 import { LostResponses } from './lost-responses.ts'
-import { type ClientFault, DROPPED_ROWS } from './node-faults.ts'
+import type { ClientFault } from './node-faults.ts'
 
 export class NodeTap implements ClientTap {
   readonly #responses = new LostResponses()
@@ -28,8 +29,8 @@ export class NodeTap implements ClientTap {
     return { call: (call, execute) => execute(this.#responses.around(call)), ...UNSEEN }
   }
 
-  runtimeInfo(): Readonly<Record<string, number>> {
-    return { [DROPPED_ROWS['lose-send-response']]: this.#responses.count, [DROPPED_ROWS['lose-ack']]: this.#acks.count }
+  status(): StatusReport {
+    return { lostSendResponses: this.#responses.count, lostAcks: this.#acks.count }
   }
 }
 

@@ -66,8 +66,8 @@ export class Recorder implements ClientTap {
     this.#isMuted = true
   }
 
-  runtimeInfo(): ReturnType<ClientTap['runtimeInfo']> {
-    return this.#faults.runtimeInfo()
+  status(): ReturnType<ClientTap['status']> {
+    return this.#faults.status()
   }
 
   open(client: ClientSession, kind: ExchangeKind): Exchange {

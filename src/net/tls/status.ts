@@ -3,7 +3,7 @@
  */
 import type { X509Certificate } from 'node:crypto'
 import type { Metric } from '../metrics/exposition.ts'
-import { bodyOf, integer, listOf, objectOf, type Of, optional, required, text } from '../shape.ts'
+import { integer, listOf, objectOf, type Of, optional, required, text } from '../shape.ts'
 import { expiryMsOf, issuersOf, subjectOf } from './chain.ts'
 
 /** How long before expiry a certificate should be renewed. `deploy/prometheus/alerts.yml` has the same value. */
@@ -29,9 +29,6 @@ export const TlsStatus = objectOf({
   trusted: required(listOf(CertificateSummary)),
 })
 export type TlsStatus = Of<typeof TlsStatus>
-
-/** The row `raftmq.tls` of a broker's runtime information. It is empty without certificate files. */
-export const TlsStatusRow = bodyOf(TlsStatus)
 
 const summaryOf = (certificate: X509Certificate): CertificateSummary => ({
   expiresAtMs: expiryMsOf(certificate),

@@ -1,6 +1,5 @@
 /** RaftMQ extension bodies exchanged by name servers, brokers and tools. */
 import {
-  bodyOf,
   defineBody,
   flag,
   integer,
@@ -50,11 +49,3 @@ export const NamesrvReport = defineBody({
   tls: optional(TlsStatus),
 })
 export type NamesrvReport = Of<typeof NamesrvReport>
-
-/** The row `raftmq.namesrvRejections` of a broker's runtime information. */
-export const NamesrvRejections = bodyOf(listOf(objectOf({ namesrv: required(text), reason: required(text) })))
-export type NamesrvRejections = ReturnType<typeof NamesrvRejections.decode>
-
-/** The rows `raftmq.peerRejections` and `raftmq.dialFailures`: members with which a handshake or a connection fails. */
-export const PeerRejections = bodyOf(listOf(objectOf({ peer: required(text), reason: required(text) })))
-export type PeerRejections = ReturnType<typeof PeerRejections.decode>

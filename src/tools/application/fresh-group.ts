@@ -8,7 +8,7 @@ import { type Conditions, delayFaults } from '../../local-cluster/faults/delays.
 import { ProcessCluster } from '../../local-cluster/process-cluster.ts'
 import { ProcessFaults } from '../../local-cluster/process-faults.ts'
 import { atExit } from '../../process/at-exit.ts'
-import { untilMode } from '../compare/runtime.ts'
+import { untilMode } from '../compare/poll-nodes.ts'
 import { processTarget } from '../faults/local.ts'
 import { type Fault, planFaults } from '../faults/plan.ts'
 import { analyzeTraffic } from '../traffic/analyze.ts'

@@ -16,12 +16,12 @@ export async function runningGroup(
   const connection = new AdminConnection({ ...access, clock, log: silentLog })
   const watcher = new GroupWatcher(clock, connection, plan.broker)
   /** By process, because a restart resets them. */
-  const totals = (names: readonly string[]): ReadonlyMap<string, number> =>
+  const totals = (names: (typeof COUNTERS)['sent' | 'any']): ReadonlyMap<string, number> =>
     new Map(
       watcher.view(-Infinity).nodes.flatMap(({ address }) => {
-        const runtime = watcher.lastOf(address ?? '')?.runtime
-        const sum = names.reduce((total, name) => total + Number(runtime?.get(name) ?? 0), 0)
-        return runtime === undefined ? [] : [[processOf(address ?? '', runtime), sum]]
+        const status = watcher.lastOf(address ?? '')?.status
+        const sum = names.reduce((total, name) => total + (status?.[name] ?? 0), 0)
+        return status === undefined ? [] : [[processOf(address ?? '', status), sum]]
       }),
     )
   // The first poll only finds the nodes.

@@ -1,6 +1,7 @@
 /** Backs up a running broker group to an object store, by continuing its chain or by starting one. */
 import type { ExternalMessages } from '../../broker/foundation/maintenance/backups.ts'
 import { leaderAddress } from '../../client/admin/base/connection.ts'
+import { readStatus } from '../../client/admin/base/node-statuses.ts'
 import { Admin } from '../../client/index.ts'
 import { commandWord } from '../../lib/command-word.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
@@ -66,16 +67,16 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
   const { connection, passphrase, onNewChain, logObjectBytes: maxLogBytes = LOG_OBJECT_BYTES } = deps
   const broker = deps.group.brokerName
   const { storeName } = deps
-  const runtime = await new Admin(connection).runtimeInfo(leaderAddress(deps.group))
+  const { clusterId } = await readStatus(new Admin(connection), leaderAddress(deps.group))
   // The tag distinguishes a group from its restored copies, which have the same name.
-  const tag = tagOfClusterId(runtime.get('raftmq.clusterId') ?? '')
-  const known = await knownStores(connection, deps.group, runtime)
+  const tag = tagOfClusterId(clusterId)
+  const known = await knownStores(connection, deps.group)
   const { chains } = await backupsOf(deps, broker)
-  if (chains.length === 0 && (deps.requiresExisting === true || known?.has(storeName) === true)) {
+  if (chains.length === 0 && (deps.requiresExisting === true || known.has(storeName))) {
     const forget = `. If the earlier backups are gone for good, run raftmq backup forget ${commandWord(storeName)} --broker ${commandWord(broker)}`
     throw backupErrors.create(
       'BACKUP_NOT_FOUND',
-      `${deps.store.url} has no backup of ${broker}; check that it is mounted, and is the right store${known?.has(storeName) === true ? forget : ''}`,
+      `${deps.store.url} has no backup of ${broker}; check that it is mounted, and is the right store${known.has(storeName) ? forget : ''}`,
     )
   }
   let cursor = deps.isIncremental ? await resume(deps, chains, tag) : undefined
@@ -136,7 +137,7 @@ export async function extendChain(deps: ExtendChainDeps): Promise<ChainBackup> {
     await recordBackups(deps, stored)
     const own = stored.chains.filter(({ name }) => tagOfChain(name) === tag).flatMap(({ objects }) => objects)
     const sinceMs = own.reduce((oldest, each) => Math.min(oldest, isSnapshot(each) ? each.createdMs : oldest), Infinity)
-    if (known !== undefined && known.get(storeName) !== sinceMs) {
+    if (known.get(storeName) !== sinceMs) {
       await recordStore(connection, broker, storeName, sinceMs)
     }
     return backup

@@ -2,17 +2,11 @@
 import type { AdminConnection } from '../../client/admin/base/connection.ts'
 import type { BrokerGroup } from '../../client/core/topic-route.ts'
 import { maintenanceContracts } from '../../domain/contracts/maintenance.ts'
-import { allows } from '../../domain/feature-levels.ts'
 
 const { listBackupStores, recordBackupStore, forgetBackupStore } = maintenanceContracts
 
-/** By store, the time of the oldest backup. Undefined if the feature level in `runtime` has no such table. */
-export async function knownStores(
-  connection: AdminConnection,
-  group: BrokerGroup,
-  runtime: ReadonlyMap<string, string>,
-): Promise<Map<string, number> | undefined> {
-  if (!allows(Number(runtime.get('raftmq.featureLevel')), 'backupStores')) return undefined
+/** By store, the time of the oldest backup. */
+export async function knownStores(connection: AdminConnection, group: BrokerGroup): Promise<Map<string, number>> {
   const { stores } = await connection.call(group, listBackupStores, {})
   return new Map(stores.map(({ store, sinceMs }) => [store, sinceMs]))
 }

@@ -1,12 +1,12 @@
 /** One run of the chaos panel: a `CheckedLoad` on a new topic, its faults, and what the panel shows of them. */
 import { AdminConnection } from '../../client/admin/base/connection.ts'
 import { BrokerStats } from '../../client/admin/brokers/broker-stats.ts'
-import type { LossStatus } from '../../client/admin/brokers/loss-status.ts'
 import { Admin } from '../../client/index.ts'
 import type { ChaosEvent, ChaosLoad, ChaosState } from '../../http-api/api/chaos.ts'
 import { present } from '../../lib/assert.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
+import type { LossStatus } from '../../net/status/loss-status.ts'
 import { type Fault, type LossLimits, lossLimits } from '../faults/plan.ts'
 import type { ObservedRound } from '../faults/rounds.ts'
 import { temporaryHistory } from '../load/history.ts'

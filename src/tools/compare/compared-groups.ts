@@ -1,6 +1,7 @@
 /** The broker groups that `raftmq compare` measures, as real processes with one directory per group. */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { readNodes } from '../../client/admin/base/node-statuses.ts'
 import { Admin, setGroupMode } from '../../client/index.ts'
 import { ProcessFaults } from '../../local-cluster/process-faults.ts'
 import { processTarget } from '../faults/local.ts'
@@ -11,7 +12,7 @@ import { type Conditions, delayFaults } from '../../local-cluster/faults/delays.
 import type { Setup } from './setups.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { ProcessCluster } from '../../local-cluster/process-cluster.ts'
-import { untilMode } from './runtime.ts'
+import { untilMode } from './poll-nodes.ts'
 import { readProcFile } from '../../lib/platform.ts'
 
 export interface ComparedGroupsDeps {
@@ -103,8 +104,8 @@ class ComparedGroup implements Group {
     const bytes = counted.reduce<number>((sum, one) => sum + (one ?? 0), 0)
     // The counter needs Linux and stays at zero on tmpfs; fall back to the log sizes.
     if (bytes > 0 && !counted.includes(undefined)) return { bytes, from: 'system' }
-    const nodes = await this.#admin.nodes()
-    const ends = nodes.map(({ runtime }) => Number(runtime?.get('raftmq.endOffset') ?? 0))
+    const nodes = await readNodes(this.#admin)
+    const ends = nodes.map(({ status }) => status?.endOffset ?? 0)
     return { bytes: ends.reduce((sum, end) => sum + end, 0), from: 'logs' }
   }
 

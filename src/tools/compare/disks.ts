@@ -2,8 +2,8 @@
  * Keeps the load of a comparison from filling the disks of a running group, or from pushing out unconsumed messages.
  */
 import { formatBytes } from '../../lib/format-bytes.ts'
+import type { NodeStatus } from '../../net/status/node-status.ts'
 import { comparedGroupErrors } from './group.ts'
-import type { Runtime } from './runtime.ts'
 
 export interface DiskPolicy {
   /** `diskSpaceCleanForciblyRatio` */
@@ -33,10 +33,10 @@ export function diskText(policy: DiskPolicy): string {
 }
 
 /** @throws `COMPARE_REFUSED` */
-export function checkDisks(nodes: readonly Runtime[], broker: string, policy: DiskPolicy): void {
+export function checkDisks(nodes: readonly NodeStatus[], broker: string, policy: DiskPolicy): void {
   const limitRatio = deletesUnconsumed(policy) ? policy.forciblyPercent / 100 : 1
   for (const node of nodes) {
-    const usedRatio = Number(node.get('commitLogDiskRatio'))
+    const usedRatio = node.commitLogDiskRatio ?? Number.NaN
     const totalBytes = totalBytesOf(node)
     const reserveBytes = Math.min(RESERVE_BYTES, RESERVE_FRACTION * totalBytes)
     if ((limitRatio - usedRatio) * totalBytes > reserveBytes) continue
@@ -44,15 +44,14 @@ export function checkDisks(nodes: readonly Runtime[], broker: string, policy: Di
       limitRatio === 1 ? 'it is full' : `${policy.forciblyPercent}%, above which the group deletes unconsumed messages`
     throw comparedGroupErrors.create(
       'COMPARE_REFUSED',
-      `the disk of ${broker} ${node.get('raftmq.nodeId')} is ${Math.floor(usedRatio * 100)}% full, and a comparison ` +
+      `the disk of ${broker} ${node.nodeId} is ${Math.floor(usedRatio * 100)}% full, and a comparison ` +
         `stops ${formatBytes(reserveBytes)} before ${limit}; add space`,
     )
   }
 }
 
 /** Nodes report it only as RocketMQ's text, such as `Total : 251.9 GiB, Free : 41.0 GiB.` */
-function totalBytesOf(node: Runtime): number {
-  const [, amount, prefix = ''] =
-    /^Total : ([\d.]+) (?:([KMGTPE])i)?B/.exec(node.get('commitLogDirCapacity') ?? '') ?? []
+function totalBytesOf(node: NodeStatus): number {
+  const [, amount, prefix = ''] = /^Total : ([\d.]+) (?:([KMGTPE])i)?B/.exec(node.commitLogDirCapacity) ?? []
   return Number(amount) * 1_024 ** (prefix === '' ? 0 : 'KMGTPE'.indexOf(prefix) + 1)
 }

@@ -1,6 +1,6 @@
 /** The schema of `compare.json`. */
-import type { LossStatus } from '../../client/admin/brokers/loss-status.ts'
 import type { Conditions } from '../../local-cluster/faults/delays.ts'
+import type { LossStatus } from '../../net/status/loss-status.ts'
 import type { MachineFacts } from '../report/machine.ts'
 import type { Parameters, Step } from './plan.ts'
 import type { Fault, Setup } from './setups.ts'

@@ -8,6 +8,7 @@ import { maintenanceContracts } from '../../domain/contracts/maintenance.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage, toError } from '../../lib/errors.ts'
 import { retryTopic } from '../../message/topic-name.ts'
+import type { NodeStatus } from '../../net/status/node-status.ts'
 import { retryUntilSuccess } from '../load/retry-until.ts'
 import type { ClusterAccess } from '../load/topic-follower.ts'
 import { present } from '../../lib/assert.ts'
@@ -19,7 +20,7 @@ import { BrokerStats } from '../../client/admin/brokers/broker-stats.ts'
 import { abandonedTopics, TOPIC_PREFIX } from './abandoned-topics.ts'
 import { checkDisks, type DiskPolicy, diskPolicyOf, diskText } from './disks.ts'
 import { comparedGroupErrors, type Group, type Groups, readerGroup, type StepRounds } from './group.ts'
-import { pollNodes, type Runtime } from './runtime.ts'
+import { pollNodes } from './poll-nodes.ts'
 import {
   type Fault,
   FAULT_NAMES,
@@ -71,57 +72,53 @@ export async function inspectGroup(
   const { clock, access, isForced, kills } = deps
   const { broker, size, mode, limits } = await planFaults({ ...deps, faults: [] })
   if (mode === null) throw refused(`${broker} is not a RaftMQ group, so it cannot change its mode temporarily`)
-  const connection = new AdminConnection({ ...access, clock })
-  try {
-    const admin = new Admin(connection)
-    const abandoned = await abandonedTopics({
-      admin,
-      clock,
-      broker,
-      quietMs: MODE_TIMEOUT_MS + 1_000,
-      print: deps.print,
-    })
-    const { signal } = new AbortController()
-    const [leader, all] = await pollNodes({ admin, clock, signal, broker }, (...found) => found)
-    const nodes = votersOf(leader).length
-    if (kills > 0 && nodes < 3) throw refused(`${broker} has too few voters (${nodes}) for a failover; pass --kills 0`)
-    const config = await new BrokerStats(connection).config(broker)
-    const diskPolicy = diskPolicyOf(config)
-    checkDisks(all, broker, diskPolicy)
-    // The last topic of a killed comparison has recent messages, which must not count as those of another producer.
-    await connection.call(broker, maintenanceContracts.checkTemporaryMode, {
-      topic: abandoned.at(-1) ?? TOPIC_PREFIX,
-      isForced,
-    })
-    const { lines: faultLines, ...faults } = kills > 0 ? await planSupported(deps) : NO_FAULTS
-    // Read the group's own mode again. Before the wait for abandoned topics, it may still have been in the temporary
-    // mode of a killed comparison.
-    const own = abandoned.length === 0 ? mode : ((await planFaults({ ...deps, faults: [] })).mode ?? mode)
-    const lines = [
-      `This switches ${broker} through every flush and replication mode. Until it ends, the group can lose acknowledged messages.`,
-      `The group returns to flush ${own.flush}, replication ${own.replication} after each step, and by itself within ${MODE_TIMEOUT_MS / 1_000} s if this command dies.`,
-      isForced
-        ? 'With --force, the messages of other producers are at risk too, and they distort the results.'
-        : 'If another producer appears, its send is rejected as busy, the group returns at once, and the comparison stops.',
-      `The load saturates the group, in topics named ${TOPIC_PREFIX}* that are then deleted. It can add gigabytes to the log ` +
-        `of each node, which stay until retention removes them. ${diskText(diskPolicy)}`,
-      ...abandoned.map(
-        (topic) => `It first deletes the topic and the consumer group ${topic}, which an earlier comparison has left.`,
-      ),
-      ...faultLines,
-    ]
-    return {
-      ...faults,
-      broker,
-      nodes,
-      size,
-      bounds: limits,
-      diskPolicy,
-      abandoned,
-      lines,
-    }
-  } finally {
-    connection.close()
+  using connection = new AdminConnection({ ...access, clock })
+  const admin = new Admin(connection)
+  const abandoned = await abandonedTopics({
+    admin,
+    clock,
+    broker,
+    quietMs: MODE_TIMEOUT_MS + 1_000,
+    print: deps.print,
+  })
+  const { signal } = new AbortController()
+  const [leader, all] = await pollNodes({ admin, clock, signal, broker }, (...found) => found)
+  const nodes = leader.voters.length
+  if (kills > 0 && nodes < 3) throw refused(`${broker} has too few voters (${nodes}) for a failover; pass --kills 0`)
+  const config = await new BrokerStats(connection).config(broker)
+  const diskPolicy = diskPolicyOf(config)
+  checkDisks(all, broker, diskPolicy)
+  // The last topic of a killed comparison has recent messages, which must not count as those of another producer.
+  await connection.call(broker, maintenanceContracts.checkTemporaryMode, {
+    topic: abandoned.at(-1) ?? TOPIC_PREFIX,
+    isForced,
+  })
+  const { lines: faultLines, ...faults } = kills > 0 ? await planSupported(deps) : NO_FAULTS
+  // Read the group's own mode again. Before the wait for abandoned topics, it may still have been in the temporary
+  // mode of a killed comparison.
+  const own = abandoned.length === 0 ? mode : ((await planFaults({ ...deps, faults: [] })).mode ?? mode)
+  const lines = [
+    `This switches ${broker} through every flush and replication mode. Until it ends, the group can lose acknowledged messages.`,
+    `The group returns to flush ${own.flush}, replication ${own.replication} after each step, and by itself within ${MODE_TIMEOUT_MS / 1_000} s if this command dies.`,
+    isForced
+      ? 'With --force, the messages of other producers are at risk too, and they distort the results.'
+      : 'If another producer appears, its send is rejected as busy, the group returns at once, and the comparison stops.',
+    `The load saturates the group, in topics named ${TOPIC_PREFIX}* that are then deleted. It can add gigabytes to the log ` +
+      `of each node, which stay until retention removes them. ${diskText(diskPolicy)}`,
+    ...abandoned.map(
+      (topic) => `It first deletes the topic and the consumer group ${topic}, which an earlier comparison has left.`,
+    ),
+    ...faultLines,
+  ]
+  return {
+    ...faults,
+    broker,
+    nodes,
+    size,
+    bounds: limits,
+    diskPolicy,
+    abandoned,
+    lines,
   }
 }
 
@@ -160,18 +157,10 @@ async function planSupported(deps: Omit<PlanDeps, 'faults'>): Promise<SupportedF
   }
 }
 
-const votersOf = (leader: Runtime): readonly string[] => leader.get('raftmq.voters')?.split(',') ?? []
-
 /** Whether every voter responds, follows the leader and has its whole log. */
-const isComplete = (leader: Runtime, all: readonly Runtime[]): boolean =>
-  votersOf(leader).every((id) =>
-    all.some(
-      (node) =>
-        node.get('raftmq.nodeId') === id &&
-        node.get('raftmq.leader') === leader.get('raftmq.nodeId') &&
-        node.get('raftmq.isSynced') === 'true' &&
-        node.get('raftmq.trusted') === 'true',
-    ),
+const isComplete = (leader: NodeStatus, all: readonly NodeStatus[]): boolean =>
+  leader.voters.every((id) =>
+    all.some((node) => node.nodeId === id && node.leader === leader.nodeId && node.isSynced && node.trusted),
   )
 
 export class RunningGroups implements Groups {
@@ -249,7 +238,7 @@ class RunningGroup implements Group {
       checkDisks(all, this.#deps.inspection.broker, this.#deps.inspection.diskPolicy)
       // Multiply the leader's log by the number of nodes, so that a node that is slow to respond does not change the
       // sum.
-      return { bytes: Number(leader.get('raftmq.endOffset')) * this.#setup.nodes, from: 'logs' } as const
+      return { bytes: leader.endOffset * this.#setup.nodes, from: 'logs' } as const
     })
   }
 
@@ -362,7 +351,7 @@ class RunningGroup implements Group {
     if (refusal !== undefined) throw refusal
   }
 
-  #poll<T>(read: (leader: Runtime, all: readonly Runtime[]) => T | undefined): Promise<T> {
+  #poll<T>(read: (leader: NodeStatus, all: readonly NodeStatus[]) => T | undefined): Promise<T> {
     const { clock, inspection } = this.#deps
     return pollNodes({ admin: this.#admin, clock, signal: this.signal, broker: inspection.broker }, read)
   }

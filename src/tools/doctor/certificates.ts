@@ -1,28 +1,23 @@
 /** The check of `raftmq doctor` for certificates that expire soon or are unusable (docs/operations/tls.md). */
 import { type CertificateSummary, EXPIRY_WARNING_MS } from '../../net/tls/status.ts'
 import { nodeTls } from '../certificates/servers.ts'
+import type { Finding } from './finding.ts'
 import type { Observation } from './observe.ts'
-
-interface CertificateFinding {
-  readonly severity: 'error' | 'warning' | 'skipped'
-  readonly problem: string
-  readonly fix: string
-}
 
 const GUIDE = '(docs/operations/tls.md)'
 const RENEW = `Run "raftmq cert renew" and install the new node.pem ${GUIDE}.`
 const ROTATE = `Replace the CA with "raftmq cert rotate-ca trust" ${GUIDE}.`
 const DROP = `Finish the rotation, or remove that CA from tls.server.trustCertPath ${GUIDE}.`
 
-export function certificates({ namesrvs, nodes, nowMs }: Observation): CertificateFinding[] {
+export function certificates({ namesrvs, nodes, nowMs }: Observation): Finding[] {
   const servers = [
     ...namesrvs.map(({ address, tls, error }) => ({ name: `name server ${address}`, status: tls, error })),
     ...nodes.map(nodeTls),
   ]
   /** Servers share CAs, and those on one host share a certificate, so equal findings are merged. */
-  const findings = new Map<string, CertificateFinding>()
+  const findings = new Map<string, Finding>()
   for (const { name, status, error } of servers) {
-    const add = (severity: CertificateFinding['severity'], problem: string, fix: string): void => {
+    const add = (severity: Finding['severity'], problem: string, fix: string): void => {
       const earlier = findings.get(problem + fix)
       findings.set(problem + fix, {
         severity,

@@ -3,22 +3,16 @@ import { AGE_KEY, BUILT_IN_AGE } from '../../broker/foundation/config/built-in-a
 import { isLiveSetting } from '../../broker/foundation/config/live-configuration.ts'
 import { brokerOptionTable } from '../../broker/foundation/config/options-table.ts'
 import { parseAddress } from '../../broker/foundation/config/options-values.ts'
-import { parseLosses, parseSaver } from '../../client/admin/brokers/loss-status.ts'
 import { pendingUpgrade } from '../../client/admin/brokers/pending-upgrade.ts'
 import { describeLoss, lossFactsOf, stepTexts } from '../../domain/loss-description.ts'
 import { Perm } from '../../domain/topic-flags.ts'
 import { isLoopback } from '../../lib/hosts.ts'
 import type { OptionTable } from '../../lib/options.ts'
 import { commandText } from '../../lib/command-word.ts'
-import type { CpuPressure } from '../../net/metrics/cpu-pressure.ts'
-import { FollowerList } from '../../remoting/bodies/members.ts'
-import { PeerRejections } from '../../remoting/bodies/namesrv.ts'
-import { OverriddenSettings } from '../../remoting/bodies/settings.ts'
-import { FailingTasks } from '../../remoting/bodies/tasks.ts'
+import { groupView, groupViews, hasStatus, leadersAmong, type Reported } from '../../net/status/group-view.ts'
 import { ResponseCode } from '../../remoting/codes.ts'
 import { certificates } from './certificates.ts'
 import type { Observation, ObservedNode } from './observe.ts'
-import { UsageReport } from '../../remoting/bodies/usage.ts'
 import { retention } from './retention.ts'
 import { stockClients } from './stock-clients.ts'
 import { consumerGroups } from './consumer-groups.ts'
@@ -57,6 +51,7 @@ const error = finding('error')
 const warning = finding('warning')
 const skipped = finding('skipped')
 
+type Responding = Reported<ObservedNode>
 type Check = (observation: Observation) => Iterable<Finding>
 
 const checks: Readonly<Record<string, Check>> = {
@@ -92,24 +87,16 @@ export function diagnose(observation: Observation): readonly CheckResult[] {
 }
 
 const hostOf = (address: string): string => parseAddress(address)?.host ?? address
-const row = (node: ObservedNode, key: string): string => node.runtime?.get(`raftmq.${key}`) ?? ''
 const setting = ({ config }: Pick<ObservedNode, 'config'>, key: string): string => config?.get(key) ?? ''
-const nameOf = (node: ObservedNode): string => `${node.brokerName} ${row(node, 'nodeId') || node.address}`
-const responding = ({ nodes }: Observation): ObservedNode[] => nodes.filter(({ runtime }) => runtime !== undefined)
+const nameOf = (node: ObservedNode): string => `${node.brokerName} ${node.status?.nodeId || node.address}`
+const responding = ({ nodes }: Observation): Responding[] => nodes.filter(hasStatus)
 
 /** Matches the system's errors, and the client's descriptions of them. */
 const isLookupFailure = (reason = ''): boolean => /ENOTFOUND|EAI_|host not found|DNS failure/.test(reason)
 const LOOKUP_FIX = 'Repair name resolution on that host: check its DNS servers, and that the name has a record.'
 const LOCAL_LOOKUP_FIX = LOOKUP_FIX.replace('that host', 'this host')
 
-const unresolvedPeers = (node: ObservedNode): PeerRejections =>
-  PeerRejections.decode(Buffer.from(row(node, 'dialFailures') || '[]')).filter(({ reason }) => isLookupFailure(reason))
-
-function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): Map<string, T[]> {
-  const groups = new Map<string, T[]>()
-  for (const item of items) groups.set(keyOf(item), [...(groups.get(keyOf(item)) ?? []), item])
-  return groups
-}
+const unresolvedPeers = ({ status }: Responding) => status.dialFailures.filter(({ reason }) => isLookupFailure(reason))
 
 function needsNodes(check: Check): Check {
   const none = [skipped('no broker node reported its status', 'Fix the findings above and run the command again.')]
@@ -120,7 +107,7 @@ function* nameServers({ namesrvs, nodes, problems }: Observation): Iterable<Find
   for (const { kind, subject, problem, fix } of problems) {
     if (kind === 'nameServerMissing' && !namesrvs.some(({ address }) => address === subject)) yield error(problem, fix)
   }
-  const expected = groupBy(nodes, ({ brokerName }) => brokerName)
+  const expected = Map.groupBy(nodes, ({ brokerName }) => brokerName)
   for (const { address, error: reason, groups, rejected } of namesrvs) {
     if (reason !== undefined) {
       yield error(
@@ -161,16 +148,15 @@ const ACCESS_KEYS = ['authenticationEnabled', 'authorizationEnabled', 'aclEnable
 
 const groupOf = ({ brokerName }: ObservedNode): string => brokerName
 /** A stock broker has users of its own, whatever its cluster. */
-const usersOf = (node: ObservedNode): string =>
-  row(node, 'nodeId') === '' ? `RocketMQ ${node.brokerName}` : node.cluster
+const usersOf = (node: Responding): string => (node.status.isStock ? `RocketMQ ${node.brokerName}` : node.cluster)
 
 function* brokerGroups(observation: Observation): Iterable<Finding> {
   for (const { kind, severity, problem, fix } of observation.problems) {
     if (kind !== 'nameServerMissing') yield { severity, problem, fix }
   }
   if (observation.nodes.length === 0) yield skipped('no broker node is registered', 'Fix the findings above.')
-  const leaders = responding(observation).filter(({ brokerId, config }) => brokerId === 0 && config !== undefined)
-  for (const members of groupBy(leaders, ({ cluster }) => cluster).values()) {
+  const leaders = leadersAmong(observation.nodes).filter(({ config }) => config !== undefined)
+  for (const members of Map.groupBy(leaders, ({ cluster }) => cluster).values()) {
     for (const key of ACCESS_KEYS) {
       const knowing = members.filter(({ config }) => config?.has(key))
       const values = describeValues(knowing, (node) => setting(node, key), groupOf)
@@ -193,12 +179,10 @@ function* brokerGroups(observation: Observation): Iterable<Finding> {
 
 /** A loss is never an error here: it stays on record, and must not keep a healthy group from being upgraded. */
 function* lostMessages(observation: Observation): Iterable<Finding> {
-  for (const [group, members] of groupBy(responding(observation), groupOf)) {
-    // The node with the highest commit index knows the most, also while there is no leader.
-    const newest = members.reduce((a, b) => (Number(row(b, 'commitIndex')) > Number(row(a, 'commitIndex')) ? b : a))
-    const savers = new Map(members.map((node) => [row(node, 'nodeId'), parseSaver((key) => row(node, key))]))
-    for (const loss of parseLosses(row(newest, 'losses') || null)) {
-      const description = describeLoss(lossFactsOf(loss, (node) => savers.get(node)))
+  for (const [group, { nodes, source }] of groupViews(observation.nodes)) {
+    const saverOf = (id: string) => nodes.find(({ status }) => status?.nodeId === id)?.status
+    for (const loss of source?.status.losses ?? []) {
+      const description = describeLoss(lossFactsOf(loss, saverOf))
       if (description.severity === 'none') continue
       yield warning(`${group}: ${description.summary}`, stepTexts(description).join(' '))
     }
@@ -231,10 +215,9 @@ function* mirrors(observation: Observation): Iterable<Finding> {
  */
 function hasLeft(nodes: readonly ObservedNode[], silent: ObservedNode): boolean {
   const members = nodes.filter(({ brokerName }) => brokerName === silent.brokerName)
-  const leader = members.find((node) => row(node, 'role') === 'leader')
-  if (leader === undefined) return false
-  const followers = FollowerList.decode(Buffer.from(row(leader, 'followers') || '[]'))
-  return followers.every(({ id }) => members.some((node) => row(node, 'nodeId') === id))
+  const leader = groupView(members).leader?.status
+  if (leader === undefined || leader.isStock) return false
+  return leader.followers.every(({ id }) => members.some(({ status }) => status?.nodeId === id))
 }
 
 /** The check of broker groups reports such a leader with the cause, so the other checks must not guess another. */
@@ -243,7 +226,7 @@ const hasUnreachableLeader = ({ problems }: Observation, group: string): boolean
 /** Followers that are silent too most likely share the leader's cause. */
 const withoutHiddenNodes = (observation: Observation): ObservedNode[] =>
   observation.nodes.filter(
-    ({ runtime, brokerName }) => runtime !== undefined || !hasUnreachableLeader(observation, brokerName),
+    ({ status, brokerName }) => status !== undefined || !hasUnreachableLeader(observation, brokerName),
   )
 
 function* advertisedAddresses(observation: Observation): Iterable<Finding> {
@@ -273,12 +256,12 @@ function* advertisedAddresses(observation: Observation): Iterable<Finding> {
         `${nameOf(node)} rejected the status request: ${node.error}`,
         'Run this command as an administrator: set RAFTMQ_ACCESS_KEY and RAFTMQ_SECRET_KEY_FILE.',
       )
-    } else if (node.runtime === undefined && hasLeft(nodes, node)) {
+    } else if (node.status === undefined && hasLeft(nodes, node)) {
       yield warning(
         `${address} is registered for ${brokerName}, but is not a member and does not respond`,
         'If it was removed or replaced, the name servers forget it within two minutes.',
       )
-    } else if (node.runtime === undefined) {
+    } else if (node.status === undefined) {
       yield error(
         `${brokerName} advertises ${address}, which is unreachable from this host: ${node.error}`,
         isLookupFailure(node.error)
@@ -296,11 +279,9 @@ function* advertisedAddresses(observation: Observation): Iterable<Finding> {
 
 function* replication(observation: Observation): Iterable<Finding> {
   yield* fitnessFindings(observation.nodes)
-  for (const [group, members] of groupBy(responding(observation), ({ brokerName }) => brokerName)) {
+  for (const [group, { nodes: members, leader }] of groupViews(responding(observation))) {
     const hasUnresolved = members.some((node) => unresolvedPeers(node).length > 0)
     for (const node of members) yield* memberFindings(node)
-    // Stock brokers report no role.
-    const leader = members.find((node) => (row(node, 'role') || (node.brokerId === 0 && 'leader')) === 'leader')
     if (leader === undefined && hasUnreachableLeader(observation, group)) {
       yield skipped(`the leader of ${group} has not reported its followers`, 'Fix the findings above.')
       continue
@@ -318,14 +299,14 @@ function* replication(observation: Observation): Iterable<Finding> {
 }
 
 /** The problems that one node reports about its peers and its log. */
-function* memberFindings(node: ObservedNode): Iterable<Finding> {
+function* memberFindings(node: Responding): Iterable<Finding> {
   for (const { peer, reason } of unresolvedPeers(node)) {
     yield error(
       `${nameOf(node)} cannot resolve the name of peer ${peer}: ${reason}`,
       `${LOOKUP_FIX} A stopped container has none.`,
     )
   }
-  for (const { peer, reason } of PeerRejections.decode(Buffer.from(row(node, 'peerRejections') || '[]'))) {
+  for (const { peer, reason } of node.status.peerRejections) {
     yield error(
       `${nameOf(node)} failed the handshake with peer ${peer}: ${reason}`,
       reason.includes('feature level')
@@ -333,36 +314,36 @@ function* memberFindings(node: ObservedNode): Iterable<Finding> {
         : 'Use the same dLegerGroup, cluster secret and certificate authority on all members.',
     )
   }
-  if (row(node, 'isSynced') === 'false' || row(node, 'trusted') === 'false') {
+  if (!node.status.isSynced || !node.status.trusted) {
     yield warning(`${nameOf(node)} has an incomplete log`, 'Restart no other node until it has caught up.')
   }
 }
 
-function* temporaryMode(group: string, leader: ObservedNode): Iterable<Finding> {
-  if (row(leader, 'mode.returnsTo') !== '') {
+function* temporaryMode(group: string, { status: { mode } }: Responding): Iterable<Finding> {
+  if (mode.returnsTo !== '') {
     yield warning(
-      `${group} is in a temporary mode: flush ${row(leader, 'mode.flush')}, replication ${row(leader, 'mode.replication')}`,
-      `Wait for "raftmq compare", or stop it. The group then returns to ${row(leader, 'mode.returnsTo')} by itself.`,
+      `${group} is in a temporary mode: flush ${mode.flush}, replication ${mode.replication}`,
+      `Wait for "raftmq compare", or stop it. The group then returns to ${mode.returnsTo} by itself.`,
     )
   }
 }
 
 /** Whether a group with a leader has enough voters, and all of them follow that leader. */
 function* quorumFindings(
-  leader: ObservedNode,
-  members: readonly ObservedNode[],
+  leader: Responding,
+  members: readonly Responding[],
   hasUnresolved: boolean,
 ): Iterable<Finding> {
   const group = leader.brokerName
-  const voters = row(leader, 'voters').split(',').filter(Boolean)
-  const missing = voters.filter((id) => !members.some((node) => row(node, 'nodeId') === id))
+  const { voters } = leader.status
+  const missing = voters.filter((id) => !members.some(({ status }) => status.nodeId === id))
   if (missing.length > 0) {
     yield error(
       `${group} is missing ${missing.join(', ')} of its ${voters.length} voters`,
       'Start them, each with its own advertised address, or replace them (docs/operations/membership.md).',
     )
   }
-  for (const node of members.filter((member) => row(member, 'role') !== '' && row(member, 'leader') === '')) {
+  for (const node of members.filter(({ status }) => !status.isStock && status.leader === '')) {
     yield error(
       `${nameOf(node)} has no contact with the leader`,
       hasUnresolved
@@ -417,16 +398,17 @@ function* cpu(observation: Observation): Iterable<Finding> {
         'Check its host for a CPU limit, swapping, a hung disk or a paused process (docs/operations/runbook.md#raftmqoverloaded).',
       )
     }
-    const of = (key: keyof CpuPressure): number => Number(row(node, `cpu.${key}`))
-    if (of('throttledPercent') > THROTTLED_WARNING_PERCENT) {
+    if (node.status === undefined) continue
+    const { throttledPercent, limitCores, busyPercent, delayMs } = node.status.cpu
+    if (throttledPercent > THROTTLED_WARNING_PERCENT) {
       yield warning(
-        `${nameOf(node)} is throttled by a CPU limit of ${of('limitCores')} cores in ${of('throttledPercent')}% of the scheduling periods, which also delays its flushes`,
+        `${nameOf(node)} is throttled by a CPU limit of ${limitCores} cores in ${throttledPercent}% of the scheduling periods, which also delays its flushes`,
         'Remove the limit, or raise it to at least one core (docs/operations/runbook.md#raftmqcputhrottled).',
       )
     }
-    if (of('busyPercent') > SATURATED.busyPercent && of('delayMs') > SATURATED.delayMs) {
+    if (busyPercent > SATURATED.busyPercent && delayMs > SATURATED.delayMs) {
       yield warning(
-        `the event loop of ${nameOf(node)} is saturated: it is ${of('busyPercent')}% busy, and timers are ${of('delayMs')} ms late`,
+        `the event loop of ${nameOf(node)} is saturated: it is ${busyPercent}% busy, and timers are ${delayMs} ms late`,
         'Give the node a core of its own, slow the producers with a quota, or add a broker group (docs/operations/runbook.md#raftmqeventloopsaturated).',
       )
     }
@@ -434,7 +416,7 @@ function* cpu(observation: Observation): Iterable<Finding> {
 }
 
 function* fsyncLatency(observation: Observation): Iterable<Finding> {
-  const unmeasured = responding(observation).filter((node) => row(node, 'fsyncP50Ms') === '')
+  const unmeasured = responding(observation).filter(({ status }) => status.fsyncP50Ms === undefined)
   if (unmeasured.length > 0) {
     yield skipped(
       `no flush was measured on ${unmeasured.map(nameOf).join(', ')}`,
@@ -442,10 +424,9 @@ function* fsyncLatency(observation: Observation): Iterable<Finding> {
     )
   }
   for (const node of responding(observation)) {
-    const medianMs = Number(row(node, 'fsyncP50Ms'))
-    const p99Ms = Number(row(node, 'fsyncP99Ms'))
+    const { fsyncP50Ms: medianMs = 0, fsyncP99Ms: p99Ms = 0 } = node.status
     if (!(medianMs > FSYNC_MEDIAN_WARNING_MS || p99Ms > FSYNC_P99_WARNING_MS)) continue
-    const limitCores = Number(row(node, 'cpu.limitCores'))
+    const { limitCores } = node.status.cpu
     const fix = 'Move storePathRootDir to a dedicated local SSD, or consider async flush (docs/concepts/durability.md).'
     yield (medianMs > FSYNC_MEDIAN_ERROR_MS ? error : warning)(
       `${nameOf(node)} flushes slowly: median ${medianMs.toFixed(1)} ms, 99th percentile ${p99Ms.toFixed(1)} ms`,
@@ -457,9 +438,9 @@ function* fsyncLatency(observation: Observation): Iterable<Finding> {
 function* diskSpace(observation: Observation): Iterable<Finding> {
   const fix = 'Add space, or lower fileReservedTime, which then deletes unconsumed messages too.'
   for (const node of responding(observation)) {
-    const percent = Math.floor(Number(node.runtime?.get('commitLogDiskRatio')) * 100)
+    const percent = Math.floor((node.status.commitLogDiskRatio ?? Number.NaN) * 100)
     const limit = Number(setting(node, 'diskSpaceCleanForciblyRatio') || Number.NaN)
-    if (row(node, 'diskFull') === 'true') yield error(`the disk of ${nameOf(node)} is full`, fix)
+    if (node.status.diskFull) yield error(`the disk of ${nameOf(node)} is full`, fix)
     // The built-in age fills the disk up to the limit with segments that it deletes once the space is needed.
     else if (percent - (percent < limit + 5 ? reclaimablePercent(observation, node) : 0) >= limit - 5) {
       const effect =
@@ -485,8 +466,7 @@ const percentOf = ({ bytes, maxBytes }: { bytes: number; maxBytes: number }): nu
 function* memoryBudgets(observation: Observation): Iterable<Finding> {
   const reported = new Set<string>()
   for (const node of responding(observation)) {
-    const text = row(node, 'fullBudgets')
-    for (const budget of text === '' ? [] : UsageReport.decode(Buffer.from(text)).budgets) {
+    for (const budget of node.status.fullBudgets.budgets) {
       const subject = `the ${budget.name} budget of ${node.brokerName}`
       if (reported.has(subject)) continue
       reported.add(subject)
@@ -503,8 +483,7 @@ function* memoryBudgets(observation: Observation): Iterable<Finding> {
 /** Stock brokers do not report their tasks. */
 function* backgroundTasks(observation: Observation): Iterable<Finding> {
   for (const node of responding(observation)) {
-    for (const failure of FailingTasks.decode(Buffer.from(row(node, 'failingTasks') || '[]'))) {
-      const { task, subject, reason, failingForMs, isBug } = failure
+    for (const { task, subject, reason, failingForMs, isBug } of node.status.failingTasks) {
       yield error(
         `the task ${task} of ${nameOf(node)} has been failing for ${Math.round(failingForMs / 1000)} s${subject && ` (${subject})`}: ${reason}`,
         isBug
@@ -526,19 +505,19 @@ function* configurationDrift(observation: Observation): Iterable<Finding> {
   if (unread.length > 0) {
     yield skipped(`cannot read the configuration of ${unread.map(nameOf).join(', ')}`, 'Run as an administrator.')
   }
-  for (const [group, members] of groupBy(nodes, ({ brokerName }) => brokerName)) {
+  for (const [group, { nodes: members, leader }] of groupViews(nodes)) {
     const upgrade = pendingUpgrade(group, members)
     if (upgrade !== undefined) yield warning(upgrade.problem, upgrade.remedy)
     const inEffect = new Map(differences(members, nameOf))
     const readable = members.filter(({ config }) => config !== undefined)
-    for (const key of new Set(readable.flatMap((node) => [...overriddenOf(node).keys()]))) {
+    for (const key of new Set(readable.flatMap(({ status }) => Object.keys(status.overriddenSettings)))) {
       if (!inEffect.has(key)) yield* overriddenSetting(group, readable, key)
     }
     // Versions may have different defaults, and setting the only value that all of them accept would keep the old one.
-    const isUpgrading = new Set(members.map((node) => row(node, 'version'))).size > 1
+    const isUpgrading = new Set(members.map(({ status }) => status.version)).size > 1
     for (const [key, values] of inEffect) {
       const option = Object.hasOwn(table, key) ? table[key] : undefined
-      const value = members.find(({ brokerId }) => brokerId === 0)?.config?.get(key)
+      const value = leader?.config?.get(key)
       const fix =
         option?.isLive === true && option.isSecret !== true && value !== undefined
           ? `Run "${commandText(['raftmq', 'config', 'set', `${key}=${value}`, '--broker', group])}" to give all nodes the leader's value.`
@@ -552,24 +531,20 @@ function* configurationDrift(observation: Observation): Iterable<Finding> {
   for (const [key, values] of differences(observation.namesrvs, ({ address }) => address)) {
     yield warning(`${key} differs between name servers: ${values}`, 'Set the same value on all name servers.')
   }
-  const versions = describeValues(nodes, (node) => row(node, 'version'), nameOf)
+  const versions = describeValues(nodes, ({ status }) => status.version, nameOf)
   if (versions !== undefined) yield warning(`nodes run different versions: ${versions}`, 'Finish the rolling upgrade.')
 }
-
-/** The values of a node's file that are not in effect. */
-const overriddenOf = (node: ObservedNode): ReadonlyMap<string, string> =>
-  OverriddenSettings.decode(Buffer.from(row(node, 'overriddenSettings') || '{}'))
 
 const MODE_KEYS = new Set(['flushDiskType', 'raftReplication'])
 
 /** Reports a setting that has one value in effect on all `members`, and another in some of their files. */
-function* overriddenSetting(group: string, members: readonly ObservedNode[], key: string): Iterable<Finding> {
-  const node = members.find((member) => overriddenOf(member).has(key))
+function* overriddenSetting(group: string, members: readonly Responding[], key: string): Iterable<Finding> {
+  const node = members.find(({ status }) => Object.hasOwn(status.overriddenSettings, key))
   // A temporary mode has a finding of its own, and ends by itself.
-  if (node === undefined || (MODE_KEYS.has(key) && members.some((each) => row(each, 'mode.returnsTo') !== ''))) return
-  const inEffect = (member: ObservedNode): string =>
-    key === AGE_KEY && row(member, 'hasBuiltInAge') === 'true' ? BUILT_IN_AGE : setting(member, key)
-  const inFile = (member: ObservedNode): string => overriddenOf(member).get(key) ?? inEffect(member)
+  if (node === undefined || (MODE_KEYS.has(key) && members.some(({ status }) => status.mode.returnsTo !== ''))) return
+  const inEffect = (member: Responding): string =>
+    key === AGE_KEY && member.status.hasBuiltInAge ? BUILT_IN_AGE : setting(member, key)
+  const inFile = (member: Responding): string => member.status.overriddenSettings[key] ?? inEffect(member)
   const value = inEffect(node)
   const values = describeValues(members, inFile, nameOf)
   const command = settingCommand(group, key, inFile(node))
@@ -613,7 +588,7 @@ function* differences<Server extends Pick<ObservedNode, 'config'>>(
 
 /** Such as `"48" on a, b; "72" on c`. Undefined if all values are equal. */
 function describeValues<T>(items: readonly T[], value: (item: T) => string, name: (item: T) => string) {
-  const groups = [...groupBy(items, value)]
+  const groups = [...Map.groupBy(items, value)]
   if (groups.length <= 1) return undefined
   return groups.map(([text, owners]) => `${JSON.stringify(text)} on ${owners.map(name).join(', ')}`).join('; ')
 }
@@ -625,10 +600,10 @@ const checksCertificates = (server: Pick<ObservedNode, 'config'>): boolean =>
   enforcesTls(server) && setting(server, 'tls.server.need.client.auth') === 'require'
 const isOpen = (server: Pick<ObservedNode, 'config' | 'isOpen'>): boolean =>
   server.isOpen && isExposed(server) && !checksCertificates(server)
-const hasOpenPeerPort = (node: ObservedNode): boolean =>
+const hasOpenPeerPort = (node: Responding): boolean =>
   !isLoopback(hostOf(setting(node, 'raftListen'))) &&
   !enforcesTls(node) &&
-  (row(node, 'hasClusterSecret') === 'false' || setting(node, 'raftPeerSecretRequired') === 'false')
+  (!node.status.hasClusterSecret || setting(node, 'raftPeerSecretRequired') === 'false')
 
 function* unauthenticatedPorts(observation: Observation): Iterable<Finding> {
   const guide = '(docs/operations/security.md)'

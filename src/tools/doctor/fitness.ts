@@ -1,5 +1,5 @@
 /** Names the unfit members of each group and the cause, for `raftmq doctor` and `raftmq status`. */
-import { UnfitMembers } from '../../remoting/bodies/fitness.ts'
+import type { NodeWithStatus } from '../../client/admin/base/node-statuses.ts'
 import type { Finding } from './finding.ts'
 
 const FIXES: ReadonlyMap<string, string> = new Map([
@@ -20,23 +20,16 @@ const FIXES: ReadonlyMap<string, string> = new Map([
 /** Every rolling restart passes through these. */
 const ORDINARY_CAUSES: ReadonlySet<string> = new Set(['catching-up', 'unreachable'])
 
-interface Node {
-  readonly brokerName: string
-  readonly errorCode?: string | undefined
-  readonly runtime?: ReadonlyMap<string, string> | undefined
-}
-
 /**
  * One finding for each unfit member. A member's own report takes precedence over the leader's, because the leader may
  * only see that the member is silent.
  */
-export function fitnessFindings(nodes: readonly Node[]): Finding[] {
+export function fitnessFindings(nodes: readonly NodeWithStatus[]): Finding[] {
   const findings = new Map<string, Finding>()
-  for (const { brokerName, runtime } of nodes) {
-    const unfit = UnfitMembers.decode(Buffer.from(runtime?.get('raftmq.unfitMembers') ?? '[]'))
-    for (const { member, cause, detail } of unfit) {
+  for (const { brokerName, status } of nodes) {
+    for (const { member, cause, detail } of status?.unfitMembers ?? []) {
       const name = `${brokerName} ${member}`
-      if (findings.has(name) && member !== runtime?.get('raftmq.nodeId')) continue
+      if (findings.has(name) && member !== status?.nodeId) continue
       // A stopped node refuses connections, whereas the kernel accepts them for one whose main thread is blocked.
       const isFrozen =
         cause === 'unreachable' &&

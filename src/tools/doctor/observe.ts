@@ -2,13 +2,13 @@
  * Collects what `raftmq doctor` needs to know about a cluster. It only reads, and a failed request is an observation.
  */
 import { Admin } from '../../client/admin/admin.ts'
-import type { BrokerNode } from '../../client/admin/broker-node.ts'
 import { clusterHealth, leaderlessIn } from '../../client/admin/cluster-health.ts'
 import { readConfig } from '../../client/admin/base/config-text.ts'
 import { AdminConnection } from '../../client/admin/base/connection.ts'
 import type { HealthProblem } from '../../client/admin/health-report.ts'
 import { MirrorAdmin, type MirrorListing } from '../../client/admin/migration/mirrors.ts'
 import { NameServers } from '../../client/admin/base/name-servers.ts'
+import { type NodeWithStatus, readNodes, readStatus } from '../../client/admin/base/node-statuses.ts'
 import { moveProgress } from '../../client/admin/topics/static-topics.ts'
 import { succeeded } from '../../client/core/broker-client.ts'
 import type { ClientOptions } from '../../client/core/options.ts'
@@ -16,6 +16,7 @@ import { retentionContracts } from '../../domain/contracts/retention.ts'
 import type { MoveProgress } from '../../domain/contracts/static-topics.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
+import { leadersAmong } from '../../net/status/group-view.ts'
 import type { NamesrvReport } from '../../remoting/bodies/namesrv.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { diagnosesIn } from '../../client/admin/consumer-groups/group-diagnoses.ts'
@@ -40,7 +41,7 @@ export interface ObservedNamesrv extends ObservedServer {
   readonly tls?: NamesrvReport['tls']
 }
 
-export interface ObservedNode extends BrokerNode, ObservedServer {
+export interface ObservedNode extends NodeWithStatus, ObservedServer {
   readonly clockOffset: ClockOffset | undefined
   /** The broker group that answers at the node's `stableAddress`; undefined if none does. */
   readonly stableAddressGroup?: string | undefined
@@ -64,69 +65,61 @@ const REPORT_TIMEOUT_MS = 30_000
 
 type Options = ClientOptions & { readonly clock: Clock }
 
+const nodeCount = ({ groups }: ObservedNamesrv): number => groups.values().reduce((sum, count) => sum + count, 0)
+
 export async function observe(given: Options): Promise<Observation> {
   const options = { requestTimeoutMs: REQUEST_TIMEOUT_MS, ...given }
-  const connection = new AdminConnection(options)
+  using connection = new AdminConnection(options)
   const nowMs = options.clock.nowMs()
-  const anonymous = new AdminConnection({ namesrv: options.namesrv, clock: options.clock, tls: options.tls })
+  using anonymous = new AdminConnection({ namesrv: options.namesrv, clock: options.clock, tls: options.tls })
   const inspect = async (address: string, code: number): Promise<ObservedServer> => {
     const [config, open] = await Promise.all([configOf(connection, address, code), configOf(anonymous, address, code)])
     return { address, config, isOpen: open !== undefined }
   }
-  try {
-    const namesrvs = await Promise.all(
-      connection.options.namesrv.map(async (address) => {
-        const [server, routes] = await Promise.all([
-          inspect(address, RequestCode.GET_NAMESRV_CONFIG),
-          observeRoutes({ ...options, namesrv: address }),
-        ])
-        return { ...server, ...routes }
-      }),
-    )
-    const size = ({ groups }: ObservedNamesrv): number => [...groups.values()].reduce((sum, count) => sum + count, 0)
-    const [fullest] = namesrvs.filter((namesrv) => size(namesrv) > 0).toSorted((a, b) => size(b) - size(a))
-    if (fullest === undefined) return { nowMs, namesrvs, nodes: [], problems: [], moves: [] }
-    const admin = new Admin({ ...options, namesrv: fullest.address })
-    const observeNode = async (node: BrokerNode): Promise<ObservedNode> => {
-      if (node.runtime === undefined) return { ...node, config: undefined, isOpen: false, clockOffset: undefined }
-      const server = await inspect(node.address, RequestCode.GET_BROKER_CONFIG)
-      const stableAddress = server.config?.get('stableAddress') ?? ''
-      const balanced =
-        stableAddress === '' ? undefined : await configOf(connection, stableAddress, RequestCode.GET_BROKER_CONFIG)
-      return {
-        ...node,
-        ...server,
-        stableAddressGroup: balanced?.get('brokerName'),
-        clockOffset: await clockOffset(admin, node.address, options.clock),
-      }
-    }
-    try {
-      const nodes = await Promise.all((await admin.nodes()).map(observeNode))
-      const clusters = [...new Set(nodes.map(({ cluster }) => cluster))]
-      const [{ problems }, ...moves] = await Promise.all([
-        clusterHealth(connection, leaderlessIn(nodes)),
-        ...clusters.map((cluster) => moveProgress(connection, cluster).catch(() => [])),
+  const namesrvs = await Promise.all(
+    connection.options.namesrv.map(async (address) => {
+      const [server, routes] = await Promise.all([
+        inspect(address, RequestCode.GET_NAMESRV_CONFIG),
+        observeRoutes({ ...options, namesrv: address }),
       ])
-      const [retention, diagnoses] = await Promise.all([
-        observeRetention(connection, nodes),
-        observeGroups(connection, nodes),
-      ])
-      const listing = await new MirrorAdmin(connection).list().catch(() => undefined)
-      return { nowMs, namesrvs, nodes, problems, retention, diagnoses, mirrors: listing?.mirrors, moves: moves.flat() }
-    } finally {
-      admin.close()
+      return { ...server, ...routes }
+    }),
+  )
+  const [fullest] = namesrvs.filter((namesrv) => nodeCount(namesrv) > 0).toSorted((a, b) => nodeCount(b) - nodeCount(a))
+  if (fullest === undefined) return { nowMs, namesrvs, nodes: [], problems: [], moves: [] }
+  using admin = new Admin({ ...options, namesrv: fullest.address })
+  const observeNode = async (node: NodeWithStatus): Promise<ObservedNode> => {
+    if (node.status === undefined) return { ...node, config: undefined, isOpen: false, clockOffset: undefined }
+    const server = await inspect(node.address, RequestCode.GET_BROKER_CONFIG)
+    const stableAddress = server.config?.get('stableAddress') ?? ''
+    const balanced =
+      stableAddress === '' ? undefined : await configOf(connection, stableAddress, RequestCode.GET_BROKER_CONFIG)
+    return {
+      ...node,
+      ...server,
+      stableAddressGroup: balanced?.get('brokerName'),
+      clockOffset: await clockOffset(admin, node.address, options.clock),
     }
-  } finally {
-    connection.close()
-    anonymous.close()
   }
+  const nodes = await Promise.all((await readNodes(admin)).map(observeNode))
+  const clusters = [...new Set(nodes.map(({ cluster }) => cluster))]
+  const [{ problems }, ...moves] = await Promise.all([
+    clusterHealth(connection, leaderlessIn(nodes)),
+    ...clusters.map((cluster) => moveProgress(connection, cluster).catch(() => [])),
+  ])
+  const [retention, diagnoses] = await Promise.all([
+    observeRetention(connection, nodes),
+    observeGroups(connection, nodes),
+  ])
+  const listing = await new MirrorAdmin(connection).list().catch(() => undefined)
+  return { nowMs, namesrvs, nodes, problems, retention, diagnoses, mirrors: listing?.mirrors, moves: moves.flat() }
 }
 
 /** Only the leaders of RaftMQ groups that have reported their status are asked. Other checks report the rest. */
-const leadersOf = (nodes: readonly BrokerNode[]): BrokerNode[] =>
-  nodes.filter(({ brokerId, runtime }) => brokerId === 0 && runtime?.has('raftmq.nodeId') === true)
+const leadersOf = (nodes: readonly NodeWithStatus[]): NodeWithStatus[] =>
+  leadersAmong(nodes).filter(({ status }) => !status.isStock)
 
-function observeGroups(connection: AdminConnection, nodes: readonly BrokerNode[]): Promise<ObservedDiagnoses[]> {
+function observeGroups(connection: AdminConnection, nodes: readonly NodeWithStatus[]): Promise<ObservedDiagnoses[]> {
   const reportOf = async (broker: string): Promise<ObservedDiagnoses['report']> =>
     diagnosesIn(connection, await connection.brokerOf(broker), {})
   return Promise.all(
@@ -137,7 +130,7 @@ function observeGroups(connection: AdminConnection, nodes: readonly BrokerNode[]
   )
 }
 
-function observeRetention(connection: AdminConnection, nodes: readonly BrokerNode[]): Promise<ObservedRetention[]> {
+function observeRetention(connection: AdminConnection, nodes: readonly NodeWithStatus[]): Promise<ObservedRetention[]> {
   const reportOf = (broker: string) =>
     connection.call(broker, retentionContracts.getRetentionReport, {}, { timeoutMs: REPORT_TIMEOUT_MS })
   return Promise.all(
@@ -155,20 +148,18 @@ function configOf({ invoke }: AdminConnection, address: string, code: number): P
 }
 
 async function observeRoutes(options: Options): Promise<Omit<ObservedNamesrv, keyof ObservedServer>> {
-  const connection = new AdminConnection(options)
+  using connection = new AdminConnection(options)
   try {
     const [brokers, { rejected, tls }] = await Promise.all([connection.brokers(), new NameServers(connection).report()])
     const groups = new Map(brokers.map(({ brokerName, addresses }) => [brokerName, addresses.size]))
     return { error: undefined, groups, rejected, tls }
   } catch (error) {
     return { error: errorMessage(error), groups: new Map(), rejected: [] }
-  } finally {
-    connection.close()
   }
 }
 
 async function clockOffset(admin: Admin, address: string, clock: Clock): Promise<ClockOffset | undefined> {
   const sentMs = clock.nowMs()
-  const runtime = await admin.runtimeInfo(address).catch(() => undefined)
-  return clockOffsetOf(runtime, sentMs, clock.nowMs())
+  const status = await readStatus(admin, address).catch(() => undefined)
+  return clockOffsetOf(status?.nowMs, sentMs, clock.nowMs())
 }

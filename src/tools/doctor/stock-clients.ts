@@ -7,8 +7,7 @@ export const WITHOUT_STABLE_ADDRESS =
 
 export function* stockClients({ nodes }: Observation): Iterable<Finding> {
   const direct = nodes.filter(
-    ({ runtime, config }) =>
-      (runtime?.get('raftmq.voters') ?? '').includes(',') && config !== undefined && !config.get('stableAddress'),
+    ({ status, config }) => (status?.voters.length ?? 0) > 1 && config !== undefined && !config.get('stableAddress'),
   )
   const groups = [...new Set(direct.map(({ brokerName }) => brokerName))]
   if (groups.length === 0) return

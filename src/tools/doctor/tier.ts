@@ -2,14 +2,10 @@
  * What `raftmq doctor`, `raftmq status` and `raftmq tier status` say about tiered storage
  * (docs/operations/retention.md).
  */
-import { type Failure, TierReport } from '../../broker/extensions/tier/report.ts'
-import type { BrokerNode } from '../../client/admin/broker-node.ts'
-
-export interface TierFinding {
-  readonly severity: 'error' | 'warning'
-  readonly problem: string
-  readonly fix: string
-}
+import type { NodeWithStatus } from '../../client/admin/base/node-statuses.ts'
+import type { Failure, TierReport } from '../../domain/tier-report.ts'
+import { hasStatus, leadersAmong } from '../../net/status/group-view.ts'
+import type { Finding } from './finding.ts'
 
 export interface TierMember extends TierReport {
   readonly broker: string
@@ -21,7 +17,7 @@ const GUIDE = '(docs/operations/retention.md)'
 /** A running group renews its claim every hour. */
 const ABANDONED_MS = 24 * 3_600_000
 
-const FAILURES: Readonly<Record<Failure['activity'], readonly [TierFinding['severity'], what: string, fix: string]>> = {
+const FAILURES: Readonly<Record<Failure['activity'], readonly [Finding['severity'], what: string, fix: string]>> = {
   upload: ['error', 'upload to', 'Repair the store. Until then the log grows, and a full disk rejects sends'],
   verification: ['error', 'verify its objects in', 'Repair the store. Until then the log grows'],
   read: ['error', 'read from', 'Repair the store, or restore the object. Consumers wait, and skip nothing'],
@@ -29,15 +25,15 @@ const FAILURES: Readonly<Record<Failure['activity'], readonly [TierFinding['seve
 }
 
 /** The nodes that have tiered storage or are configured for it. */
-export function tierMembers(nodes: readonly BrokerNode[]): TierMember[] {
-  return nodes.flatMap(({ brokerName: broker, brokerId, address, runtime }) => {
-    const report: unknown = JSON.parse(runtime?.get('raftmq.tier') || 'null')
-    const id = runtime?.get('raftmq.nodeId') ?? address
-    return TierReport(report) ? [{ broker, id, isLeader: brokerId === 0, ...report }] : []
+export function tierMembers(nodes: readonly NodeWithStatus[]): TierMember[] {
+  const leaders = leadersAmong(nodes)
+  return nodes.filter(hasStatus).flatMap((node) => {
+    const { nodeId: id, tier } = node.status
+    return tier === undefined ? [] : [{ broker: node.brokerName, id, isLeader: leaders.includes(node), ...tier }]
   })
 }
 
-export function* tierFindings(nodes: readonly BrokerNode[], nowMs: number): Generator<TierFinding> {
+export function* tierFindings(nodes: readonly NodeWithStatus[], nowMs: number): Generator<Finding> {
   for (const { broker, id, state, problem, failures, missingObjects = 0, otherWriters } of tierMembers(nodes)) {
     const name = `${broker} ${id}`
     if (state === 'unconfigured' || state === 'mismatch') {

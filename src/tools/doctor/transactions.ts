@@ -1,14 +1,12 @@
 /** The findings of `raftmq doctor` about undecided transactions that no producer can be asked about. */
 import { commandWord } from '../../lib/command-word.ts'
-import { OrphanedTransactions } from '../../remoting/bodies/transactions.ts'
 import type { Finding } from './finding.ts'
 import type { Observation } from './observe.ts'
 
 export function* orphanedTransactions({ nodes, nowMs }: Pick<Observation, 'nodes' | 'nowMs'>): Iterable<Finding> {
-  for (const { brokerName, runtime } of nodes) {
-    const row = runtime?.get('raftmq.orphanedTransactions')
-    if (row === undefined) continue
-    const { count: total, sources } = OrphanedTransactions.decode(Buffer.from(row))
+  for (const { brokerName, status } of nodes) {
+    if (status?.orphanedTransactions === undefined) continue
+    const { count: total, sources } = status.orphanedTransactions
     for (const { topic, producerGroup, count, oldestMessageId, oldestBeginMs } of sources) {
       // The producer group of a gRPC producer has the name of the topic.
       const producer = producerGroup === topic ? 'that topic' : `the group ${JSON.stringify(producerGroup)}`

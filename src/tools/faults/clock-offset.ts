@@ -7,17 +7,15 @@ export interface ClockOffset {
 }
 
 /**
- * Cristian's algorithm: the node read its clock between the request for `runtime` and the response. Undefined if it
- * does not report its time, like stock RocketMQ.
+ * Cristian's algorithm: the node read `nodeMs` between a request for its status and the response. Undefined if it does
+ * not report its time, like stock RocketMQ.
  */
-export function clockOffsetOf(
-  runtime: ReadonlyMap<string, string> | undefined,
+export const clockOffsetOf = (
+  nodeMs: number | undefined,
   askedMs: number,
   answeredMs: number,
-): ClockOffset | undefined {
-  const nodeMs = Number(runtime?.get('raftmq.nowMs'))
-  return Number.isNaN(nodeMs) ? undefined : { minMs: nodeMs - answeredMs, maxMs: nodeMs - askedMs }
-}
+): ClockOffset | undefined =>
+  nodeMs === undefined ? undefined : { minMs: nodeMs - answeredMs, maxMs: nodeMs - askedMs }
 
 /** A group keeps the time that a majority of its nodes confirms, so a minority of wrong clocks does not count. */
 export function groupOffsetOf(nodes: readonly ClockOffset[]): ClockOffset | undefined {

@@ -1,18 +1,18 @@
 /** Asks each node of a broker group for its state, so that one that hangs does not delay the news from the others. */
 import type { AdminConnection } from '../../client/admin/base/connection.ts'
+import { statusIn } from '../../client/admin/base/node-statuses.ts'
 import { succeeded } from '../../client/core/broker-client.ts'
-import { decodeResponse } from '../../client/core/responses.ts'
-import { type BrokerView, brokerView, type NodeReading, type Runtime } from '../../http-api/core/broker-view.ts'
+import { type BrokerView, brokerView, type NodeReading, withoutMoved } from '../../http-api/core/broker-view.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
-import { KvTable } from '../../remoting/bodies/broker.ts'
+import type { NodeStatus } from '../../net/status/node-status.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { type ClockOffset, clockOffsetOf, groupOffsetOf } from './clock-offset.ts'
 
 interface Watched {
   /** The last response. */
-  runtime: Runtime | undefined
-  /** When the request for `runtime` was sent. */
+  status: NodeStatus | undefined
+  /** When the request for `status` was sent. */
   askedMs: number
   /** Why a later request failed. */
   error: string | undefined
@@ -32,8 +32,8 @@ const STOCK_TIMEOUT_MS = 10_000
 const PING = { code: RequestCode.GET_MIN_OFFSET, header: { topic: 'TBW102', queueId: 0 } }
 
 /** Differs after a restart. */
-export const processOf = (address: string, runtime: Runtime): string =>
-  `${address}/${runtime.get('bootTimestamp')}/${runtime.get('raftmq.pid')}`
+export const processOf = (address: string, status: NodeStatus): string =>
+  `${address}/${status.bootTimestamp}/${status.pid}`
 
 export class GroupWatcher {
   readonly #clock: Clock
@@ -59,7 +59,7 @@ export class GroupWatcher {
   }
 
   /** The last response of the node, when it was requested, and why a later request failed. */
-  lastOf(address: string): Pick<Watched, 'runtime' | 'askedMs' | 'error'> | undefined {
+  lastOf(address: string): Pick<Watched, 'status' | 'askedMs' | 'error'> | undefined {
     return this.#nodes.get(address)
   }
 
@@ -70,22 +70,18 @@ export class GroupWatcher {
 
   /** The group according to the requests since `sinceMs`, as if the processes in `ignored` had not responded. */
   view(sinceMs: number, ignored: readonly string[] = []): BrokerView {
-    const all = Array.from(this.#nodes, ([address, { runtime, askedMs, error }]): NodeReading => {
-      const isCurrent = runtime !== undefined && error === undefined && askedMs >= sinceMs
+    const all = Array.from(this.#nodes, ([address, { status, askedMs, error }]): NodeReading => {
+      const isCurrent = status !== undefined && error === undefined && askedMs >= sinceMs
       return {
         address,
         brokerId: this.#brokerIds.get(address),
-        id: runtime?.get('raftmq.nodeId'),
-        runtime: isCurrent && !ignored.includes(processOf(address, runtime)) ? runtime : undefined,
+        id: status?.nodeId || undefined,
+        status: isCurrent && !ignored.includes(processOf(address, status)) ? status : undefined,
         error,
         readAtMs: askedMs,
       }
     })
-    // A node that came back at another address replaces its old one.
-    const readings = all.filter(
-      ({ id, runtime }) => runtime !== undefined || !all.some((other) => id && other.id === id && other.runtime),
-    )
-    return brokerView({ broker: this.#broker, cluster: '' }, readings)
+    return brokerView({ broker: this.#broker, cluster: '' }, withoutMoved(all))
   }
 
   async #list(): Promise<void> {
@@ -96,15 +92,15 @@ export class GroupWatcher {
     this.#brokerIds = new Map(Array.from(addresses, ([brokerId, address]) => [address, brokerId]))
     const added = [...this.#brokerIds.keys()].filter((address) => !this.#nodes.has(address))
     for (const address of added) {
-      this.#nodes.set(address, { runtime: undefined, askedMs: -Infinity, error: undefined, pending: undefined })
+      this.#nodes.set(address, { status: undefined, askedMs: -Infinity, error: undefined, pending: undefined })
     }
   }
 
   #ask(address: string, node: Watched): Promise<void> {
     const askedMs = this.#clock.monotonicMs()
-    const isStock = node.runtime?.has('raftmq.role') === false
+    const isStock = node.status?.isStock === true
     const ask = async (): Promise<void> => {
-      if (!isStock || node.error !== undefined) node.runtime = await this.#runtime(address, node)
+      if (!isStock || node.error !== undefined) node.status = await this.#status(address, node)
       else await this.#connection.invoke(address, PING)
     }
     node.pending ??= ask().then(
@@ -112,9 +108,9 @@ export class GroupWatcher {
       (error: unknown) => void Object.assign(node, { error: errorMessage(error), pending: undefined }),
     )
     if (isStock && node.error === undefined && askedMs >= (node.refreshMs ?? 0)) {
-      this.#runtime(address, node).then(
-        (runtime) => {
-          node.runtime = runtime
+      this.#status(address, node).then(
+        (status) => {
+          node.status = status
         },
         () => undefined,
       )
@@ -122,15 +118,15 @@ export class GroupWatcher {
     return node.pending
   }
 
-  async #runtime(address: string, node: Watched): Promise<Runtime> {
-    const options = node.runtime?.has('raftmq.role') === true ? {} : { timeoutMs: STOCK_TIMEOUT_MS }
+  async #status(address: string, node: Watched): Promise<NodeStatus> {
+    const options = node.status?.isStock === false ? {} : { timeoutMs: STOCK_TIMEOUT_MS }
     const askedMs = this.#clock.monotonicMs()
     node.refreshMs = Infinity
     try {
       const response = await this.#connection.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }, options)
-      const runtime = decodeResponse(KvTable, succeeded(response).body).table
-      node.clockOffset = clockOffsetOf(runtime, askedMs, this.#clock.monotonicMs())
-      return runtime
+      const status = statusIn(succeeded(response))
+      node.clockOffset = clockOffsetOf(status.nowMs, askedMs, this.#clock.monotonicMs())
+      return status
     } finally {
       node.refreshMs = this.#clock.monotonicMs() + STOCK_REFRESH_MS
     }

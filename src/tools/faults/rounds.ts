@@ -4,7 +4,6 @@
  * `FaultedGroup.round` itself.
  */
 import { AdminConnection } from '../../client/admin/base/connection.ts'
-import { type LossStatus, parseLosses } from '../../client/admin/brokers/loss-status.ts'
 import { allows } from '../../domain/feature-levels.ts'
 import type { Mode } from '../../http-api/api/schemas.ts'
 import type { BrokerView } from '../../http-api/core/broker-view.ts'
@@ -13,6 +12,8 @@ import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
 import { DROPPED_ROWS, isClientFault } from '../../local-cluster/faults/node-faults.ts'
+import type { LossStatus } from '../../net/status/loss-status.ts'
+import type { NodeStatus } from '../../net/status/node-status.ts'
 import type { LoadMonitor, Watch } from '../load/load-monitor.ts'
 import type { ClusterAccess } from '../load/topic-follower.ts'
 import type { ClockOffset } from './clock-offset.ts'
@@ -281,11 +282,11 @@ export class FaultedGroup {
       const problems = degradation(view, plan.size)
       if (problems.length > 0) return problems.join('; ')
       const nodes = targetNodes(view)
-      const leader = this.#runtimeOf(nodes.find((node) => nodeName(node) === view.leader))
+      const leader = this.#statusOf(nodes.find((node) => nodeName(node) === view.leader))
       if (isDeclaring(leader)) return `${view.leader} has not declared what its election may have lost`
-      for (const loss of parseLosses(leader?.get('raftmq.losses') ?? null)) this.#losses.set(loss.term, loss)
+      for (const loss of leader?.losses ?? []) this.#losses.set(loss.term, loss)
       goal ??= positionOf(leader)
-      const behind = nodes.find((node) => positionOf(this.#runtimeOf(node)) < (goal ?? 0))
+      const behind = nodes.find((node) => positionOf(this.#statusOf(node)) < (goal ?? 0))
       if (behind !== undefined) return `${nodeName(behind)} has not caught up`
       const isFailing = clock.monotonicMs() - (monitor?.lastFailureMs ?? -Infinity) < STABLE_MS
       return this.#stoppage(flow) ?? (isFailing ? 'sends keep failing' : null)
@@ -302,7 +303,7 @@ export class FaultedGroup {
     const hold = typeof duration === 'number' ? undefined : duration
     const { action } = EFFECTS[fault]
     const { clock, plan, target, monitor } = this.#deps
-    const runtimes = victims.map((node) => ({ ...node, runtime: present(this.#runtimeOf(node), 'a response') }))
+    const statuses = victims.map((node) => ({ ...node, status: present(this.#statusOf(node), 'a response') }))
     const { leader, mode } = this.#watcher.view(-Infinity)
     const startMs = clock.monotonicMs()
     const totals = (): LoadMonitor['totals'] => monitor?.totals ?? { acknowledged: 0, unacknowledged: 0 }
@@ -314,7 +315,7 @@ export class FaultedGroup {
       mode,
       action,
       victims,
-      processes: runtimes.map(({ address, runtime }) => processOf(address, runtime)),
+      processes: statuses.map(({ address, status }) => processOf(address, status)),
       droppedBefore: this.#dropped(action, victims),
       hitsLeader: !isClientFault(action) && victims.some((node) => nodeName(node) === leader),
       signal: mayLose && this.#deps.completesInterrupted === true ? undefined : this.#deps.signal,
@@ -357,7 +358,7 @@ export class FaultedGroup {
         struckMs: Math.min(strike.injectedMs, flow?.sendGapStartMs() ?? Infinity),
         lastTerm: view.term ?? 0,
         clockOffset: this.#watcher.clockOffset,
-        reusesOffsets: runtimes.some(({ runtime }) => !allows(Number(runtime.get('raftmq.featureLevel')), 'queueGaps')),
+        reusesOffsets: statuses.some(({ status }) => !allows(status.featureLevel, 'queueGaps')),
         ...progressOf(strike),
         recoveryMs: hasRecovered ? Math.round(endMs - healingMs) : null,
         acknowledged: acknowledged - before.acknowledged,
@@ -451,15 +452,14 @@ export class FaultedGroup {
   /** How many responses or acknowledgements the nodes have lost to this action so far. */
   #dropped(action: FaultAction, nodes: readonly TargetNode[]): number {
     if (!isClientFault(action)) return 0
-    const row = `raftmq.${DROPPED_ROWS[action]}`
-    return nodes.reduce((sum, node) => sum + Number(this.#runtimeOf(node)?.get(row) ?? 0), 0)
+    return nodes.reduce((sum, node) => sum + (this.#statusOf(node)?.[DROPPED_ROWS[action]] ?? 0), 0)
   }
 
   #showsStall({ victims: [victim] }: Strike, evidence: StallEvidence): boolean {
     const { clock, monitor, plan } = this.#deps
-    const { runtime, askedMs = 0 } = this.#watcher.lastOf(victim?.address ?? '') ?? {}
+    const { status, askedMs = 0 } = this.#watcher.lastOf(victim?.address ?? '') ?? {}
     const unacknowledgedMs = clock.monotonicMs() - (monitor?.lastAckMs(plan.broker) ?? Infinity)
-    return runtime !== undefined && evidence.update(runtime, askedMs, unacknowledgedMs)
+    return status !== undefined && evidence.update(status, askedMs, unacknowledgedMs)
   }
 
   #stoppage(flow: Watch | undefined): string | null {
@@ -469,14 +469,14 @@ export class FaultedGroup {
     return isStarved ? 'the consumers receive nothing' : null
   }
 
-  #runtimeOf(node: TargetNode | undefined): ReadonlyMap<string, string> | undefined {
-    return this.#watcher.lastOf(node?.address ?? '')?.runtime
+  #statusOf(node: TargetNode | undefined): NodeStatus | undefined {
+    return this.#watcher.lastOf(node?.address ?? '')?.status
   }
 
   /** Whether the node's last response came from a process that the fault is aimed at. */
   #isVictim({ processes }: Strike, node: TargetNode): boolean {
-    const runtime = this.#runtimeOf(node)
-    return runtime !== undefined && processes.includes(processOf(node.address, runtime))
+    const status = this.#statusOf(node)
+    return status !== undefined && processes.includes(processOf(node.address, status))
   }
 
   /** Polls the group, waits a moment, and notes what has become of the victims and their leadership. */
@@ -525,12 +525,12 @@ export class FaultedGroup {
 }
 
 /** A new leader serves before its declaration is committed. Nodes that do not report the term are not waited for. */
-const isDeclaring = (leader: ReadonlyMap<string, string> | undefined): boolean =>
-  Number(leader?.get('raftmq.declaredTerm')) < Number(leader?.get('raftmq.term'))
+const isDeclaring = (leader: NodeStatus | undefined): boolean =>
+  leader?.declaredTerm !== undefined && leader.declaredTerm < leader.term
 
 /** How much of the log a node has. A former leader may have uncommitted entries, which do not count. */
-const positionOf = (runtime: ReadonlyMap<string, string> | undefined): number =>
-  Number(runtime?.get('raftmq.commitIndex') ?? runtime?.get('commitLogMaxOffset') ?? 0)
+const positionOf = (status: NodeStatus | undefined): number =>
+  (status?.isStock === true ? status.commitLogMaxOffset : status?.commitIndex) ?? 0
 
 /**
  * Polls see an election begin too early and end too late. An acknowledgement also shows that a leader served, so the

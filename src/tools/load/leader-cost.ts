@@ -3,8 +3,10 @@
  * result predicts a group's capacity even if the load generator or a shared machine cannot saturate it.
  */
 import type { Admin } from '../../client/admin/admin.ts'
+import { readStatus } from '../../client/admin/base/node-statuses.ts'
 import { leaderOf } from '../../client/core/topic-route.ts'
 import { errorMessage } from '../../lib/errors.ts'
+import type { NodeStatus } from '../../net/status/node-status.ts'
 
 export interface LeaderCost {
   /** Measured, over all leaders of the topic. */
@@ -38,17 +40,18 @@ export async function startLeaderCost(
     const groups = [...((await admin.route(topic))?.brokers.values() ?? [])]
     const leaders = groups.flatMap((group) => leaderOf(group) ?? []).toSorted()
     if (leaders.length === 0) throw new Error(`topic ${topic} has no leader`)
-    const tables = await Promise.all(leaders.map((address) => admin.runtimeInfo(address)))
-    const sum = (key: string): number => tables.reduce((total, table) => total + Number(table.get(key)), 0)
-    const silent = leaders.find((_, at) => tables[at]?.has('raftmq.mainThreadCpuMs') !== true)
+    const statuses = await Promise.all(leaders.map((address) => readStatus(admin, address)))
+    const sum = (of: (status: NodeStatus) => number | undefined): number =>
+      statuses.reduce((total, status) => total + (of(status) ?? 0), 0)
+    const silent = leaders.find((_, at) => statuses[at]?.mainThreadCpuMs === undefined)
     if (silent !== undefined) {
       throw new Error(`${silent} does not report its CPU time; that needs a RaftMQ node in a process of its own`)
     }
     return {
-      leadership: tables.map((table, at) => [leaders[at], table.get('bootTimestamp'), table.get('raftmq.term')]).join(),
-      cpuMs: sum('raftmq.mainThreadCpuMs'),
-      nowMs: sum('raftmq.nowMs'),
-      messages: sum(COUNTERS[counted]),
+      leadership: statuses.map(({ bootTimestamp, term }, at) => [leaders[at], bootTimestamp, term]).join(),
+      cpuMs: sum((status) => status.mainThreadCpuMs),
+      nowMs: sum((status) => status.nowMs),
+      messages: sum((status) => status[COUNTERS[counted]]),
     }
   }
   const before = await read().catch(errorMessage)

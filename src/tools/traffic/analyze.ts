@@ -1,8 +1,8 @@
 /** Tells from a recording and the final log what became of an application's messages. */
-import type { LossStatus } from '../../client/admin/brokers/loss-status.ts'
 import { present } from '../../lib/assert.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { isCut, RECORDING_BYTES_MAX, RecordingReader } from '../../local-cluster/recording/files.ts'
+import type { LossStatus } from '../../net/status/loss-status.ts'
 import type { LatencyMeter } from '../load/latency.ts'
 import { formatNumber } from '../report/text.ts'
 import { Consumption } from './consumption.ts'

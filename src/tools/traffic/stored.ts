@@ -1,11 +1,11 @@
 /** Compares the recorded sends with the final log. */
-import type { LossStatus } from '../../client/admin/brokers/loss-status.ts'
 import { present } from '../../lib/assert.ts'
 import { idOf, keyChecksum, positionalId } from '../../local-cluster/recording/application-messages.ts'
 import { retriedTopic } from '../../message/pop-retries.ts'
 import { findProperty, PropertyName } from '../../message/properties.ts'
 import type { StoredMessage } from '../../message/record.ts'
 import { dlqTopic, SystemTopic } from '../../message/topic-name.ts'
+import type { LossStatus } from '../../net/status/loss-status.ts'
 import type { HistoryEvent } from '../history/events.ts'
 import { formatNumber } from '../report/text.ts'
 import { type RoundLoss, roundLosses } from '../verify/round-losses.ts'

@@ -1,10 +1,9 @@
 /** Gathers the evidence that a cluster is as it was before a load's faults. */
 import { AdminConnection } from '../../client/admin/base/connection.ts'
-import { decodeResponse } from '../../client/core/responses.ts'
+import { statusIn } from '../../client/admin/base/node-statuses.ts'
 import type { MessageQueue } from '../../client/index.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { silentLog } from '../../lib/log.ts'
-import { KvTable } from '../../remoting/bodies/broker.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import type { LoadMonitor } from '../load/load-monitor.ts'
 import type { ClusterAccess } from '../load/topic-follower.ts'
@@ -73,12 +72,9 @@ interface GroupCount {
 
 function membersIn({ code, body }: { readonly code: number; readonly body: Buffer }): number {
   if (code !== ResponseCode.SUCCESS) return Infinity
-  const { table } = decodeResponse(KvTable, body)
-  const [voters = 0, learners = 0] = ['raftmq.voters', 'raftmq.learners'].map(
-    (key) => table.get(key)?.match(/[^,]+/g)?.length,
-  )
+  const { voters, learners } = statusIn({ body })
   // The members of a master do not tell how many slaves it should have.
-  return voters > 1 ? voters + learners : Infinity
+  return voters.length > 1 ? voters.length + learners.length : Infinity
 }
 
 /**
@@ -89,26 +85,18 @@ async function respondingNodes(
   { clock, access }: RecoveryDeps,
   brokers: readonly string[],
 ): Promise<readonly GroupCount[]> {
-  const connection = new AdminConnection({ ...access, clock, log: silentLog })
-  try {
-    const groups = await connection.brokers()
-    return await Promise.all(
-      brokers.map(async (name) => {
-        const addresses = new Set(groups.find(({ brokerName }) => brokerName === name)?.addresses.values())
-        const outcomes = await Promise.allSettled(
-          Array.from(addresses, (address) =>
-            connection.invoke(
-              address,
-              { code: RequestCode.GET_BROKER_RUNTIME_INFO },
-              { timeoutMs: RESPONSE_TIMEOUT_MS },
-            ),
-          ),
-        )
-        const counts = outcomes.flatMap((outcome) => (outcome.status === 'fulfilled' ? membersIn(outcome.value) : []))
-        return { responding: counts.length, members: counts.length === 0 ? Infinity : Math.max(...counts) }
-      }),
-    )
-  } finally {
-    connection.close()
-  }
+  using connection = new AdminConnection({ ...access, clock, log: silentLog })
+  const groups = await connection.brokers()
+  return await Promise.all(
+    brokers.map(async (name) => {
+      const addresses = new Set(groups.find(({ brokerName }) => brokerName === name)?.addresses.values())
+      const outcomes = await Promise.allSettled(
+        Array.from(addresses, (address) =>
+          connection.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }, { timeoutMs: RESPONSE_TIMEOUT_MS }),
+        ),
+      )
+      const counts = outcomes.flatMap((outcome) => (outcome.status === 'fulfilled' ? membersIn(outcome.value) : []))
+      return { responding: counts.length, members: counts.length === 0 ? Infinity : Math.max(...counts) }
+    }),
+  )
 }

@@ -3,9 +3,9 @@
  * *tail*: the unreplicated end of a leader's log. A round that kills several leaders may lose several tails, each up to
  * the bound.
  */
-import type { LossStatus } from '../../client/admin/brokers/loss-status.ts'
 import { GAP_STEP } from '../../domain/queue-gaps.ts'
 import type { Mode } from '../../http-api/api/schemas.ts'
+import type { LossStatus } from '../../net/status/loss-status.ts'
 import { type LossLimits, lossLimits } from '../faults/plan.ts'
 import type { HistoryEvent, MessageId } from '../history/events.ts'
 import { BODY_BYTES } from '../load/recorded-load.ts'

@@ -2,8 +2,8 @@
  * Attributes the losses and duplicates of a history to its rounds of faults, and holds each round to the bound of its
  * mode.
  */
-import type { LossStatus } from '../../client/admin/brokers/loss-status.ts'
 import { present } from '../../lib/assert.ts'
+import type { LossStatus } from '../../net/status/loss-status.ts'
 import { EFFECTS, exposes, type Fault, type FaultPlan, type LossLimits } from '../faults/plan.ts'
 import type { ObservedRound, RoundsResult } from '../faults/rounds.ts'
 import { type AllowedLoss, allowedLossOf } from '../history/allowed-losses.ts'

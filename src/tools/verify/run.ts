@@ -1,10 +1,12 @@
 /** `raftmq verify`: runs a `CheckedLoad` and its faults against any RocketMQ-compatible cluster. */
+import { readNodes } from '../../client/admin/base/node-statuses.ts'
 import { Admin, type MessageQueue } from '../../client/index.ts'
-import { Mode } from '../../http-api/api/schemas.ts'
+import { modeOf } from '../../http-api/core/broker-view.ts'
 import { commandWord } from '../../lib/command-word.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { retryTopic } from '../../message/topic-name.ts'
+import { groupViews } from '../../net/status/group-view.ts'
 import { type FaultRounds, runRounds } from '../faults/rounds.ts'
 import { historyFile } from '../load/history.ts'
 import { BODY_BYTES } from '../load/recorded-load.ts'
@@ -164,12 +166,11 @@ async function runLoad(deps: VerifyDeps, admin: Admin, target: Target) {
 
 /** Leaves out a group whose status the user may not read. */
 async function modesOf(admin: Admin, queues: readonly MessageQueue[]): Promise<Verification['modes']> {
-  const nodes = await admin.nodes().catch(() => [])
+  const groups = groupViews(await readNodes(admin).catch(() => []))
   return Object.fromEntries(
-    nodes.flatMap(({ brokerName, runtime }) => {
-      if (runtime === undefined || !queues.some((queue) => queue.brokerName === brokerName)) return []
-      const mode = { flush: runtime.get('raftmq.mode.flush'), replication: runtime.get('raftmq.mode.replication') }
-      return [[brokerName, Mode.safeParse(mode).data ?? null]]
+    queues.flatMap(({ brokerName }) => {
+      const status = groups.get(brokerName)?.source?.status
+      return status === undefined ? [] : [[brokerName, modeOf(status)]]
     }),
   )
 }

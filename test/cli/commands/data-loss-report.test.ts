@@ -4,20 +4,16 @@ import {
   lossesText,
   corruptMessagesText,
 } from '../../../src/cli/commands/cluster/data-loss-report.ts'
-import {
-  parseTruncatedQueues,
-  parseLosses,
-  parseCorruptMessages,
-} from '../../../src/client/admin/brokers/loss-status.ts'
 import { lossCommands, Losses } from '../../../src/broker/foundation/metadata/losses.ts'
 import type { Command } from '../../../src/broker/foundation/common/ports.ts'
+import { statusOf } from '../../support/node-status.ts'
 
 const textOf = (...commands: readonly Command[]): string => textAfter({}, ...commands)
 
 function textAfter(resentMessages: Record<number, number>, ...commands: readonly Command[]): string {
   const table = new Losses()
   for (const { op, args } of commands) table.apply(op, args)
-  return lossesText({ losses: parseLosses(JSON.stringify(table.all)) }, [
+  return lossesText(statusOf({ losses: JSON.stringify(table.all) }), [
     { id: 'n0', dataDirectory: '/my data', resentMessages },
   ])
 }
@@ -79,7 +75,9 @@ test('says that the interval is unknown below level 4, and that a single-node re
       'Their number cannot be known, because the group was restored, or recovered from a single node.\n' +
       '    Have the producers check what they sent before that election, and resend what is missing.\n',
   )
-  expect(JSON.stringify(parseLosses('[{"term":9,"maxBytes":null,"isUnclean":true}]'))).toContain('"maxBytes":null')
+  expect(JSON.stringify(statusOf({ losses: '[{"term":9,"maxBytes":null,"isUnclean":true}]' }).losses)).toContain(
+    '"maxBytes":null',
+  )
 })
 
 test.each([8, 6])('a report for term %i that precedes the declaration gets its interval', (term) => {
@@ -95,7 +93,7 @@ function truncationText(count: number): string {
     consumedQueueOffset: 9,
     end: 7,
   }))
-  return truncatedQueuesText([{ truncatedQueues: parseTruncatedQueues(JSON.stringify(queues)) }])
+  return truncatedQueuesText([statusOf({ truncatedQueues: JSON.stringify(queues) })])
 }
 
 test('lists at most eight queues that lost consumed messages', () => {
@@ -107,11 +105,11 @@ test('lists at most eight queues that lost consumed messages', () => {
 /** The status line for topics with 1, 2, 3, … corrupt messages. */
 function corruptionText(topics: string): string {
   const rows = topics.split(' ').map((topic, index) => ({ topic, messages: index + 1 }))
-  return corruptMessagesText([{ corruptMessages: parseCorruptMessages(JSON.stringify(rows)) }])
+  return corruptMessagesText([statusOf({ corruptMessages: JSON.stringify(rows) })])
 }
 
 test('counts unrecoverable corrupt messages per topic', () => {
-  expect(corruptMessagesText([{ corruptMessages: parseCorruptMessages(null) }])).toBe('')
+  expect(corruptMessagesText([statusOf({})])).toBe('')
   expect(corruptionText('A B')).toBe(
     '  corrupt messages skipped because no replica has a valid copy: 1 message in A, 2 messages in B\n',
   )

@@ -3,6 +3,7 @@ import { Leadership } from '../../../src/broker/foundation/replication/leadershi
 import { brokerView, type NodeReading } from '../../../src/http-api/core/broker-view.ts'
 import { GroupTimeline } from '../../../src/http-api/core/timeline.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
+import { statusOf } from '../../support/node-status.ts'
 
 type Rows = Readonly<Record<string, string | number>>
 
@@ -17,9 +18,8 @@ function group() {
   const node = (id: string, rows?: Rows, silentMs?: number): NodeReading => {
     const all = { nodeId: id, voters: 'n0,n1,n2', term: 2, leader: 'n2', ...rows }
     const role = all.leader === id ? 'leader' : 'follower'
-    const entries = Object.entries({ role, ...all }).map(([key, value]) => [`raftmq.${key}`, String(value)] as const)
-    const runtime = rows && new Map([...entries, ['bootTimestamp', String(rows['boot'] ?? 1)]])
-    return { address: id, brokerId: 1, id, runtime, error: undefined, readAtMs: nowMs + 1_000, silentMs }
+    const status = rows && statusOf({ role, ...all }, { bootTimestamp: rows['boot'] ?? 1 })
+    return { address: id, brokerId: 1, id, status, error: undefined, readAtMs: nowMs + 1_000, silentMs }
   }
   const observe = (...readings: NodeReading[]) => {
     const view = brokerView({ broker: 'a', cluster: 'c' }, readings)

@@ -1,6 +1,7 @@
 /** Clients that reach a gateway without sending it their settings, as most SDKs do after a reconnect. */
 import { describe, expect, test } from 'vitest'
 import { Admin } from '../../../src/client/admin/admin.ts'
+import { readNodes } from '../../../src/client/admin/base/node-statuses.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { orphanedTransactions } from '../../../src/tools/doctor/transactions.ts'
 import { GrpcClient, type GrpcClientOptions, message } from '../../../testkit/grpc-client.ts'
@@ -46,7 +47,7 @@ describe.each(['a follower', 'a proxy'])('at %s', (where) => {
   test('doctor names a transaction until its producer opens a silent stream, which gets the first check', async () => {
     const { admin, connect } = await start()
     const problems = async (): Promise<string[]> => {
-      const nodes = (await admin.nodes()).map((node) => ({ ...node, config: undefined, isOpen: false }))
+      const nodes = (await readNodes(admin)).map((node) => ({ ...node, config: undefined, isOpen: false }))
       const observed = nodes.map((node) => ({ ...node, clockOffset: undefined }))
       return Array.from(orphanedTransactions({ nodes: observed, nowMs: 0 }), ({ problem }) => problem)
     }

@@ -8,6 +8,7 @@ import { systemClock } from '../../../src/lib/clock.ts'
 import { abandonedTopics } from '../../../src/tools/compare/abandoned-topics.ts'
 import { checkDisks } from '../../../src/tools/compare/disks.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
+import { statusOf } from '../../support/node-status.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
@@ -20,10 +21,8 @@ test.each([
   [41, 252, 'true', 'stops 5.0 GB before 85%, above which the group deletes unconsumed messages'],
   [4, 252, 'consumed', 'is 98% full, and a comparison stops 5.0 GB before it is full'],
 ])('a disk with %i of %i GiB free and cleanFileForciblyEnable=%s: %s', (free, total, deletes, refusal) => {
-  const node = new Map([
-    ['commitLogDiskRatio', String(1 - free / total)],
-    ['commitLogDirCapacity', `Total : ${total}.0 GiB, Free : ${free}.0 GiB.`],
-  ])
+  const commitLogDirCapacity = `Total : ${total}.0 GiB, Free : ${free}.0 GiB.`
+  const node = statusOf({}, { commitLogDiskRatio: 1 - free / total, commitLogDirCapacity })
   const check = (): void => checkDisks([node], 'broker-a', { forciblyPercent: 85, deletes })
   if (refusal === undefined) check()
   else expect(check).toThrow(refusal)

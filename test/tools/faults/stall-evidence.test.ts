@@ -1,19 +1,13 @@
 import { expect, test } from 'vitest'
+import type { NodeStatus } from '../../../src/net/status/node-status.ts'
 import { StallEvidence } from '../../../src/tools/faults/stall-evidence.ts'
+import { statusOf } from '../../support/node-status.ts'
 
 const runtime = (flushedOffset: number, endOffset: number, unfitMembers: readonly object[] = []) =>
-  new Map(
-    Object.entries({
-      role: 'leader',
-      nodeId: 'n0',
-      flushedOffset,
-      endOffset,
-      unfitMembers: JSON.stringify(unfitMembers),
-    }).map(([key, value]) => [`raftmq.${key}`, String(value)]),
-  )
+  statusOf({ role: 'leader', nodeId: 'n0', flushedOffset, endOffset, unfitMembers: JSON.stringify(unfitMembers) })
 
 /** The results for responses that are two seconds apart. */
-function results(responses: readonly ReadonlyMap<string, string>[], evidence = new StallEvidence()): boolean[] {
+function results(responses: readonly NodeStatus[], evidence = new StallEvidence()): boolean[] {
   return responses.map((response, at) => evidence.update(response, at * 2_000, 0))
 }
 
@@ -33,5 +27,5 @@ test("takes a node's word only about its own disk", () => {
 
 test('a stock broker has stalled when it acknowledges nothing', () => {
   const evidence = new StallEvidence()
-  expect([100, 2_000].map((silentMs) => evidence.update(new Map(), 0, silentMs))).toEqual([false, true])
+  expect([100, 2_000].map((silentMs) => evidence.update(statusOf({}), 0, silentMs))).toEqual([false, true])
 })

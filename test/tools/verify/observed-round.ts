@@ -1,6 +1,7 @@
-import { type LossStatus, parseLosses } from '../../../src/client/admin/brokers/loss-status.ts'
 import { present } from '../../../src/lib/assert.ts'
+import type { LossStatus } from '../../../src/net/status/loss-status.ts'
 import type { ObservedRound } from '../../../src/tools/faults/rounds.ts'
+import { statusOf } from '../../support/node-status.ts'
 
 /** The group's clock minus that of the history. */
 export const GROUP_AHEAD_MS = 1_000_000
@@ -34,5 +35,8 @@ export const observedRound = (
 /** A loss of at most a megabyte, at any time of the first minute. */
 export function declaredLoss(term: number, isUnclean: boolean): LossStatus {
   const interval = { acknowledgedFromMs: GROUP_AHEAD_MS, acknowledgedUntilMs: GROUP_AHEAD_MS + 60_000 }
-  return present(parseLosses(JSON.stringify([{ term, maxBytes: 1e6, isUnclean, ...interval }]))[0], 'a loss')
+  return present(
+    statusOf({ losses: JSON.stringify([{ term, maxBytes: 1e6, isUnclean, ...interval }]) }).losses[0],
+    'a loss',
+  )
 }

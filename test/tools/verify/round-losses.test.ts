@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
+import type { LossStatus } from '../../../src/net/status/loss-status.ts'
 import { beyondBound, lossBound, roundLosses, type RoundBoundary } from '../../../src/tools/verify/round-losses.ts'
-import type { LossStatus } from '../../../src/client/admin/brokers/loss-status.ts'
 import { BODY_BYTES } from '../../../src/tools/load/recorded-load.ts'
 
 const acknowledged = (sequence: number, atMs: number, queueOffset = sequence) =>

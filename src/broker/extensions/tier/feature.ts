@@ -1,4 +1,5 @@
 /** Tiered storage: topics that outlive the log in an object store (docs/operations/retention.md). */
+import { ACTIVITIES, StoreAccess, type TierReport } from '../../../domain/tier-report.ts'
 import { commandWord } from '../../../lib/command-word.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { defineFeature } from '../../foundation/api/feature.ts'
@@ -10,7 +11,6 @@ import { TierReader } from './reader.ts'
 import { Remote, type RemoteDeps } from './remote.ts'
 import { TierService, type TierServiceDeps } from './service.ts'
 import { beginCommand } from './session.ts'
-import { ACTIVITIES, StoreAccess, type TierReport } from './report.ts'
 
 export interface TierDeps extends Omit<TierServiceDeps & RemoteDeps, 'remote'> {
   readonly backups: Backups
@@ -114,7 +114,7 @@ export const tierFeature = defineFeature({
     checkTierRelease: ({ writer, force = false }) => tier.service.release(writer, force, true),
   }),
 
-  runtimeInfo: ({ tier }) => (tier.isUsed() ? { tier: JSON.stringify(tier.report()) } : {}),
+  status: ({ tier }) => (tier.isUsed() ? { tier: tier.report() } : {}),
 
   *remains({ tieredTopics, store, identity }) {
     for (const [topic] of tieredTopics.all()) {

@@ -3,6 +3,7 @@
  * the group's manifest refers to. A group without tiered storage never opens a store.
  */
 import { setMaxListeners } from 'node:events'
+import type { Activity, Failure, StoreAccess } from '../../../domain/tier-report.ts'
 import { hasTraces } from '../../../old-formats/tier.ts'
 import { defineErrors, errorCode, errorMessage } from '../../../lib/errors.ts'
 import { lruCache } from '../../../lib/lru-cache.ts'
@@ -21,7 +22,6 @@ import {
   storedLength,
   unsealPages,
 } from './objects.ts'
-import type { Activity, Failure, StoreAccess } from './report.ts'
 import { decodeClaim } from './stored-claim.ts'
 
 export const tierErrors = defineErrors({

@@ -8,6 +8,7 @@ import { assert } from '../../../lib/assert.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { Metric, Sample } from '../../../net/metrics/exposition.ts'
+import type { StatusReport } from '../../../net/status/node-status.ts'
 import type { EntryId } from '../../../raft/protocol/types.ts'
 import type { Scope } from '../common/scopes.ts'
 import type { BrokerApi } from './broker-api.ts'
@@ -135,7 +136,7 @@ export interface Declared {
   readonly budgetNames: readonly string[]
   metrics(): Iterable<Metric>
   remains(): Promise<Remainder[]>
-  runtimeInfo(): Record<string, string>
+  status(): StatusReport
   /** Passes these events to all listeners. */
   readonly transfers: TransferListener
 }
@@ -187,8 +188,8 @@ export interface Feature<
   readonly metrics?: readonly MetricFamily<Own>[]
   /** What the feature keeps in this group. Called on the leader. A group cannot be removed until nothing remains. */
   readonly remains?: (own: Own) => Remainders
-  /** Entries for the runtime information of the node (GET_BROKER_RUNTIME_INFO), which `raftmq doctor` reads. */
-  readonly runtimeInfo?: (own: Own) => Readonly<Record<string, string>>
+  /** Its rows of the node's status, which `raftmq doctor` and the console read. */
+  readonly status?: (own: Own) => StatusReport
 }
 
 // oxlint-disable-next-line typescript/no-generated-empty-object-type -- a feature that declares nothing adds no keys
@@ -224,7 +225,7 @@ export interface AnyFeature extends Located {
   readonly budgets?: Readonly<Record<string, FeatureBudget<never>>>
   readonly metrics?: readonly MetricFamily<never>[]
   readonly remains?: (own: never) => Remainders
-  readonly runtimeInfo?: (own: never) => Readonly<Record<string, string>>
+  readonly status?: (own: never) => StatusReport
 }
 
 type Made<Make> = NonNullable<Make> extends (deps: never) => infer Result ? Result : NonNullable<Make>

@@ -15,7 +15,7 @@ export const groupFeature = defineFeature({
   },
   services: (deps: BasicDeps & GroupServicesDeps) => ({ group: deps.listen(new GroupServices(deps)) }),
   handlers: groupHandlers,
-  runtimeInfo: ({ group }) => ({ unfitMembers: JSON.stringify(group.fitness.unfitMembers) }),
+  status: ({ group }) => ({ unfitMembers: group.fitness.unfitMembers }),
   metrics: [
     {
       name: 'raftmq_durability_mode',

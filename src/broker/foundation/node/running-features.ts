@@ -66,8 +66,7 @@ export class RunningFeatures<Provided extends Omit<LocalBrokerDeps, 'handlers' |
         )
         return lists.flat().filter(({ count }) => count > 0)
       },
-      runtimeInfo: () =>
-        Object.fromEntries(features.flatMap((one) => Object.entries(one.runtimeInfo?.(context.of(one)) ?? {}))),
+      status: () => Object.assign({}, ...features.map((one) => one.status?.(context.of(one)))),
       transfers: {
         prepareTransfer: async (withinMs) => {
           await Promise.all([...this.#listeners].flatMap((listener) => listener.prepareTransfer?.(withinMs) ?? []))

@@ -8,6 +8,7 @@ import { nextTurn } from '../../../lib/clock.ts'
 import { isDlqTopic, isRetryTopic, isSystemGroup, isSystemTopic } from '../../../message/topic-name.ts'
 import type { AuthRejection } from '../../../net/auth-throttle.ts'
 import { exposition, histogramSamples, type Metric, type Sample } from '../../../net/metrics/exposition.ts'
+import type { StatusReport } from '../../../net/status/node-status.ts'
 import { usedRatio } from '../../../store/index.ts'
 import type { MetricFamily } from '../../foundation/api/feature.ts'
 import type { Member } from '../../foundation/sessions/member.ts'
@@ -178,13 +179,16 @@ export const families: readonly Family[] = [
   raft('namesrvsRejecting', 'Name servers that are reachable and reject the registration of this node'),
   raft('diskFull', 'Whether this node rejects writes because its disk is full'),
   gauge('raftmq_follower_lag_bytes', 'Replication lag of a follower in bytes, reported by the leader', ({ runtime }) =>
-    runtime.followers.map(({ id, lagBytes }) => ({ labels: { follower: id }, value: lagBytes })),
+    (runtime.status.followers ?? []).map(({ id, lagBytes }) => ({ labels: { follower: id }, value: lagBytes })),
   ),
   gauge(
     'raftmq_follower_last_contact_seconds',
     'Seconds since the leader last received a message from a follower',
     ({ runtime }) =>
-      runtime.followers.map(({ id, lastContactMs }) => ({ labels: { follower: id }, value: lastContactMs / 1_000 })),
+      (runtime.status.followers ?? []).map(({ id, lastContactMs }) => ({
+        labels: { follower: id },
+        value: lastContactMs / 1_000,
+      })),
   ),
   raft(
     'isSynced',
@@ -245,17 +249,14 @@ function latency(of: keyof BrokerStats['latencies'], help: string): Family {
   return { name: `raftmq_${of}_latency_seconds`, type: 'histogram', help, samples }
 }
 
-/** A gauge for one `raftmq.*` runtime info key. By default `commitIndex` becomes `raftmq_commit_index`. */
+/** A gauge for one row of the node's status. By default `commitIndex` becomes `raftmq_commit_index`. */
 function raft(
-  key: string,
+  key: keyof StatusReport,
   help: string,
   suffix = key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
 ): Family {
   const name = `raftmq_${suffix}`
-  return gauge(name, help, ({ runtime }) => {
-    const text = runtime.more[`raftmq.${key}`]
-    return text === undefined ? [] : one(text === 'true' ? 1 : text === 'false' ? 0 : Number(text))
-  })
+  return gauge(name, help, ({ runtime: { status } }) => (status[key] === undefined ? [] : one(Number(status[key]))))
 }
 
 function ofBudgets(field: 'bytes' | 'maxBytes' | 'rows' | 'refusals'): Family['samples'] {

@@ -5,6 +5,7 @@
 import { PROTOCOL_VERSION } from '../../../domain/client-versions.ts'
 import { BOUNDS_MS, quantileMs } from '../../../lib/histogram.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
+import { statusRows, type StatusReport, type StockStatus } from '../../../net/status/node-status.ts'
 import { type DiskSpace, usedRatio } from '../../../store/index.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
@@ -12,12 +13,6 @@ import type { Admission } from '../../foundation/replication/admission.ts'
 import { delayQueueId } from '../../messaging/schedule/delay-levels.ts'
 import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
 import type { BrokerStats, CounterName } from '../../foundation/stats/broker-stats.ts'
-
-export interface FollowerRuntime {
-  readonly id: string
-  readonly lagBytes: number
-  readonly lastContactMs: number
-}
 
 /** Node state supplied by the server. */
 export interface NodeRuntime {
@@ -32,12 +27,10 @@ export interface NodeRuntime {
   readonly earliestMessageTimestampMs: number
   /** The disk of the CommitLog and the disk of all other data. */
   readonly disks: { readonly log: DiskSpace; readonly data: DiskSpace }
-  /** The leader's view of the other members. Empty on followers. */
-  readonly followers: readonly FollowerRuntime[]
   /** Term of the last election that may have lost acknowledged messages, or 0. */
   readonly lossTerm: number
-  /** Additional `raftmq.*` entries, copied unchanged. */
-  readonly more: Readonly<Record<string, string>>
+  /** The rows that RocketMQ does not have. */
+  readonly status: StatusReport
 }
 
 export interface RuntimeTableDeps extends Foundation {
@@ -52,7 +45,8 @@ export function runtimeTable(deps: RuntimeTableDeps, node: NodeRuntime): Map<str
   const { counters, days } = deps.stats
   const { log, data } = node.disks
   const averageBytes = counters.putMessages === 0 ? 0 : counters.putBytes / counters.putMessages
-  const rows: Record<string, string | number> = {
+  const rows: Record<string, string | number> &
+    Record<Exclude<keyof StockStatus, 'sendThreadPoolQueueSize'>, string | number> = {
     brokerActive: 'true',
     brokerVersionDesc: VERSION,
     // RocketMQ 5.4 dropped this key, but its Prometheus exporter ignores brokers without it.
@@ -109,7 +103,14 @@ export function runtimeTable(deps: RuntimeTableDeps, node: NodeRuntime): Map<str
     const end = deps.store.queueBounds(SystemTopic.schedule, delayQueueId(level))?.max ?? 0
     rows[`scheduleMessageOffset_${level}`] = `${next},${end}`
   }
-  return new Map([...Object.entries(rows), ...Object.entries(node.more)].map(([key, value]) => [key, String(value)]))
+  const stock = Object.entries(rows).map(([key, value]) => [key, String(value)] as const)
+  return new Map([...stock, ...statusRows({ ...node.status, ...latencyStatus(deps.stats) })])
+}
+
+function latencyStatus({ latencies: { send, commit, fsync } }: BrokerStats): StatusReport {
+  const ofFsyncs = (quantile: number): number | null => quantileMs([...fsync.counts], quantile) ?? null
+  const latency = { send: send.counts, commit: commit.counts, fsync: fsync.counts }
+  return { fsyncP50Ms: ofFsyncs(0.5), fsyncP99Ms: ofFsyncs(0.99), latency }
 }
 
 /** Rates per second over 10 s, 60 s and 600 s, separated by spaces. 4.x tools read a differently spelled key. */
@@ -150,7 +151,7 @@ const DISTRIBUTION: readonly (readonly [label: string, upToMs: number])[] = [
 
 /** In milliseconds. As in RocketMQ, maxima are since start-up, and the send distribution covers the last minute. */
 function latencies({ latencies: all, recentSendCounts: recent }: BrokerStats): Record<string, string | number> {
-  const { send, commit, fsync, read } = all
+  const { send, read } = all
   const distribution = DISTRIBUTION.map(([label, upToMs], at) => {
     const aboveMs = DISTRIBUTION[at - 1]?.[1] ?? 0
     const inRange = recent.filter((_, bucket) => {
@@ -160,19 +161,12 @@ function latencies({ latencies: all, recentSendCounts: recent }: BrokerStats): R
     return `[${label}]:${inRange.reduce((sum, count) => sum + count, 0)} `
   })
   const ofSends = (quantile: number): string => Math.min(quantileMs(recent, quantile) ?? 0, send.maxMs).toFixed(2)
-  const ofFsyncs = (quantile: number): string => quantileMs([...fsync.counts], quantile)?.toFixed(2) ?? ''
   return {
     putMessageEntireTimeMax: Math.ceil(send.maxMs),
     putMessageDistributeTime: distribution.join(''),
     getMessageEntireTimeMax: Math.ceil(read.maxMs),
     putLatency99: ofSends(0.99),
     putLatency999: ofSends(0.999),
-    'raftmq.fsyncP50Ms': ofFsyncs(0.5),
-    'raftmq.fsyncP99Ms': ofFsyncs(0.99),
-    // Bucket counts, from which the console derives its charts.
-    'raftmq.latency.send': send.counts.join(),
-    'raftmq.latency.commit': commit.counts.join(),
-    'raftmq.latency.fsync': fsync.counts.join(),
   }
 }
 

@@ -13,9 +13,4 @@ export const temporaryModeFeature = defineFeature({
     renewTemporaryMode: ({ id }) => modeKeeper.renew(id),
     endTemporaryMode: ({ id }) => modeKeeper.end(id),
   }),
-  runtimeInfo({ mode: { temporary } }) {
-    if (temporary === undefined) return {}
-    const { flush, replication } = temporary.returnsTo
-    return { 'mode.returnsTo': `flush ${flush}, replication ${replication}` }
-  },
 })

@@ -26,8 +26,7 @@ export const scheduleFeature = defineFeature({
     const scheduleCounts = new ScheduleCounts({ ...deps, delayLevels, timers })
     return { schedule, delayLevels, scheduledMessages, timers, transactions, pendingBudgets, scheduleCounts }
   },
-  runtimeInfo: ({ schedule: { orphanedTransactions } }) =>
-    orphanedTransactions === undefined ? {} : { orphanedTransactions: JSON.stringify(orphanedTransactions) },
+  status: ({ schedule: { orphanedTransactions } }) => ({ orphanedTransactions }),
   remains: async ({ scheduleCounts, timers }) => [
     { kind: 'open transactions', name: 'half messages', count: scheduleCounts.transactions },
     { kind: 'scheduled messages', name: 'delay levels', count: scheduleCounts.delayed },

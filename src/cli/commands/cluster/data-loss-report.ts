@@ -1,10 +1,7 @@
 /** Formats the data loss warnings of `raftmq status`. */
-import type {
-  TruncatedQueueStatus,
-  LossStatus,
-  CorruptMessagesStatus,
-} from '../../../client/admin/brokers/loss-status.ts'
 import { describeLoss, lossFactsOf, type Saver } from '../../../domain/loss-description.ts'
+import type { LossStatus, TruncatedQueueStatus } from '../../../net/status/loss-status.ts'
+import type { NodeStatus } from '../../../net/status/node-status.ts'
 import { pluralize } from '../../support/client-io.ts'
 
 /** Maximum number of queues or topics listed per line. */
@@ -27,9 +24,7 @@ export function truncatedQueuesText(
 }
 
 /** Summarizes the corrupt messages skipped since the nodes started. The node logs list each message. */
-export function corruptMessagesText(
-  nodes: readonly { readonly corruptMessages: readonly CorruptMessagesStatus[] }[],
-): string {
+export function corruptMessagesText(nodes: readonly Pick<NodeStatus, 'corruptMessages'>[]): string {
   const topics = nodes.flatMap(({ corruptMessages }) => corruptMessages)
   if (topics.length === 0) return ''
   const listed = topics

@@ -1,21 +1,13 @@
 import type { Command } from 'commander'
 import { Admin } from '../../../client/admin/admin.ts'
-import type { BrokerNode } from '../../../client/admin/broker-node.ts'
 import { clusterHealth, leaderlessIn } from '../../../client/admin/cluster-health.ts'
 import type { ClusterHealth } from '../../../client/admin/health-report.ts'
 import { NameServers } from '../../../client/admin/base/name-servers.ts'
 import { pendingUpgrade } from '../../../client/admin/brokers/pending-upgrade.ts'
-import { FollowerList, type FollowerStatus } from '../../../remoting/bodies/members.ts'
-import { NamesrvRejections, type NamesrvReport, PeerRejections } from '../../../remoting/bodies/namesrv.ts'
-import {
-  parseTruncatedQueues,
-  type TruncatedQueueStatus,
-  parseLosses,
-  parseSaver,
-  type LossStatus,
-  parseCorruptMessages,
-  type CorruptMessagesStatus,
-} from '../../../client/admin/brokers/loss-status.ts'
+import { type NodeWithStatus, readNodes } from '../../../client/admin/base/node-statuses.ts'
+import { type GroupView, groupViews, hasStatus, SILENT_AFTER_MS } from '../../../net/status/group-view.ts'
+import type { FollowerStatus } from '../../../net/status/node-status.ts'
+import type { NamesrvReport } from '../../../remoting/bodies/namesrv.ts'
 import { truncatedQueuesText, lossesText, corruptMessagesText } from './data-loss-report.ts'
 import {
   jsonOption,
@@ -39,47 +31,6 @@ interface StatusFlags {
   readonly json?: boolean
 }
 
-interface NodeStatus {
-  readonly broker: string
-  readonly cluster: string
-  readonly id: string | null
-  readonly brokerId: number
-  readonly pid: number | null
-  /** The RaftMQ version of the node. */
-  readonly version: string | null
-  /**
-   * The group's feature level as far as this node has applied the log, and the highest level that the node's build
-   * supports.
-   */
-  readonly featureLevel: number | null
-  readonly supportedFeatureLevel: number | null
-  readonly address: string
-  readonly role: string
-  readonly leader: string | null
-  readonly mode: { readonly flush: string | null; readonly replication: string | null }
-  /** While `mode` is temporary, the mode to which the group returns. */
-  readonly modeReturnsTo: string | null
-  readonly term: number | null
-  readonly lastIndex: number | null
-  readonly commitIndex: number | null
-  readonly stableIndex: number | null
-  readonly flushedOffset: number | null
-  readonly bytesOnDisk: number | null
-  /** False if a power loss may have removed entries that the node had acknowledged. */
-  readonly trusted: boolean | null
-  /** If true, the node rejects writes and cannot be leader until disk space is freed. */
-  readonly diskFull: boolean | null
-  readonly clusterId: string | null
-  readonly dataDirectory: string | null
-  /** By term: the lost messages that this node has saved, and that have been resent. */
-  readonly resentMessages: Readonly<Record<string, number>>
-  readonly followers: readonly FollowerStatus[]
-  readonly losses: readonly LossStatus[]
-  readonly truncatedQueues: readonly TruncatedQueueStatus[]
-  readonly corruptMessages: readonly CorruptMessagesStatus[]
-  readonly error: string | null
-}
-
 /** Placeholder for unavailable values. */
 const UNKNOWN = '–'
 
@@ -100,23 +51,17 @@ async function status(flags: StatusFlags, io: ClientIo): Promise<void> {
   const { namesrv, json = false } = flags
   const { brokerNodes, report, health } = await withConnection(flags, io, async (connection) => {
     const [brokerNodes, report] = await Promise.all([
-      new Admin(connection).nodes(),
+      readNodes(new Admin(connection)),
       new NameServers(connection).report(),
     ])
     return { brokerNodes, report, health: await clusterHealth(connection, leaderlessIn(brokerNodes)) }
   })
-  const nodes = brokerNodes.map((node) => nodeStatus(node, brokerNodes))
+  const nodes = [...groupViews(brokerNodes).values()].flatMap((group) => group.nodes.map((node) => rowOf(node, group)))
   const findings = [...health.problems, ...fitnessFindings(brokerNodes)]
   const errors = findings.filter(({ severity }) => severity === 'error').map(({ problem }) => problem)
-  const hasResponse = brokerNodes.some(({ runtime }) => runtime !== undefined)
+  const hasResponse = brokerNodes.some(hasStatus)
   const problems = [...(hasResponse ? errors : []), ...findProblems(brokerNodes, report)]
-  const reported = {
-    rejected: report.rejected.map(({ isConflictingMaster, ...broker }) => ({
-      ...broker,
-      isConflictingMaster,
-    })),
-    authFailures: Object.fromEntries(report.authFailures),
-  }
+  const reported = { rejected: report.rejected, authFailures: Object.fromEntries(report.authFailures) }
   await (json ? print : printReport)(
     io,
     json
@@ -126,127 +71,103 @@ async function status(flags: StatusFlags, io: ClientIo): Promise<void> {
   if (problems.length > 0) throw new Error(problems.join('; '))
 }
 
-function nodeStatus(node: BrokerNode, all: readonly BrokerNode[]): NodeStatus {
-  const text = (key: string): string | null => node.runtime?.get(`raftmq.${key}`) ?? null
-  const number = (key: string): number | null => {
-    const value = text(key)
-    return value === null || value === '' || Number.isNaN(Number(value)) ? null : Number(value)
-  }
-  const flag = (key: string): boolean | null => (text(key) === null ? null : text(key) === 'true')
-  const { brokerName, cluster, brokerId, address, error } = node
-  // A new member reports no membership until it has caught up, so the leader's list counts.
-  const members = all.find((other) => other.brokerName === brokerName && other.runtime?.get('raftmq.role') === 'leader')
-  const learners = (members ?? node).runtime?.get('raftmq.learners')?.split(',') ?? []
-  const isLearner = learners.some((id) => id === text('nodeId'))
+type Row = ReturnType<typeof rowOf>
+
+/** A node as `--json` prints it. What it has not reported is null. */
+function rowOf(node: NodeWithStatus, group: GroupView<NodeWithStatus>) {
+  const { brokerName: broker, cluster, brokerId, address, error = null } = node
+  const raft = node.status?.isStock === false ? node.status : undefined
   return {
-    broker: brokerName,
+    broker,
     cluster,
-    id: text('nodeId'),
+    id: raft?.nodeId || null,
     brokerId,
-    pid: number('pid'),
-    version: text('version'),
-    featureLevel: number('featureLevel'),
-    supportedFeatureLevel: number('supportedFeatureLevel'),
+    pid: raft?.pid ?? null,
+    version: raft?.version ?? null,
+    featureLevel: raft?.featureLevel ?? null,
+    supportedFeatureLevel: raft?.supportedFeatureLevel ?? null,
     address,
-    role: text('role') === 'follower' && isLearner ? 'learner' : (text('role') ?? inferRole(node)),
-    leader: text('leader'),
-    mode: { flush: text('mode.flush'), replication: text('mode.replication') },
-    modeReturnsTo: text('mode.returnsTo'),
-    term: number('term'),
-    lastIndex: number('lastIndex'),
-    commitIndex: number('commitIndex'),
-    stableIndex: number('stableIndex'),
-    flushedOffset: number('flushedOffset'),
-    bytesOnDisk: number('bytesOnDisk'),
-    trusted: flag('trusted'),
-    diskFull: flag('diskFull'),
-    ...parseSaver(text),
-    clusterId: text('clusterId'),
-    followers: FollowerList.decode(Buffer.from(text('followers') ?? '[]')),
-    losses: parseLosses(text('losses')),
-    truncatedQueues: parseTruncatedQueues(text('truncatedQueues')),
-    corruptMessages: parseCorruptMessages(text('corruptMessages')),
-    error: error ?? null,
+    role: roleOf(node, group),
+    leader: raft?.leader ?? null,
+    mode: { flush: raft?.mode.flush ?? null, replication: raft?.mode.replication ?? null },
+    modeReturnsTo: raft?.mode.returnsTo || null,
+    term: raft?.term ?? null,
+    lastIndex: raft?.lastIndex ?? null,
+    commitIndex: raft?.commitIndex ?? null,
+    stableIndex: raft?.stableIndex ?? null,
+    flushedOffset: raft?.flushedOffset ?? null,
+    bytesOnDisk: raft?.bytesOnDisk ?? null,
+    trusted: raft?.trusted ?? null,
+    diskFull: raft?.diskFull ?? null,
+    dataDirectory: raft?.dataDirectory || null,
+    resentMessages: raft?.resentMessages ?? {},
+    clusterId: raft?.clusterId ?? null,
+    followers: raft?.followers ?? [],
+    losses: raft?.losses ?? [],
+    truncatedQueues: raft?.truncatedQueues ?? [],
+    corruptMessages: raft?.corruptMessages ?? [],
+    error,
   }
 }
 
-/**
- * The role of a node that reports none: a stock RocketMQ broker, a node that rejected the request, or an unreachable
- * node.
- */
-function inferRole({ brokerId, error, responseCode }: BrokerNode): string {
-  if (error === undefined) return brokerId === 0 ? 'master' : 'slave'
-  return responseCode === undefined ? 'unreachable' : 'rejected'
+function roleOf(node: NodeWithStatus, group: GroupView<NodeWithStatus>): string {
+  if (!hasStatus(node)) return node.responseCode === undefined ? 'unreachable' : 'rejected'
+  const role = group.roleOf(node)
+  return role.startsWith('leader') && node !== group.elected ? 'deposed leader' : role
 }
 
 /** A table for each broker group. */
-export function describeNodes(registered: readonly BrokerNode[], health: ClusterHealth['groups'] = []): string {
-  const nodes = registered.map((node) => nodeStatus(node, registered))
-  const groups = [...new Set(nodes.map((node) => node.broker))]
-  return groups
-    .map((broker) => {
-      const groupNodes = nodes.filter((node) => node.broker === broker)
-      const hidden = health.find(({ name }) => name === broker)?.unreachableLeader
-      const leader = hidden === undefined ? groupNodes.find(leads) : undefined
-      const members = groupNodes
-        .map((node) => (node.address === hidden?.address && node.id === null ? { ...node, id: hidden.id } : node))
-        .map((node) => ({ ...node, id: node.id ?? inferNodeId(node, groupNodes, leader) }))
-        .map((node) => (isFormerMember(node, leader) ? { ...node, role: 'not a member' } : node))
-      const isRejected = leader === undefined && groupNodes.some(({ role }) => role === 'rejected')
-      const head = isRejected ? `${broker}: status request rejected` : heading(broker, leader, hidden?.id)
-      const losses = `${lossesText(leader ?? mostCurrent(groupNodes), groupNodes)}${truncatedQueuesText(groupNodes)}${corruptMessagesText(groupNodes)}`
-      return `${head}\n${nodeTable(members, leader)}${nodeErrors(members)}${losses}`
-    })
-    .join('\n')
+export function describeNodes(registered: readonly NodeWithStatus[], health: ClusterHealth['groups'] = []): string {
+  return Array.from(groupViews(registered), ([broker, group]) => {
+    const rows = group.nodes.map((node) => rowOf(node, group))
+    const hidden = health.find(({ name }) => name === broker)?.unreachableLeader
+    const leader = hidden === undefined && group.leader !== undefined ? rowOf(group.leader, group) : undefined
+    const members = rows
+      .map((node) => (node.address === hidden?.address && node.id === null ? { ...node, id: hidden.id } : node))
+      .map((node) => ({ ...node, id: node.id ?? inferNodeId(node, rows, leader) }))
+      .map((node) => (isFormerMember(node, leader) ? { ...node, role: 'not a member' } : node))
+    const isRejected = leader === undefined && rows.some(({ role }) => role === 'rejected')
+    const head = isRejected ? `${broker}: status request rejected` : heading(broker, leader, hidden?.id)
+    const losses = `${lossesText(group.source?.status, rows)}${truncatedQueuesText(rows)}${corruptMessagesText(rows)}`
+    return `${head}\n${nodeTable(members, leader)}${nodeErrors(members)}${losses}`
+  }).join('\n')
 }
 
-const leads = ({ role, brokerId, error }: NodeStatus): boolean =>
-  role === 'leader' || (brokerId === 0 && error === null)
-
-const mostCurrent = (nodes: readonly NodeStatus[]): NodeStatus | undefined =>
-  nodes.toSorted((a, b) => (b.commitIndex ?? -1) - (a.commitIndex ?? -1))[0]
-
-function heading(broker: string, leader: NodeStatus | undefined, hiddenId: string | undefined): string {
+function heading(broker: string, leader: Row | undefined, hiddenId: string | undefined): string {
   if (hiddenId !== undefined) return `${broker}: the leader ${hiddenId} cannot be reached from here`
   if (leader === undefined) return `${broker}: no leader`
   const { flush, replication } = leader.mode
-  const mode = flush === null ? '' : `, flush ${flush}, replication ${replication ?? '?'}`
+  const mode = flush === null || flush === '' ? '' : `, flush ${flush}, replication ${replication}`
   const temporary = leader.modeReturnsTo === null ? '' : ` (temporary; returns to ${leader.modeReturnsTo})`
   return `${broker} (${leader.cluster})${leader.term === null ? '' : `: term ${leader.term}`}${mode}${temporary}`
 }
 
 /** Infers the ID of a node that did not report one from the leader's list of followers. */
-function inferNodeId(
-  { brokerId }: NodeStatus,
-  groupNodes: readonly NodeStatus[],
-  leader: NodeStatus | undefined,
-): string | null {
-  const unclaimed = (leader?.followers ?? [])
-    .map(({ id }) => id)
-    .filter((id) => !groupNodes.some((node) => node.id === id))
+function inferNodeId({ brokerId }: Row, rows: readonly Row[], leader: Row | undefined): string | null {
+  const unclaimed = (leader?.followers ?? []).map(({ id }) => id).filter((id) => !rows.some((node) => node.id === id))
   // A follower `nK` registers as brokerId K + 1.
   const idOf = (ofBrokerId: number): string | undefined =>
     unclaimed.find((id) => Number(id.slice(1)) + 1 === ofBrokerId)
   // A former leader may still be registered as 0, and a slave has a brokerId of its own choice.
-  const spareIds = unclaimed.filter((id) => !groupNodes.some((node) => idOf(node.brokerId) === id))
-  const unnamed = groupNodes.filter((node) => node.id === null && idOf(node.brokerId) === undefined)
+  const spareIds = unclaimed.filter((id) => !rows.some((node) => idOf(node.brokerId) === id))
+  const unnamed = rows.filter((node) => node.id === null && idOf(node.brokerId) === undefined)
   return idOf(brokerId) ?? (spareIds.length === 1 && unnamed.length === 1 ? (spareIds[0] ?? null) : null)
 }
 
 /**
  * A name server lists a node whose machine is gone for two more minutes, also after it has been removed or replaced.
  */
-function isFormerMember(node: NodeStatus, leader: NodeStatus | undefined): boolean {
+function isFormerMember(node: Row, leader: Row | undefined): boolean {
   if (leader?.role !== 'leader' || node.address === leader.address || node.role === 'slave') return false
   return node.brokerId !== LEADER_ID && !leader.followers.some(({ id }) => id === node.id)
 }
 
 /** The errors of nodes that did not respond, printed below the table. */
-function nodeErrors(members: readonly NodeStatus[]): string {
+function nodeErrors(members: readonly Row[]): string {
   return members.flatMap((node) => (node.error === null ? [] : [`  ${nodeName(node)}: ${node.error}\n`])).join('')
 }
 
-function nodeName({ id, brokerId }: NodeStatus): string {
+function nodeName({ id, brokerId }: Row): string {
   return id ?? `brokerId ${brokerId}`
 }
 
@@ -254,7 +175,7 @@ function nodeName({ id, brokerId }: NodeStatus): string {
 interface Column {
   readonly head: string
   /** `follower` is the leader's view of the node. */
-  readonly cell: (node: NodeStatus, follower: FollowerStatus | undefined) => string
+  readonly cell: (node: Row, follower: FollowerStatus | undefined) => string
   /** The cell for a follower that is not registered with a name server. Defaults to `UNKNOWN`. */
   readonly unregisteredCell?: (follower: FollowerStatus) => string
 }
@@ -276,7 +197,7 @@ const columns: readonly Column[] = [
   { head: 'version', cell: ({ version }) => (version === null || version === '' ? UNKNOWN : version) },
 ]
 
-function nodeTable(members: readonly NodeStatus[], leader: NodeStatus | undefined): string {
+function nodeTable(members: readonly Row[], leader: Row | undefined): string {
   const followers = leader?.followers ?? []
   const rows = members.map((node) => {
     const follower = followers.find(({ id }) => id === node.id)
@@ -289,25 +210,20 @@ function nodeTable(members: readonly NodeStatus[], leader: NodeStatus | undefine
   return formatTable(head, [...rows, ...unregistered])
 }
 
-function roleText(node: NodeStatus, follower: FollowerStatus | undefined): string {
+function roleText(node: Row, follower: FollowerStatus | undefined): string {
   const role = node.role === 'preCandidate' ? 'candidate' : node.role
   if (role !== 'unreachable') return `${role}${conditions(node, follower)}`
   return hasRecentContact(follower) ? 'no response' : 'down'
 }
 
-function conditions({ trusted, diskFull }: NodeStatus, follower: FollowerStatus | undefined): string {
+function conditions({ trusted, diskFull }: Row, follower: FollowerStatus | undefined): string {
   const log =
     trusted === false ? ' (log possibly incomplete)' : follower?.state === 'initialSync' ? ' (initial sync)' : ''
   return `${log}${diskFull === true ? ' (disk full)' : ''}`
 }
 
-/**
- * Followers respond to heartbeats many times per second, so one that is silent for this long is down or partitioned.
- */
-const DOWN_AFTER_MS = 2_000
-
 function hasRecentContact(follower: FollowerStatus | undefined): boolean {
-  return follower === undefined || follower.lastContactMs < DOWN_AFTER_MS
+  return follower === undefined || follower.lastContactMs < SILENT_AFTER_MS
 }
 
 function lagText({ lagEntries, lagBytes }: FollowerStatus): string {
@@ -337,9 +253,9 @@ function healthText({ groups }: ClusterHealth, problems: readonly Finding[]): st
 }
 
 /** The problems, besides those of `clusterHealth`, that make `raftmq status` exit with code 1. */
-export function findProblems(nodes: readonly BrokerNode[], report: NamesrvReport): string[] {
+export function findProblems(nodes: readonly NodeWithStatus[], report: NamesrvReport): string[] {
   if (nodes.length === 0) return ['no broker is registered']
-  if (nodes.every(({ runtime }) => runtime === undefined)) return ['no node reported its status']
+  if (!nodes.some(hasStatus)) return ['no node reported its status']
   const conflicting = new Set(
     report.rejected.filter(({ isConflictingMaster }) => isConflictingMaster).map(({ brokerName }) => brokerName),
   )
@@ -350,19 +266,17 @@ export function findProblems(nodes: readonly BrokerNode[], report: NamesrvReport
         : [],
     ),
     ...[...conflicting].map((group) => `${group} has conflicting masters`),
-    ...nodes.flatMap((node) =>
-      parseRejections(node).map(({ namesrv, reason }) => `name server ${namesrv} rejects ${node.address}: ${reason}`),
-    ),
-    ...nodes.flatMap((node) =>
-      parsePeerRejections(node).map(
-        ({ peer, reason }) => `${node.address} failed the handshake with peer ${peer}: ${reason}`,
-      ),
-    ),
+    ...nodes
+      .filter(hasStatus)
+      .flatMap(({ address, status: { namesrvRejections, peerRejections } }) => [
+        ...namesrvRejections.map(({ namesrv, reason }) => `name server ${namesrv} rejects ${address}: ${reason}`),
+        ...peerRejections.map(({ peer, reason }) => `${address} failed the handshake with peer ${peer}: ${reason}`),
+      ]),
   ]
 }
 
 /** A group serves sends and recent reads without its store, so these lines do not fail the command. */
-function tierText(nodes: readonly BrokerNode[], { clock }: ClientIo): string {
+function tierText(nodes: readonly NodeWithStatus[], { clock }: ClientIo): string {
   const leaders = tierMembers(nodes).filter(({ isLeader }) => isLeader)
   return [
     ...leaders.map(
@@ -373,15 +287,9 @@ function tierText(nodes: readonly BrokerNode[], { clock }: ClientIo): string {
   ].join('')
 }
 
-function upgradeText(nodes: readonly BrokerNode[]): string {
-  return [...new Set(nodes.map(({ brokerName }) => brokerName))]
-    .flatMap(
-      (group) =>
-        pendingUpgrade(
-          group,
-          nodes.filter(({ brokerName }) => brokerName === group),
-        ) ?? [],
-    )
+function upgradeText(nodes: readonly NodeWithStatus[]): string {
+  return [...groupViews(nodes)]
+    .flatMap(([name, group]) => pendingUpgrade(name, group.nodes) ?? [])
     .map(({ problem, remedy }) => `${problem}. ${remedy}\n`)
     .join('')
 }
@@ -398,12 +306,4 @@ function namesrvReportText({ rejected, authFailures }: NamesrvReport): string {
   const failures = [...authFailures.values()].reduce((sum, count) => sum + count, 0)
   if (failures > 0) lines.push(`name server authentication failures: ${failures}\n`)
   return lines.join('')
-}
-
-function parseRejections({ runtime }: BrokerNode): NamesrvRejections {
-  return NamesrvRejections.decode(Buffer.from(runtime?.get('raftmq.namesrvRejections') ?? '[]'))
-}
-
-function parsePeerRejections({ runtime }: BrokerNode): PeerRejections {
-  return PeerRejections.decode(Buffer.from(runtime?.get('raftmq.peerRejections') ?? '[]'))
 }

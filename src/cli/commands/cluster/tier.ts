@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { readNodes } from '../../../client/admin/base/node-statuses.ts'
 import { maintenanceContracts } from '../../../domain/contracts/maintenance.ts'
 import { tierFindings, type TierMember, tierMembers } from '../../../tools/doctor/tier.ts'
 import {
@@ -31,11 +32,11 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .addOption(brokerOption())
     .action((flags: ClientFlags & { readonly broker?: string }) =>
       withAdmin(flags, io, async (admin) => {
-        const nodes = (await admin.nodes()).filter(({ brokerName }) => (flags.broker ?? brokerName) === brokerName)
+        const nodes = (await readNodes(admin)).filter(({ brokerName }) => (flags.broker ?? brokerName) === brokerName)
         if (nodes.length === 0) throw new Error(`${flags.broker ?? 'a broker group'} is not registered`)
         const members = tierMembers(nodes)
         const findings = [...tierFindings(nodes, io.clock.nowMs())]
-        const silent = nodes.filter(({ runtime }) => runtime === undefined).map(({ address }) => address)
+        const silent = nodes.filter(({ status }) => status === undefined).map(({ address }) => address)
         const lines = findings.map(({ severity, problem, fix }) => `${severity}: ${problem}\n  fix: ${fix}\n`)
         if (flags.json === true) await printJson(io, { members, findings })
         else if (members.length > 0) await printReport(io, describe(members) + lines.join(''))

@@ -1,7 +1,5 @@
 import type { Command } from 'commander'
-import { leaderAddress } from '../../../client/admin/base/connection.ts'
 import type { BrokerGroup } from '../../../client/core/topic-route.ts'
-import { Admin } from '../../../client/index.ts'
 import { storeNameOf } from '../../../object-store/location.ts'
 import { forgetStore, knownStores } from '../../../tools/backup/known-stores.ts'
 import { brokerOption } from '../../support/broker-option.ts'
@@ -24,8 +22,7 @@ export function addForgetCommand(parent: Command, io: ClientIo): void {
         const store = storeNameOf(url)
         const groups: BrokerGroup[] = []
         for (const group of await connection.brokersOf({ broker: flags.broker })) {
-          const runtime = await new Admin(connection).runtimeInfo(leaderAddress(group))
-          if ((await knownStores(connection, group, runtime))?.has(store) === true) groups.push(group)
+          if ((await knownStores(connection, group)).has(store)) groups.push(group)
         }
         if (groups.length === 0) throw new Error(`no broker group has recorded backups in ${store}`)
         const brokers = groups.map(({ brokerName }) => brokerName)

@@ -1,7 +1,8 @@
 import { type Command, Option } from 'commander'
 import { Admin } from '../../../client/admin/admin.ts'
-import type { BrokerNode } from '../../../client/admin/broker-node.ts'
+import { type NodeWithStatus, readNodes } from '../../../client/admin/base/node-statuses.ts'
 import { errorMessage } from '../../../lib/errors.ts'
+import { groupView, hasStatus, type Reported } from '../../../net/status/group-view.ts'
 import { usageError } from '../../support/arguments.ts'
 import {
   clientCommand,
@@ -15,6 +16,8 @@ import {
 } from '../../support/client-io.ts'
 import { oneBrokerOption, onlyBroker } from '../../support/broker-option.ts'
 import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
+
+type Node = Reported<NodeWithStatus>
 
 interface RecoverFlags extends ClientFlags, ConfirmFlags {
   readonly broker?: string
@@ -60,23 +63,24 @@ async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Pro
   await withConnection(flags, io, async (connection) => {
     const admin = new Admin(connection)
     const broker = flags.broker ?? (await onlyBroker(command, connection))
-    const nodes = (await admin.nodes()).filter(({ brokerName }) => brokerName === broker)
+    const nodes = (await readNodes(admin)).filter(({ brokerName }) => brokerName === broker)
     if (nodes.length === 0) command.error(`error: broker group ${broker} is not registered with any name server`)
-    const responding = nodes.filter(({ runtime }) => runtime !== undefined)
-    const leader = responding.find((node) => runtimeValue(node, 'role').startsWith('leader'))
+    const responding = nodes.filter(hasStatus)
+    const { elected } = groupView(nodes)
     if (responding.length === 0) command.error(`error: no node of ${broker} responded`)
-    if (leader !== undefined) {
-      command.error(`error: ${broker} already has a leader (${runtimeValue(leader, 'nodeId')}); no recovery is needed`)
+    if (elected !== undefined) {
+      const name = elected.status.nodeId || elected.address
+      command.error(`error: ${broker} already has a leader (${name}); no recovery is needed`)
     }
     // A node with an empty disk cannot vote until it completes its initial sync.
-    const voting = responding.filter((node) => !isEmpty(node))
-    const voters = runtimeValue(voting[0] ?? responding[0], 'voters').split(',')
-    const missing = voters.filter((id) => !voting.some((node) => runtimeValue(node, 'nodeId') === id))
+    const voting = responding.filter(({ status }) => status.isSynced)
+    const voters = (voting[0] ?? responding[0])?.status.voters ?? []
+    const missing = voters.filter((id) => !voting.some(({ status }) => status.nodeId === id))
     if (2 * missing.length >= voters.length) {
       // The override stays active until a leader is elected. Without a majority now, the next node to return would help
       // decide the election, however incomplete its log is.
       const available = voters.filter((id) => !missing.includes(id)).join(', ')
-      const empty = responding.filter(isEmpty).map((node) => runtimeValue(node, 'nodeId'))
+      const empty = responding.flatMap(({ status }) => (status.isSynced ? [] : status.nodeId))
       const emptyDisksHint =
         empty.length === 0 ? '' : `. These nodes have empty disks and cannot vote: ${empty.join(', ')}`
       command.error(
@@ -92,7 +96,7 @@ async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Pro
     })
     if (!(await confirm(io, flags, { command: 'recover', preview }))) return
     const failures = await overrideAll(admin, voting)
-    const ids = voting.map((node) => runtimeValue(node, 'nodeId')).filter((id) => !failures.has(id))
+    const ids = voting.map(({ status }) => status.nodeId).filter((id) => !failures.has(id))
     const line =
       failures.size === 0
         ? `${ids.join(', ')} will now elect the node with the most complete log`
@@ -105,26 +109,26 @@ async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Pro
 }
 
 /** Sends the override to every node, even if some fail. Resolves with the error messages by node ID. */
-async function overrideAll(admin: Admin, nodes: readonly BrokerNode[]): Promise<ReadonlyMap<string, string>> {
+async function overrideAll(admin: Admin, nodes: readonly Node[]): Promise<ReadonlyMap<string, string>> {
   const failures = new Map<string, string>()
-  const voters = nodes.map((node) => runtimeValue(node, 'nodeId'))
-  const overrideOne = async (node: BrokerNode): Promise<void> => {
+  const voters = nodes.map(({ status }) => status.nodeId)
+  const overrideOne = async (node: Node): Promise<void> => {
     try {
       await admin.acceptUntrustedVotes(node.address, voters)
     } catch (error) {
-      failures.set(runtimeValue(node, 'nodeId'), errorMessage(error))
+      failures.set(node.status.nodeId, errorMessage(error))
     }
   }
   await Promise.all(nodes.map(overrideOne))
   return failures
 }
 
-function describe(responding: readonly BrokerNode[], voters: readonly string[], missing: readonly string[]): string {
-  const rows = responding.map((node) => [
-    runtimeValue(node, 'nodeId'),
-    isEmpty(node) ? 'empty' : runtimeValue(node, 'trusted') === 'true' ? 'complete' : 'possibly incomplete',
-    runtimeValue(node, 'term'),
-    runtimeValue(node, 'lastIndex'),
+function describe(responding: readonly Node[], voters: readonly string[], missing: readonly string[]): string {
+  const rows = responding.map(({ status: { nodeId, isSynced, trusted, term, lastIndex } }) => [
+    nodeId,
+    isSynced ? (trusted ? 'complete' : 'possibly incomplete') : 'empty',
+    term,
+    lastIndex,
   ])
   const text = formatTable(['node', 'log', 'term', 'last index'], rows)
   if (missing.length === 0) {
@@ -138,12 +142,4 @@ function describe(responding: readonly BrokerNode[], voters: readonly string[], 
     'DATA LOSS if you continue: acknowledged messages that are in none of the logs above, bounded by maxUnflushedBytes and ' +
     'maxUnflushedMs for each incomplete log. Consumers may already have received those messages.'
   )
-}
-
-function isEmpty(node: BrokerNode): boolean {
-  return runtimeValue(node, 'isSynced') === 'false'
-}
-
-function runtimeValue(node: BrokerNode | undefined, key: string): string {
-  return node?.runtime?.get(`raftmq.${key}`) ?? ''
 }

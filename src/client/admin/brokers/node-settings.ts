@@ -4,14 +4,13 @@
  */
 import { ADDRESS_KEYS } from '../../../domain/server-keys.ts'
 import { sleep, withKeepAlive } from '../../../lib/clock.ts'
-import { KvTable } from '../../../remoting/bodies/broker.ts'
 import { RequestCode, ResponseCode } from '../../../remoting/codes.ts'
 import { succeeded, type Request } from '../../core/broker-client.ts'
 import { clientErrors } from '../../core/errors.ts'
-import { decodeResponse } from '../../core/responses.ts'
 import type { BrokerGroup } from '../../core/topic-route.ts'
 import { applyToEach, type Target } from '../base/apply-to-each.ts'
 import { leaderAddress, type AdminConnection } from '../base/connection.ts'
+import { statusIn } from '../base/node-statuses.ts'
 
 /** Every release replicates the durability mode, so it is sent only to the leader. */
 const modeKeys: ReadonlySet<string> = new Set(['flushDiskType', 'raftReplication'])
@@ -71,10 +70,9 @@ export async function changeSettings(
 async function unregisteredMembers(connection: AdminConnection, group: BrokerGroup): Promise<readonly string[]> {
   const response = await connection.invoke(leaderAddress(group), { code: RequestCode.GET_BROKER_RUNTIME_INFO })
   if (response.code === ResponseCode.NO_PERMISSION) return []
-  const { table } = decodeResponse(KvTable, succeeded(response).body)
-  const members = ['voters', 'learners'].flatMap((key) => table.get(`raftmq.${key}`)?.split(',') ?? []).filter(Boolean)
+  const { nodeId, voters, learners } = statusIn(succeeded(response))
   // A follower's brokerId is the numeric part of its node ID plus one.
-  return members.filter((id) => id !== table.get('raftmq.nodeId') && !group.addresses.has(Number(id.slice(1)) + 1))
+  return [...voters, ...learners].filter((id) => id !== nodeId && !group.addresses.has(Number(id.slice(1)) + 1))
 }
 
 const isAbsent = () => Promise.reject(clientErrors.create('CLIENT_CONNECT', 'not registered with the name server'))

@@ -1,13 +1,9 @@
-/**
- * Describes an upgrade that is not finalized, from the runtime information of one group's nodes. Undefined if there is
- * none.
- */
-export function pendingUpgrade(
-  group: string,
-  nodes: readonly { readonly runtime?: ReadonlyMap<string, string> | undefined }[],
-) {
-  const highest = (key: string): number =>
-    Math.max(0, ...nodes.map(({ runtime }) => Number(runtime?.get(`raftmq.${key}`) ?? 0)))
+import type { Reading } from '../../../net/status/group-view.ts'
+
+/** Describes an upgrade that is not finalized, from the statuses of one group's nodes. Undefined if there is none. */
+export function pendingUpgrade(group: string, nodes: readonly Reading[]) {
+  const highest = (key: 'featureLevel' | 'supportedFeatureLevel'): number =>
+    Math.max(0, ...nodes.map(({ status }) => status?.[key] ?? 0))
   const level = highest('featureLevel')
   const supported = highest('supportedFeatureLevel')
   if (supported <= level) return undefined

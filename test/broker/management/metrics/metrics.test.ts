@@ -36,9 +36,8 @@ const runtime = {
   dispatchedOffset: 0,
   earliestMessageTimestampMs: -1,
   disks: { log: disk, data: disk },
-  followers: [],
   lossTerm: 0,
-  more: {},
+  status: {},
 }
 /** No popped messages. */
 const backlogOf = (spans: Backlog['spans']): Promise<Backlog> =>
@@ -201,8 +200,11 @@ describe('Prometheus metrics', () => {
     const followers = [
       { id: 'n1', lagBytes: 0, lastContactMs: 12 },
       { id: 'n2', lagBytes: 5_000, lastContactMs: 60_000 },
-    ]
-    const text = await metricsText({ ...idle, nodeRuntime: () => Promise.resolve({ ...runtime, followers }) })
+    ].map((follower) => ({ ...follower, matchIndex: 0, lagEntries: 0, state: 'replicate' }))
+    const text = await metricsText({
+      ...idle,
+      nodeRuntime: () => Promise.resolve({ ...runtime, status: { followers } }),
+    })
     const read = text.split('\n').filter((line) => line.startsWith('raftmq_follower_'))
     expect(read.map((line) => line.replace(/\{.*follower="(n\d)"\}/, ' of $1'))).toEqual([
       'raftmq_follower_lag_bytes of n1 0',

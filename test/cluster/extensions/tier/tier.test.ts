@@ -9,6 +9,7 @@ import { startTierStore, tierStoreSkipReason } from '../../../../chaos/tier-stor
 import { register as backupCommand } from '../../../../src/cli/commands/recovery/backup.ts'
 import { register as statusCommand } from '../../../../src/cli/commands/cluster/status.ts'
 import { register as tierCommand } from '../../../../src/cli/commands/cluster/tier.ts'
+import { readNodes } from '../../../../src/client/admin/base/node-statuses.ts'
 import { Access, Admin, AdminConnection, Messages, Producer, PushConsumer } from '../../../../src/client/index.ts'
 import { present } from '../../../../src/lib/assert.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
@@ -199,7 +200,7 @@ test('a group that is restored from a backup reads the objects of the original, 
   const namesrv = await startRestored(file, settings(tierUrl))
   const copy = await clientsOf(namesrv)
   const { writer } = await until('the copy has seen the claim of the original', async () => {
-    return tierMembers(await copy.admin.nodes())[0]?.otherWriters[0]
+    return tierMembers(await readNodes(copy.admin))[0]?.otherWriters[0]
   })
   expect(await copy.replay(100)).toEqual(numbers(100))
   expect((await raftmq(['status', '-n', namesrv])).out).toContain('broker-a: 1 tiered topic')
@@ -221,7 +222,7 @@ test('a refused backup holds no objects', async () => {
   await access.createUser('app', { password: 'app-secret' })
   await access.setAcl('app', [{ resource: '*', actions: ['All'], sourceIps: [], decision: 'Allow' }])
   await admin.createTopic({ topic: 'T', queues: 1, limits })
-  const state = async () => tierMembers(await admin.nodes())[0]
+  const state = async () => tierMembers(await readNodes(admin))[0]
   await until('the topic is tiered', async () => (await state())?.topics === 1)
   const backup = { group: await root.brokerOf('broker-a'), path: join(temporaryDirectory(), 'backup') }
   await expect(takeBackup({ ...backup, connection: as('app') })).rejects.toThrow('only a super user')

@@ -1,10 +1,10 @@
 /** Async replication on real nodes: messages lost in a failover are saved, counted and reported. */
 import { expect, test } from 'vitest'
 import type { Cluster, ClusterNode } from '../../../../src/index.ts'
-import { parseLosses } from '../../../../src/client/admin/brokers/loss-status.ts'
 import { Producer } from '../../../../src/client/index.ts'
 import { LostMessages } from '../../../../src/store/recovery/lost-messages.ts'
 import { nodeFileSystem } from '../../../../src/store/fs/node-file-system.ts'
+import { statusOf } from '../../../support/node-status.ts'
 import { opened } from '../../../support/open.ts'
 import { until, untilPasses } from '../../../support/until.ts'
 import { converged, runtimeInfo, nextLeader } from '../../support/cluster-state.ts'
@@ -51,7 +51,7 @@ test('a former leader saves the acknowledged messages that it truncates and repo
   await producer.close()
 
   const { next, losses } = await lossOfNext(cluster, others)
-  expect(parseLosses(losses)).toMatchObject([{ maxBytes: 67_108_864, isUnclean: false, found: null }])
+  expect(statusOf({ losses }).losses).toMatchObject([{ maxBytes: 67_108_864, isUnclean: false, found: null }])
 
   await cluster.restart(leader)
   const found = await until('the loss is counted', async () => {

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { findProblems } from '../../../../src/cli/commands/cluster/status.ts'
+import { readNodes } from '../../../../src/client/admin/base/node-statuses.ts'
 import { Admin } from '../../../../src/client/index.ts'
 import { unusedPorts } from '../../../../src/local-cluster/free-ports.ts'
 import { localSecretFile } from '../../../../src/local-cluster/cluster-directory.ts'
@@ -45,7 +46,7 @@ test.each(['brokerName', 'brokerClusterName'])(
     await until('the error is logged', () => JSON.stringify(logs[0]?.warnings).includes(error))
     const admin = opened(new Admin({ namesrv }))
     const report = { tls: undefined, rejected: [], authFailures: new Map<string, number>() }
-    const problems = async (): Promise<string> => findProblems(await admin.nodes(), report).join('\n')
+    const problems = async (): Promise<string> => findProblems(await readNodes(admin), report).join('\n')
     await until('status reports it', async () => (await problems()).includes(error))
     expect(await problems()).toContain(`failed the handshake with peer n1: ${error}`)
   },

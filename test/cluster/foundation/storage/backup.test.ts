@@ -4,12 +4,12 @@ import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { register as memberCommand } from '../../../../src/cli/commands/cluster/member.ts'
 import { register as backupCommand } from '../../../../src/cli/commands/recovery/backup.ts'
-import { parseLosses } from '../../../../src/client/admin/brokers/loss-status.ts'
 import { leaderAddress } from '../../../../src/client/admin/base/connection.ts'
 import { pendingMessages } from '../../../../src/client/admin/messages/pending-messages.ts'
 import { ScriptFilters } from '../../../../src/client/admin/consumer-groups/script-filters.ts'
 import { Access, Admin, AdminConnection, Producer, TransactionProducer } from '../../../../src/client/index.ts'
 import { unusedPorts } from '../../../../src/local-cluster/free-ports.ts'
+import { parseNodeStatus } from '../../../../src/net/status/node-status.ts'
 import { verifyBackup } from '../../../../src/tools/backup/backup-file.ts'
 import { HEAD_BYTES, SEALED_BYTES } from '../../../../src/tools/backup/encryption.ts'
 import { takeBackup } from '../../../../src/tools/backup/take-backup.ts'
@@ -87,7 +87,7 @@ test('a group restored at other addresses has the messages, offsets, timers, tra
   const { filters } = await new ScriptFilters(opened(new AdminConnection(restored))).list()
   const [loss, ...others] = await vi.waitUntil(async () => {
     const [node] = await opened(new Admin(restored)).nodes()
-    const losses = parseLosses(node?.runtime?.get('raftmq.losses') ?? null)
+    const { losses } = parseNodeStatus(node?.runtime ?? new Map())
     return losses.length > 0 && losses
   }, PATIENT)
   expect([loss, others]).toMatchObject([{ maxBytes: Infinity, isUnclean: true }, []])

@@ -232,9 +232,8 @@ export function createHarness(
       log: { totalBytes: 4 * 1_024 ** 3, freeBytes: 3 * 1_024 ** 3 },
       data: { totalBytes: 1_024 ** 3, freeBytes: 1_024 ** 3 / 2 },
     },
-    followers: [],
     lossTerm: 0,
-    more: { 'raftmq.nodeId': 'n0' },
+    status: { nodeId: 'n0' },
   }
   const shared = { clock, identity, leadership, options, log: overrides.log ?? silentLog }
   /** Stand-ins for the features that need Raft or log files. */

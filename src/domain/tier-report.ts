@@ -1,5 +1,5 @@
-/** What a node reports about tiered storage, in the row `raftmq.tier` of its runtime information. */
-import { arrayOf, type Guarded, isCount, isNumber, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+/** What a node reports about tiered storage in its status. */
+import { arrayOf, type Guarded, isCount, isNumber, isString, literal, maybe, shape } from '../lib/guards.ts'
 
 /** `unchecked` is transient. `mismatch`: the store works, but is not the one that this group has used. */
 export const StoreAccess = shape({

@@ -1,18 +1,6 @@
-/** Parses the data loss reports in a broker's runtime information. */
-import {
-  bodyOf,
-  flag,
-  integer,
-  listOf,
-  mapOf,
-  name,
-  objectOf,
-  optional,
-  required,
-  type Shape,
-  withDefault,
-} from '../../../net/shape.ts'
-import { decodeResponse } from '../../core/responses.ts'
+/** The reports of data loss in a node's status. */
+import { flag, integer, listOf, name, objectOf, optional, required, withDefault } from '../shape.ts'
+import { reshaped } from './rows.ts'
 
 const count = withDefault(integer, 0)
 const counts = { messages: count, bytes: count, corruptBytes: count }
@@ -26,7 +14,6 @@ const Loss = objectOf({
   found: optional(objectOf({ ...counts, reports: withDefault(listOf(Report), []) })),
 })
 const TruncatedQueue = objectOf({ topic: required(name), queueId: count, consumedQueueOffset: count, end: count })
-const CorruptMessages = objectOf({ topic: required(name), messages: count })
 
 export interface LossStatus {
   /** Term of the election that may have lost messages. */
@@ -65,47 +52,26 @@ export interface TruncatedQueueStatus {
   readonly maxOffset: number
 }
 
-/** Parses `raftmq.truncatedQueues` from a node's runtime information. */
-export function parseTruncatedQueues(text: string | null): TruncatedQueueStatus[] {
-  return rowsOf(TruncatedQueue, text).map(({ topic, queueId, consumedQueueOffset, end }) => ({
+export const TruncatedQueueStatus = reshaped(
+  TruncatedQueue,
+  ({ topic, queueId, consumedQueueOffset, end }): TruncatedQueueStatus => ({
     topic,
     queue: queueId,
     consumedOffset: consumedQueueOffset,
     maxOffset: end,
-  }))
-}
+  }),
+)
 
-/** The number of corrupt messages in a topic for which no replica has a valid copy. */
-export interface CorruptMessagesStatus {
-  readonly topic: string
-  readonly messages: number
-}
-
-/** Parses `raftmq.corruptMessages` from a node's runtime information. */
-export function parseCorruptMessages(text: string | null): CorruptMessagesStatus[] {
-  return [...rowsOf(CorruptMessages, text)]
-}
-
-/** Parses `raftmq.losses` from a node's runtime information. */
-export function parseLosses(text: string | null): LossStatus[] {
-  return rowsOf(Loss, text).map(({ found, acknowledgedFromMs = null, acknowledgedUntilMs = null, ...loss }) => ({
+export const LossStatus = reshaped(
+  Loss,
+  ({ found, acknowledgedFromMs = null, acknowledgedUntilMs = null, ...loss }): LossStatus => ({
     ...loss,
     acknowledgedFromMs,
     acknowledgedUntilMs,
     found: found === undefined ? null : { ...withUnrecoverable(found), reports: found.reports.map(withUnrecoverable) },
-  }))
-}
-
-/** What `lossFactsOf` needs of a node. `row` reads its runtime information, without the prefix `raftmq.`. */
-export function parseSaver(row: (key: string) => string | null | undefined) {
-  const resent = decodeResponse(bodyOf(mapOf(integer)), Buffer.from(row('resentMessages') || '{}'))
-  return { dataDirectory: row('dataDirectory') || null, resentMessages: Object.fromEntries(resent) }
-}
+  }),
+)
 
 function withUnrecoverable<Row extends { readonly corruptBytes: number }>({ corruptBytes, ...row }: Row) {
   return { ...row, unrecoverableBytes: corruptBytes }
-}
-
-function rowsOf<Row>(row: Shape<Row>, json: string | null): readonly Row[] {
-  return decodeResponse(bodyOf(listOf(row)), Buffer.from(json ?? '[]'))
 }

@@ -1,9 +1,10 @@
-/** Reads the runtime information of the nodes of a compared group. */
+/** Waits for a state of a compared group. */
+import { readNodes } from '../../client/admin/base/node-statuses.ts'
 import type { Admin } from '../../client/index.ts'
 import type { Mode } from '../../http-api/api/schemas.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
-
-export type Runtime = ReadonlyMap<string, string>
+import { groupView } from '../../net/status/group-view.ts'
+import type { NodeStatus } from '../../net/status/node-status.ts'
 
 export interface PollDeps {
   readonly admin: Pick<Admin, 'nodes'>
@@ -19,14 +20,15 @@ const POLL_MS = 50
 /** Polls until the group has a leader, and `read` returns a value for it and for all nodes that respond. */
 export async function pollNodes<T>(
   { admin, clock, signal, broker }: PollDeps,
-  read: (leader: Runtime, all: readonly Runtime[]) => T | undefined,
+  read: (leader: NodeStatus, all: readonly NodeStatus[]) => T | undefined,
 ): Promise<T> {
   const endMs = clock.monotonicMs() + TIMEOUT_MS
   while (clock.monotonicMs() < endMs) {
-    const nodes = await admin.nodes().catch(() => [])
-    const all = nodes.flatMap(({ brokerName, runtime }) => ((broker ?? brokerName) === brokerName && runtime) || [])
-    const leader = all.find((runtime) => runtime.get('raftmq.role') === 'leader')
-    const found = leader && read(leader, all)
+    const listed = await readNodes(admin).catch(() => [])
+    const nodes = listed.filter(({ brokerName }) => (broker ?? brokerName) === brokerName)
+    const all = nodes.flatMap(({ status }) => status ?? [])
+    const { leader } = groupView(nodes)
+    const found = leader && read(leader.status, all)
     if (found !== undefined) return found
     await sleep(clock, POLL_MS, signal)
   }
@@ -35,8 +37,5 @@ export async function pollNodes<T>(
 
 /** A new group uses sync flush and sync replication until its own mode is committed. */
 export async function untilMode(deps: PollDeps, { flush, replication }: Mode): Promise<void> {
-  await pollNodes(deps, (leader) => {
-    const isSet = leader.get('raftmq.mode.flush') === flush && leader.get('raftmq.mode.replication') === replication
-    return isSet ? true : undefined
-  })
+  await pollNodes(deps, ({ mode }) => (mode.flush === flush && mode.replication === replication) || undefined)
 }
