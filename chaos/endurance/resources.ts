@@ -5,7 +5,6 @@ import { POOL_CAPACITY } from '../../src/broker/foundation/audit/table.ts'
 import { Usage as Budgets } from '../../src/client/admin/access/usage.ts'
 import { present } from '../../src/lib/assert.ts'
 import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
-import { RowKeys } from '../../src/remoting/bodies/usage.ts'
 import { RaftmqCode } from '../../src/remoting/codes.ts'
 import { openLevelDatabase } from '../../src/store/metadata/level-database.ts'
 import { repeat, until } from '../consumer-round.ts'
@@ -25,7 +24,7 @@ const storeOf = ({ plan }: NodeProcess): string => join(plan.dir, 'store')
  * else.
  */
 export async function fillAuditLog({ connection }: Site): Promise<void> {
-  const request = { code: RaftmqCode.DELETE_ROWS, body: RowKeys.encode({ budget: 'offsets', keys: [] }) }
+  const request = { code: RaftmqCode.DELETE_ROWS, body: Buffer.from(JSON.stringify({ budget: 'offsets', keys: [] })) }
   const writers = (await connection.brokersOf({})).flatMap((group) =>
     Array.from({ length: AUDIT_WRITERS }, async () => {
       for (let count = 0; count < POOL_CAPACITY.administrators / AUDIT_WRITERS; count++) {

@@ -7,10 +7,8 @@ import { consumeBindings } from './bindings/consume.ts'
 import { liteAdminBindings, liteConsumeBindings } from './bindings/lite.ts'
 import { nodeBindings } from './bindings/node.ts'
 import { popBindings } from './bindings/pop.ts'
-import { quotaBindings } from './bindings/quotas.ts'
-import { scriptFilterBindings } from './bindings/script-filters.ts'
+import { privateCodeBindings } from './bindings/private-codes.ts'
 import { produceBindings } from './bindings/produce.ts'
-import { usageBindings } from './bindings/usage.ts'
 
 export const bindings: readonly Binding[] = [
   ...produceBindings,
@@ -18,11 +16,9 @@ export const bindings: readonly Binding[] = [
   ...popBindings,
   ...liteConsumeBindings,
   ...liteAdminBindings,
-  ...scriptFilterBindings,
-  ...quotaBindings,
+  ...privateCodeBindings,
   ...adminBindings,
   ...nodeBindings,
-  ...usageBindings,
 ]
 
 const byCode: ReadonlyMap<number, Binding> = new Map(bindings.map((binding) => [binding.code, binding]))

@@ -61,8 +61,5 @@ export const UpdateGroupForbiddenRequestHeader = defineHeader({
   readable: optional(flag),
 })
 
-/** GET_SCRIPT_FILTERS. Without a group, it lists all filters. */
-export const GetScriptFiltersRequestHeader = defineHeader({ group: optional(name) })
-
 /** UPDATE_AND_CREATE_SUBSCRIPTIONGROUP. As a RaftMQ extension, it can name the settings that change, with commas. */
 export const UpdateGroupRequestHeader = defineHeader({ raftmqChanged: optional(name) })

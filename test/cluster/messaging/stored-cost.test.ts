@@ -1,12 +1,13 @@
 /** What a producer stores may not take the room of other producers. */
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import type { Budget } from '../../../src/domain/contracts/usage.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
+import { parseJson } from '../../../testkit/json.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import { type GrpcCluster, grpcCluster } from '../../gateway/grpc/harness.ts'
 import { sendHeader } from '../../gateway/remoting/bindings/request-headers.ts'
 import { until } from '../../support/until.ts'
-import { UsageReport } from '../../../src/remoting/bodies/usage.ts'
 
 const MiB = 2 ** 20
 let servers: GrpcCluster
@@ -45,7 +46,8 @@ test('a new leader finds the timers, delayed messages and open transactions of i
     'the leader has measured',
     async () => {
       const { body } = await sendRaw(node().address, RaftmqCode.GET_USAGE, {}, '{"maxOwners":0}')
-      const rows = new Map(UsageReport.decode(body).budgets.map((budget) => [budget.name, budget.rows]))
+      const { budgets } = parseJson<{ budgets: Budget[] }>(body.toString())
+      const rows = new Map(budgets.map((budget) => [budget.name, budget.rows]))
       return rows.get('scheduledMessages') === timers.stored + 1 && rows.get('openTransactions') === halves.stored
     },
     60_000,

@@ -2,19 +2,22 @@
  * Reads budgets, and lists and deletes what clients have created (GET_USAGE, LIST_ROWS and DELETE_ROWS, RaftMQ
  * extensions).
  */
-import type { ResultOf } from '../../../domain/contracts/contract.ts'
+import type { Contract, ResultOf } from '../../../domain/contracts/contract.ts'
 import { type Budget, usageContracts } from '../../../domain/contracts/usage.ts'
 import { mapInChunks } from '../../../lib/chunks.ts'
+import { shape } from '../../../lib/guards.ts'
 import { topicNameError } from '../../../message/topic-name.ts'
-import { RowKeys, RowQuery, UsageQuery, UsageReport } from '../../../remoting/bodies/usage.ts'
 import { RaftmqCode, RequestCode } from '../../../remoting/codes.ts'
 import { resultOf } from '../../core/broker-client.ts'
-import { decodeResponse } from '../../core/responses.ts'
 import type { AdminConnection, BrokerSelector } from '../base/connection.ts'
 import { withProgress } from '../base/apply-to-each.ts'
 import { changeGroups } from '../base/change-groups.ts'
 
-const { listRows, deleteRows } = usageContracts
+const { getUsage, listRows, deleteRows } = usageContracts
+/** GET_USAGE wraps the result of its operation. */
+const usageReport = { ...getUsage, result: shape({ budgets: getUsage.result }) }
+
+const bodyOf = <Input>(_contract: Contract<Input>, request: NoInfer<Input>) => Buffer.from(JSON.stringify(request))
 
 export type BudgetReport = Budget & { readonly broker: string }
 export type TableRow = ResultOf<typeof listRows>['rows'][number]
@@ -37,9 +40,9 @@ export class Usage {
 
   /** The budgets of each broker group's leader, with their `maxOwners` largest owners. */
   async budgets(maxOwners: number, selector: BrokerSelector = {}): Promise<BudgetReport[]> {
-    const request = { code: RaftmqCode.GET_USAGE, body: UsageQuery.encode({ maxOwners }) }
+    const request = { code: RaftmqCode.GET_USAGE, body: bodyOf(getUsage, { maxOwners }) }
     const reports = (await this.#connection.brokersOf(selector)).map(async (group) => {
-      const { budgets } = decodeResponse(UsageReport, (await this.#connection.leader(group, request)).body)
+      const { budgets } = resultOf(usageReport, await this.#connection.leader(group, request))
       return budgets.map((budget) => ({ broker: group.brokerName, ...budget }))
     })
     return (await Promise.all(reports)).flat()
@@ -53,7 +56,7 @@ export class Usage {
     const { budget, owner } = query
     for (const group of await this.#connection.brokersOf(selector)) {
       for (let { after } = query, hasMore = true; hasMore;) {
-        const request = { code: RaftmqCode.LIST_ROWS, body: RowQuery.encode({ budget, owner, after }) }
+        const request = { code: RaftmqCode.LIST_ROWS, body: bodyOf(listRows, { budget, owner, after }) }
         const page = resultOf(listRows, await this.#connection.leader(group, request))
         yield { broker: group.brokerName, rows: page.rows }
         hasMore = page.hasMore
@@ -67,7 +70,7 @@ export class Usage {
     const results: Deletions[] = []
     await changeGroups(this.#connection, selector, async (group) => {
       for (let at = 0; at < keys.length; at += KEYS_PER_DELETION) {
-        const body = RowKeys.encode({ budget, keys: keys.slice(at, at + KEYS_PER_DELETION) })
+        const body = bodyOf(deleteRows, { budget, keys: keys.slice(at, at + KEYS_PER_DELETION) })
         const request = { code: RaftmqCode.DELETE_ROWS, body }
         const response = await this.#connection.leader(group, request).catch((error: unknown) => {
           throw withProgress(error, at, `${at} of ${keys.length} keys were processed`)
