@@ -10,7 +10,7 @@ import { TopicList } from '../../remoting/bodies/route.ts'
 import { decodeResponse } from '../core/responses.ts'
 import { readNodes } from './base/node-statuses.ts'
 import { compactTopic } from './topics/compaction.ts'
-import { groupProgress, positionOf } from './consumer-groups/group-progress.ts'
+import { groupProgress, type GroupQueueStats, positionOf } from './consumer-groups/group-progress.ts'
 import { allGroupConfigs } from './base/config-tables.ts'
 import { CLEANUP_POLICIES, DEDUPLICATION_WINDOW_MAX_MS, LiteAttribute, QUEUE_TYPES } from '../../domain/topic-flags.ts'
 import { sleep } from '../../lib/clock.ts'
@@ -300,8 +300,10 @@ export class Admin {
     // needs that.
     const isAtHome = ({ brokerName, queueId }: MessageQueue): boolean =>
       (homeOf(route, queueId)?.brokerName ?? brokerName) === brokerName
-    return offsetRows(TopicStatsTable, tables)
+    return tables
+      .flatMap((body) => decodeResponse(TopicStatsTable, body).offsetTable)
       .filter(([queue]) => isAtHome(queue))
+      .sort(([a], [b]) => compareQueues(a, b))
       .map(([queue, { minOffset, maxOffset, messages, lastUpdateTimestamp }]) => ({
         queue,
         minOffset,
@@ -405,11 +407,7 @@ export class Admin {
   async groupStats(group: string): Promise<GroupQueueStats[]> {
     checkGroupName(group)
     const rows = await groupProgress(this.#connection, group)
-    return rows
-      .sort(([a], [b]) => compareQueues(a, b))
-      .map(([queue, progress]) => {
-        return { queue, ...positionOf(progress) }
-      })
+    return rows.sort(([a], [b]) => compareQueues(a, b)).map(([queue, progress]) => ({ queue, ...positionOf(progress) }))
   }
 
   /**
@@ -483,14 +481,6 @@ export class Admin {
   }
 }
 
-/** Concatenates the `offsetTable` rows of broker responses, sorted by queue. */
-function offsetRows<Row extends readonly [MessageQueue, unknown]>(
-  schema: { decode(body: Buffer): { readonly offsetTable: readonly Row[] } },
-  bodies: readonly Buffer[],
-): Row[] {
-  return bodies.flatMap((body) => decodeResponse(schema, body).offsetTable).sort(([a], [b]) => compareQueues(a, b))
-}
-
 /** Options of {@link Admin.createStaticTopic}. Whatever is omitted stays as it is. */
 export interface StaticTopicOptions
   extends Pick<
@@ -513,18 +503,22 @@ export interface StaticTopicOptions
   readonly brokerNames?: readonly string[] | undefined
 }
 
-const staticTopicSchema = z.strictObject({
-  queueCount: z.optional(integer(1)),
-  brokerNames: z.optional(z.array(string)),
-  cluster: z.optional(string),
+const settingFields = {
   permission: z.optional(oneOf(['r', 'w', 'rw'])),
   ordered: z.optional(boolean),
   messageType: z.optional(string),
   queueType: z.optional(oneOf(QUEUE_TYPES)),
   cleanupPolicy: z.optional(oneOf(CLEANUP_POLICIES)),
   deleteRetentionMs: z.optional(integer(0)),
-  deduplicationWindowMs: z.optional(integer(0)),
   limits: z.optional(limitsSchema),
+}
+
+const staticTopicSchema = z.strictObject({
+  queueCount: z.optional(integer(1)),
+  brokerNames: z.optional(z.array(string)),
+  cluster: z.optional(string),
+  ...settingFields,
+  deduplicationWindowMs: z.optional(integer(0)),
 } satisfies Fields<StaticTopicOptions>)
 
 const createTopicSchema = z.strictObject({
@@ -533,16 +527,10 @@ const createTopicSchema = z.strictObject({
   readQueues: z.optional(queueCount),
   writeQueues: z.optional(queueCount),
   ...selectorFields,
-  permission: z.optional(oneOf(['r', 'w', 'rw'])),
-  ordered: z.optional(boolean),
-  messageType: z.optional(string),
-  queueType: z.optional(oneOf(QUEUE_TYPES)),
-  cleanupPolicy: z.optional(oneOf(CLEANUP_POLICIES)),
-  deleteRetentionMs: z.optional(integer(0)),
+  ...settingFields,
   deduplicationWindowMs: z.optional(integer(0, DEDUPLICATION_WINDOW_MAX_MS)),
   liteExpirationMinutes: z.optional(integer(-1, 43_200)),
   namespace: z.optional(string),
-  limits: z.optional(limitsSchema),
 } satisfies Fields<CreateTopicOptions>)
 
 /** Arguments of {@link Admin.transferLeader}. */
@@ -570,21 +558,6 @@ export interface QueueStats {
   readonly messages: number
   /** Store time of the last message, in Unix milliseconds; 0 if the queue has never been written. */
   readonly lastUpdateMs: number
-}
-
-/** A consumer group's progress in one queue. */
-export interface GroupQueueStats {
-  /** The topic, broker name and queue ID. */
-  readonly queue: MessageQueue
-  /** The queue offset at which the next message will be stored. */
-  readonly brokerOffset: number
-  /** The group's committed queue offset. */
-  readonly consumerOffset: number
-  /**
-   * Number of messages that the group can still receive or has yet to acknowledge. On RocketMQ:
-   * `brokerOffset - consumerOffset`.
-   */
-  readonly lag: number
 }
 
 /** Summary of a consumer group's configuration. */

@@ -8,7 +8,7 @@ export const Remainder = shape({
   kind: isString,
   /** Which of them, such as a topic and a consumer group. */
   name: isString,
-  /** How many. */
+  /** How many. A broker group leaves out what it has none of. */
   count: isCount,
   /** What an operator must do. Absent if it leaves a draining group by itself. */
   remedy: maybe(isString),

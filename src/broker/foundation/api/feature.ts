@@ -4,6 +4,7 @@
  * type of its parameter, and the compiler checks that against `NodeContext`, the other features and the layer rule
  * (`layers.ts`).
  */
+import type { Remainder } from '../../../domain/contracts/drains.ts'
 import { assert } from '../../../lib/assert.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import type { Log } from '../../../lib/log.ts'
@@ -115,17 +116,7 @@ export interface MetricFamily<Source> extends Omit<Metric, 'samples'> {
   readonly samples: (source: Source) => readonly Sample[]
 }
 
-/** Something that a broker group still holds, and that its removal would lose. */
-export interface Remainder {
-  /** A plural noun, such as `static queues`. */
-  readonly kind: string
-  /** Which of them, such as the name of a topic. */
-  readonly name: string
-  /** 0 is ignored. */
-  readonly count: number
-  /** What an operator must do to remove it. Undefined if a drain removes it without help. */
-  readonly remedy?: string | undefined
-}
+export type { Remainder }
 
 type Remainders = Iterable<Remainder> | Promise<Iterable<Remainder>>
 

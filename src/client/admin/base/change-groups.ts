@@ -1,6 +1,7 @@
 /** Applies a change to the broker groups of a cluster, including those that the name servers no longer list. */
 import { clusterContracts } from '../../../domain/contracts/cluster.ts'
-import { clientErrors, noRoute } from '../../core/errors.ts'
+import { ResponseCode } from '../../../remoting/codes.ts'
+import { clientErrors, noRoute, responseCodeOf } from '../../core/errors.ts'
 import { expectedGroupsIn } from '../../core/expected-groups.ts'
 import { type BrokerGroup, leaderOf } from '../../core/topic-route.ts'
 import { applyToEach, type Target } from './apply-to-each.ts'
@@ -51,6 +52,34 @@ export async function missingGroups(
 ): Promise<string[]> {
   const registered = (await connection.brokers()).filter((group) => group.cluster === (cluster ?? group.cluster))
   return absent(await expectedGroups(connection, registered, topic), registered)
+}
+
+/** A broker group whose part is missing from a listing. */
+export interface Unavailable {
+  readonly broker: string
+  readonly error: unknown
+}
+
+/**
+ * Reads from every selected group, and names those that are missing or have failed.
+ * @throws `CLIENT_REJECTED` if one denies the request.
+ */
+export async function readGroups<Result>(connection: AdminConnection, selector: BrokerSelector, read: Change<Result>) {
+  const groups = await connection.brokersOf(selector)
+  const missing = selector.broker === undefined ? await missingGroups(connection, selector) : []
+  const error = new Error('it is missing from the name server')
+  const unavailable = missing.map((broker): Unavailable => ({ broker, error }))
+  const results = groups.map((group) =>
+    read(group).then(
+      (result) => [{ broker: group.brokerName, ...result }],
+      (error: unknown) => {
+        if (responseCodeOf(error) === ResponseCode.NO_PERMISSION) throw error
+        unavailable.push({ broker: group.brokerName, error })
+        return []
+      },
+    ),
+  )
+  return { results: (await Promise.all(results)).flatMap((result) => result), unavailable }
 }
 
 /** Stands for a missing group in `applyToEach`. */

@@ -2,29 +2,18 @@
 import { mapInChunks } from '../../../lib/chunks.ts'
 import { ConsumeStatsList } from '../../../remoting/bodies/queue.ts'
 import { RequestCode } from '../../../remoting/codes.ts'
-import { compareQueues, compareText, type MessageQueue } from '../../core/message-queue.ts'
+import { compareQueues, compareText } from '../../core/message-queue.ts'
 import { decodeResponse } from '../../core/responses.ts'
 import type { AdminConnection } from '../base/connection.ts'
 import type { BrokerGroup } from '../../core/topic-route.ts'
 import { allTopicConfigs } from '../base/config-tables.ts'
 import { GroupOffsets } from './group-offsets.ts'
-import { positionOf, progressInTopics, REPORTS_AT_A_TIME } from './group-progress.ts'
+import { type GroupQueueStats, positionOf, progressInTopics, REPORTS_AT_A_TIME } from './group-progress.ts'
 
 /** A consumer group's lag in one queue. */
-export interface QueueLag {
+export interface QueueLag extends GroupQueueStats {
   /** The consumer group name. */
   readonly group: string
-  /** The topic, broker name and queue ID. */
-  readonly queue: MessageQueue
-  /** The queue offset at which the next message will be stored. */
-  readonly brokerOffset: number
-  /** The group's committed queue offset. */
-  readonly consumerOffset: number
-  /**
-   * Number of messages that the group can still receive or has yet to acknowledge. On RocketMQ:
-   * `brokerOffset - consumerOffset`.
-   */
-  readonly lag: number
   /** Store time of the last consumed message, in Unix milliseconds; 0 if nothing was consumed. */
   readonly lastConsumedMs: number
 }

@@ -1,10 +1,26 @@
 /** The progress of a consumer group (GET_CONSUME_STATS). */
 import { ConsumeStats } from '../../../remoting/bodies/queue.ts'
 import { RequestCode } from '../../../remoting/codes.ts'
+import type { MessageQueue } from '../../core/message-queue.ts'
 import { decodeResponse } from '../../core/responses.ts'
 import type { BrokerGroup } from '../../core/topic-route.ts'
 import { atLeastOne } from '../base/change-clusters.ts'
 import type { AdminConnection } from '../base/connection.ts'
+
+/** A consumer group's progress in one queue. */
+export interface GroupQueueStats {
+  /** The topic, broker name and queue ID. */
+  readonly queue: MessageQueue
+  /** The queue offset at which the next message will be stored. */
+  readonly brokerOffset: number
+  /** The group's committed queue offset. */
+  readonly consumerOffset: number
+  /**
+   * Number of messages that the group can still receive or has yet to acknowledge. On RocketMQ:
+   * `brokerOffset - consumerOffset`.
+   */
+  readonly lag: number
+}
 
 export type ProgressRow = ReturnType<typeof ConsumeStats.decode>['offsetTable'][number]
 

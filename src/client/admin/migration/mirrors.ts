@@ -6,12 +6,12 @@ import { mirrorContracts, MirrorState, type SourceAccess } from '../../../domain
 import { present } from '../../../lib/assert.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { describeFindings, type Finding, type FindingKind } from '../../../domain/migration-findings.ts'
-import { ResponseCode } from '../../../remoting/codes.ts'
-import { clientErrors, responseCodeOf } from '../../core/errors.ts'
+import { clientErrors } from '../../core/errors.ts'
 import { compareText } from '../../core/message-queue.ts'
 import type { BrokerGroup } from '../../core/topic-route.ts'
 import { applyToEach } from '../base/apply-to-each.ts'
-import { changeGroups, missingGroups } from '../base/change-groups.ts'
+import { isUnsupported } from '../base/change-clusters.ts'
+import { changeGroups, readGroups, type Unavailable } from '../base/change-groups.ts'
 import type { AdminConnection, BrokerSelector } from '../base/connection.ts'
 
 export interface MirrorOptions {
@@ -39,7 +39,7 @@ export interface MirrorListing {
   /** The topics that the promotion of a standby has closed here. `topics` are the first of them. */
   readonly fences: readonly (Listed['fences'][number] & { readonly broker: string })[]
   /** The groups that could not be asked. */
-  readonly unavailable: readonly { readonly broker: string; readonly error: unknown }[]
+  readonly unavailable: readonly Unavailable[]
 }
 
 /** The group may have to read the tables of the source. */
@@ -135,32 +135,19 @@ export class MirrorAdmin {
 
   /** Stock brokers are left out. */
   async list(name?: string): Promise<MirrorListing> {
-    const connection = this.#connection
-    const groups = await connection.brokersOf(this.#selector)
-    const missing = this.#selector.broker === undefined ? await missingGroups(connection, this.#selector) : []
-    const unavailable = missing.map((broker): MirrorListing['unavailable'][number] => ({
-      broker,
-      error: new Error('it is missing from the name server'),
-    }))
-    const listings = await Promise.all(
-      groups.map(async (group) => {
-        const broker = group.brokerName
-        try {
-          return [{ broker, ...(await connection.call(group, mirrorContracts.listMirrors, {})) }]
-        } catch (error) {
-          if (responseCodeOf(error) === ResponseCode.NO_PERMISSION) throw error
-          if (responseCodeOf(error) !== ResponseCode.REQUEST_CODE_NOT_SUPPORTED) unavailable.push({ broker, error })
-          return []
-        }
-      }),
+    const { results, unavailable } = await readGroups(this.#connection, this.#selector, (group) =>
+      this.#connection.call(group, mirrorContracts.listMirrors, {}),
     )
     const named = <Row extends { readonly name: string }>(rowsOf: (listing: Listed) => readonly Row[]) =>
-      listings
-        .flat()
+      results
         .flatMap((listing) => rowsOf(listing).map((row) => ({ broker: listing.broker, ...row })))
         .filter((row) => row.name === (name ?? row.name))
         .sort((a, b) => compareText(a.name, b.name))
-    return { mirrors: named(({ mirrors }) => mirrors), fences: named(({ fences }) => fences), unavailable }
+    return {
+      mirrors: named(({ mirrors }) => mirrors),
+      fences: named(({ fences }) => fences),
+      unavailable: unavailable.filter(({ error }) => !isUnsupported(error)),
+    }
   }
 
   /** What would block a promotion, each with the name of its group. */
