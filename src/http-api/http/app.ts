@@ -1,25 +1,19 @@
 /** The console's HTTP application: guards, authentication, the routes of the API and the front end's files. */
 import { existsSync } from 'node:fs'
-import type { HttpBindings } from '@hono/node-server'
 import { serveStatic } from '@hono/node-server/serve-static'
-import { Hono, type Context as HonoContext } from 'hono'
-import { deleteCookie, getCookie, setCookie } from 'hono/cookie'
+import { Hono } from 'hono'
 import { missingGroups } from '../../client/admin/base/change-groups.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage, formatErrorForLog } from '../../lib/errors.ts'
 import { FairShares } from '../../lib/fair-shares.ts'
 import { isObject, isString } from '../../lib/guards.ts'
-import type { Log } from '../../lib/log.ts'
-import { isSameSecret } from '../../lib/same-secret.ts'
-import { plainHost } from '../../net/sockets.ts'
 import type { ChaosController } from '../api/chaos.ts'
 import { responseOf } from '../api/responses.ts'
 import { API_BASE, hasBody, type Route, routes } from '../api/routes.ts'
-import type { ApiError, Session } from '../api/schemas.ts'
+import type { ApiError } from '../api/schemas.ts'
 import type { ConsoleClient } from '../core/cluster-client.ts'
 import type { ClusterMonitor } from '../core/cluster-monitor.ts'
 import { consoleError, reasonOf, statusOf } from '../core/errors.ts'
-import type { Logins } from '../core/logins.ts'
 import type { TrafficMonitor } from '../core/traffic-monitor.ts'
 import { auditHandlers } from '../handlers/audit.ts'
 import { chaosHandlers } from '../handlers/chaos.ts'
@@ -39,26 +33,16 @@ import { logChange } from './audit.ts'
 import { parseInput, readBody } from './input.ts'
 import { isOverdue, markAuthenticated } from './listener.ts'
 import { openApiDocument } from './openapi.ts'
+import { addressOf, type Env, type Http, type SessionDeps, sessionsOf } from './sessions.ts'
 
-export interface AppDeps {
-  /** The client for requests without a login. */
-  readonly client: ConsoleClient
-  readonly isLoginRequired: () => Promise<boolean>
-  /** If set, only the requests that have it are served without a login. */
-  readonly token: string | undefined
-  readonly logins: Logins
+export interface AppDeps extends SessionDeps {
   readonly monitor: ClusterMonitor
   readonly traffic: TrafficMonitor
   readonly chaos: ChaosController | undefined
   readonly allowedHosts: readonly string[]
   readonly assetsDirectory: string
-  readonly version: string
   readonly clock: Clock
-  readonly log: Log
 }
-
-type Env = { Bindings: HttpBindings }
-type Http = HonoContext<Env>
 
 const BODY_BYTES_MAX = 64 * 1024
 /** Holds the largest message, 4 MiB, in base64. */
@@ -68,32 +52,12 @@ const REQUESTS_MAX = 640
 const LARGE_REQUESTS_MAX = 20
 const SCANS_MAX = 10
 
-const addressOf = (c: Http): string => plainHost(c.env.incoming.socket.remoteAddress)
-/** Browsers share cookies between the ports of a host. */
-const cookieOf = (c: Http): string => `raftmq_session_${c.env.incoming.socket.localPort}`
-
-const BEARER = /^Bearer +(\S+)$/i
-
-const hasToken = (c: Http, token: string): boolean =>
-  isSameSecret(token, BEARER.exec(c.req.header('authorization') ?? '')?.[1] ?? '')
-
 export function consoleApp(deps: AppDeps): Hono<Env> {
-  const { logins, monitor, clock, log } = deps
+  const { monitor, clock, log } = deps
+  const sessions = sessionsOf(deps)
   const limited = concurrencyLimit(REQUESTS_MAX)
   const limitedLarge = concurrencyLimit(LARGE_REQUESTS_MAX)
   const limitedScans = concurrencyLimit(SCANS_MAX)
-
-  const needsLogin = async (c: Http): Promise<boolean> =>
-    (deps.token !== undefined && !hasToken(c, deps.token)) || deps.isLoginRequired()
-
-  const sessionOf = async (c: Http, user: string | undefined): Promise<Session> => ({
-    version: deps.version,
-    namesrv: user !== undefined || !(await needsLogin(c)) ? [...deps.client.connection.options.namesrv] : [],
-    loginRequired: await needsLogin(c),
-    acceptsToken: deps.token !== undefined && !hasToken(c, deps.token),
-    user: user ?? null,
-    chaos: deps.chaos !== undefined,
-  })
 
   const handlers: Handlers<Context & { readonly http: Http }> = {
     ...auditHandlers,
@@ -109,41 +73,7 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
     scanMessages: (input, context) =>
       limitedScans(context.client.user ?? addressOf(context.http), () => scanMessages(input, context)),
     ...chaosHandlers(deps.chaos),
-    getSession: async (_, { http }) => sessionOf(http, (await loginOf(http))?.user),
-    async login({ username, password }, { http }) {
-      const token = logins.openSession(await logins.authenticate(username, password, addressOf(http)))
-      const secure =
-        Reflect.get(http.env.incoming.socket, 'encrypted') === true || http.req.header('x-forwarded-proto') === 'https'
-      setCookie(http, cookieOf(http), token, { httpOnly: true, sameSite: 'Strict', path: API_BASE, secure })
-      log.info({ user: username, address: addressOf(http) }, 'user logged in')
-      return sessionOf(http, username)
-    },
-    logout(_, { http }) {
-      logins.closeSession(deleteCookie(http, cookieOf(http), { path: API_BASE }) ?? '')
-    },
-  }
-
-  async function loginOf(c: Http): Promise<ConsoleClient | undefined> {
-    if (!(await needsLogin(c))) return undefined
-    const authorization = c.req.header('authorization')
-    // A browser keeps sending the token of a console that has restarted.
-    if (authorization === undefined || BEARER.test(authorization)) {
-      return logins.session(getCookie(c, cookieOf(c)) ?? '')
-    }
-    const pair = Buffer.from(/^Basic +(\S+)$/i.exec(authorization)?.[1] ?? '', 'base64').toString()
-    const [, username, password] = /^([^:]{1,255}):(.+)$/s.exec(pair) ?? []
-    if (username === undefined || password === undefined) {
-      throw consoleError('CONSOLE_UNAUTHENTICATED', 'the Authorization header must hold Basic credentials')
-    }
-    return logins.authenticate(username, password, addressOf(c))
-  }
-
-  async function clientOf(c: Http): Promise<ConsoleClient> {
-    const client = (await needsLogin(c)) ? await loginOf(c) : deps.client
-    if (client !== undefined) return client
-    // No WWW-Authenticate challenge: a browser would remember the credentials and attach them to forged requests.
-    const other = deps.token === undefined ? '' : ', or the token of the printed URL as "Authorization: Bearer TOKEN"'
-    throw consoleError('CONSOLE_UNAUTHENTICATED', `log in, or send the Basic credentials of a broker user${other}`)
+    ...sessions.handlers,
   }
 
   async function serve(c: Http, action: string, route: Route, handler: Function): Promise<Response> {
@@ -155,7 +85,7 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
       throw consoleError('CONSOLE_EXPIRED', 'the request has waited while the console was paused; repeat it')
     }
     requireTimely()
-    const client = route.kind === 'public' ? deps.client : await clientOf(c)
+    const client = route.kind === 'public' ? deps.client : await sessions.clientOf(c)
     if (route.kind !== 'public') markAuthenticated(incoming, client.user)
     const owner = (route.kind === 'public' ? undefined : client.user) ?? addressOf(c)
     const isLarge = route === routes.sendMessage && !(Number(incoming.headers['content-length']) <= BODY_BYTES_MAX)
