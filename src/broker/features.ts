@@ -4,7 +4,8 @@ import type { Sandbox } from '../filter/script/sandbox.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Host } from '../message/record.ts'
 import type { AuthThrottle } from '../net/auth-throttle.ts'
-import type { NodeParts } from './foundation/foundation.ts'
+import type { NodeParts } from './foundation/base/base.ts'
+import type { GroupParts } from './foundation/foundation.ts'
 import { adminFeature } from './management/admin/feature.ts'
 import type {
   AnyFeature,
@@ -141,15 +142,13 @@ export interface TableContext {
 }
 
 /** What services and handlers are built from, besides the tables and each other. */
-export interface NodeContext extends NodeParts {
+export interface NodeContext extends NodeParts, GroupParts {
   readonly createSandbox: () => Sandbox
   readonly openObjectStore: TierDeps['openObjectStore']
 
-  readonly isInstallingSnapshot: () => boolean
   /** Resolves when the proposals in flight are complete, or after `withinMs`. */
   readonly drain: (withinMs: number) => Promise<void>
 
-  /** The log and the files next to it. */
   readonly state: MaintenanceDeps['state'] & GroupServicesDeps['state'] & UpgradeDeps['state']
   /** Whether no other replica could repair a corrupt entry. */
   readonly isOnlyCopy: () => boolean

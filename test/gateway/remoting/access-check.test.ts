@@ -9,6 +9,7 @@ import { silentLog } from '../../../src/lib/log.ts'
 import { AuthThrottle } from '../../../src/net/auth-throttle.ts'
 import { SigningKey } from '../../../src/net/signing-key.ts'
 import { ForwardedSession } from '../../../src/broker/foundation/api/context.ts'
+import { fakeDeps } from '../../support/fake-deps.ts'
 import { requiredFields } from './bindings/request-headers.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { type AccessCheckDeps, AccessCheck } from '../../../src/gateway/remoting/access-check.ts'
@@ -46,7 +47,7 @@ function createFixture(options: Partial<AccessCheckDeps['options'] & AuthorizerD
       ...options,
     },
   }
-  const check = new AccessCheck({ ...deps, authorizer: new Authorizer(deps) })
+  const check = new AccessCheck({ ...deps, authorizer: new Authorizer(fakeDeps(deps)) })
   return {
     users,
     check,

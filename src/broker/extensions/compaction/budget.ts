@@ -7,7 +7,6 @@ import { workMeter } from '../../../lib/pacing.ts'
 import { draftLength, type MessagesDraft, plainBatchOf } from '../../../message/batch-draft.ts'
 import { decodeBatch } from '../../../message/batch.ts'
 import { isDeletionMarker } from '../../../message/compaction-keys.ts'
-import type { DataDirectory } from '../../../store/index.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { Budget } from '../../foundation/limits/ledger.ts'
@@ -19,7 +18,6 @@ import type { CompactionTable } from './table.ts'
 
 export interface CompactionBudgetDeps extends Foundation {
   readonly compactionTable: CompactionTable
-  readonly state: { readonly directory: DataDirectory }
 }
 
 interface Send {

@@ -8,7 +8,6 @@ import { frameOffset, frameRecordCount, frameRecordsStart } from '../../../messa
 import { isLost } from '../../../message/lost-entry.ts'
 import { recordOffset, recordQueueId, recordSize, recordSysFlag, recordTopic } from '../../../message/record.ts'
 import { takesQueueOffset } from '../../../message/sys-flag.ts'
-import type { CommitLog } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
@@ -20,9 +19,6 @@ import { messagesInRecord, plainRecordSize } from '../../../message/batch-record
 
 export interface UploaderDeps extends Foundation {
   readonly tieredTopics: TieredTopics
-  readonly state: {
-    readonly log: CommitLog
-  }
   readonly corruptMessages: CorruptMessages
   /** How long the messages of a topic are kept. */
   readonly periodMs: (topic: string) => number

@@ -1,37 +1,22 @@
 /** Writes the audit entries of this node to its log output and to the replicated table. */
 import { AUDIT_INPUT_BYTES_MAX, AUDIT_NAME_BYTES_MAX } from '../../../domain/contracts/audit.ts'
 import { Alarm } from '../../../lib/alarm.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, RaftmqError } from '../../../lib/errors.ts'
 import { lruCache } from '../../../lib/lru-cache.ts'
-import type { Log } from '../../../lib/log.ts'
-import type { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
-import { type BrokerApi, callAsync } from '../api/broker-api.ts'
+import { callAsync } from '../api/broker-api.ts'
 import { ForwardedSession, type RequestContext, type Requester } from '../api/context.ts'
 import type { Lifecycle } from '../api/feature.ts'
 import { needsLeader, type Operation } from '../api/operation.ts'
 import { onCluster } from '../api/permissions.ts'
 import type { Authorizer } from '../auth/authorizer.ts'
+import type { Base } from '../base/base.ts'
 import { brokerError } from '../common/errors.ts'
-import type { BrokerIdentity } from '../common/identity.ts'
-import type { Proposals } from '../common/ports.ts'
-import type { Leadership } from '../replication/leadership.ts'
 import { auditOperations } from './operations.ts'
 import { auditCommands, auditedOwner, type AuditRow } from './table.ts'
-import type { Tasks } from '../tasks/tasks.ts'
 import type { Task } from '../tasks/task.ts'
 
-export interface AuditorDeps {
+export interface AuditorDeps extends Base {
   readonly authorizer: Authorizer
-  readonly proposals: Proposals
-  readonly leadership: Leadership
-  readonly forwarder: BrokerApi
-  readonly identity: BrokerIdentity
-  readonly options: { readonly nodeId: string }
-  readonly clock: Clock
-  readonly log: Log
-  readonly warnings: RateLimitedLogger
-  readonly tasks: Tasks
 }
 
 /**

@@ -1,25 +1,20 @@
 /** The audit log of administrative changes, and their tickets. */
-import type { Clock } from '../../../lib/clock.ts'
-import { type BasicDeps, defineFeature } from '../api/feature.ts'
-import type { Proposals } from '../common/ports.ts'
-import type { Leadership } from '../replication/leadership.ts'
+import { defineFeature } from '../api/feature.ts'
+import type { Base } from '../base/base.ts'
 import { Tickets, type TicketsDeps } from '../tickets/tickets.ts'
 import { Auditor, type AuditorDeps } from './auditor.ts'
 import { auditOperations } from './operations.ts'
 import { auditCommands, AuditTable } from './table.ts'
 
-export interface AuditHandlerDeps {
+export interface AuditHandlerDeps extends Base {
   readonly auditEntries: AuditTable
-  readonly proposals: Proposals
-  readonly leadership: Leadership
-  readonly clock: Clock
 }
 
 export const auditFeature = defineFeature({
   directory: 'foundation/audit',
   operations: auditOperations,
   tables: () => ({ auditEntries: new AuditTable() }),
-  services: (deps: BasicDeps & AuditorDeps & TicketsDeps) => ({
+  services: (deps: AuditorDeps & TicketsDeps) => ({
     auditor: deps.listen(new Auditor(deps)),
     tickets: new Tickets(deps),
   }),

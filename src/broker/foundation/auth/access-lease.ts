@@ -3,29 +3,15 @@
  * follower from its leader, and a leader from the metadata group. A node renews its lease through that source. Without
  * contact, it renews it if the name servers list no leader of that group, because then nothing can have changed.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { isNumber } from '../../../lib/guards.ts'
-import type { Log } from '../../../lib/log.ts'
+import type { Base } from '../base/base.ts'
 import type { Cluster } from '../cluster/cluster.ts'
-import type { Peers } from '../peers/peers.ts'
-import type { Leadership } from '../replication/leadership.ts'
-import type { Tasks } from '../tasks/tasks.ts'
 
-export interface AccessLeaseDeps {
+export interface AccessLeaseDeps extends Base {
   readonly cluster: Cluster
   /** Whether at least half of the name servers respond, and none of them lists a leader of one of these groups. */
   readonly areLeaderless: (brokerNames: readonly string[]) => Promise<boolean>
-  readonly leadership: Leadership
-  readonly peers: Peers
-  readonly tasks: Tasks
-  readonly clock: Clock
-  readonly log: Log
-  readonly options: {
-    readonly brokerName: string
-    readonly authenticationEnabled: boolean
-    readonly accessLeaseSeconds: number
-  }
 }
 
 const PERIOD_MS = 1_000

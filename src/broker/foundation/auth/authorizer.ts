@@ -17,6 +17,7 @@ import type { RequestContext, Requester } from '../api/context.ts'
 import { wired } from '../api/feature.ts'
 import type { Operation } from '../api/operation.ts'
 import { onGroup, type Permission, shownName } from '../api/permissions.ts'
+import type { Base } from '../base/base.ts'
 import { brokerError, busy } from '../common/errors.ts'
 import { isObject } from '../../../lib/guards.ts'
 import { type AccessLease, EXPIRED_LEASE } from './access-lease.ts'
@@ -27,19 +28,13 @@ import type { PlainAcl } from './plain-acl.ts'
 import { parseResource, type Resource } from '../../../domain/acl-resource.ts'
 import { forMessage, forSharedTopic, mayReachOthers, needsMessageCheck } from './contained-topics.ts'
 
-export interface AuthorizerDeps {
+export interface AuthorizerDeps extends Base {
   readonly users: Users
   readonly acls: Acls
   /** Present with `aclEnable=true`. */
   readonly plainAcl?: { readonly current: PlainAcl } | undefined
   readonly accessLease?: AccessLease
   readonly authThrottle: AuthThrottle
-  readonly options: {
-    readonly brokerClusterName: string
-    readonly authorizationEnabled: boolean
-    readonly authenticationEnabled: boolean
-    readonly authenticationWhitelist: readonly (string | number)[]
-  }
 }
 
 const ANONYMOUS = 'Authorization failed. Please verify your access rights and try again.'

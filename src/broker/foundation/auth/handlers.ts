@@ -7,30 +7,25 @@ import { isAddressRange } from '../../../net/address-ranges.ts'
 import type { Principal, Requester } from '../api/context.ts'
 import { actions } from '../api/permissions.ts'
 import type { UserDetails, AclDetails } from '../api/shapes.ts'
+import type { Base } from '../base/base.ts'
 import { Claims, whileClaimed } from '../replication/claims.ts'
 import type { AuthHandlers } from './operations.ts'
 import { parseResource, resourceText } from '../../../domain/acl-resource.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import { brokerError } from '../common/errors.ts'
-import { chargedTo, type Proposals } from '../common/ports.ts'
+import { chargedTo } from '../common/ports.ts'
 import { type Acls, ACL_BYTES_MAX, aclCommands, type PolicyEntry, type Policy } from './acls.ts'
 import { type Users, type UserOutcome, userCommands, type User, type UserChanges } from './users.ts'
 import type { StoredCredentials } from './stored-credentials.ts'
-import type { Leadership } from '../replication/leadership.ts'
 import { Underway } from '../replication/underway.ts'
 import { checkOnly, type Edit, withChanges } from '../api/edits.ts'
 import { ownerOf } from '../limits/owner.ts'
 
-export interface AccessAdminDeps {
+export interface AccessAdminDeps extends Base {
   readonly users: Users
   readonly acls: Acls
   readonly storedCredentials: StoredCredentials
   readonly cluster: Cluster
-  readonly proposals: Proposals
-  readonly leadership: Leadership
-  readonly options: Readonly<
-    Record<'exposeUserPasswords' | 'authenticationEnabled' | 'authorizationEnabled' | 'aclEnable', boolean>
-  >
 }
 
 const BLANK_PASSWORD =

@@ -12,20 +12,20 @@ import { isSameSecret } from '../../../lib/same-secret.ts'
 import type { AuthThrottle } from '../../../net/auth-throttle.ts'
 import { SigningKey } from '../../../net/signing-key.ts'
 import type { Requester, SignedCredentials } from '../api/context.ts'
+import type { Base } from '../base/base.ts'
 import { brokerError } from '../common/errors.ts'
-import { initialUsers, type InitialUserOptions } from '../config/options-access.ts'
+import { initialUsers } from '../config/options-access.ts'
 import { decodeCommand } from '../metadata/command-codec.ts'
 import type { Authorizer } from './authorizer.ts'
 import type { Users } from './users.ts'
 
-export interface StoredCredentialsDeps {
+export interface StoredCredentialsDeps extends Base {
   readonly users: Users
   readonly authorizer: Authorizer
   readonly authThrottle: AuthThrottle
   readonly clusterSecret?: ClusterSecret | undefined
   /** Whether another host can act as a node without proving anything. */
   readonly acceptsAnyNode?: boolean | undefined
-  readonly options: InitialUserOptions & Readonly<Record<'authenticationEnabled' | 'aclEnable', boolean>>
 }
 
 /** The fields in which tables and their commands keep a password or a private key. */

@@ -4,14 +4,13 @@
  */
 import { LEVEL_OF } from '../../../domain/feature-levels.ts'
 import { defineFeature } from '../api/feature.ts'
+import type { Base } from '../base/base.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Proposals } from '../common/ports.ts'
 import { backupStoreOperations } from './operations.ts'
 import { backupStoreCommands, BackupStores, STORES_MAX } from './table.ts'
 
-export interface BackupStoreDeps {
+export interface BackupStoreDeps extends Base {
   readonly backupStores: BackupStores
-  readonly proposals: Proposals
 }
 
 export const backupStoreFeature = defineFeature({

@@ -3,15 +3,12 @@
  * and resuming as the metadata group after a restore. Every step can be interrupted and repeated by the next leader.
  */
 import { isDeepStrictEqual } from 'node:util'
-import type { Clock } from '../../../lib/clock.ts'
-import type { Log } from '../../../lib/log.ts'
-import type { OtherGroups } from '../api/other-groups.ts'
 import { controlsAccess } from '../config/options-access.ts'
 import { brokerError } from '../common/errors.ts'
 import { brokerGroupCommands, type BrokerGroups } from './broker-groups.ts'
 import { clusterCommands } from './cluster-state.ts'
 import { decide, type Holder, holdersIn } from './founding.ts'
-import { GroupContacts, type GroupContactsDeps, NOTIFY_TIMEOUT_MS, type Statuses } from './group-contacts.ts'
+import { GroupContacts, NOTIFY_TIMEOUT_MS, type Statuses } from './group-contacts.ts'
 import { compareEpochs, comparePositions, MetadataCopier, type MetadataCopierDeps } from './metadata-copier.ts'
 import { clusterOperations } from './operations.ts'
 import { ownAddresses, type OwnAddressesDeps } from './own-addresses.ts'
@@ -24,18 +21,9 @@ export interface GroupListing {
   readonly responded: 'all' | 'some' | 'none'
 }
 
-export interface ClusterMembershipDeps extends MetadataCopierDeps, GroupContactsDeps, OwnAddressesDeps {
+export interface ClusterMembershipDeps extends MetadataCopierDeps, OwnAddressesDeps {
   readonly brokerGroups: BrokerGroups
-  readonly otherGroups: OtherGroups
   readonly listGroups: () => Promise<GroupListing>
-  readonly replica: OwnAddressesDeps['replica'] & { readonly clusterId: string | null }
-  readonly identity: OwnAddressesDeps['identity']
-  readonly options: { readonly metadataBrokerName: string; readonly role: string | undefined } & Parameters<
-    typeof controlsAccess
-  >[0]
-  readonly uniqueId: () => string
-  readonly clock: Clock
-  readonly log: Log
 }
 
 /** Running groups register with a restarted name server within half a second. */

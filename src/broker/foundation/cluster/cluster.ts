@@ -5,12 +5,11 @@
 import { type BrokerGroupState, Propagation } from '../../../domain/contracts/cluster.ts'
 import { Alarm } from '../../../lib/alarm.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import { type BrokerApi, callAsync } from '../api/broker-api.ts'
+import { callAsync } from '../api/broker-api.ts'
 import { ForwardedSession, type RequestContext } from '../api/context.ts'
 import type { Lifecycle } from '../api/feature.ts'
 import type { Operation } from '../api/operation.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Leadership } from '../replication/leadership.ts'
 import type { Condition } from '../common/scopes.ts'
 import { ClusterMembership, type ClusterMembershipDeps, unavailable } from './cluster-membership.ts'
 import { NOTIFY_TIMEOUT_MS } from './group-contacts.ts'
@@ -18,17 +17,12 @@ import { comparePositions } from './metadata-copier.ts'
 import { clusterOperations } from './operations.ts'
 import { SenderTerms } from './sender-terms.ts'
 import type { Position } from './shapes.ts'
-import type { Tasks } from '../tasks/tasks.ts'
 import type { Task } from '../tasks/task.ts'
 import { isBug } from '../tasks/failures.ts'
 import type { FlushBarrier } from './flush-barrier.ts'
 
 export interface ClusterDeps extends ClusterMembershipDeps {
-  readonly leadership: Leadership
-  readonly broker: BrokerApi
   readonly flushBarrier: FlushBarrier
-  readonly fatal: (error: Error) => void
-  readonly tasks: Tasks
 }
 
 /** `keys` is undefined after a snapshot, which may have changed any row. */

@@ -4,10 +4,9 @@ import { BROKER_GROUPS_MAX } from '../../../domain/contracts/fields.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import { forEachPaced } from '../../../lib/pacing.ts'
 import type { RequestContext } from '../api/context.ts'
-import { type BasicDeps, defineFeature, type TableDeps } from '../api/feature.ts'
+import { defineFeature, type TableDeps } from '../api/feature.ts'
 import type { Handlers } from '../api/operation.ts'
 import { brokerError } from '../common/errors.ts'
-import type { BrokerIdentity } from '../common/identity.ts'
 import { canonicalRow } from '../metadata/table-rows.ts'
 import { QueueCopier, type QueueCopierDeps } from '../replication/queue-copier.ts'
 import { brokerGroupCommands, BrokerGroups } from './broker-groups.ts'
@@ -17,9 +16,7 @@ import { Cluster, type ClusterDeps } from './cluster.ts'
 import { importRows, mergeInto } from './merge.ts'
 import { clusterOperations } from './operations.ts'
 
-export interface ClusterFeatureDeps extends ClusterDeps, Pick<BasicDeps, 'listen'> {
-  readonly identity: BrokerIdentity
-}
+export type ClusterFeatureDeps = ClusterDeps
 
 const DIGEST_ROW_UNITS = 10
 

@@ -1,16 +1,8 @@
 /** A leader's exchanges of status with the other groups, and what it last heard from each. */
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
-import type { OtherGroups } from '../api/other-groups.ts'
-import type { BrokerIdentity } from '../common/identity.ts'
+import type { Base } from '../base/base.ts'
 import { clusterOperations } from './operations.ts'
 import type { GroupStatus } from './shapes.ts'
-
-export interface GroupContactsDeps {
-  readonly otherGroups: OtherGroups
-  readonly identity: BrokerIdentity
-  readonly clock: Clock
-}
 
 /** The groups that have responded, by name. */
 export type Statuses = ReadonlyMap<string, GroupStatus>
@@ -23,18 +15,14 @@ const SURVEY_TIMEOUT_MS = 1_000
 export const NOTIFY_TIMEOUT_MS = 2_000
 
 export class GroupContacts {
-  readonly #deps: GroupContactsDeps
+  readonly #deps: Base
   readonly #ownStatus: () => GroupStatus
   readonly #heard: (name: string, status: GroupStatus) => void
   /** Undefined for a group whose last exchange failed. */
   readonly #last = new Map<string, GroupStatus | undefined>()
   readonly #notifying = new Map<string, Promise<unknown>>()
 
-  constructor(
-    deps: GroupContactsDeps,
-    ownStatus: () => GroupStatus,
-    heard: (name: string, status: GroupStatus) => void,
-  ) {
+  constructor(deps: Base, ownStatus: () => GroupStatus, heard: (name: string, status: GroupStatus) => void) {
     this.#deps = deps
     this.#ownStatus = ownStatus
     this.#heard = heard

@@ -1,22 +1,16 @@
 /** Copies the cluster-wide rows of another group into this group's log. Runs on the leader. */
 import { Semaphore } from '../../../lib/semaphore.ts'
-import type { Log } from '../../../lib/log.ts'
-import type { OtherGroups } from '../api/other-groups.ts'
+import type { Base } from '../base/base.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Command, Proposals } from '../common/ports.ts'
+import type { Command } from '../common/ports.ts'
 import { canonicalRow } from '../metadata/table-rows.ts'
-import type { BrokerIdentity } from '../common/identity.ts'
 import { clusterCommands, type ClusterState } from './cluster-state.ts'
 import { clusterOperations } from './operations.ts'
 import type { GroupStatus, Position, SharedRow } from './shapes.ts'
 import { PAGE_ROWS } from './shared-tables.ts'
 
-export interface MetadataCopierDeps {
+export interface MetadataCopierDeps extends Base {
   readonly clusterState: ClusterState
-  readonly otherGroups: OtherGroups
-  readonly proposals: Proposals
-  readonly identity: BrokerIdentity
-  readonly log: Log
 }
 
 /**

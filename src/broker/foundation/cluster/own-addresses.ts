@@ -1,18 +1,12 @@
 /** Collects the addresses that a leader reports for its group. */
 import { stringOf } from '../../../lib/guards.ts'
-import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import { membersOf } from '../../../raft/membership/memberships.ts'
-import type { PeerServices } from '../peers/peers.ts'
-import type { BrokerIdentity } from '../common/identity.ts'
+import type { Base } from '../base/base.ts'
 import type { BrokerGroups } from './broker-groups.ts'
 import type { GroupAddresses } from './shapes.ts'
 
-export interface OwnAddressesDeps {
+export interface OwnAddressesDeps extends Base {
   readonly brokerGroups: BrokerGroups
-  readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'members'> }
-  readonly peers: PeerServices
-  readonly identity: BrokerIdentity
-  readonly nameServers: () => readonly string[]
 }
 
 const METHOD = 'clientAddress'

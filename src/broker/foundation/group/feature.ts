@@ -1,5 +1,5 @@
 /** The Raft group: membership, leader balancing, the durability mode and loss reports. */
-import { type BasicDeps, defineFeature, type TableDeps } from '../api/feature.ts'
+import { defineFeature, type TableDeps } from '../api/feature.ts'
 import { GroupMode } from '../metadata/group-mode.ts'
 import { Losses } from '../metadata/losses.ts'
 import { GroupServices, type GroupServicesDeps } from './group-services.ts'
@@ -13,7 +13,7 @@ export const groupFeature = defineFeature({
     const losses = new Losses()
     return { losses, mode: new GroupMode(() => losses.account(applying().term)) }
   },
-  services: (deps: BasicDeps & GroupServicesDeps) => ({ group: deps.listen(new GroupServices(deps)) }),
+  services: (deps: GroupServicesDeps) => ({ group: deps.listen(new GroupServices(deps)) }),
   handlers: groupHandlers,
   status: ({ group }) => ({ unfitMembers: group.fitness.unfitMembers }),
   metrics: [

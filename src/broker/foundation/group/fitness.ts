@@ -4,37 +4,27 @@
  *
  * Time is counted in checks, so that a pause of this process is not mistaken for a fault.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
 import { PauseDetector } from '../../../lib/pause-detector.ts'
 import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
-import type { Replica } from '../../../raft/driver/replica.ts'
 import { majority } from '../../../raft/membership/quorum.ts'
-import type { CommitLog } from '../../../store/index.ts'
-import type { BrokerOptions } from '../config/options.ts'
-import type { Peers } from '../peers/peers.ts'
-import type { Leadership } from '../replication/leadership.ts'
-import type { StateMachine } from '../replication/state-machine.ts'
-import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
+import type { Base, NodeFiles } from '../base/base.ts'
+import type { PeriodicTask } from '../tasks/tasks.ts'
 import { BalancerReach } from './balancer-reach.ts'
 import { type Decision, decideFitness, FIRST_DECISION } from './fitness-decision.ts'
 import { CAUGHT_UP_MS, CHECK_PERIOD_MS, type Fault, type Observation } from './fitness-observation.ts'
-import { FitnessReports, type FitnessReportsDeps, type Report } from './fitness-reports.ts'
+import { FitnessReports, type Report } from './fitness-reports.ts'
 import { isInContact } from './handover.ts'
 import { Lag } from './lag.ts'
 import { NameServerReach, type NameServerReachDeps } from './name-server-reach.ts'
 import type { SlowDisk } from './slow-disk.ts'
 import { SlowLeader } from './slow-leader.ts'
 
-export interface FitnessDeps extends NameServerReachDeps {
-  readonly options: BrokerOptions
-  readonly state: {
+export interface FitnessDeps extends Base, NameServerReachDeps {
+  readonly state: NodeFiles & {
     readonly slowDisk: SlowDisk
-    readonly reserve: { readonly isReleased: boolean }
     readonly isDiskFull: boolean
-    readonly log: CommitLog
   }
   /**
    * Counts the writes of Raft's term and vote. On an idle node they may be the only disk writes, and so the only way to
@@ -47,13 +37,6 @@ export interface FitnessDeps extends NameServerReachDeps {
   readonly balancerChecks: () => number
   /** See `LogBacklog.isStarved`. */
   readonly areProposalsStarved: () => boolean
-  readonly machine: StateMachine
-  readonly replica: Replica<unknown>
-  readonly leadership: Leadership
-  readonly peers: FitnessReportsDeps['peers'] & Peers
-  readonly tasks: Tasks
-  readonly clock: Clock
-  readonly log: Log
 }
 
 const REPORT_PERIOD_MS = 2 * CHECK_PERIOD_MS

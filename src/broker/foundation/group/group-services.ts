@@ -1,21 +1,13 @@
 /** Wires up a node's group-level services: leader balancing, the durability mode and loss reporting. */
-import type { Clock } from '../../../lib/clock.ts'
-import type { Log } from '../../../lib/log.ts'
-import type { Replica } from '../../../raft/driver/replica.ts'
 import { membersOf } from '../../../raft/membership/memberships.ts'
 import type { StableStore } from '../../../raft/protocol/ports.ts'
-import type { CommitLog, UnrecoverableEntries } from '../../../store/index.ts'
-import type { Lifecycle, Declared } from '../api/feature.ts'
-import type { Command, Proposals } from '../common/ports.ts'
-import type { LiveConfiguration } from '../config/live-configuration.ts'
-import type { BrokerOptions } from '../config/options.ts'
-import type { GroupMode } from '../metadata/group-mode.ts'
-import type { Losses, LossInterval } from '../metadata/losses.ts'
-import type { Peers } from '../peers/peers.ts'
+import type { UnrecoverableEntries } from '../../../store/index.ts'
+import type { Lifecycle } from '../api/feature.ts'
+import type { Base } from '../base/base.ts'
+import type { Command } from '../common/ports.ts'
+import type { LossInterval } from '../metadata/losses.ts'
 import { earlyLeaseMsOf } from '../replication/early-lease.ts'
 import { changesFlush } from '../replication/flush-changes.ts'
-import type { Draft } from '../replication/proposal-flight.ts'
-import type { StateMachine } from '../replication/state-machine.ts'
 import {
   transferWithRetry,
   OFFSET_FLUSH_TIMEOUT_MS,
@@ -23,7 +15,6 @@ import {
   withOffsetFlush,
 } from './leadership-transfer.ts'
 import { LeaderlessMonitor } from './leaderless-monitor.ts'
-import type { Leadership } from '../replication/leadership.ts'
 import { lossIntervalOf } from './loss-interval.ts'
 import { exposureOf, LossReport, type LossReportDeps } from './loss-report.ts'
 import type { Members } from './members.ts'
@@ -33,39 +24,24 @@ import { PromotionCheck, type PromotionCheckDeps } from './promotion-check.ts'
 import { LeaderBalancer, type LeaderBalancerDeps } from './leader-balancer.ts'
 import { SlaveJoins } from './slave-joins.ts'
 import { flushDiskTypeOf, type Mode, modeOf } from '../config/mode.ts'
-import type { Tasks } from '../tasks/tasks.ts'
 import { Fitness, type FitnessDeps } from './fitness.ts'
 
 export interface GroupServicesDeps
-  extends Pick<
-    FitnessDeps,
-    'nameServers' | 'probeNameServer' | 'hardStateSaves' | 'canOpenFile' | 'balancerChecks' | 'areProposalsStarved'
-  > {
-  readonly options: BrokerOptions
+  extends Base,
+    Pick<
+      FitnessDeps,
+      'nameServers' | 'probeNameServer' | 'hardStateSaves' | 'canOpenFile' | 'balancerChecks' | 'areProposalsStarved'
+    > {
   readonly state: Pick<LossReportDeps, 'early' | 'lost'> &
     FitnessDeps['state'] & {
-      readonly log: CommitLog
       readonly stableStore: StableStore
       readonly unrecoverable: Pick<UnrecoverableEntries, 'ranges'>
     }
-  readonly mode: GroupMode
-  readonly losses: Losses
-  readonly replica: Replica<Draft>
-  readonly machine: StateMachine
   readonly members: Members
-  readonly proposals: Proposals
   /** Resolves when the proposals in flight are complete, or after `withinMs`. */
   readonly drain: (withinMs: number) => Promise<void>
-  readonly peers: Peers
   readonly certificates: PromotionCheckDeps['certificates']
   readonly groupHosts: LeaderBalancerDeps['groupHosts']
-  readonly clock: Clock
-  readonly log: Log
-  readonly leadership: Leadership
-  readonly configuration: LiveConfiguration
-  readonly declared: Declared
-  readonly fatal: (error: Error) => void
-  readonly tasks: Tasks
 }
 
 /** How long a shutdown waits for in-flight proposals, and then for the loss report on early acknowledgements. */
@@ -90,7 +66,6 @@ export class GroupServices implements Lifecycle {
     this.#replica = withOffsetFlush(replica, deps.declared.transfers)
     const fitness = new Fitness(common)
     this.fitness = fitness
-    members.fitness = fitness
     this.promotions = new PromotionCheck(deps)
     const preferred = (options.preferredLeaderId ?? '').split(';').filter((id) => id !== '')
     const preferredLeader = new PreferredLeader({ ...common, preferred, fitness, replica: this.#replica })
@@ -119,13 +94,13 @@ export class GroupServices implements Lifecycle {
     })
     this.#mode = new ModeSwitch({
       ...common,
-      table: deps.mode,
       initialMode: modeOf(options),
       file: deps.configuration.fileMode,
       flushWhenPeerDown: options.raftFlushWhenPeerDown,
     })
     this.slaves = new SlaveJoins({
       members,
+      fitness,
       clusterId: () => replica.clusterId,
       isMaster: options.role === 'master',
       clock,
@@ -158,6 +133,11 @@ export class GroupServices implements Lifecycle {
       this.#deps.configuration.setReportedMode({ flushDiskType: flushDiskTypeOf(flush), raftReplication })
     }
     this.#mode.settle()
+  }
+
+  /** The brokerId of a fit follower for a slow consumer. See `Members.followerFor`. */
+  followerFor(suggestedId: number): number {
+    return this.#deps.members.followerFor(suggestedId, this.fitness)
   }
 
   changeMode(to: Partial<Mode>): Promise<void> {

@@ -3,22 +3,15 @@ import { errorMessage } from '../../../lib/errors.ts'
 import type { MemberChange } from '../../../raft/membership/member-change.ts'
 import { lastIds } from '../../../raft/membership/removed-ids.ts'
 import type { RequestOf } from '../api/operation.ts'
+import type { Base } from '../base/base.ts'
 import { brokerError } from '../common/errors.ts'
-import type { BrokerIdentity } from '../common/identity.ts'
 import { formatAddress, NODE_ID, parseAddress } from '../config/options-values.ts'
 import type { GroupServices } from './group-services.ts'
 import type { Members } from './members.ts'
 import type { GroupHandlers, groupOperations } from './operations.ts'
-import type { PromotionCheck } from './promotion-check.ts'
-import type { SlaveJoins } from './slave-joins.ts'
 
-export interface GroupHandlersDeps {
-  readonly identity: BrokerIdentity
-  readonly group: GroupServices & {
-    readonly promotions: PromotionCheck
-    readonly slaves: SlaveJoins
-  }
-  readonly replica: { acceptUntrustedVotes(voters: readonly string[]): void }
+export interface GroupHandlersDeps extends Base {
+  readonly group: GroupServices
   readonly members: Members
 }
 
@@ -44,8 +37,8 @@ export function groupHandlers(deps: GroupHandlersDeps): GroupHandlers {
       const change = parseChange(request)
       const promoted = promotedBy(change)
       const isLearner = members.list().members.some(({ id, role }) => id === promoted && role === 'learner')
-      if (promoted === undefined || !isLearner) return members.change(change)
-      return deps.group.promotions.verify(promoted).then(() => members.change(change))
+      if (promoted === undefined || !isLearner) return members.change(change, deps.group.fitness)
+      return deps.group.promotions.verify(promoted).then(() => members.change(change, deps.group.fitness))
     },
 
     joinMaster({ id, clusterId, peerAddress, masterAddress, usesSourceHost }, { session }) {

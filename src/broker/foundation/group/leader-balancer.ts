@@ -2,19 +2,18 @@
  * Spreads the leaders of groups that share hosts (`raftBalanceLeaders`). There is no coordinator. Every leader reads
  * the same table from a name server and applies the same rule, which selects at most one leader per host to move.
  */
-import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
+import type { Base } from '../base/base.ts'
+import type { PeriodicTask } from '../tasks/tasks.ts'
 import { LEADER_ID } from '../../../domain/rocketmq-constants.ts'
 
 /** By group name: broker id → host. Id 0 is the leader, and id N is node `n<N-1>`. */
 export type GroupHosts = ReadonlyMap<string, ReadonlyMap<number, string>>
 
-export interface LeaderBalancerDeps {
+export interface LeaderBalancerDeps extends Base {
   /** Undefined if no name server responds. Never rejects. */
   readonly groupHosts: () => Promise<GroupHosts | undefined>
   /** Transfers leadership to the first of these nodes that is caught up. */
   readonly prefer: (nodeIds: readonly string[]) => Promise<void>
-  readonly options: { readonly brokerName: string; readonly raftBalanceLeaders: boolean }
-  readonly tasks: Tasks
 }
 
 const PERIOD_MS = 5_000

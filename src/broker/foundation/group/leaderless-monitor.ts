@@ -2,28 +2,17 @@
  * Warns once per outage when the group has no leader, a state in which nodes look healthy but serve no requests. Also
  * drives the leader-side monitors `UnreachableMembers` and `LogRegressionDetector`.
  */
-import type { Clock } from '../../../lib/clock.ts'
-import type { Log } from '../../../lib/log.ts'
-import type { ReplicaStatus } from '../../../raft/core/status.ts'
-import type { Peers } from '../peers/peers.ts'
+import type { Base } from '../base/base.ts'
 import { UnreachableMembers } from './unreachable-members.ts'
 import { LogRegressionDetector } from './log-regression-detector.ts'
-import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
-
-export interface LeaderlessMonitorDeps {
-  readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'term' | 'leader' | 'members' | 'progress'> }
-  readonly peers: Peers
-  readonly clock: Clock
-  readonly log: Log
-  readonly tasks: Tasks
-}
+import type { PeriodicTask } from '../tasks/tasks.ts'
 
 const PERIOD_MS = 1_000
 /** Longer than an election takes, even on an overloaded machine. */
 const WARN_AFTER_CHECKS = 10
 
 export class LeaderlessMonitor {
-  readonly #deps: LeaderlessMonitorDeps
+  readonly #deps: Base
   readonly #task: PeriodicTask
   readonly #unreachable: UnreachableMembers
   readonly #regressions: LogRegressionDetector
@@ -32,7 +21,7 @@ export class LeaderlessMonitor {
    */
   #leaderlessChecks = 0
 
-  constructor(deps: LeaderlessMonitorDeps) {
+  constructor(deps: Base) {
     this.#deps = deps
     this.#unreachable = new UnreachableMembers(deps)
     this.#regressions = new LogRegressionDetector(deps)

@@ -5,27 +5,16 @@
  * the report is committed, the node makes no early acknowledgements (`EarlyGate`).
  */
 import { describeLoss, lossFactsOf, lossText } from '../../../domain/loss-description.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { errorMessage, toError } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
 import type { EarlyAckState as EarlyTerm, LostMessages } from '../../../store/index.ts'
-import {
-  type Declaration,
-  type EarlyAckBound,
-  type Loss,
-  lossCommands,
-  type Losses,
-  type LossInterval,
-} from '../metadata/losses.ts'
-import type { Leadership } from '../replication/leadership.ts'
-import type { Command, Proposals } from '../common/ports.ts'
+import type { Base } from '../base/base.ts'
+import { type Declaration, type EarlyAckBound, type Loss, lossCommands, type LossInterval } from '../metadata/losses.ts'
+import type { Command } from '../common/ports.ts'
 
 export type Exposure = Pick<Loss, 'maxBytes' | 'isUnclean'>
 
-export interface LossReportDeps {
+export interface LossReportDeps extends Base {
   readonly ownId: string
-  readonly leadership: Leadership
-  readonly proposals: Proposals
   readonly early: { readonly value: EarlyTerm; save(value: EarlyTerm): Promise<void> }
   readonly lost: Pick<LostMessages, 'resolvePending' | 'count'>
   /** Resolves when all pending log truncations have completed. */
@@ -36,12 +25,8 @@ export interface LossReportDeps {
   readonly interval: () => LossInterval
   /** The duration of this node's `EarlyLease`. */
   readonly leaseMs: number
-  readonly losses: Losses
   /** Called once the declaration is committed or found unnecessary (`Replica.lossReported`). */
   readonly onDeclared: () => void
-  readonly clock: Clock
-  readonly log: Log
-  readonly fatal: (error: Error) => void
 }
 
 /**

@@ -48,8 +48,6 @@ interface Waiter {
 }
 
 export class Members {
-  /** Set when the node's services have started. */
-  fitness: Fitness | undefined
   readonly #deps: MembersDeps
   readonly #waiters = new Set<Waiter>()
   #current: MembershipEntry | undefined
@@ -110,10 +108,10 @@ export class Members {
    * Maps a suggested follower brokerId to a fit one. A follower registers as the number in its node id plus one,
    * and ids are never reused, so the default brokerIds disappear once the original nodes have been replaced.
    */
-  followerFor(suggestedId: number): number {
+  followerFor(suggestedId: number, fitness: Fitness): number {
     const { members, leader, role } = this.#deps.replica.status()
     const others = members.voters.filter((id) => id !== leader)
-    const fit = others.filter((id) => role !== 'leader' || this.fitness?.isFit(id) !== false)
+    const fit = others.filter((id) => role !== 'leader' || fitness.isFit(id))
     const followers = fit.map((id) => Number(id.slice(1)) + 1)
     if (fit.length < others.length) return followers.includes(suggestedId) ? suggestedId : (followers[0] ?? LEADER_ID)
     // Stock clients also try the next brokerId, then an arbitrary one (MQClientInstance.findBrokerAddressInSubscribe).
@@ -147,7 +145,7 @@ export class Members {
    * Resolves once `change` is committed. Rejects with `BROKER_NOT_LEADER`, or with the `raftErrors` code that explains
    * why the change could not start. Also rejects with `RAFT_CHANGE_UNDERWAY` if it started but timed out.
    */
-  async change(change: MemberChange): Promise<void> {
+  async change(change: MemberChange, fitness: Fitness): Promise<void> {
     const { leadership, replica, clock, isMasterSlave } = this.#deps
     if (isMasterSlave && (change.kind === 'promote' || change.kind === 'replace')) {
       throw brokerError(
@@ -162,7 +160,7 @@ export class Members {
       const target = targetMembership(members, change)
       if (target !== undefined) {
         const promoted = target.voters.filter((id) => members.learners.includes(id))
-        if (promoted.some((id) => this.fitness?.isCaughtUp(id) === false)) {
+        if (promoted.some((id) => !fitness.isCaughtUp(id))) {
           throw raftErrors.create('RAFT_NOT_CAUGHT_UP', rejectionMessage('RAFT_NOT_CAUGHT_UP', change))
         }
         const successor = this.#successor(target, members)

@@ -12,27 +12,17 @@
  * Entries about early acknowledgements always commit with sync flush (`flush-changes.ts`). A new leader requires sync
  * flush until it has applied an entry of its own term, and therefore all earlier mode changes.
  */
-import type { Clock } from '../../../lib/clock.ts'
-import type { Log } from '../../../lib/log.ts'
-import type { FlushPolicy } from '../../../raft/replication/flush-rule.ts'
-import type { Proposals } from '../common/ports.ts'
+import type { Base } from '../base/base.ts'
 import type { Mode } from '../config/mode.ts'
-import { type GroupMode, modeCommands } from '../metadata/group-mode.ts'
-import type { Leadership } from '../replication/leadership.ts'
+import { modeCommands } from '../metadata/group-mode.ts'
 
-export interface ModeSwitchDeps {
-  readonly table: GroupMode
-  readonly leadership: Leadership
-  readonly replica: { setFlushPolicy(policy: FlushPolicy): void }
-  readonly proposals: Proposals
+export interface ModeSwitchDeps extends Base {
   /** The initial mode, proposed if this node leads a group that has none yet. */
   readonly initialMode: Mode
   /** The mode in this node's configuration file. Keys that the file omits are not compared. */
   readonly file: Partial<Mode>
   /** Whether to use sync flush while one more member failure would lose the quorum. */
   readonly flushWhenPeerDown: boolean
-  readonly clock: Clock
-  readonly log: Log
 }
 
 const INIT_RETRY_MS = 1000
@@ -49,7 +39,7 @@ export class ModeSwitch {
 
   /** Called when the mode or leadership changes, or when a temporary sync flush requirement ends. */
   settle(): void {
-    const { table, leadership, replica, flushWhenPeerDown } = this.#deps
+    const { mode: table, leadership, replica, flushWhenPeerDown } = this.#deps
     const mode = table.current
     if (mode === undefined) return this.#initialize()
     if (leadership.isReady) {

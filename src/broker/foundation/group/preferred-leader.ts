@@ -2,25 +2,19 @@
  * Preferred leaders (DLedger preferredLeaderIds). The leader transfers leadership to the first caught-up member that
  * ranks above it in the list.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
-import type { ReplicaStatus } from '../../../raft/core/status.ts'
-import type { Leadership } from '../replication/leadership.ts'
+import type { Base } from '../base/base.ts'
 import type { Fitness } from './fitness.ts'
-import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
+import type { TransferableReplica } from './leadership-transfer.ts'
+import type { PeriodicTask } from '../tasks/tasks.ts'
 import { isBug } from '../tasks/failures.ts'
 
-export interface PreferredLeaderDeps {
+export interface PreferredLeaderDeps extends Omit<Base, 'replica'> {
+  readonly replica: TransferableReplica
   readonly ownId: string
   /** In order of preference. Empty means no preference. */
   readonly preferred: readonly string[]
-  readonly leadership: Leadership
-  readonly replica: { status(): ReplicaStatus; transferLeadership(to: string): Promise<void> }
   readonly fitness: Fitness
-  readonly clock: Clock
-  readonly log: Log
-  readonly tasks: Tasks
 }
 
 const PERIOD_MS = 1_000

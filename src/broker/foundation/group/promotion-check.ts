@@ -3,24 +3,19 @@
  * The peer handshake does not detect this, because it ignores host names. The learner reports its certificate over the
  * peer link, since the leader may have no route to the address that clients use.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { arrayOf, isString, struct } from '../../../lib/guards.ts'
 import type { CertificateFiles } from '../../../net/tls/certificate-files.ts'
 import { serverCertificateError } from '../../../net/tls/chain.ts'
 import { certificateOf } from '../../../net/tls/pem.ts'
 import { raftErrors } from '../../../raft/protocol/errors.ts'
+import type { Base } from '../base/base.ts'
 import { brokerError } from '../common/errors.ts'
-import type { BrokerOptions } from '../config/options.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
-import type { PeerServices } from '../peers/peers.ts'
 
-export interface PromotionCheckDeps {
-  readonly options: BrokerOptions
+export interface PromotionCheckDeps extends Base {
   /** Undefined if this node has no certificate files. */
   readonly certificates: CertificateFiles | undefined
-  readonly peers: PeerServices
-  readonly clock: Clock
 }
 
 interface ClientPort {

@@ -8,10 +8,12 @@ import { errorCode } from '../../../lib/errors.ts'
 import { lruCache } from '../../../lib/lru-cache.ts'
 import { hasId, highestNumber } from '../../../raft/membership/removed-ids.ts'
 import { brokerError } from '../common/errors.ts'
+import type { Fitness } from './fitness.ts'
 import type { MemberList, Members } from './members.ts'
 
 export interface SlaveJoinsDeps {
   readonly members: Members
+  readonly fitness: Fitness
   /** The group's cluster id. */
   readonly clusterId: () => string | null
   /** False in a Raft group, where an operator adds members. */
@@ -94,27 +96,27 @@ export class SlaveJoins {
   }
 
   async #join({ id, peerAddress }: Slave): Promise<string> {
-    const { members } = this.#deps
+    const { members, fitness } = this.#deps
     if (id !== undefined) {
       if (hasId(members.list().removed, id)) {
         throw brokerError('BROKER_REMOVED', `${id} was permanently removed from the group`)
       }
-      await members.change({ kind: 'move', id, peerAddress })
+      await members.change({ kind: 'move', id, peerAddress }, fitness)
       return id
     }
     const previous = members.list().members.find((row) => row.role === 'learner' && row.peerAddress === peerAddress)
     const last = this.#assignments.get(peerAddress)
     const isUnclaimed = previous?.matchIndex === 0 && previous.id === last?.id
     const assignment = isUnclaimed ? last : this.#next(last)
-    if (previous !== undefined && !isUnclaimed) await members.change({ kind: 'remove', id: previous.id })
+    if (previous !== undefined && !isUnclaimed) await members.change({ kind: 'remove', id: previous.id }, fitness)
     this.#assignments.set(peerAddress, assignment)
-    const add = (): Promise<void> => members.change({ kind: 'add', id: assignment.id, peerAddress })
+    const add = (): Promise<void> => members.change({ kind: 'add', id: assignment.id, peerAddress }, fitness)
     await add().catch(async (error: unknown) => {
       // A slave on ephemeral storage rejoins with a new address and id after each restart, so stale learners
       // accumulate.
       const stale = errorCode(error) === 'RAFT_TOO_MANY_MEMBERS' ? longestUnreachable(members.list()) : undefined
       if (stale === undefined) throw error
-      await members.change({ kind: 'remove', id: stale })
+      await members.change({ kind: 'remove', id: stale }, fitness)
       await add()
     })
     return assignment.id

@@ -4,28 +4,22 @@
  * voters finds the leader's links slow, and those voters reach each other promptly, they drop the leader's Raft
  * messages for a moment and elect another. Raft tolerates that like any other partition.
  */
-import type { Log } from '../../../lib/log.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import { majority } from '../../../raft/membership/quorum.ts'
-import type { Peers } from '../peers/peers.ts'
+import type { Base } from '../base/base.ts'
 import type { FitnessReports } from './fitness-reports.ts'
-
-export interface SlowLeaderDeps {
-  readonly peers: Peers
-  readonly log: Log
-}
 
 export class SlowLeader {
   /** Whether both service connections with the leader are slow. The other members learn it from this node's report. */
   hasSlowLinks = false
-  readonly #deps: SlowLeaderDeps
+  readonly #deps: Base
   readonly #reports: FitnessReports
   readonly #limitMs: number
   #term = 0
   #termSinceMs = 0
   #ignoredUntilMs: number | undefined
 
-  constructor(deps: SlowLeaderDeps, reports: FitnessReports, limitMs: number) {
+  constructor(deps: Base, reports: FitnessReports, limitMs: number) {
     this.#deps = deps
     this.#reports = reports
     this.#limitMs = limitMs

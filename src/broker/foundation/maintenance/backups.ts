@@ -4,14 +4,12 @@
  * may contain passwords, which only some may read (`auth/stored-credentials.ts`).
  */
 import { MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
-import type { Clock, Timer } from '../../../lib/clock.ts'
+import type { Timer } from '../../../lib/clock.ts'
 import type { LogPosition } from '../../../store/index.ts'
 import type { ClientSession, Requester } from '../api/context.ts'
+import type { Base } from '../base/base.ts'
 import { brokerError, busy } from '../common/errors.ts'
-import type { BrokerIdentity } from '../common/identity.ts'
 import { commandHasCredentials, type StoredCredentials } from '../auth/stored-credentials.ts'
-import type { Leadership } from '../replication/leadership.ts'
-import type { FeatureLevel } from '../metadata/feature-level.ts'
 import type { MaintenanceHandlers } from './operations.ts'
 
 export interface BackupRequest {
@@ -54,15 +52,10 @@ export interface ExternalMessages {
   readonly externalStore?: string | undefined
 }
 
-export interface BackupDeps {
+export interface BackupDeps extends Base {
   /** `barrier` resolves when everything that was committed before its call is applied. */
   readonly openBackup: (request: BackupRequest, barrier: () => Promise<unknown>) => Promise<BackupSource>
-  readonly featureLevel: FeatureLevel
   readonly storedCredentials: StoredCredentials
-  readonly leadership: Leadership
-  readonly identity: BrokerIdentity
-  readonly clock: Clock
-  readonly options: Readonly<Record<'authenticationEnabled', boolean>>
 }
 
 interface OpenBackup {

@@ -3,21 +3,17 @@
  * without replicas logs and skips them, both for consumers and for scheduled delivery, because a single corrupt message
  * would otherwise block its queue forever. It waits first, in case the disk failure is transient.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { lruCache } from '../../../lib/lru-cache.ts'
-import type { Log } from '../../../lib/log.ts'
 import { recordQueueOffset } from '../../../message/record.ts'
-import { emptyResult, type MessageStore, type PullRequest, type PullResult } from '../../../store/index.ts'
+import { emptyResult, type PullRequest, type PullResult } from '../../../store/index.ts'
+import type { Base } from '../base/base.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 
-export interface CorruptMessagesDeps {
+export interface CorruptMessagesDeps extends Base {
   /** Whether this node has the only copy of the log. */
   readonly isOnlyCopy: () => boolean
-  readonly store: MessageStore
   readonly stats: BrokerStats
-  readonly clock: Clock
-  readonly log: Log
 }
 
 /**

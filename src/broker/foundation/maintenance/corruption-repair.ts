@@ -6,35 +6,17 @@
  */
 import { errorMessage } from '../../../lib/errors.ts'
 import { isCount, struct } from '../../../lib/guards.ts'
-import type { Log } from '../../../lib/log.ts'
-import type { CorruptRange, EntryBytes } from '../../../store/index.ts'
+import type { CorruptRange } from '../../../store/index.ts'
+import type { Base } from '../base/base.ts'
 import { peerErrors } from '../peers/peer-errors.ts'
-import type { ReplicaStatus } from '../../../raft/core/status.ts'
-import type { NodeHealth, Membership } from '../../../raft/protocol/types.ts'
 import type { LostEntries } from './lost-entries.ts'
-import type { Peers, PeerServices } from '../peers/peers.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { ServiceHandler } from '../peers/service-handlers.ts'
-import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
+import type { PeriodicTask } from '../tasks/tasks.ts'
 import { isBug } from '../tasks/failures.ts'
 
-export interface CorruptionRepairDeps {
-  readonly log: {
-    readonly end: { readonly index: number }
-    corruptRanges(): readonly CorruptRange[]
-    read(first: number, last: number, maxBytes: number): EntryBytes | undefined | Promise<EntryBytes | undefined>
-    repairEntries(entries: EntryBytes): Promise<void>
-  }
+export interface CorruptionRepairDeps extends Base {
   readonly lost: LostEntries
-  readonly peers: PeerServices & Peers
-  readonly replica: {
-    status(): Pick<ReplicaStatus, 'id' | 'appliedIndex' | 'commitIndex'> & {
-      readonly members: Pick<Membership, 'voters'>
-    }
-    setHealth(change: Pick<NodeHealth, 'corruptFrom' | 'unrepairableIndex'>): void
-  }
-  readonly logger: Log
-  readonly tasks: Tasks
 }
 
 const METHOD = 'entries'
@@ -70,9 +52,9 @@ export class CorruptionRepair {
   }
 
   async #repairAll(): Promise<void> {
-    const { log, lost } = this.#deps
+    const { state, lost } = this.#deps
     lost.prune()
-    for (const range of log.corruptRanges()) await this.#repair(range)
+    for (const range of state.log.corruptRanges()) await this.#repair(range)
     if (this.#task.isActive) this.#updateFitness()
   }
 
@@ -91,9 +73,9 @@ export class CorruptionRepair {
 
   /** Reports the ranges that no peer could repair. A sole voter must remain able to lead, so it reports none. */
   #updateFitness(): void {
-    const { log, replica } = this.#deps
+    const { state, replica } = this.#deps
     const { id, appliedIndex, commitIndex, members } = replica.status()
-    const ranges = log.corruptRanges()
+    const ranges = state.log.corruptRanges()
     const range = ranges.find(({ last }) => last > commitIndex)
     const stuck = ranges.find(({ first, last }) => last > appliedIndex && first <= commitIndex)
     const unrepairableIndex = stuck && Math.max(stuck.first, appliedIndex + 1)
@@ -111,7 +93,7 @@ export class CorruptionRepair {
     const text =
       `committed entry ${index} is corrupt and no peer can currently supply it, so this node cannot apply later entries. If no copy ` +
       'exists, continue without it: stop this node, and run raftmq recover --force-single-node -c FILE'
-    this.#deps.logger.error({ index }, text)
+    this.#deps.log.error({ index }, text)
   }
 
   close(): void {
@@ -119,7 +101,7 @@ export class CorruptionRepair {
   }
 
   async #fetch(peer: string, { first, last }: CorruptRange): Promise<FetchResult> {
-    const { peers, log, logger } = this.#deps
+    const { peers, state, log } = this.#deps
     try {
       const requested: EntryRange = { first, last }
       const { meta, payload } = await peers.sendRequest(peer, {
@@ -130,25 +112,25 @@ export class CorruptionRepair {
       // A peer may return only a prefix, leaving the rest marked corrupt. The log verifies what it receives.
       const { last: returned } = fromPeer(isEntryRange, meta, 'repair response')
       if (returned < first) return 'endsBefore'
-      await log.repairEntries({ first, last: returned, bytes: [payload] })
-      logger.warn({ first, last: returned, peer }, 'repaired corrupt entries from a peer')
+      await state.log.repairEntries({ first, last: returned, bytes: [payload] })
+      log.warn({ first, last: returned, peer }, 'repaired corrupt entries from a peer')
       return 'repaired'
     } catch (error) {
       // A bug is reported but not rethrown, so that the other peers are still asked, and the node still reports its
       // health.
       if (isBug(error)) this.#task.skipped(`entries ${first} to ${last}`, error)
-      logger.debug({ first, last, peer, reason: errorMessage(error) }, 'failed to repair corrupt entries')
+      log.debug({ first, last, peer, reason: errorMessage(error) }, 'failed to repair corrupt entries')
       return 'unavailable'
     }
   }
 
   async #serve(meta: unknown): ReturnType<ServiceHandler> {
-    const { log } = this.#deps
+    const { state } = this.#deps
     const { first, last } = fromPeer(isEntryRange, meta, 'repair request')
     // The requester's log may be longer than this one. An empty range signals that this log ends earlier.
-    const end = Math.min(last, log.end.index)
+    const end = Math.min(last, state.log.end.index)
     if (first > end) return { meta: { first, last: first - 1 } satisfies EntryRange }
-    const found = await log.read(first, end, MAX_BYTES)
+    const found = await state.log.read(first, end, MAX_BYTES)
     if (found === undefined) {
       throw peerErrors.create('PEER_FAILED', `entries ${first} to ${last} are not available on this node`)
     }

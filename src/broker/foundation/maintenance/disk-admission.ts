@@ -3,15 +3,13 @@
  * the log: one for sends (`disk-headroom.ts`), and one for every entry (`write-limits.ts`). It deletes nothing.
  */
 import { errorMessage } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
 import { hasQuorum } from '../../../raft/membership/quorum.ts'
-import type { CommitLog } from '../../../store/index.ts'
 import type { Auditor } from '../audit/auditor.ts'
+import type { Base } from '../base/base.ts'
 import { type Command, RETENTION_OWNER } from '../common/ports.ts'
-import type { LogStartTable } from '../metadata/log-start-table.ts'
 import { diskFull } from '../replication/proposal-outcomes.ts'
 import { DiskHeadroom, type DiskOptions, reservedHeadroom } from './disk-headroom.ts'
-import { DiskReports, type DiskReportsDeps } from './disk-reports.ts'
+import { DiskReports } from './disk-reports.ts'
 import {
   allAfterDeletion,
   availableForLog,
@@ -21,14 +19,11 @@ import {
   type NodeDisks,
   usedDisks,
 } from './group-disks.ts'
-import { WriteLimits, type WriteLimitsDeps } from './write-limits.ts'
+import { WriteLimits } from './write-limits.ts'
 
-export interface DiskAdmissionDeps extends DiskReportsDeps {
-  readonly state: DiskReportsDeps['state'] & Pick<WriteLimitsDeps, 'store' | 'reserve'> & { readonly log: CommitLog }
-  readonly table: LogStartTable
+export interface DiskAdmissionDeps extends Base {
   readonly auditor: Auditor
-  readonly options: () => DiskOptions
-  readonly logger: Log
+  readonly diskOptions: () => DiskOptions
 }
 
 export class DiskAdmission {
@@ -73,11 +68,11 @@ export class DiskAdmission {
     queuedBytes: number,
     owner: string,
   ): Error | undefined {
-    const { auditor, table } = this.#deps
+    const { auditor, logStart } = this.#deps
     if (recordBytes > 0) return this.limits.admit(recordBytes, queuedBytes, owner) ? undefined : diskFull()
     if (!this.limits.isSpent) return undefined
     // What an administrator's request proposes cannot be told from other entries, so all pass while it is executed.
-    const mayFreeSpace = auditor.isExecuting || owner === RETENTION_OWNER || command?.table === table.name
+    const mayFreeSpace = auditor.isExecuting || owner === RETENTION_OWNER || command?.table === logStart.name
     return mayFreeSpace ? undefined : diskFull()
   }
 
@@ -86,7 +81,7 @@ export class DiskAdmission {
    * usage that the disks will have once they have deleted everything before the log start. Call `limitSends` next.
    */
   async checkGroup(status: KnownDisks['status'], asked: readonly string[]): Promise<KnownDisks> {
-    const { state, table } = this.#deps
+    const { state, logStart } = this.#deps
     const { offset: checkedOffset } = state.log.end
     const reported = await this.reports.ofGroup(status, asked)
     // Members that a full disk has stalled are not asked. If no quorum is left, the limits stay as they are: those of
@@ -96,7 +91,7 @@ export class DiskAdmission {
       const freeBytes = availableForLog(reported, () => 0)
       this.#limitEntries(checkedOffset, freeBytes, reported.own)
     }
-    const disks = allAfterDeletion(reported, table.offset)
+    const disks = allAfterDeletion(reported, logStart.offset)
     this.#checkRatio(usedDisks(disks).needed)
     return disks
   }
@@ -111,7 +106,7 @@ export class DiskAdmission {
 
   /** Sets the space of sends. They leave room for the `movedBytes` that must be moved out of the oldest segment. */
   limitSends(disks: KnownDisks, movedBytes: number): void {
-    const reservedOf = reservedHeadroom(movedBytes, this.#deps.options())
+    const reservedOf = reservedHeadroom(movedBytes, this.#deps.diskOptions())
     this.headroom.update(availableForLog(disks, reservedOf))
     this.limits.divide(reservedOf(disks.own.log), movedBytes)
   }
@@ -121,13 +116,13 @@ export class DiskAdmission {
    * Never rejects.
    */
   async checkOwn(): Promise<void> {
-    const { state, options } = this.#deps
+    const { state, diskOptions } = this.#deps
     try {
       const { offset: checkedOffset } = state.log.end
       const disks = await this.reports.own()
       const freeBytes = availableOn(disks, () => 0)
       this.#limitEntries(checkedOffset, freeBytes, disks)
-      this.headroom.update(availableOn(disks, reservedHeadroom(0, options())))
+      this.headroom.update(availableOn(disks, reservedHeadroom(0, diskOptions())))
       this.#isOverLimit = false
       this.#checkRatio(fullerRatio(disks))
     } catch (error) {
@@ -136,16 +131,16 @@ export class DiskAdmission {
   }
 
   #checkFailed(error: unknown): void {
-    this.#deps.logger.warn({ error: errorMessage(error) }, 'cannot determine the free disk space')
+    this.#deps.log.warn({ error: errorMessage(error) }, 'cannot determine the free disk space')
   }
 
   #limitEntries(endOffset: number, freeBytes: number, own: NodeDisks): void {
-    this.limits.update({ endOffset, freeBytes, headroomBytes: reservedHeadroom(0, this.#deps.options())(own.log) })
+    this.limits.update({ endOffset, freeBytes, headroomBytes: reservedHeadroom(0, this.#deps.diskOptions())(own.log) })
   }
 
   /** RocketMQ DefaultMessageStore.CleanCommitLogService.isSpaceToDelete. */
   #checkRatio(usedRatio: number): void {
-    const { forceUsedRatio, rejectUsedRatio } = this.#deps.options()
+    const { forceUsedRatio, rejectUsedRatio } = this.#deps.diskOptions()
     const limit = this.#isOverLimit ? forceUsedRatio : Math.max(forceUsedRatio, rejectUsedRatio)
     this.#isOverLimit = rejectUsedRatio < 1 && usedRatio > limit
   }

@@ -1,31 +1,20 @@
 /** On the leader: predicts when sends will be rejected for lack of space, and names what takes that space. */
 import type { Forecast, Holder } from '../../../domain/contracts/retention.ts'
 import { commandWord } from '../../../lib/command-word.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import type { MessageStore } from '../../../store/index.ts'
-import type { BrokerIdentity } from '../common/identity.ts'
-import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
-import type { LogStartTable } from '../metadata/log-start-table.ts'
+import type { Base } from '../base/base.ts'
 import { NO_GROUP, READ_UNITS } from '../progress/consumer-progress.ts'
 import { HeldQueue, type Hold } from '../progress/queue-holds.ts'
-import type { Tasks } from '../tasks/tasks.ts'
 import { CARRIED_FRACTION_MAX } from './carry-policy.ts'
 import type { HeldMessages } from './held-messages.ts'
 import type { LogHolds } from './log-holds.ts'
 import type { RetentionService } from './retention-service.ts'
 import { sumOf } from '../common/budgets.ts'
 
-export interface DiskForecastDeps {
+export interface DiskForecastDeps extends Base {
   readonly retention: RetentionService
-  readonly offsets: ConsumerOffsets
   readonly heldMessages: HeldMessages
   readonly logHolds: LogHolds
-  readonly logStart: LogStartTable
-  readonly store: MessageStore
-  readonly identity: BrokerIdentity
-  readonly clock: Clock
-  readonly tasks: Tasks
 }
 
 interface Sample extends Pick<Forecast, 'keptBytes' | 'capacityBytes'> {

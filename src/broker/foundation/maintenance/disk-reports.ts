@@ -1,18 +1,7 @@
 /** Measures this node's disks, and asks the other members for theirs. */
-import type { CommitLog, DataDirectory, MessageStore, SpaceReserve } from '../../../store/index.ts'
+import type { Base } from '../base/base.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
-import type { PeerServices } from '../peers/peers.ts'
 import { isNodeDisks, type KnownDisks, type NodeDisks } from './group-disks.ts'
-
-export interface DiskReportsDeps {
-  readonly state: {
-    readonly log: CommitLog
-    readonly store: MessageStore
-    readonly directory: DataDirectory
-    readonly reserve: SpaceReserve
-  }
-  readonly peers: PeerServices
-}
 
 /** The peer RPC that returns a node's disk usage. */
 const METHOD = 'disk'
@@ -21,9 +10,9 @@ const TIMEOUT_MS = 2_000
 export class DiskReports {
   /** The usage of this node's log disk at the last check. */
   logUsedRatio = 1
-  readonly #deps: DiskReportsDeps
+  readonly #deps: Base
 
-  constructor(deps: DiskReportsDeps) {
+  constructor(deps: Base) {
     this.#deps = deps
     deps.peers.handle(METHOD, async () => ({ meta: await this.own() }))
   }

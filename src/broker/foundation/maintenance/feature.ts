@@ -1,35 +1,22 @@
 /** Retention, the repair of corrupt entries, and backups. */
-import type { ReplicaStatus } from '../../../raft/core/status.ts'
-import { type CommitLog, DEFAULT_RETENTION_OPTIONS } from '../../../store/index.ts'
-import { type BasicDeps, defineFeature } from '../api/feature.ts'
-import type { BrokerOptions } from '../config/options.ts'
+import { DEFAULT_RETENTION_OPTIONS } from '../../../store/index.ts'
+import { defineFeature } from '../api/feature.ts'
 import { LogStartTable } from '../metadata/log-start-table.ts'
-import type { GroupSettings } from '../settings/group-settings.ts'
 import { type BackupDeps, Backups } from './backups.ts'
-import { CorruptionRepair, type CorruptionRepairDeps } from './corruption-repair.ts'
+import { CorruptionRepair } from './corruption-repair.ts'
 import { DiskForecast, type DiskForecastDeps } from './disk-forecast.ts'
 import { HeldMessages, type HeldMessagesDeps } from './held-messages.ts'
-import { LostEntries, type LostEntriesDeps } from './lost-entries.ts'
+import { LostEntries } from './lost-entries.ts'
 import { maintenanceOperations } from './operations.ts'
 import { RetentionService, type RetentionServiceDeps } from './retention-service.ts'
 import { LogHolds } from './log-holds.ts'
 
-export type MaintenanceDeps = BasicDeps &
-  HeldMessagesDeps &
-  Omit<DiskForecastDeps, 'retention' | 'heldMessages'> &
-  Pick<RetentionServiceDeps, 'state' | 'isInstallingSnapshot' | 'leadership' | 'peers' | 'fatal' | 'tasks'> &
-  Pick<RetentionServiceDeps, 'leaseSilences' | 'auditor' | 'owners'> &
-  Pick<CorruptionRepairDeps & LostEntriesDeps, 'peers' | 'store'> &
-  Omit<BackupDeps, 'openBackup'> & {
-    readonly state: { readonly log: CommitLog } & Pick<BackupDeps, 'openBackup'>
-    readonly replica: { status(): ReplicaStatus; logCompacted(): void } & Pick<
-      CorruptionRepairDeps['replica'],
-      'setHealth'
-    >
-    readonly groupSettings: GroupSettings
-    readonly logStart: LogStartTable
-    readonly logHolds: LogHolds
-    readonly options: BrokerOptions
+export type MaintenanceDeps = HeldMessagesDeps &
+  Omit<
+    RetentionServiceDeps & DiskForecastDeps & BackupDeps,
+    'retention' | 'heldMessages' | 'diskOptions' | 'openBackup'
+  > & {
+    readonly state: Pick<BackupDeps, 'openBackup'>
   }
 
 export const maintenanceFeature = defineFeature({
@@ -38,16 +25,12 @@ export const maintenanceFeature = defineFeature({
   extensionPoints: () => ({ logHolds: new LogHolds() }),
   tables: () => ({ logStart: new LogStartTable() }),
   services(deps: MaintenanceDeps) {
-    const { state, replica, options, logStart: table, listen, log: logger } = deps
+    const { state, options, logStart, listen } = deps
     const heldMessages = new HeldMessages(deps)
     const retention = new RetentionService({
       ...deps,
-      table,
-      logger,
       heldMessages,
-      status: () => replica.status(),
-      startMoved: () => replica.logCompacted(),
-      options: () => ({
+      diskOptions: () => ({
         ...DEFAULT_RETENTION_OPTIONS,
         reservedMs: options.fileReservedTime * 3_600_000,
         deleteHours: options.deleteWhen,
@@ -63,12 +46,11 @@ export const maintenanceFeature = defineFeature({
       // Completes a deletion of segments that a crash may have interrupted.
       start: () => retention.apply(),
       applied(command) {
-        if (command.table === table.name) retention.apply()
+        if (command.table === logStart.name) retention.apply()
       },
       close: () => retention.close(),
     })
-    const lost = new LostEntries({ ...deps, log: state.log, logger })
-    listen(new CorruptionRepair({ ...deps, log: state.log, lost, logger }))
+    listen(new CorruptionRepair({ ...deps, lost: new LostEntries(deps) }))
     const diskForecast = new DiskForecast({ ...deps, retention, heldMessages })
     // A backup that began during a deletion would start with the segments that are about to go.
     const openBackup: typeof state.openBackup = (...args) =>

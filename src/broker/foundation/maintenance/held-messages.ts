@@ -1,23 +1,19 @@
 /** Finds and measures the messages that retention must keep (docs/internals/extensions.md). */
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import { type MessageStore, searchQueue } from '../../../store/index.ts'
+import { searchQueue } from '../../../store/index.ts'
+import type { Base } from '../base/base.ts'
 import { sumOf } from '../common/budgets.ts'
 import type { RetentionPolicy } from '../metadata/topic-limits.ts'
-import type { Topics } from '../metadata/topics.ts'
 import { READ_UNITS } from '../progress/consumer-progress.ts'
 import { firstOf, HeldQueue, type Hold } from '../progress/queue-holds.ts'
 import type { ReaderHolds } from '../progress/reader-holds.ts'
 import type { Queue } from '../replication/queue-copier.ts'
 import type { CarriedSpan, LogHolds } from './log-holds.ts'
 
-export interface HeldMessagesDeps {
-  readonly store: MessageStore
+export interface HeldMessagesDeps extends Base {
   readonly readerHolds: ReaderHolds
   readonly logHolds: LogHolds
   readonly retentionPolicy: RetentionPolicy
-  readonly topics: Topics
-  readonly clock: Clock
 }
 
 /** The circumstances that decide which holds apply. */

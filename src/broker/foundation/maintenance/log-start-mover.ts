@@ -4,33 +4,15 @@
  */
 import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
 import { isBoolean, isCount, struct } from '../../../lib/guards.ts'
-import type { Log } from '../../../lib/log.ts'
-import type { ReplicaStatus } from '../../../raft/core/status.ts'
-import { type CommitLog, EXHAUSTION_CODES, type MessageStore } from '../../../store/index.ts'
-import type { LogStartTable } from '../metadata/log-start-table.ts'
-import type { Leadership } from '../replication/leadership.ts'
-import type { PeerServices } from '../peers/peers.ts'
+import { EXHAUSTION_CODES } from '../../../store/index.ts'
+import type { Base } from '../base/base.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 
-export interface LogStartMoverDeps {
-  readonly state: {
-    readonly log: CommitLog
-    readonly store: MessageStore
-  }
-  /** Whether a snapshot is being installed. Nothing else may modify the log during that time. */
-  readonly isInstallingSnapshot: () => boolean
-  readonly table: LogStartTable
-  readonly leadership: Leadership
-  readonly peers: PeerServices
-  readonly status: () => Pick<ReplicaStatus, 'leader'>
+export interface LogStartMoverDeps extends Base {
   /** On the leader: whether a quorum without `peer` has space for new entries. */
   readonly canSpare: (peer: string) => boolean
   /** Whether deleted segments may be freed gradually. */
-  readonly hasTime?: () => boolean
-  /** Notifies Raft that a prefix of the log was deleted. */
-  readonly startMoved: () => void
-  readonly logger: Log
-  readonly fatal: (error: Error) => void
+  readonly hasTime: () => boolean
 }
 
 /** The peer RPC that asks the leader for the group's log start, and whether the group can write without the caller. */
@@ -57,7 +39,7 @@ export class LogStartMover {
   constructor(deps: LogStartMoverDeps) {
     this.#deps = deps
     deps.peers.handle(METHOD, (peer) => {
-      const meta: LogStartResponse = { offset: deps.table.offset, isSpared: deps.canSpare(peer) }
+      const meta: LogStartResponse = { offset: deps.logStart.offset, isSpared: deps.canSpare(peer) }
       return Promise.resolve({ meta })
     })
   }
@@ -77,17 +59,17 @@ export class LogStartMover {
    * log start, so it uses the offset reported by the leader, capped at what it has applied.
    */
   get offset(): number {
-    const { state, table } = this.#deps
+    const { state, logStart } = this.#deps
     const leaderOffset = Math.min(this.#leaderOffset, state.store.endOffset)
-    if (leaderOffset <= table.offset) return table.offset
+    if (leaderOffset <= logStart.offset) return logStart.offset
     const segments = state.log.segments().slice(0, -1)
-    return Math.max(table.offset, segments.findLast(({ endOffset }) => endOffset <= leaderOffset)?.endOffset ?? 0)
+    return Math.max(logStart.offset, segments.findLast(({ endOffset }) => endOffset <= leaderOffset)?.endOffset ?? 0)
   }
 
   /** Asks the leader for the group's log start. Never rejects; the caller retries every second. */
   async queryLeader(): Promise<void> {
-    const { status, leadership, peers } = this.#deps
-    const { leader } = status()
+    const { replica, leadership, peers } = this.#deps
+    const { leader } = replica.status()
     const shouldQueryLeader = !leadership.isReady && leader !== null
     const request = shouldQueryLeader ? peers.sendRequest(leader, { method: METHOD, timeoutMs: TIMEOUT_MS }) : undefined
     const response = await request
@@ -102,7 +84,7 @@ export class LogStartMover {
    * space is retried by a later call.
    */
   move(): void {
-    const { state, isInstallingSnapshot, startMoved, logger, fatal } = this.#deps
+    const { state, isInstallingSnapshot, replica, log, fatal } = this.#deps
     this.#moving = this.#moving
       .then(async () => {
         const { offset } = this
@@ -114,7 +96,7 @@ export class LogStartMover {
         const dropBefore = async (end: number): Promise<void> => {
           if (isInstallingSnapshot()) return
           await state.log.dropBefore(end, this.#deps.hasTime)
-          startMoved()
+          replica.logCompacted()
         }
         await state.store.moveLogStart(offset).catch(async (error: unknown) => {
           // What the last checkpoint covers can be deleted without a write, which makes room for the next attempt.
@@ -131,7 +113,7 @@ export class LogStartMover {
         // Finding a queue's new minimum may read the log. Corruption there is repaired from a peer.
         if (code !== 'STORE_CORRUPT' && !EXHAUSTION_CODES.has(code)) return fatal(toError(error))
         // Log once: the move is retried every second, possibly for days.
-        if (this.#lastErrorCode !== code) logger.warn({ error: errorMessage(error) }, 'cannot delete old segments yet')
+        if (this.#lastErrorCode !== code) log.warn({ error: errorMessage(error) }, 'cannot delete old segments yet')
         this.#lastErrorCode = code
       })
   }

@@ -4,21 +4,11 @@
  * cannot get past them. The leader therefore overwrites each lost entry with a marker frame that lists the messages it
  * held, and replicates the marker like any other entry (docs/internals/replication.md).
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
 import { membersOf } from '../../../raft/membership/memberships.ts'
-import type { ReplicaStatus } from '../../../raft/core/status.ts'
-import type { CorruptRange, CommitLog, MessageStore } from '../../../store/index.ts'
+import type { CorruptRange } from '../../../store/index.ts'
+import type { Base } from '../base/base.ts'
 import { LOST_AFTER_MS } from './corrupt-messages.ts'
-
-export interface LostEntriesDeps {
-  readonly log: CommitLog
-  readonly store: MessageStore
-  readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'role' | 'appliedIndex' | 'members'> }
-  readonly clock: Clock
-  readonly logger: Log
-}
 
 /** When to reread, measured from the detection of the corruption. */
 const REREAD_AFTER_MS = [1_000, 5_000, 20_000, 50_000]
@@ -44,35 +34,35 @@ interface RangeState {
 }
 
 export class LostEntries {
-  readonly #deps: LostEntriesDeps
+  readonly #deps: Base
   /** By the start offset of the corrupt range. */
   readonly #ranges = new Map<number, RangeState>()
 
-  constructor(deps: LostEntriesDeps) {
+  constructor(deps: Base) {
     this.#deps = deps
   }
 
   /** Drops the state of ranges that are no longer corrupt. */
   prune(): void {
-    const offsets = new Set(this.#deps.log.corruptRanges().map(({ offset }) => offset))
+    const offsets = new Set(this.#deps.state.log.corruptRanges().map(({ offset }) => offset))
     for (const offset of this.#ranges.keys()) if (!offsets.has(offset)) this.#ranges.delete(offset)
   }
 
   /** Called when all `others` have just confirmed that their logs end before `range`. Never rejects. */
   async check(range: CorruptRange, others: readonly string[]): Promise<void> {
-    const { log, clock, logger } = this.#deps
+    const { clock, log } = this.#deps
     const { offset, first, last } = range
     const nowMs = clock.monotonicMs()
     const isNeeded = others.length > 0
     const known = this.#ranges.get(offset)
     const state: RangeState = known?.isNeeded === isNeeded ? known : { isNeeded, sinceMs: nowMs, rereads: 0 }
     if (isNeeded && state !== known) {
-      logger.warn({ first, last }, 'corrupt entries have no replica on any member; rereading them from disk')
+      log.warn({ first, last }, 'corrupt entries have no replica on any member; rereading them from disk')
     }
     const isDue = nowMs - state.sinceMs >= (REREAD_AFTER_MS[state.rereads] ?? Infinity)
     this.#ranges.set(offset, isDue ? { ...state, rereads: state.rereads + 1 } : state)
     // Ignore errors: the next reader will hit the same one.
-    if (isDue) return log.recheck(range).catch(() => undefined)
+    if (isDue) return this.#deps.state.log.recheck(range).catch(() => undefined)
     const span = this.#spanFrom(range)
     const end = span.at(-1)
     if (end === undefined || !span.every((bad) => this.#isLost(bad)) || !this.#mayReplace(end, others)) return
@@ -80,14 +70,14 @@ export class LostEntries {
     if (failure === undefined) return
     if (failure !== state.loggedReason) {
       const text = `new members cannot complete their initial sync until these entries are deleted (raftmq clean log): ${failure}`
-      logger.error({ first, last }, text)
+      log.error({ first, last }, text)
     }
     this.#ranges.set(offset, { ...state, sinceMs: nowMs, loggedReason: failure })
   }
 
   /** The run of adjacent corrupt ranges that starts with `range`. Empty if `range` is mid-run or no longer corrupt. */
   #spanFrom(range: CorruptRange): readonly CorruptRange[] {
-    const all = this.#deps.log.corruptRanges()
+    const all = this.#deps.state.log.corruptRanges()
     if (!all.includes(range) || all.some(({ end }) => end === range.offset)) return []
     const span = [range]
     for (const next of all) if (next.offset === span.at(-1)?.end) span.push(next)
@@ -116,16 +106,16 @@ export class LostEntries {
 
   /** Returns the reason for a failure, or undefined on success. */
   async #replace(span: readonly CorruptRange[]): Promise<string | undefined> {
-    const { log, store, logger } = this.#deps
+    const { state, store, log } = this.#deps
     const offset = span[0]?.offset ?? 0
     const end = span.at(-1)?.end ?? 0
     if (end - offset > SPAN_BYTES_MAX) return SPAN_TOO_LARGE
     try {
       const messages = await store.messagesIn({ offset, end })
-      if (!(await log.markLost(span, messages))) return MAY_HOLD_COMMANDS
+      if (!(await state.log.markLost(span, messages))) return MAY_HOLD_COMMANDS
       const first = span[0]?.first
       const last = span.at(-1)?.last
-      logger.error(
+      log.error(
         { first, last, messages: messages.length },
         'entries are lost: they are corrupt and no member has a valid copy',
       )

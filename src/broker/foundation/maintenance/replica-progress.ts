@@ -9,13 +9,11 @@
  */
 import { isVoter } from '../../../raft/membership/memberships.ts'
 import type { FollowerStatus, ReplicaStatus } from '../../../raft/core/status.ts'
+import type { Base } from '../base/base.ts'
 import { type LeaseWatcherDeps, rethrowBug } from '../leases/lease-watcher.ts'
 import { type Silence, silenceCommands } from '../leases/silences.ts'
-import type { Leadership } from '../replication/leadership.ts'
 
-export interface ReplicaProgressDeps extends Omit<LeaseWatcherDeps, 'clock'> {
-  readonly leadership: Leadership
-}
+export type ReplicaProgressDeps = Base & Omit<LeaseWatcherDeps, 'clock'>
 
 type Status = Pick<ReplicaStatus, 'members' | 'progress'>
 

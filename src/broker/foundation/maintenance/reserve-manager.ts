@@ -4,23 +4,16 @@
  * consumers can make segments deletable and an administrator can shorten the retention.
  */
 import { errorCode, toError } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
-import { type CommitLog, type DataDirectory, EXHAUSTION_CODES, type SpaceReserve } from '../../../store/index.ts'
+import { EXHAUSTION_CODES } from '../../../store/index.ts'
+import type { Base } from '../base/base.ts'
 import type { LogStartMover } from './log-start-mover.ts'
 
-export interface ReserveManagerDeps {
-  readonly state: {
-    readonly log: CommitLog
-    readonly directory: DataDirectory
-    readonly reserve: SpaceReserve
-  }
+export interface ReserveManagerDeps extends Base {
   readonly mover: LogStartMover
   /** Whether retention has failed for lack of space outside the log. */
   readonly isOutOfSpace: () => boolean
   /** Whether any segment would be deleted if there were space to do so. */
   readonly hasDeletableSegments: () => Promise<boolean>
-  readonly logger: Log
-  readonly fatal: (error: Error) => void
 }
 
 /** A few blocks, for the metadata that a write adds. */
@@ -51,7 +44,7 @@ export class ReserveManager {
 
   /** Never rejects. */
   async #check(): Promise<void> {
-    const { state, mover, hasDeletableSegments, logger, fatal } = this.#deps
+    const { state, mover, hasDeletableSegments, fatal } = this.#deps
     const { log, reserve } = state
     try {
       if (!log.isDiskFull && !this.#deps.isOutOfSpace()) {
@@ -67,7 +60,7 @@ export class ReserveManager {
         if (mayStep && (await this.#releaseStep())) return
         if (!(await hasDeletableSegments())) return
         await reserve.whileReclaiming(async () => {
-          if (await reserve.release()) logger.warn({}, 'disk full: using reserved space to delete old segments')
+          if (await reserve.release()) this.#deps.log.warn({}, 'disk full: using reserved space to delete old segments')
           mover.move()
           await mover.whenIdle()
           // A lagging follower would fill the freed space before the next check, and have none for the next deletion.
@@ -92,10 +85,7 @@ export class ReserveManager {
     log.retryNow()
     this.#releasedAtOffset = log.end.offset
     if (!isSmall) {
-      this.#deps.logger.warn(
-        {},
-        'disk full: released reserved space for consumers and administrators; sends are rejected',
-      )
+      this.#deps.log.warn({}, 'disk full: released reserved space for consumers and administrators; sends are rejected')
     }
     return true
   }

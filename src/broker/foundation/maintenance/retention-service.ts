@@ -4,34 +4,23 @@
  * segments before it (`log-start-mover.ts`). No node deletes independently, so a failover never changes a queue's
  * minimum offset.
  */
-import { type Clock, sleep } from '../../../lib/clock.ts'
+import { sleep } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
-import type { Log } from '../../../lib/log.ts'
-import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import {
-  type CommitLog,
-  type DataDirectory,
   datedSegments,
   EXHAUSTION_CODES,
-  type MessageStore,
   RetentionClock,
   retentionOffset,
   SegmentAgeTracker,
-  type SpaceReserve,
   timesOf,
 } from '../../../store/index.ts'
 import type { Auditor } from '../audit/auditor.ts'
 import { busy } from '../common/errors.ts'
-import type { Proposals } from '../common/ports.ts'
-import type { RowOwners } from '../limits/row-owners.ts'
-import { logStartCommands, type LogStartTable } from '../metadata/log-start-table.ts'
-import type { PeerServices } from '../peers/peers.ts'
+import { logStartCommands } from '../metadata/log-start-table.ts'
 import type { TopicGroup } from '../progress/consumer-kind.ts'
 import type { HeldQueue } from '../progress/queue-holds.ts'
-import type { Leadership } from '../replication/leadership.ts'
 import type { GroupSettings } from '../settings/group-settings.ts'
 import type { Task } from '../tasks/task.ts'
-import type { Tasks } from '../tasks/tasks.ts'
 import { DiskAdmission } from './disk-admission.ts'
 import type { DiskOptions } from './disk-headroom.ts'
 import { ForcedDeletion } from './forced-deletion.ts'
@@ -58,32 +47,11 @@ import {
 import { SegmentClearer } from './segment-clearer.ts'
 
 export interface RetentionServiceDeps extends ReplicaProgressDeps {
-  readonly state: {
-    readonly log: CommitLog
-    readonly store: MessageStore
-    readonly directory: DataDirectory
-    readonly reserve: SpaceReserve
-  }
-  /** Whether a snapshot is being installed. Nothing else may modify the log during that time. */
-  readonly isInstallingSnapshot: () => boolean
-  readonly table: LogStartTable
-  readonly proposals: Proposals
-  readonly leadership: Leadership
   readonly groupSettings: GroupSettings
-  readonly peers: PeerServices
   readonly logHolds: LogHolds
   readonly auditor: Auditor
   readonly heldMessages: HeldMessages
-  readonly owners: RowOwners
-  /** The current leader and, on the leader, the followers' progress. */
-  readonly status: () => Pick<ReplicaStatus, 'leader' | 'members' | 'progress'>
-  /** Notifies Raft that a prefix of the log was deleted. */
-  readonly startMoved: () => void
-  readonly clock: Clock
-  readonly logger: Log
-  readonly fatal: (error: Error) => void
-  readonly options: () => DiskOptions
-  readonly tasks: Tasks
+  readonly diskOptions: () => DiskOptions
 }
 
 /** A move of the log start between two CommitLog offsets. `isForced`: a full disk is the cause, and not an age. */
@@ -173,18 +141,18 @@ export class RetentionService {
   #progressCheckMs: number
 
   constructor(deps: RetentionServiceDeps) {
-    const options = (): DiskOptions => {
-      const configured = deps.options()
+    const diskOptions = (): DiskOptions => {
+      const configured = deps.diskOptions()
       return { ...configured, reservedMs: Math.max(configured.reservedMs, this.guard?.neededAgeMs ?? 0) }
     }
-    this.#deps = { ...deps, options }
+    this.#deps = { ...deps, diskOptions }
     const { clock, state } = deps
     this.#progress = new ReplicaProgress(deps)
-    this.#pinned = new PinnedSegments({ clock, log: deps.logger })
+    this.#pinned = new PinnedSegments(deps)
     const admission = new DiskAdmission(this.#deps)
     this.admission = admission
     this.#clearer = new SegmentClearer({ ...deps, admission })
-    this.#time = RetentionClock.atStart(timesOf(clock), state.log.end.timestampMs, deps.options().reservedMs)
+    this.#time = RetentionClock.atStart(timesOf(clock), state.log.end.timestampMs, deps.diskOptions().reservedMs)
     this.#mover = new LogStartMover({
       ...deps,
       hasTime: () => this.#hasTime(),
@@ -239,7 +207,7 @@ export class RetentionService {
    */
   async #checkDisksDuringPass(): Promise<void> {
     if (this.#knownDisks === undefined) return
-    await this.admission.recheck(this.#deps.status(), [...this.#knownDisks.others.keys()])
+    await this.admission.recheck(this.#deps.replica.status(), [...this.#knownDisks.others.keys()])
   }
 
   /**
@@ -247,12 +215,12 @@ export class RetentionService {
    * backlog frees no space until all of it has moved, so its segments are carried without a pause.
    */
   async #decideWhileCarrying(isManual: boolean): Promise<void> {
-    const { logHolds, table } = this.#deps
+    const { logHolds, logStart } = this.#deps
     for (;;) {
-      const { offset } = table
+      const { offset } = logStart
       const writtenBytes = logHolds.carrier?.writtenBytes
       await this.#decide(isManual)
-      if (!this.#isFull || table.offset === offset || logHolds.carrier?.writtenBytes === writtenBytes) return
+      if (!this.#isFull || logStart.offset === offset || logHolds.carrier?.writtenBytes === writtenBytes) return
       await this.#mover.whenIdle()
       await this.#awaitDeletions()
       if (this.#isClosed) return
@@ -261,11 +229,13 @@ export class RetentionService {
 
   /** Gives the other members a moment to delete their segments. The next carry would fill the disk of the slowest. */
   async #awaitDeletions(): Promise<void> {
-    const { status, table, clock } = this.#deps
+    const { replica, logStart, clock } = this.#deps
     const deadlineMs = clock.monotonicMs() + PRESSURE_PERIOD_MS
     while (!this.#isClosed && clock.monotonicMs() < deadlineMs) {
-      const { others } = await this.admission.reports.ofGroup(status(), [...(this.#knownDisks?.others.keys() ?? [])])
-      if ([...others.values()].every(({ startOffset }) => startOffset >= table.offset)) return
+      const { others } = await this.admission.reports.ofGroup(replica.status(), [
+        ...(this.#knownDisks?.others.keys() ?? []),
+      ])
+      if ([...others.values()].every(({ startOffset }) => startOffset >= logStart.offset)) return
       await sleep(clock, DELETION_POLL_MS)
     }
   }
@@ -299,7 +269,7 @@ export class RetentionService {
 
   /** The state from which `DiskForecast` predicts a full disk. */
   get outlook() {
-    const options = this.#deps.options()
+    const options = this.#deps.diskOptions()
     const { availableBytes } = this.admission
     const everyReader = { has: () => true, size: Infinity }
     return {
@@ -320,7 +290,7 @@ export class RetentionService {
 
   /** Whether the age is the built-in one, which deletes only consumed messages. */
   get hasBuiltInAge(): boolean {
-    return this.#deps.options().isBuiltInAge
+    return this.#deps.diskOptions().isBuiltInAge
   }
 
   /** On the leader: whether a reader is away, and gives up its expired messages if the disk fills any further. */
@@ -332,9 +302,9 @@ export class RetentionService {
    * Resolves once the queues of this node show every deletion that it has begun to decide. Rejects if they cannot yet.
    */
   async settle(): Promise<void> {
-    const { state, table } = this.#deps
+    const { state, logStart } = this.#deps
     await this.#deciding
-    const { offset } = table
+    const { offset } = logStart
     await this.#mover.whenIdle()
     if (state.store.logStart < offset) throw busy('old segments are still being deleted')
   }
@@ -346,8 +316,8 @@ export class RetentionService {
 
   /** Whether this node has deleted segments before applying the entries that carried their messages. */
   get isAheadOfLog(): boolean {
-    const { state, table } = this.#deps
-    return Math.max(this.#mover.offset, state.store.logStart) > table.offset
+    const { state, logStart } = this.#deps
+    return Math.max(this.#mover.offset, state.store.logStart) > logStart.offset
   }
 
   /**
@@ -355,8 +325,8 @@ export class RetentionService {
    * enough space.
    */
   get threatenedOffset(): number {
-    const { state, options } = this.#deps
-    const { forceUsedRatio, deletesUnconsumed } = options()
+    const { state, diskOptions } = this.#deps
+    const { forceUsedRatio, deletesUnconsumed } = diskOptions()
     const usedRatio = this.#knownDisks === undefined ? 0 : usedDisks(this.#knownDisks).needed
     if (!deletesUnconsumed || usedRatio < forceUsedRatio - THREATENED_RATIO) return 0
     const finished = state.log.segments().slice(0, -1)
@@ -384,20 +354,20 @@ export class RetentionService {
    * it.
    */
   #hasTime(): boolean {
-    const { state, options, isInstallingSnapshot } = this.#deps
+    const { state, diskOptions, isInstallingSnapshot } = this.#deps
     if (this.#isClosed || isInstallingSnapshot() || state.log.isDiskFull) return false
-    return this.admission.reports.logUsedRatio < options().forceUsedRatio - GRADUAL_MARGIN_RATIO
+    return this.admission.reports.logUsedRatio < diskOptions().forceUsedRatio - GRADUAL_MARGIN_RATIO
   }
 
   /** Whether segments are due for deletion, or would be if this node were the leader. */
   async #hasDeletableSegments(): Promise<boolean> {
-    const { state, table, options, heldMessages } = this.#deps
+    const { state, logStart, diskOptions, heldMessages } = this.#deps
     if (this.#mover.offset > state.log.start.offset) return true
     if (this.#mover.isSpared) return false
     const diskUsedRatio = fullerRatio(await this.admission.reports.own())
     const log = this.#observeLog()
-    const due = retentionOffset({ ...log, diskUsedRatio, replicatedOffset: Infinity }, options()) ?? 0
-    if (due <= table.offset) return false
+    const due = retentionOffset({ ...log, diskUsedRatio, replicatedOffset: Infinity }, diskOptions()) ?? 0
+    if (due <= logStart.offset) return false
     try {
       const hold = await heldMessages.oldest(await heldMessages.select(due, this.outlook.rules))
       return endsUpTo(log, Math.min(due, hold?.offset ?? due)).length > 0
@@ -411,7 +381,7 @@ export class RetentionService {
   /** The holds that apply under the pressure of the last pass, less those that yield before they are carried. */
   #holdRules(): HoldRules {
     const needsSpace = this.#isUnderPressure || this.admission.headroom.isExhausted
-    return holdRulesOf(this.#observeLog(), this.#deps.options(), {
+    return holdRulesOf(this.#observeLog(), this.#deps.diskOptions(), {
       needsSpace,
       isFull: this.#isFull,
       yielding: this.#exposed,
@@ -432,13 +402,13 @@ export class RetentionService {
   }
 
   #observeLog(): ObservedLog {
-    const { state, clock, options, table } = this.#deps
+    const { state, clock, diskOptions, logStart } = this.#deps
     const nowMs = this.nowMs()
     return {
-      logStart: table.offset,
+      logStart: logStart.offset,
       segments: datedSegments(state.log.segments(), state.store.clockSteps, nowMs),
       nowMs,
-      agedOffset: this.#seen.endSeenBy(clock.monotonicMs() - options().reservedMs),
+      agedOffset: this.#seen.endSeenBy(clock.monotonicMs() - diskOptions().reservedMs),
       hour: new Date(clock.nowMs()).getHours(),
       coveredOffset: Math.min(state.store.endOffset, state.log.flushed.offset),
     }
@@ -448,7 +418,7 @@ export class RetentionService {
   async #observe(isManual: boolean): Promise<Pass> {
     const { clock, state, logHolds } = this.#deps
     const { admission } = this
-    const status = this.#deps.status()
+    const status = this.#deps.replica.status()
     const checkMs = clock.monotonicMs()
     // Cap the elapsed time: a leader that was paused, or was not leading, observed no stalls in between.
     const asked = this.#progress.update(status, Math.min(PERIOD_MS, checkMs - this.#progressCheckMs))
@@ -456,7 +426,7 @@ export class RetentionService {
     const known = await admission.checkGroup(status, asked)
     const { totalBytes } = known.own.log
     const disks = { ...usedDisks(known), isReportedByQuorum: isReportedByQuorum(known, asked), totalBytes }
-    const options = this.#deps.options()
+    const options = this.#deps.diskOptions()
     const log = this.#observeLog()
     const segments = state.log.segments()
     this.#isUnderPressure = disks.fullest > options.maxUsedRatio
@@ -503,7 +473,7 @@ export class RetentionService {
 
   /** The space that sends must leave for carrying the held messages of the oldest segment. */
   async #bytesToCarry(log: ObservedLog, usedRatio: number): Promise<number> {
-    const { maxUsedRatio, forceUsedRatio } = this.#deps.options()
+    const { maxUsedRatio, forceUsedRatio } = this.#deps.diskOptions()
     const [firstEnd] = endsUpTo(log, Infinity)
     const isNear = usedRatio > maxUsedRatio || this.admission.headroom.isHalfUsed
     if (!isNear || firstEnd === undefined || forceUsedRatio >= 1) return 0
@@ -525,7 +495,7 @@ export class RetentionService {
 
   /** Clears the segments that are due, and moves the log start past those that nothing keeps. */
   async #act(pass: Pass, plan: RetentionPlan, term: number): Promise<void> {
-    const { table, heldMessages, logHolds, leadership, proposals, logger } = this.#deps
+    const { logStart, heldMessages, logHolds, leadership, proposals } = this.#deps
     const { log, options, freeBytes } = pass
     const { due, rules } = plan
     this.#isFull = rules.isFull
@@ -540,21 +510,21 @@ export class RetentionService {
       count: this.guard?.countCarried ?? (() => Promise.resolve(undefined)),
     })
     const cleared = endsUpTo(log, released).at(-1) ?? 0
-    const pending = cleared > table.offset ? await this.#clearer.rewrite(cleared, freeBytes) : Infinity
+    const pending = cleared > logStart.offset ? await this.#clearer.rewrite(cleared, freeBytes) : Infinity
     // Select the holds again, because a consumer's offset may have been reset while messages were rewritten.
-    const held = due > table.offset ? await heldMessages.select(due, rules) : []
+    const held = due > logStart.offset ? await heldMessages.select(due, rules) : []
     const hold = await heldMessages.oldest(held)
     // While there is room, the built-in age keeps segments on purpose.
     const isBlocked = hold !== undefined && hold.offset < due && (rules.isFull || !rules.keepsExpired)
     this.#blocker = isBlocked ? hold : undefined
     // The pins are asked last, so that little can change between their answers and the proposal.
-    const pin = due > table.offset ? await logHolds.lowestPin(cleared, cleared > table.offset) : undefined
+    const pin = due > logStart.offset ? await logHolds.lowestPin(cleared, cleared > logStart.offset) : undefined
     const offset = logStartOf(log, cleared, {
       held: hold?.offset ?? Infinity,
       pending,
       pinned: pin?.offset ?? Infinity,
     })
-    this.#pinned.check(rules.isFull && offset <= table.offset, {
+    this.#pinned.check(rules.isFull && offset <= logStart.offset, {
       ...plan,
       firstEnd: endsUpTo(log, Infinity)[0] ?? 0,
       isForcible: options.forceUsedRatio < 1,
@@ -562,11 +532,11 @@ export class RetentionService {
       pending,
       pin,
     })
-    if (offset <= table.offset) return
+    if (offset <= logStart.offset) return
 
     const isEarly = offset > rules.expiredOffset
     const deletion = {
-      from: table.offset,
+      from: logStart.offset,
       to: offset,
       isForced: isEarly || rules.keepsExpired,
       held,
@@ -576,7 +546,8 @@ export class RetentionService {
     // Another leader may have changed what is held or carried since it was checked.
     if (leadership.term !== term) return
     await proposals.command(logStartCommands.move(offset, deleted))
-    if (isEarly) logger.warn({ offset }, options.deletesUnconsumed ? FORCED_DELETION_WARNING : EARLY_DELETION_WARNING)
-    else logger.info({ offset }, 'deleting old segments')
+    if (isEarly)
+      this.#deps.log.warn({ offset }, options.deletesUnconsumed ? FORCED_DELETION_WARNING : EARLY_DELETION_WARNING)
+    else this.#deps.log.info({ offset }, 'deleting old segments')
   }
 }

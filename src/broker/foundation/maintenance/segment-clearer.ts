@@ -2,23 +2,18 @@
  * Moves the messages that must stay out of the segments that are due: it carries the held messages, and rewrites the
  * pending ones.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
-import type { CommitLog, MessageStore } from '../../../store/index.ts'
-import type { LogStartTable } from '../metadata/log-start-table.ts'
+import type { Base } from '../base/base.ts'
 import { chooseCarry, REWRITE_FRACTION } from './carry-policy.ts'
 import type { DiskAdmission } from './disk-admission.ts'
 import type { HeldMessages, HoldRules } from './held-messages.ts'
 import type { CarryPlan, LogHolds } from './log-holds.ts'
 import { endsUpTo, type ObservedLog, type RetentionPlan } from './retention-plan.ts'
 
-export interface SegmentClearerDeps {
-  readonly state: { readonly log: CommitLog; readonly store: MessageStore }
-  readonly table: LogStartTable
+export interface SegmentClearerDeps extends Base {
   readonly heldMessages: HeldMessages
   readonly logHolds: LogHolds
   readonly admission: DiskAdmission
-  readonly clock: Clock
 }
 
 export interface Clearing extends Pick<CarryPlan, 'reservedMs' | 'count'> {
@@ -61,8 +56,8 @@ export class SegmentClearer {
    */
   async carry({ log, plan: planned, freeBytes, reservedBytes, reservedMs, count }: Clearing): Promise<number> {
     const { due, deletableEnd, rules, carriedFraction: maxFraction } = planned
-    const { heldMessages, logHolds, table, state, clock, admission } = this.#deps
-    const { offset: logStart } = table
+    const { heldMessages, logHolds, state, clock, admission } = this.#deps
+    const { offset: logStart } = this.#deps.logStart
     // Do not carry while the store is still moving its log start, because the minimum offsets of the queues change
     // meanwhile.
     const carrier = state.store.logStart < logStart ? undefined : logHolds.carrier

@@ -67,9 +67,6 @@ const CLOCK_SKEW_WARN_MS = 5_000
 /** Beyond this many, the hello of a non-member is forgotten when it disconnects. */
 const HELLOS_MAX = 256
 
-/** The RPC interface that a service uses to call its counterpart on other nodes. */
-export type PeerServices = Peers
-
 export class Peers {
   readonly #deps: PeersDeps
   readonly #ownId: string

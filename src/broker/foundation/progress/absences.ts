@@ -6,13 +6,11 @@
  * after its reader's position, so it stops applying when the reader moves, whether or not any leader has noticed that.
  */
 import { createHash } from 'node:crypto'
-import type { Clock } from '../../../lib/clock.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { DEFAULT_RETENTION_OPTIONS } from '../../../store/index.ts'
-import { type Proposals, RETENTION_OWNER } from '../common/ports.ts'
-import { type LeaseSilences, type Silence, silenceCommands } from '../leases/silences.ts'
-import type { Leadership } from '../replication/leadership.ts'
-import type { Tasks } from '../tasks/tasks.ts'
+import type { Base } from '../base/base.ts'
+import { RETENTION_OWNER } from '../common/ports.ts'
+import { type Silence, silenceCommands } from '../leases/silences.ts'
 import type { Absence } from './queue-holds.ts'
 
 /** A reader of a topic that is not connected. */
@@ -23,14 +21,6 @@ export interface Absentee {
   readonly name?: string
   /** Changes when the reader consumes. */
   readonly mark: number
-}
-
-export interface AbsencesDeps {
-  readonly leaseSilences: LeaseSilences
-  readonly proposals: Proposals
-  readonly leadership: Leadership
-  readonly tasks: Tasks
-  readonly clock: Clock
 }
 
 /** In the table `leaseSilences`. */
@@ -49,12 +39,12 @@ function idOf({ topic, group, name = '', mark }: Absentee): string {
 }
 
 export class Absences {
-  readonly #deps: AbsencesDeps
+  readonly #deps: Base
   /** The last survey of this node, with the absentees that had no record. */
   #last = { term: -1, atMs: 0, unrecorded: new Set<string>() }
   #nextMs = 0
 
-  constructor(deps: AbsencesDeps, absentees: () => AsyncIterable<Absentee>) {
+  constructor(deps: Base, absentees: () => AsyncIterable<Absentee>) {
     this.#deps = deps
     const { clock, tasks } = deps
     const isDue = (): boolean => clock.monotonicMs() >= this.#nextMs

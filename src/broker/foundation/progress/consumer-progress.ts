@@ -2,7 +2,6 @@
  * Who reads a topic, and which of its messages they have yet to consume. Retention, limits, drains, lag reports and
  * metrics all ask here. Only the leader knows all of this.
  */
-import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { isLightQueue, isLmq, listingsOf } from '../../../message/logical-queues.ts'
 import type { StoredMessage } from '../../../message/record.ts'
@@ -16,29 +15,20 @@ import {
   SystemTopic,
   BENCH_TOPIC,
 } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
+import type { Base } from '../base/base.ts'
 import { sumOf } from '../common/budgets.ts'
-import type { BrokerIdentity } from '../common/identity.ts'
-import type { IsQueueClosed } from '../common/ports.ts'
-import type { BrokerOptions } from '../config/options.ts'
-import type { ConsumerOffsets, GroupQueue } from '../metadata/consumer-offsets.ts'
+import type { GroupQueue } from '../metadata/consumer-offsets.ts'
 import type { Clients } from '../sessions/clients.ts'
 import type { Registrant } from '../sessions/member.ts'
 import type { ConsumerKind, IndependentMember, MessageState, TopicGroup } from './consumer-kind.ts'
 import type { Hold, RecordFilter } from './queue-holds.ts'
 import type { Span, SubscriptionMatches } from './subscription-matches.ts'
 
-export interface ConsumerProgressDeps {
-  readonly offsets: ConsumerOffsets
+export interface ConsumerProgressDeps extends Base {
   readonly clients: Clients
-  readonly store: MessageStore
   /** Whether a connected consumer has the permissions to read a topic. */
   readonly mayConsume: (registrant: Registrant, reader: TopicGroup) => boolean
   readonly matches: SubscriptionMatches
-  readonly isQueueClosed: IsQueueClosed
-  readonly identity: BrokerIdentity
-  readonly options: BrokerOptions
-  readonly clock: Clock
 }
 
 /**

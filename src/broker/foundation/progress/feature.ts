@@ -1,15 +1,13 @@
 /** What consumer groups have consumed. Other features register their kinds of consumers here. */
-import { type BasicDeps, defineFeature } from '../api/feature.ts'
+import { defineFeature } from '../api/feature.ts'
 import { toConsume } from '../api/permissions.ts'
 import type { Authorizer, AuthorizerDeps } from '../auth/authorizer.ts'
 import { sessionOperations } from '../sessions/operations.ts'
 import { ConsumerProgress, type ConsumerProgressDeps } from './consumer-progress.ts'
 import { ReaderHolds, type ReaderHoldsDeps } from './reader-holds.ts'
-import { SubscriptionMatches, type SubscriptionMatchesDeps } from './subscription-matches.ts'
+import { SubscriptionMatches } from './subscription-matches.ts'
 
-type ProgressDeps = Pick<BasicDeps, 'listen'> &
-  SubscriptionMatchesDeps &
-  Omit<ReaderHoldsDeps, 'progress'> &
+type ProgressDeps = Omit<ReaderHoldsDeps, 'progress'> &
   Omit<ConsumerProgressDeps, 'matches' | 'mayConsume'> &
   Pick<AuthorizerDeps, 'plainAcl'> & { readonly authorizer: Authorizer }
 

@@ -3,19 +3,16 @@ import { workMeter } from '../../../lib/pacing.ts'
 import { isLightQueue, isListable, listingsOf } from '../../../message/logical-queues.ts'
 import { recordOffset } from '../../../message/record.ts'
 import { isDlqTopic, RESEND_GROUP, isSystemGroup } from '../../../message/topic-name.ts'
-import type { MessageStore } from '../../../store/index.ts'
+import type { Base } from '../base/base.ts'
 import { sumOf } from '../common/budgets.ts'
-import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import { keyParts } from '../metadata/table-rows.ts'
-import { Absences, type AbsencesDeps, type Absentee } from './absences.ts'
+import { Absences, type Absentee } from './absences.ts'
 import type { IndependentMember, TopicGroup } from './consumer-kind.ts'
 import { type ConsumerProgress, NO_GROUP, READ_UNITS } from './consumer-progress.ts'
 import { type Absence, firstOf, type Hold, type HoldQuery, type RecordFilter } from './queue-holds.ts'
 
-export interface ReaderHoldsDeps extends AbsencesDeps {
+export interface ReaderHoldsDeps extends Base {
   readonly progress: ConsumerProgress
-  readonly offsets: ConsumerOffsets
-  readonly store: MessageStore
 }
 
 type Spend = ReturnType<typeof workMeter>

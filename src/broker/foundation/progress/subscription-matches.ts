@@ -4,21 +4,16 @@
  */
 import { GAP_STEP } from '../../../domain/queue-gaps.ts'
 import { BufferLoan } from '../../../lib/buffer-pool.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { lruCache } from '../../../lib/lru-cache.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { recordQueueOffset } from '../../../message/record.ts'
-import { type MessageStore, pacedPull } from '../../../store/index.ts'
+import { pacedPull } from '../../../store/index.ts'
 import type { Lifecycle } from '../api/feature.ts'
+import type { Base } from '../base/base.ts'
 import type { Command } from '../common/ports.ts'
 import { restartedQueue } from '../replication/queue-restarts.ts'
 import type { Subscription } from '../sessions/subscription.ts'
-
-export interface SubscriptionMatchesDeps {
-  readonly store: MessageStore
-  readonly clock: Clock
-}
 
 /** The queue offsets `[min, max)` of a queue. */
 export interface Span {
@@ -40,14 +35,14 @@ const COST_PER_SECOND = 500_000
 const RECORD_COST = 16
 
 export class SubscriptionMatches implements Lifecycle {
-  readonly #deps: SubscriptionMatchesDeps
+  readonly #deps: Base
   /** A verdict for each message, by subscription, queue and block. */
   readonly #blocks = lruCache<string, Uint8Array>(BLOCKS_MAX)
   readonly #ids = new WeakMap<Subscription, number>()
   #lastId = 0
   #budget = { untilMs: -Infinity, left: 0 }
 
-  constructor(deps: SubscriptionMatchesDeps) {
+  constructor(deps: Base) {
     this.#deps = deps
   }
 

@@ -7,13 +7,13 @@ import { Alarm } from '../../../lib/alarm.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { arrayOf, isCount, isString, tupleOf } from '../../../lib/guards.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
-import type { PeerServices } from '../peers/peers.ts'
+import type { Peers } from '../peers/peers.ts'
 import { busy } from '../replication/proposal-outcomes.ts'
 import type { Meters } from './meters.ts'
 
 export interface DeliveryThrottleDeps {
   readonly meters: Meters
-  readonly peers: PeerServices & { readonly ids: readonly string[] }
+  readonly peers: Peers
   readonly clock: Clock
 }
 

@@ -1,8 +1,8 @@
 /** Quotas on the rates and connections of users, topics and consumer groups (docs/operations/quotas.md). */
 import { callAsync } from '../api/broker-api.ts'
-import { type BasicDeps, defineFeature } from '../api/feature.ts'
-import type { Leadership } from '../replication/leadership.ts'
-import { DeliveryThrottle, type DeliveryThrottleDeps } from './delivery-throttle.ts'
+import { defineFeature } from '../api/feature.ts'
+import type { Base } from '../base/base.ts'
+import { DeliveryThrottle } from './delivery-throttle.ts'
 import { quotaHandlers } from './handlers.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import { Meters } from './meters.ts'
@@ -10,10 +10,9 @@ import { quotaOperations } from './operations.ts'
 import { entityOf, QuotaTable } from './quota-table.ts'
 import { WriteThrottle } from './write-throttle.ts'
 
-export interface QuotaDeps extends Pick<BasicDeps, 'listen'>, Omit<DeliveryThrottleDeps, 'meters'> {
+export interface QuotaDeps extends Base {
   readonly quotas: QuotaTable
   readonly cluster: Cluster
-  readonly leadership: Leadership
 }
 
 export const quotaFeature = defineFeature({

@@ -2,21 +2,19 @@
 import type { QuotaChange, QuotaEntity } from '../../../domain/contracts/quotas.ts'
 import { DEFAULT_QUOTA, QUOTA_LIMITS } from '../../../domain/quota.ts'
 import { groupNameError, topicNameError } from '../../../message/topic-name.ts'
+import type { Base } from '../base/base.ts'
 import type { QuotaHandlers } from './operations.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import { brokerError } from '../common/errors.ts'
-import { chargedTo, type Proposals } from '../common/ports.ts'
+import { chargedTo } from '../common/ports.ts'
 import { ownerOf } from '../limits/owner.ts'
-import type { Leadership } from '../replication/leadership.ts'
 import { Underway } from '../replication/underway.ts'
 import { checkOnly } from '../api/edits.ts'
 import { quotaCommands, type QuotaTable } from './quota-table.ts'
 
-export interface QuotaHandlersDeps {
+export interface QuotaHandlersDeps extends Base {
   readonly quotas: QuotaTable
   readonly cluster: Cluster
-  readonly proposals: Proposals
-  readonly leadership: Leadership
 }
 
 const PAGE_ROWS = 2_000

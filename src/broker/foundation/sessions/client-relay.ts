@@ -10,7 +10,7 @@ import type { LeaderLocator } from '../group/leader-locator.ts'
 import { brokerError, busy } from '../common/errors.ts'
 import { ownerOf } from '../limits/owner.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
-import type { Peers, PeerServices } from '../peers/peers.ts'
+import type { Peers } from '../peers/peers.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import { isClientReport } from './client-reports.ts'
 import type { ClientReport, Clients } from './clients.ts'
@@ -21,7 +21,7 @@ export interface ClientRelayDeps {
   readonly clients: Clients
   readonly locator: LeaderLocator
   readonly leadership: Leadership
-  readonly peers: PeerServices & Peers
+  readonly peers: Peers
 }
 
 const RelayedEvent = shape({ connectionId: isCount, event: ClientEvent })

@@ -4,17 +4,15 @@
  * leader.
  */
 import { errorCode } from '../../../lib/errors.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { TopicFlag } from '../../../domain/topic-flags.ts'
 import { retryTopic } from '../../../message/topic-name.ts'
 import type { ClientSession, RequestContext } from '../api/context.ts'
 import type { ResultOf } from '../api/operation.ts'
 import type { Heartbeat, ConsumerInfo } from '../api/shapes.ts'
-import { chargedTo, type Proposals } from '../common/ports.ts'
+import type { Base } from '../base/base.ts'
+import { chargedTo } from '../common/ports.ts'
 import { type AutoCreate, retryTopicConfig } from '../metadata/auto-create.ts'
-import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
-import type { TopicConfig, Topics } from '../metadata/topics.ts'
-import type { Leadership } from '../replication/leadership.ts'
+import type { TopicConfig } from '../metadata/topics.ts'
 import type { ClientRelay } from './client-relay.ts'
 import type { Clients } from './clients.ts'
 import { registrantOf } from './member.ts'
@@ -23,21 +21,10 @@ import { usesClassFilter } from './subscription.ts'
 import { findMismatchedTopics } from './subscription-mismatch.ts'
 import { ownerOf } from '../limits/owner.ts'
 
-export interface ClientSessionsDeps {
+export interface ClientSessionsDeps extends Base {
   readonly clients: Clients
   readonly relay: ClientRelay
   readonly autoCreate: AutoCreate
-  readonly topics: Topics
-  readonly groups: SubscriptionGroups
-  readonly proposals: Proposals
-  /** A slave whose master is unreachable notifies its consumers itself. */
-  readonly leadership: Leadership
-  readonly clock: Clock
-  readonly options: {
-    readonly notifyConsumerIdsChangedEnable: boolean
-    /** Milliseconds without a heartbeat after which a client expires. */
-    readonly channelExpiredTimeout: number
-  }
 }
 
 /** A client's explicit request to leave groups. */

@@ -1,5 +1,5 @@
 /** The heartbeats of clients, and the notifications that follow from them. */
-import { type BasicDeps, defineFeature } from '../api/feature.ts'
+import { defineFeature } from '../api/feature.ts'
 import { ClientSessions, type ClientSessionsDeps } from './client-sessions.ts'
 import { sessionHandlers } from './handlers.ts'
 import { sessionOperations } from './operations.ts'
@@ -7,6 +7,6 @@ import { sessionOperations } from './operations.ts'
 export const sessionFeature = defineFeature({
   directory: 'foundation/sessions',
   operations: sessionOperations,
-  services: (deps: BasicDeps & ClientSessionsDeps) => ({ sessions: deps.listen(new ClientSessions(deps)) }),
+  services: (deps: ClientSessionsDeps) => ({ sessions: deps.listen(new ClientSessions(deps)) }),
   handlers: sessionHandlers,
 })

@@ -1,7 +1,7 @@
 /** Client registration and group membership (RocketMQ ClientManageProcessor, ConsumerManageProcessor). */
+import type { Base } from '../base/base.ts'
 import { brokerError } from '../common/errors.ts'
 import { ownerOf } from '../limits/owner.ts'
-import type { Leadership } from '../replication/leadership.ts'
 import type { ClientSessions } from './client-sessions.ts'
 import type { Clients } from './clients.ts'
 import type { SessionHandlers } from './operations.ts'
@@ -13,11 +13,9 @@ import {
   usesClassFilter,
 } from './subscription.ts'
 
-export interface SessionHandlersDeps {
+export interface SessionHandlersDeps extends Base {
   readonly sessions: ClientSessions
   readonly clients: Clients
-  readonly leadership: Leadership
-  readonly options: { readonly enablePropertyFilter: boolean }
 }
 
 export function sessionHandlers({ sessions, clients, leadership, options }: SessionHandlersDeps) {

@@ -3,38 +3,19 @@
  * recorded them, every node derives them from the files of the voters. See `choice.ts`.
  */
 import { allows } from '../../../domain/feature-levels.ts'
-import type { Clock } from '../../../lib/clock.ts'
-import type { Log } from '../../../lib/log.ts'
 import { commandText } from '../../../lib/command-word.ts'
-import type { Replica } from '../../../raft/driver/replica.ts'
 import type { Lifecycle } from '../api/feature.ts'
-import type { Proposals } from '../common/ports.ts'
+import type { Base } from '../base/base.ts'
 import { AGE_KEY, BUILT_IN_AGE, inFileSyntax } from '../config/built-in-age.ts'
-import {
-  type FileSetting,
-  isLiveSetting,
-  type LiveConfiguration,
-  replicatedKeys,
-} from '../config/live-configuration.ts'
-import type { FeatureLevel } from '../metadata/feature-level.ts'
-import type { Draft } from '../replication/proposal-flight.ts'
-import type { Leadership } from '../replication/leadership.ts'
-import type { PeriodicTask, Tasks } from '../tasks/tasks.ts'
+import { type FileSetting, isLiveSetting, replicatedKeys } from '../config/live-configuration.ts'
+import type { PeriodicTask } from '../tasks/tasks.ts'
 import { type Choice, choose, type Evidence, textsOf } from './choice.ts'
 import { MemberFiles, type MemberFilesDeps } from './member-files.ts'
 import { fromFile, fromRow, toStored } from './stored-age.ts'
 import { type FileSurvey, settingCommands, type SettingsTable } from '../metadata/settings-table.ts'
 
-export interface GroupSettingsDeps extends Pick<MemberFilesDeps, 'peers'> {
-  readonly clock: Clock
+export interface GroupSettingsDeps extends Base, Pick<MemberFilesDeps, 'peers'> {
   readonly settingsTable: SettingsTable
-  readonly featureLevel: FeatureLevel
-  readonly configuration: LiveConfiguration
-  readonly replica: Replica<Draft>
-  readonly leadership: Leadership
-  readonly proposals: Proposals
-  readonly tasks: Tasks
-  readonly log: Log
 }
 
 const PERIOD_MS = 1_000

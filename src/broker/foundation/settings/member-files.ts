@@ -1,13 +1,9 @@
 /** Exchanges the settings of the members' configuration files. */
-import type { Clock } from '../../../lib/clock.ts'
 import { isString, recordOf } from '../../../lib/guards.ts'
-import { type FileSetting, isValidSetting, type LiveConfiguration } from '../config/live-configuration.ts'
-import type { Peers } from '../peers/peers.ts'
+import type { Base } from '../base/base.ts'
+import { type FileSetting, isValidSetting } from '../config/live-configuration.ts'
 
-export interface MemberFilesDeps {
-  readonly configuration: LiveConfiguration
-  readonly peers: Peers
-  readonly clock: Clock
+export interface MemberFilesDeps extends Base {
   readonly changed: () => void
 }
 

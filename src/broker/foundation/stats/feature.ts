@@ -1,14 +1,9 @@
 /** The statistics behind `mqadmin` and the metrics. */
-import { type BasicDeps, defineFeature } from '../api/feature.ts'
-import type { RegistryBudgets } from '../limits/registries.ts'
-import type { Leadership } from '../replication/leadership.ts'
+import { defineFeature } from '../api/feature.ts'
+import type { Base } from '../base/base.ts'
 import { BrokerStats, type BrokerStatsDeps } from './broker-stats.ts'
 
-export interface StatsDeps extends Pick<BasicDeps, 'listen' | 'clock'>, Pick<BrokerStatsDeps, 'latencies' | 'tasks'> {
-  readonly options: { readonly brokerClusterName: string }
-  readonly budgets: RegistryBudgets
-  readonly leadership: Leadership
-}
+export type StatsDeps = Base & Pick<BrokerStatsDeps, 'latencies' | 'tasks'>
 
 export const statsFeature = defineFeature({
   directory: 'foundation/stats',

@@ -11,25 +11,15 @@
  * `domain/tickets.ts` describes the exchange.
  */
 import { ticketRefusal } from '../../../domain/tickets.ts'
-import type { Clock } from '../../../lib/clock.ts'
-import type { Log } from '../../../lib/log.ts'
-import type { Random } from '../../../lib/prng.ts'
 import type { RequestContext, Ticket } from '../api/context.ts'
 import type { Operation, Target } from '../api/operation.ts'
+import type { Base } from '../base/base.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { brokerError } from '../common/errors.ts'
-import type { BrokerIdentity } from '../common/identity.ts'
-import type { Leadership } from '../replication/leadership.ts'
 import { type Targets, targetsOf } from './targets.ts'
 
-export interface TicketsDeps {
-  readonly leadership: Leadership
+export interface TicketsDeps extends Base {
   readonly clusterState: ClusterState
-  readonly state: { readonly log: { readonly end: { readonly offset: number } } }
-  readonly identity: BrokerIdentity
-  readonly random: Random
-  readonly clock: Clock
-  readonly log: Log
 }
 
 export const TARGETS_MAX = 10_000

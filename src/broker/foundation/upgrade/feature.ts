@@ -2,23 +2,16 @@
 import { MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import { toError } from '../../../lib/errors.ts'
 import { isCount } from '../../../lib/guards.ts'
-import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import { membersOf } from '../../../raft/membership/memberships.ts'
-import { type BasicDeps, defineFeature, type TableDeps } from '../api/feature.ts'
+import { defineFeature, type TableDeps } from '../api/feature.ts'
+import type { Base, NodeFiles } from '../base/base.ts'
 import { brokerError } from '../common/errors.ts'
 import { FeatureLevel, featureLevelCommands } from '../metadata/feature-level.ts'
-import type { PeerServices } from '../peers/peers.ts'
-import type { Leadership } from '../replication/leadership.ts'
 import { upgradeOperations } from './operations.ts'
 
-export interface UpgradeDeps extends Pick<BasicDeps, 'listen' | 'proposals'> {
-  readonly featureLevel: FeatureLevel
-  readonly leadership: Leadership
-  readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'members'> }
-  readonly peers: PeerServices
+export interface UpgradeDeps extends Base {
   /** Makes earlier builds refuse the data directory. */
-  readonly state: { raiseFeatureLevel(level: number): Promise<void> }
-  readonly fatal: (error: Error) => void
+  readonly state: NodeFiles & { raiseFeatureLevel(level: number): Promise<void> }
 }
 
 const METHOD = 'supportedLevel'

@@ -20,6 +20,7 @@ import { type Callback, DEFERRED } from '../../foundation/api/operation.ts'
 import type { PullRequest, PullResult } from '../../foundation/api/shapes.ts'
 import { brokerError, busy } from '../../foundation/common/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
+import type { GroupServices } from '../../foundation/group/group-services.ts'
 import type { LongPoll, LongPolls } from '../delivery/long-polls.ts'
 import type { SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
 import { consumableTopic, isReadable, type TopicConfig } from '../../foundation/metadata/topics.ts'
@@ -47,6 +48,7 @@ import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import { LEADER_ID } from '../../../domain/rocketmq-constants.ts'
 
 export interface PullDeps extends Foundation {
+  readonly group: GroupServices
   readonly polls: LongPolls
   readonly pullOffsets: PullOffsets
   readonly deliveryHistory: DeliveryHistory
@@ -433,7 +435,7 @@ export function pullHandlers(deps: PullDeps): Pick<ConsumeHandlers, 'pull'> {
     if (!options.slaveReadEnable || deps.positions.isFenced(request, context.session)) return LEADER_ID
     const isFarBehind = first !== undefined && store.endOffset - recordOffset(first, 0) > options.slowPullBytes
     const brokerId = isFarBehind ? group.whichBrokerWhenConsumeSlowly : group.brokerId
-    return brokerId === LEADER_ID ? brokerId : deps.members.followerFor(brokerId)
+    return brokerId === LEADER_ID ? brokerId : deps.group.followerFor(brokerId)
   }
 
   function validate(request: PullRequest, context: RequestContext, done: Callback<PullResult>): Pull {

@@ -11,16 +11,13 @@ import { hasProperty, nameSet, PropertyName } from '../../../message/properties.
 import { isPendingTopic, realDestination } from '../../../message/real-destination.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import type { DataDirectory } from '../../../store/index.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Budget } from '../../foundation/limits/ledger.ts'
 import { ownerOfTopic, type TopicOwnerDeps } from '../../foundation/limits/topic-charges.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import { pendingMessages, type PendingRecordsDeps } from './pending-records.ts'
 
-export interface PendingBudgetsDeps extends TopicOwnerDeps, PendingRecordsDeps {
-  readonly state: { readonly directory: DataDirectory }
-}
+export interface PendingBudgetsDeps extends TopicOwnerDeps, PendingRecordsDeps {}
 
 type Kind = 'scheduledMessages' | 'openTransactions'
 

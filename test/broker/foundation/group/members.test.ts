@@ -7,6 +7,9 @@ import type { Membership, MembershipTarget } from '../../../../src/raft/protocol
 import { minMatchIndex } from '../../../../src/broker/foundation/maintenance/replica-progress.ts'
 import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
+import type { Fitness } from '../../../../src/broker/foundation/group/fitness.ts'
+
+const allFit = fakeDeps<Fitness>({ isFit: () => true, isCaughtUp: () => true })
 
 const follower = {
   match: 9,
@@ -116,7 +119,7 @@ const three: Membership = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: 
 
 test('a change resolves once committed and records the addresses of all members', async () => {
   const { members, requested, setMembership } = setup(three)
-  const done = members.change({ kind: 'add', id: 'n3', peerAddress: 'd:1' })
+  const done = members.change({ kind: 'add', id: 'n3', peerAddress: 'd:1' }, allFit)
   expect(requested).toEqual([
     { voters: ['n0', 'n1', 'n2'], learners: ['n3'], addresses: { n0: 'a:1', n1: 'b:1', n2: 'c:1', n3: 'd:1' } },
   ])
@@ -126,13 +129,15 @@ test('a change resolves once committed and records the addresses of all members'
   setMembership(12, after)
   await done
   // Repeating the change is a no-op.
-  await members.change({ kind: 'add', id: 'n3', peerAddress: 'd:1' })
+  await members.change({ kind: 'add', id: 'n3', peerAddress: 'd:1' }, allFit)
   expect(requested).toHaveLength(1)
 })
 
 test('a leader being removed transfers leadership to the most up-to-date remaining voter', async () => {
   const { members, transfers, requested } = setup(three)
-  await expect(members.change({ kind: 'remove', id: 'n0' })).rejects.toMatchObject({ code: 'BROKER_NOT_LEADER' })
+  await expect(members.change({ kind: 'remove', id: 'n0' }, allFit)).rejects.toMatchObject({
+    code: 'BROKER_NOT_LEADER',
+  })
   expect(transfers).toEqual(['n2'])
   expect(requested).toEqual([])
 })
@@ -140,36 +145,40 @@ test('a leader being removed transfers leadership to the most up-to-date remaini
 test('a leader being removed prefers a successor with a healthy disk', async () => {
   const { members, transfers, progress } = setup(three)
   progress['n2'] = { ...follower, isHealthy: false }
-  await expect(members.change({ kind: 'remove', id: 'n0' })).rejects.toMatchObject({ code: 'BROKER_NOT_LEADER' })
+  await expect(members.change({ kind: 'remove', id: 'n0' }, allFit)).rejects.toMatchObject({
+    code: 'BROKER_NOT_LEADER',
+  })
   expect(transfers).toEqual(['n1'])
 })
 
 test('rejects with the reason if a change cannot start, and with RAFT_CHANGE_UNDERWAY if it times out', async () => {
   const group = setup(three)
   group.rejection = 'RAFT_WOULD_LOSE_QUORUM'
-  await expect(group.members.change({ kind: 'remove', id: 'n1' })).rejects.toMatchObject({
+  await expect(group.members.change({ kind: 'remove', id: 'n1' }, allFit)).rejects.toMatchObject({
     code: 'RAFT_WOULD_LOSE_QUORUM',
   })
-  await expect(group.members.change({ kind: 'promote', id: 'n9' })).rejects.toMatchObject({
+  await expect(group.members.change({ kind: 'promote', id: 'n9' }, allFit)).rejects.toMatchObject({
     code: 'RAFT_UNKNOWN_MEMBER',
   })
-  await expect(group.members.change({ kind: 'add', id: 'n3', peerAddress: 'b:1' })).rejects.toMatchObject({
+  await expect(group.members.change({ kind: 'add', id: 'n3', peerAddress: 'b:1' }, allFit)).rejects.toMatchObject({
     message: 'b:1 is the address of another member',
   })
   group.rejection = undefined
-  const pending = group.members.change({ kind: 'remove', id: 'n1' })
+  const pending = group.members.change({ kind: 'remove', id: 'n1' }, allFit)
   group.setMembership(11, { ...three, voters: ['n0', 'n2'], outgoing: three.voters }, 1)
   const timedOut = expect(pending).rejects.toMatchObject({ code: 'RAFT_CHANGE_UNDERWAY' })
   group.clock.advance(2_000)
   await timedOut
   group.isReady = false
-  await expect(group.members.change({ kind: 'remove', id: 'n1' })).rejects.toMatchObject({ code: 'BROKER_NOT_LEADER' })
+  await expect(group.members.change({ kind: 'remove', id: 'n1' }, allFit)).rejects.toMatchObject({
+    code: 'BROKER_NOT_LEADER',
+  })
 })
 
 /** The brokerIds that 1, 2 and 5 map to in a group with these voters. */
 function mappedIds(voters: readonly string[]): readonly number[] {
   const { members } = setup({ voters, outgoing: [], learners: ['n9'] })
-  return [1, 2, 5].map((suggestedId) => members.followerFor(suggestedId))
+  return [1, 2, 5].map((suggestedId) => members.followerFor(suggestedId, allFit))
 }
 
 test('maps a suggested brokerId to an existing follower, even after the original nodes were replaced', () => {
@@ -224,10 +233,10 @@ test('under disk pressure, waits only ten minutes for an unreachable voter', () 
 test('a slave cannot be promoted, and keeps its id when its address changes', async () => {
   const pair: Membership = { voters: ['n0'], outgoing: [], learners: ['n1'], addresses: { n0: 'a:1', n1: 'b:1' } }
   const { members, requested, warnings } = setup(pair, true)
-  await expect(members.change({ kind: 'promote', id: 'n1' })).rejects.toThrow('slaves cannot vote')
-  await members.change({ kind: 'move', id: 'n1', peerAddress: 'b:1' })
+  await expect(members.change({ kind: 'promote', id: 'n1' }, allFit)).rejects.toThrow('slaves cannot vote')
+  await members.change({ kind: 'move', id: 'n1', peerAddress: 'b:1' }, allFit)
   expect(requested).toEqual([])
-  void members.change({ kind: 'move', id: 'n1', peerAddress: 'elsewhere:1' }).catch(() => undefined)
+  void members.change({ kind: 'move', id: 'n1', peerAddress: 'elsewhere:1' }, allFit).catch(() => undefined)
   expect(requested).toEqual([{ voters: ['n0'], learners: ['n1'], addresses: { n0: 'a:1', n1: 'elsewhere:1' } }])
   // Slaves are not listed in any configuration file, so there is nothing to compare.
   expect(warnings).toEqual([])
@@ -237,10 +246,10 @@ test('slaves can take over each other’s and their master’s addresses after a
   const addresses = { n0: 'a:1', n1: 'b:1', n2: 'c:1' }
   const swapped: Membership = { voters: ['n0'], outgoing: [], learners: ['n1', 'n2'], addresses }
   const { members, requested, setMembership } = setup(swapped, true)
-  const first = members.change({ kind: 'move', id: 'n1', peerAddress: 'c:1' })
+  const first = members.change({ kind: 'move', id: 'n1', peerAddress: 'c:1' }, allFit)
   setMembership(11, { ...swapped, addresses: { ...addresses, n1: 'c:1' } })
   await first
-  const second = members.change({ kind: 'move', id: 'n2', peerAddress: 'a:1' })
+  const second = members.change({ kind: 'move', id: 'n2', peerAddress: 'a:1' }, allFit)
   setMembership(12, { ...swapped, addresses: { ...addresses, n1: 'c:1', n2: 'a:1' } })
   await second
   expect(requested.map((target) => target.addresses)).toEqual([

@@ -44,13 +44,15 @@ function corruptNode(
   const handler: { current: ServiceHandler | undefined } = { current: undefined }
   const repair = new CorruptionRepair(
     fakeDeps({
-      log: {
-        end: { index: 50 },
-        corruptRanges: () => bad.ranges,
-        read: (first, last) => ({ first, last, bytes: [] }),
-        repairEntries: ({ first }) => {
-          bad.ranges = bad.ranges.filter((one) => one.first !== first)
-          return Promise.resolve()
+      state: {
+        log: {
+          end: { index: 50 },
+          corruptRanges: () => bad.ranges,
+          read: (first, last) => ({ first, last, bytes: [] }),
+          repairEntries: ({ first }) => {
+            bad.ranges = bad.ranges.filter((one) => one.first !== first)
+            return Promise.resolve()
+          },
         },
       },
       lost: { check: ({ first }, others) => Promise.resolve(void lost.push({ first, others })), prune() {} },
@@ -77,7 +79,7 @@ function corruptNode(
         },
       },
       tasks: testTasks({ clock: new ManualClock() }),
-      logger: { ...silentLog, error: (_fields, message) => errors.push(message) },
+      log: { ...silentLog, error: (_fields, message) => errors.push(message) },
     }),
   )
   return {

@@ -26,19 +26,21 @@ class CorruptLeader {
   isKnown = true
   readonly lost = new LostEntries(
     fakeDeps({
-      log: {
-        corruptRanges: () => this.bad,
-        recheck: ({ first }) => Promise.resolve(void (first === 3 && this.rereadsMs.push(this.clock.monotonicMs()))),
-        markLost: (span) => {
-          this.markedLost.push(span.map(({ first }) => first))
-          if (this.isKnown) this.bad = this.bad.filter((candidate) => !span.includes(candidate))
-          return Promise.resolve(this.isKnown)
+      state: {
+        log: {
+          corruptRanges: () => this.bad,
+          recheck: ({ first }) => Promise.resolve(void (first === 3 && this.rereadsMs.push(this.clock.monotonicMs()))),
+          markLost: (span) => {
+            this.markedLost.push(span.map(({ first }) => first))
+            if (this.isKnown) this.bad = this.bad.filter((candidate) => !span.includes(candidate))
+            return Promise.resolve(this.isKnown)
+          },
         },
       },
       store: { messagesIn: () => Promise.resolve([]) },
       replica: { status: () => ({ ...this.status, members: this.members }) },
       clock: this.clock,
-      logger: { ...silentLog, error: (_fields, text) => this.errors.push(text) },
+      log: { ...silentLog, error: (_fields, text) => this.errors.push(text) },
     }),
   )
 

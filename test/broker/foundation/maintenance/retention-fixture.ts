@@ -178,7 +178,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
         },
       },
       isInstallingSnapshot: () => state.isInstallingSnapshot,
-      table,
+      logStart: table,
       leaseSilences,
       proposals: {
         commandWithRecords({ op, args }) {
@@ -210,19 +210,21 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
         ofAwayReaders: () => Promise.resolve([]),
       },
       owners: { ownerOf: () => '' },
-      status: () => ({
-        leader: leadership.isReady ? 'n0' : 'n1',
-        members: { voters, outgoing: [], learners: [] },
-        progress: {
-          n1: { ...follower, match: state.followerMatch, lagEntries: 40 - state.followerMatch },
-          ...(voters.includes('n2') && { n2: { ...follower, match: 40, lagEntries: 0 } }),
-        },
-      }),
-      startMoved: () => undefined,
+      replica: {
+        status: () => ({
+          leader: leadership.isReady ? 'n0' : 'n1',
+          members: { voters, outgoing: [], learners: [] },
+          progress: {
+            n1: { ...follower, match: state.followerMatch, lagEntries: 40 - state.followerMatch },
+            ...(voters.includes('n2') && { n2: { ...follower, match: 40, lagEntries: 0 } }),
+          },
+        }),
+        logCompacted: () => undefined,
+      },
       clock,
-      logger: log,
+      log,
       fatal: (error) => fatals.push(error),
-      options: () => ({
+      diskOptions: () => ({
         ...DEFAULT_RETENTION_OPTIONS,
         deleteHours: [],
         maxSegments,

@@ -78,7 +78,7 @@ function setup(file: ConstructorParameters<typeof ModeSwitch>[0]['file'] = {}, f
   const log: Log = { debug() {}, info() {}, warn: (_fields, text) => warnings.push(text), error() {} }
   const modeSwitch = new ModeSwitch(
     fakeDeps({
-      table,
+      mode: table,
       leadership,
       replica: { setFlushPolicy: (policy) => policies.push(policy) },
       proposals: {

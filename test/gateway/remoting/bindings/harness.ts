@@ -244,7 +244,7 @@ export function createHarness(
       retention: { rejectsSends: false },
       backups: {},
       groupSettings: { isBuiltIn: () => false, fileChanged() {} },
-      group: { changeMode: () => Promise.resolve() },
+      group: { changeMode: () => Promise.resolve(), followerFor: (brokerId: number) => brokerId },
     }),
     handlers: () => ({
       ...groupHandlers(
@@ -274,7 +274,6 @@ export function createHarness(
   const members = {
     list: () => ({ term: 1, isChanging: false, members: [], removed: [] }),
     change: unsupported,
-    followerFor: (brokerId: number) => brokerId,
   }
   const context = {
     ...shared,
