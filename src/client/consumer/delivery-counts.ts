@@ -19,7 +19,7 @@ import type { SendBack } from '../core/feed.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import { INT32_MAX } from '../core/validation.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
-import type { QueueDelivery, QueueFeed } from './queue-feed.ts'
+import type { FeedCounts, QueueDelivery, QueueFeed } from './queue-feed.ts'
 
 export interface DeliveryCountsDeps {
   readonly core: ClientCore
@@ -42,7 +42,7 @@ const alone = new WeakMap<Clock, { readonly message: ReceivedMessage; readonly u
 const ALONE_MAX_MS = 900_000
 const ALONE_RETRY_MS = 100
 
-export class DeliveryCounts {
+export class DeliveryCounts implements FeedCounts {
   readonly #deps: DeliveryCountsDeps
   /** Distinguishes this consumer from an earlier one with the same client ID. */
   readonly #instance: number

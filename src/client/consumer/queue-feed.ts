@@ -13,10 +13,17 @@ import type { MessageQueue } from '../core/message-queue.ts'
 import { pulledMessages, type ReceivedMessage } from '../core/received-message.ts'
 import { matchesTag, type SubscriptionData } from '../core/subscription.ts'
 import type { TopicRates } from '../core/topic-rates.ts'
-import type { DeliveryCounts } from './delivery-counts.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
 import { ProcessQueue, type Taken } from './process-queue.ts'
 import { PullSize } from './pull-size.ts'
+
+/** What a feed reports to `DeliveryCounts`. */
+export interface FeedCounts {
+  start(feed: QueueFeed, first: ReceivedMessage): Promise<{ failures: number; restarts: number } | undefined>
+  endStart(feed: QueueFeed, queueOffset?: number): void
+  end(message: ReceivedMessage): void
+  settled(message: ReceivedMessage): void
+}
 
 export interface QueueFeedDeps {
   readonly core: ClientCore
@@ -31,7 +38,7 @@ export interface QueueFeedDeps {
   /** Whether the application has paused the queue. */
   isPaused(queue: MessageQueue): boolean
   readonly rates: TopicRates
-  readonly counts?: Pick<DeliveryCounts, 'start' | 'endStart' | 'end' | 'settled'>
+  readonly counts?: FeedCounts
   readonly shares: Pick<GroupShares, 'readerOf' | 'wants'>
   readonly sendBack: SendBack
   /** Called when messages are available. */

@@ -1,15 +1,15 @@
 /** What links, their session and their connection need from one another. */
 import type { Outcome } from '../../broker/extensions/jms/shapes.ts'
+import type { SendRequest } from '../../broker/foundation/api/shapes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Arrival } from '../../net/arrivals.ts'
 import type { ClusterApi } from '../routing/cluster-api.ts'
-import type { BrokerClient } from './broker-client.ts'
+import type { BrokerClient, SendRoute } from './broker-client.ts'
 import type { Composite, Value } from './codec.ts'
 import type { AmqpError } from './errors.ts'
 import type { Isolation } from './isolation.ts'
 import type { Sections } from './messages.ts'
 import type { AmqpCounters } from './metrics.ts'
-import type { Transactions } from './transactions.ts'
 
 /** An open connection. */
 export interface Peer {
@@ -18,7 +18,7 @@ export interface Peer {
   readonly counters: AmqpCounters
   readonly maxMessageBytes: number
   readonly client: BrokerClient
-  readonly transactions: Transactions
+  readonly transactions: PeerTransactions
   readonly isolation: Isolation
   readonly username: string
   readonly containerId: string
@@ -43,6 +43,19 @@ export interface Peer {
   /** The error to report. If it concerns the whole connection, closes that instead and returns undefined. */
   report(error: unknown): AmqpError | undefined
   abort(error: unknown): void
+}
+
+/** The open transactions of a connection, by their ids. */
+export interface PeerTransactions {
+  coordinator(channel: number): Sink
+  send(id: Buffer, send: Send, bytes: number): void
+  acknowledge(id: Buffer, enlistment: Enlistment): void
+  spoil(id: Buffer, failure: AmqpError): void
+}
+
+export interface Send {
+  readonly request: SendRequest
+  readonly sendRoute: SendRoute
 }
 
 /** A message that a consumer holds. */

@@ -3,17 +3,10 @@
  * entry of one broker group, which hands over the sends that belong in another.
  */
 import { TRANSACTION_BYTES_MAX, TRANSACTION_MESSAGES_MAX } from '../../broker/extensions/jms/shapes.ts'
-import type { SendRequest } from '../../broker/foundation/api/shapes.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { Composite, composite, innerOf } from './codec.ts'
 import { AmqpError, toAmqpError } from './errors.ts'
-import type { Enlistment, Peer, Sink } from './link.ts'
-import type { SendRoute } from './broker-client.ts'
-
-interface Send {
-  readonly request: SendRequest
-  readonly sendRoute: SendRoute
-}
+import type { Enlistment, Peer, PeerTransactions, Send, Sink } from './link.ts'
 
 interface Transaction {
   readonly sends: Send[]
@@ -32,7 +25,7 @@ export const XA_REFUSED = 'XA and distributed transactions are not supported; us
 
 const rolledBack = (reason: string) => new AmqpError('transaction:rollback', `rolled back: ${reason}`)
 
-export class Transactions {
+export class Transactions implements PeerTransactions {
   readonly #peer: () => Peer
   /** By id, in hex. */
   readonly #open = new Map<string, Transaction>()

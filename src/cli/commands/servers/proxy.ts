@@ -16,7 +16,7 @@ import { proxyFilePolicy, proxyKeys, proxyOptionTable, readProxyOptions } from '
 import { settingsArgument } from '../../support/arguments.ts'
 import { localModeSources } from '../../support/local-proxy.ts'
 import { describeOptions } from '../../support/option-report.ts'
-import type { BrokerRun } from './broker.ts'
+import type { BrokerRun } from '../../support/run-broker.ts'
 
 interface ProxyFlags {
   readonly namesrvAddr?: string | undefined
@@ -74,7 +74,7 @@ export function register(program: Command): void {
 export async function runProxy(flags: ProxyFlags, run: BrokerRun): Promise<void> {
   const properties = propertiesOf(flags)
   if (valueOf(properties, 'proxyMode') !== 'LOCAL') return runClusterMode(properties, run)
-  const { runBroker } = await import('./broker.ts')
+  const { runBroker } = await import('../../support/run-broker.ts')
   return runBroker(localModeSources(properties), run)
 }
 
