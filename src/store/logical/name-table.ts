@@ -214,12 +214,12 @@ export class NameTable {
   }
 
   #parent(topic: string): Parent {
-    let parent = this.parents.get(topic)
-    if (parent === undefined) {
-      parent = { topic, litePrefix: liteQueueName(topic, ''), count: 0, bytes: 0 }
-      this.parents.set(topic, parent)
-    }
-    return parent
+    return this.parents.getOrInsertComputed(topic, () => ({
+      topic,
+      litePrefix: liteQueueName(topic, ''),
+      count: 0,
+      bytes: 0,
+    }))
   }
 
   #place(row: number, parent: Parent, text: string, flags: number): void {

@@ -77,9 +77,7 @@ async function editBuckets(
   const byStart = new Map<number, PendingTimer[]>()
   for (const timer of timers) {
     const start = startOf(timer)
-    const group = byStart.get(start)
-    if (group === undefined) byStart.set(start, [timer])
-    else group.push(timer)
+    byStart.getOrInsertComputed(start, () => []).push(timer)
   }
   const buckets = Array.from(byStart, ([start, group]) => ({ key: order + hex(start), group }))
   const keys = buckets.map(({ key }) => key)

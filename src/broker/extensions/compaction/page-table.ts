@@ -95,12 +95,7 @@ export abstract class PageTable<QueueRow extends object, PageRow extends Page> e
   }
 
   #pagesOf(key: string): PageRow[] {
-    let pages = this.#pages.get(key)
-    if (pages === undefined) {
-      pages = []
-      this.#pages.set(key, pages)
-    }
-    return pages
+    return this.#pages.getOrInsertComputed(key, () => [])
   }
 }
 

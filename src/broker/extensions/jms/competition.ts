@@ -122,11 +122,10 @@ export class Competition {
   }
 
   #competitorOf(consumer: Consumer): Competitor {
-    let competitor = this.#competitors.get(consumer)
-    if (competitor === undefined) {
-      competitor = { served: 0, capacity: TAKE_MAX, expectedUntilMs: 0 }
-      this.#competitors.set(consumer, competitor)
-    }
-    return competitor
+    return this.#competitors.getOrInsertComputed(consumer, () => ({
+      served: 0,
+      capacity: TAKE_MAX,
+      expectedUntilMs: 0,
+    }))
   }
 }

@@ -113,14 +113,12 @@ export class GatewayRegistry {
   }
 
   #gatewayOf(id: string): Gateway {
-    const gateway = this.#gateways.get(id) ?? {
+    return this.#gateways.getOrInsertComputed(id, () => ({
       id,
       receipt: undefined,
       evicted: new Set(),
       assigned: new Set(),
-    }
-    this.#gateways.set(id, gateway)
-    return gateway
+    }))
   }
 
   #notify({ gateway: id, token }: Owner, event: 'evicted' | 'assigned'): void {

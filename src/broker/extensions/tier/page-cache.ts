@@ -90,8 +90,7 @@ export class PageCache {
 
   /** Fetches the missing pages from `first` on, up to `limit`. */
   #fetch(ref: ObjectRef, first: number, limit: number, owner: string): Run {
-    const pages = this.#pages.get(ref.key) ?? new Map<number, Run>()
-    this.#pages.set(ref.key, pages)
+    const pages = this.#pages.getOrInsertComputed(ref.key, () => new Map<number, Run>())
     let end = first + 1
     while (end < Math.min(limit, first + PAGES_PER_RUN) && !pages.has(end)) end++
     const run: Run = { key: ref.key, first, end, bytes: this.#request(ref, first, end, owner) }

@@ -25,8 +25,7 @@ export async function countUnconsumed(
   const slowest = new Map<string, Map<number, number>>()
   const queueIds = new Set(spans.map(({ queueId }) => queueId))
   for (const { group, firstOf } of members.filter(({ isConnected }) => !isConnected)) {
-    const firsts = slowest.get(group) ?? new Map<number, number>()
-    slowest.set(group, firsts)
+    const firsts = slowest.getOrInsertComputed(group, () => new Map<number, number>())
     for (const queueId of queueIds) firsts.set(queueId, Math.min(firstOf(queueId), firsts.get(queueId) ?? Infinity))
   }
   for (const [group, firsts] of slowest) {

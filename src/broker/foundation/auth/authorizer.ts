@@ -320,12 +320,7 @@ export class Authorizer {
   }
 
   #compiled(policies: readonly Policy[]): AclPolicy {
-    let policy = this.#policies.get(policies)
-    if (policy === undefined) {
-      policy = new AclPolicy(policies)
-      this.#policies.set(policies, policy)
-    }
-    return policy
+    return this.#policies.getOrInsertComputed(policies, () => new AclPolicy(policies))
   }
 }
 

@@ -239,12 +239,7 @@ export class Retrier {
   }
 
   #lineOf(session: ClientSession): Line {
-    let line = this.#lines.get(session)
-    if (line === undefined) {
-      line = newLine()
-      this.#lines.set(session, line)
-    }
-    return line
+    return this.#lines.getOrInsertComputed(session, () => newLine())
   }
 
   #hold(pending: PendingCall): void {

@@ -133,18 +133,13 @@ export class FitnessReports {
   }
 
   #memberOf(id: string): Member {
-    let member = this.#members.get(id)
-    if (member === undefined) {
-      member = {
-        report: undefined,
-        reportedAtMs: 0,
-        askedAtMs: undefined,
-        isAsking: false,
-        roundTripMs: 0,
-        calledAtMs: this.#deps.nowMs(),
-      }
-      this.#members.set(id, member)
-    }
-    return member
+    return this.#members.getOrInsertComputed(id, () => ({
+      report: undefined,
+      reportedAtMs: 0,
+      askedAtMs: undefined,
+      isAsking: false,
+      roundTripMs: 0,
+      calledAtMs: this.#deps.nowMs(),
+    }))
   }
 }

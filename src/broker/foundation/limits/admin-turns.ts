@@ -57,8 +57,7 @@ export class AdminTurns {
     owner: string,
     change: () => T | Promise<T>,
   ): Promise<T> {
-    const turns = byOwner.get(owner) ?? new Semaphore(permits)
-    byOwner.set(owner, turns)
+    const turns = byOwner.getOrInsertComputed(owner, () => new Semaphore(permits))
     if (turns.waiting >= WAITING_MAX) {
       throw busy(`${WAITING_MAX} administrative requests of ${owner} are waiting; retry later`, 'pendingRequests')
     }

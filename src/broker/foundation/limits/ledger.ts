@@ -189,11 +189,7 @@ export class Budget {
   }
 
   #add(owner: string, bytes: number, rows: number, reservedBytes: number): void {
-    let account = this.#accounts.get(owner)
-    if (account === undefined) {
-      account = { bytes: 0, rows: 0, reservedBytes: 0 }
-      this.#accounts.set(owner, account)
-    }
+    const account = this.#accounts.getOrInsertComputed(owner, () => ({ bytes: 0, rows: 0, reservedBytes: 0 }))
     account.bytes += bytes
     account.rows += rows
     account.reservedBytes += reservedBytes

@@ -173,8 +173,7 @@ export class DiskForecast {
     const byHolder = new Map<string, { readonly hold: Hold; readonly parts: HeldQueue[] }>()
     for (const hold of queues.flatMap(({ holds }) => holds)) {
       const key = `${hold.topic}@${hold.group}@${hold.reason}`
-      const entry = byHolder.get(key) ?? { hold, parts: [] }
-      byHolder.set(key, entry)
+      const entry = byHolder.getOrInsertComputed(key, () => ({ hold, parts: [] }))
       entry.parts.push(new HeldQueue(hold, [hold]))
       await spend(2)
     }

@@ -24,11 +24,7 @@ export class TopicConnections {
 
   /** Records a send. Returns false if `max` other connections use the topic. */
   admit(topic: string, session: Session, max: number, nowMs: number): boolean {
-    let senders = this.#topics.get(topic)
-    if (senders === undefined) {
-      senders = { connections: new Map(), checkedMs: -Infinity }
-      this.#topics.set(topic, senders)
-    }
+    const senders = this.#topics.getOrInsertComputed(topic, () => ({ connections: new Map(), checkedMs: -Infinity }))
     const { connections } = senders
     const address = session.remoteAddress
     // Every send must be admitted again. After the quota is lowered, the connections that send next are therefore

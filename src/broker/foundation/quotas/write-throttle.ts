@@ -307,12 +307,14 @@ export class WriteThrottle {
   }
 
   #lineOf(key: string): WaitingLine {
-    let line = this.#lines.get(key)
-    if (line === undefined) {
-      line = { key, waiting: 0, dueMs: 0, closedUntilMs: 0, cause: undefined, parked: [] }
-      this.#lines.set(key, line)
-    }
-    return line
+    return this.#lines.getOrInsertComputed(key, () => ({
+      key,
+      waiting: 0,
+      dueMs: 0,
+      closedUntilMs: 0,
+      cause: undefined,
+      parked: [],
+    }))
   }
 
   #dropIfIdle({ key, waiting, closedUntilMs }: WaitingLine): void {

@@ -36,11 +36,7 @@ export class QueueCounters {
         continue
       }
       const { topic, queueId } = draft
-      let queues = this.#next.get(topic)
-      if (queues === undefined) {
-        queues = []
-        this.#next.set(topic, queues)
-      }
+      const queues = this.#next.getOrInsertComputed(topic, () => [])
       let next = queues[queueId] ?? this.#applied.nextQueueOffset(topic, queueId)
       // A copy keeps the numbering of its source.
       next =

@@ -259,12 +259,7 @@ export class Clients {
     const reports = new Map<string, { member: Member; producerGroups: string[]; consumers: ConsumerInfo[] }>()
     const reportOf = (member: Member): { producerGroups: string[]; consumers: ConsumerInfo[] } => {
       const key = JSON.stringify([keyOf(member.location), member.clientId, member.registrant.principal.username])
-      let report = reports.get(key)
-      if (report === undefined) {
-        report = { member, producerGroups: [], consumers: [] }
-        reports.set(key, report)
-      }
-      return report
+      return reports.getOrInsertComputed(key, () => ({ member, producerGroups: [], consumers: [] }))
     }
     for (const group of this.#producers.groups()) {
       for (const member of this.#producers.ofGroup(group) ?? []) {

@@ -45,18 +45,10 @@ export class Producers {
   join(group: string, member: Member): void {
     const key = this.#keyOf(member)
     this.#drop(group, key)
-    let members = this.#groups.get(group)
-    if (members === undefined) {
-      members = new Map()
-      this.#groups.set(group, members)
-    }
+    const members = this.#groups.getOrInsertComputed(group, () => new Map())
     members.set(key, member)
     this.#groupsByConnection.add(key, group)
-    let memberships = this.#byClient.get(member.clientId)
-    if (memberships === undefined) {
-      memberships = new Map()
-      this.#byClient.set(member.clientId, memberships)
-    }
+    const memberships = this.#byClient.getOrInsertComputed(member.clientId, () => new Map())
     memberships.set(`${key} ${group}`, member)
     this.#account(group, member, 1)
   }

@@ -99,9 +99,9 @@ export class MemberOffsets {
   /** Asks the members that have pulled since they were last asked, or were behind. One that is silent keeps its lag. */
   refresh(group: string): Promise<void> {
     if (!this.#isBroadcasting(group)) return Promise.resolve()
-    const running = this.#refreshing.get(group) ?? this.#askAll(group).finally(() => this.#refreshing.delete(group))
-    this.#refreshing.set(group, running)
-    return running
+    return this.#refreshing.getOrInsertComputed(group, () =>
+      this.#askAll(group).finally(() => this.#refreshing.delete(group)),
+    )
   }
 
   async #askAll(group: string): Promise<void> {

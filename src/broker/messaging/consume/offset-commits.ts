@@ -331,11 +331,7 @@ export class OffsetCommits {
   /** Requeues offsets whose command failed, unless newer ones have arrived. Committing an offset is idempotent. */
   #restore(rows: ReadonlyMap<string, Pending>): void {
     for (const [key, row] of rows) {
-      let pending = this.#pending.get(key)
-      if (pending === undefined) {
-        pending = { ...row, offsets: new Map() }
-        this.#pending.set(key, pending)
-      }
+      const pending = this.#pending.getOrInsertComputed(key, () => ({ ...row, offsets: new Map() }))
       for (const [queueId, queueOffset] of row.offsets) {
         if (pending.offsets.has(queueId) || !this.#hasRoom(pending.owner)) continue
         pending.offsets.set(queueId, queueOffset)

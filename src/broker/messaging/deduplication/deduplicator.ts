@@ -252,11 +252,7 @@ export class Deduplicator {
     if (runs.length === 0 && keys.length === 0) return undefined
     const claim = new Claim(runs, keys)
     for (const run of runs) {
-      let pending = this.#byProducer.get(run[1])
-      if (pending === undefined) {
-        pending = { end: 0, claims: new Set() }
-        this.#byProducer.set(run[1], pending)
-      }
+      const pending = this.#byProducer.getOrInsertComputed(run[1], () => ({ end: 0, claims: new Set() }))
       pending.end = Math.max(pending.end, endOf(run))
       pending.claims.add(claim)
     }

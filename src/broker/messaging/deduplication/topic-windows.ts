@@ -109,8 +109,7 @@ export class TopicWindows {
     const owners = new Map<string, { owner: string; size: number; windows: TopicWindow[] }>()
     for (const window of this.#windows.values()) {
       const owner = ownerOf(window.topic)
-      const share = owners.get(owner) ?? { owner, size: 0, windows: [] }
-      owners.set(owner, share)
+      const share = owners.getOrInsertComputed(owner, () => ({ owner, size: 0, windows: [] }))
       share.size += window.byDigest.size
       share.windows.push(window)
     }
@@ -149,12 +148,7 @@ export class TopicWindows {
   }
 
   #windowOf(topic: string): TopicWindow {
-    let window = this.#windows.get(topic)
-    if (window === undefined) {
-      window = { topic, byDigest: new Map(), chunks: [] }
-      this.#windows.set(topic, window)
-    }
-    return window
+    return this.#windows.getOrInsertComputed(topic, () => ({ topic, byDigest: new Map(), chunks: [] }))
   }
 
   #dropOldest({ topic, byDigest, chunks }: TopicWindow): void {

@@ -182,11 +182,7 @@ export class LongPolls implements Lifecycle {
     addTo(this.#bySweep, sweepOf(held.dueMs), held)
     if (poll.group === undefined) this.#readerCount++
     for (const topic of poll.topics) {
-      let polls = this.#byTopic.get(topic)
-      if (polls === undefined) {
-        polls = { readers: new Map(), competitors: new Map() }
-        this.#byTopic.set(topic, polls)
-      }
+      const polls = this.#byTopic.getOrInsertComputed(topic, () => ({ readers: new Map(), competitors: new Map() }))
       if (poll.group === undefined) addTo(polls.readers, poll.queueId, held)
       else addTo(polls.competitors, poll.group, held)
     }

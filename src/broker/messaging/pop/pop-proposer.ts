@@ -72,8 +72,7 @@ export class PopProposer {
     this.#shares.add(sender, weight)
     return new Promise((resolve, reject) => {
       if (this.#batches.size === 0) clock.endOfTurn(() => this.#flush())
-      const batch = this.#batches.get(owner) ?? []
-      this.#batches.set(owner, batch)
+      const batch = this.#batches.getOrInsertComputed(owner, () => [])
       batch.push({ change, sender, weight, resolve, reject })
     })
   }

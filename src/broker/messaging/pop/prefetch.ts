@@ -213,8 +213,7 @@ export class Prefetch {
 
   #addCandidate(consumer: PrefetchingConsumer): void {
     if (this.#consumers.get(consumer.key) !== consumer) return
-    const candidates = this.#candidates.get(consumer.subscription) ?? new Set()
-    this.#candidates.set(consumer.subscription, candidates.add(consumer))
+    this.#candidates.getOrInsertComputed(consumer.subscription, () => new Set()).add(consumer)
   }
 
   #dropCandidate(consumer: PrefetchingConsumer): void {

@@ -7,10 +7,5 @@ const bornHosts = new WeakMap<ClientSession, Host>()
 
 /** The client's address as records store it, parsed once per session. */
 export function bornHost(session: ClientSession): Host {
-  let host = bornHosts.get(session)
-  if (host === undefined) {
-    host = { ip: ipBytes(session.remoteHost), port: session.remotePort }
-    bornHosts.set(session, host)
-  }
-  return host
+  return bornHosts.getOrInsertComputed(session, () => ({ ip: ipBytes(session.remoteHost), port: session.remotePort }))
 }

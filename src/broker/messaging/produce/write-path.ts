@@ -465,11 +465,7 @@ function usageOf(sends: readonly PreparedSend[], bytesOf = plainBytesOf): TopicU
   const byTopic = new Map<string | undefined, { topic: string | undefined; messages: number; bytes: number }>()
   for (const send of sends) {
     const topic = send.topic?.topicName
-    let usage = byTopic.get(topic)
-    if (usage === undefined) {
-      usage = { topic, messages: 0, bytes: 0 }
-      byTopic.set(topic, usage)
-    }
+    const usage = byTopic.getOrInsertComputed(topic, () => ({ topic, messages: 0, bytes: 0 }))
     usage.messages += draftMessages(send.draft)
     usage.bytes += bytesOf(send)
   }

@@ -69,12 +69,7 @@ export class GroupReader {
   }
 
   statsOf(filter: ScriptFilter): FilterStats {
-    let stats = this.#stats.get(filter)
-    if (stats === undefined) {
-      stats = new FilterStats()
-      this.#stats.set(filter, stats)
-    }
-    return stats
+    return this.#stats.getOrInsertComputed(filter, () => new FilterStats())
   }
 
   allStats(): (readonly [group: string, stats: FilterStats])[] {
