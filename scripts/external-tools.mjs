@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { root } from './steps.mjs'
 
-const TOXIPROXY_MODULE = 'github.com/Shopify/toxiproxy/v2/cmd/server@v2.12.0'
+const TOXIPROXY_MODULE = 'github.com/Shopify/toxiproxy/v2/cmd/server@v2.13.0'
 const ACTIONLINT_VERSION = '1.7.12'
 /** Instruction counts change with every release of Node.js, so bench/cost/baseline.json is valid for only one. */
 const COUNTED_NODE_VERSION = '26.10.0'

@@ -25,7 +25,7 @@ const SUITES = {
 const JAVA_CLIENTS = {
   systemd: ['client-5.5', 'grpc-5.2'],
   'helm-upgrade': ['client-5.5'],
-  'rocketmq-image': ['testcontainers-1.21'],
+  'rocketmq-image': ['testcontainers-2'],
 }
 const ENGINES = ['docker', 'kubernetes', 'systemd']
 

@@ -19,8 +19,8 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/setup-node@v6
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: "26"
           cache: npm
@@ -39,10 +39,10 @@ jobs:
       run:
         working-directory: 我的 项目/raftmq
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           path: 我的 项目/raftmq
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with:
           node-version: "26"
       - run: npm test
@@ -85,14 +85,14 @@ jobs:
           - virtual-ip
           - scaling
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           # Two suites build the previous release from the history.
           fetch-depth: 0
       - uses: ./.github/actions/setup
       # Debian's packages and network namespaces need root. Without it, the steps that use them fail.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run ${{ matrix.suite }}
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         if: ${{ !cancelled() }}
         with:
           name: ${{ matrix.suite }}
@@ -101,7 +101,7 @@ jobs:
             docs/.vitepress/dist/
           include-hidden-files: true
       # Packaging a release needs them.
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: results-${{ matrix.suite }}
           path: .ci/results/

@@ -19,13 +19,13 @@ jobs:
       matrix:
         campaign: [long-tests, long-simulation, long-chaos, chaos-modes, endurance, upgrade, long-abuse, verdicts, wine]
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           # The upgrade builds the previous release from the history.
           fetch-depth: 0
       - uses: ./.github/actions/setup
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run ${{ matrix.campaign }}
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         if: ${{ !cancelled() }}
         with:
           name: nightly-${{ matrix.campaign }}

@@ -12,7 +12,7 @@ import { acceptsConnections } from './java-server.ts'
 
 const run = promisify(execFile)
 
-const SERVER = 'github.com/nats-io/nats-server/v2@v2.15.3'
+const SERVER = 'github.com/nats-io/nats-server/v2@v2.15.4'
 const NODES = 3
 const WITHIN_MS = 30_000
 const EVERY_MS = 50

@@ -1,20 +1,23 @@
 // Propagates an OpenTelemetry trace from a producer to its consumers, and collects the client's metrics.
 // npm start; then, in this directory: npm install && npm start [namesrv]
 import process from 'node:process'
-import { metrics, SpanKind, trace } from '@opentelemetry/api'
+import { context, metrics, propagation, SpanKind, trace } from '@opentelemetry/api'
+import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks'
+import { W3CTraceContextPropagator } from '@opentelemetry/core'
 import {
   AggregationTemporality,
   InMemoryMetricExporter,
   MeterProvider,
   PeriodicExportingMetricReader,
 } from '@opentelemetry/sdk-metrics'
-import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node'
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace'
 import { Producer, PullConsumer, PushConsumer } from '@raftmq/client'
 
 // A real application would export to a collector.
 const exporter = new InMemorySpanExporter()
-const provider = new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] })
-provider.register()
+trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }))
+context.setGlobalContextManager(new AsyncLocalStorageContextManager())
+propagation.setGlobalPropagator(new W3CTraceContextPropagator())
 const tracer = trace.getTracer('example')
 
 // Register the meter provider before the clients start.
@@ -34,10 +37,7 @@ await tracer.startActiveSpan('order', async (span) => {
 
 // Handlers run in the message's span, so spans started there become its children.
 const consumer = new PushConsumer({ namesrv, group: 'example-bakery', from: 'first' }).subscribe(topic)
-let finish
-const finished = new Promise((resolve) => {
-  finish = resolve
-})
+const { promise: finished, resolve: finish } = Promise.withResolvers()
 await consumer.run(() => {
   tracer.startActiveSpan('bake', (span) => span.end())
   finish()

@@ -15,7 +15,7 @@ const compose = (line: string): Promise<string> => shell(`docker compose -f ${FI
 
 /** The bodies that the stock consumer of ImageTest.java has received. */
 async function java(...args: string[]): Promise<string[]> {
-  const classPath = await programClassPath('testcontainers-1.21', join(FILES, 'ImageTest.java'))
+  const classPath = await programClassPath('testcontainers-2', join(FILES, 'ImageTest.java'))
   // Without any of these, Testcontainers may pull an image.
   const environment = {
     TESTCONTAINERS_RYUK_DISABLED: 'true',

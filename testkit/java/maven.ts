@@ -29,7 +29,7 @@ export type Release =
   | 'server-4.9'
   | 'proxy-5.5'
   | 'kafka-4.4'
-  | 'testcontainers-1.21'
+  | 'testcontainers-2'
 
 /** The first Java tool that is missing on this machine, or undefined. */
 export async function missingTool(): Promise<string | undefined> {

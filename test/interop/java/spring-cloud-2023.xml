@@ -19,7 +19,7 @@
     <dependency>
       <groupId>com.alibaba.cloud</groupId>
       <artifactId>spring-cloud-starter-stream-rocketmq</artifactId>
-      <version>2023.0.3.2</version>
+      <version>2023.0.3.3</version>
     </dependency>
   </dependencies>
 </project>

@@ -3,7 +3,7 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>raftmq.interop</groupId>
-  <artifactId>testcontainers-1.21</artifactId>
+  <artifactId>testcontainers-2</artifactId>
   <version>1</version>
   <packaging>pom</packaging>
   <build>
@@ -24,7 +24,7 @@
     <dependency>
       <groupId>org.testcontainers</groupId>
       <artifactId>testcontainers</artifactId>
-      <version>1.21.3</version>
+      <version>2.0.5</version>
     </dependency>
   </dependencies>
 </project>
