@@ -3,7 +3,6 @@
  * Each module declares its codes with `defineErrors`.
  */
 import { inspect } from 'node:util'
-import { isNativeError } from 'node:util/types'
 
 export interface ErrorSpec {
   /** One sentence for the documentation: what happened and what to do. */
@@ -95,5 +94,5 @@ export function toError(thrown: unknown): Error {
 
 /** Under Jest, Node's own errors belong to a different realm and fail `instanceof`. */
 function isError(thrown: unknown): thrown is Error {
-  return thrown instanceof Error || isNativeError(thrown)
+  return thrown instanceof Error || Error.isError(thrown)
 }

@@ -62,14 +62,8 @@ class Pacer {
 
 const pacers = new WeakMap<TurnClock, Pacer>()
 
-function pacerOf(clock: TurnClock): Pacer {
-  let pacer = pacers.get(clock)
-  if (pacer === undefined) {
-    pacer = new Pacer(clock)
-    pacers.set(clock, pacer)
-  }
-  return pacer
-}
+const pacerOf = (clock: TurnClock): Pacer => pacers.getOrInsertComputed(clock, newPacer)
+const newPacer = (clock: TurnClock): Pacer => new Pacer(clock)
 
 /**
  * Reserves `units` of work. If this turn has no budget left, the promise resolves in one that has, in order of arrival.

@@ -44,12 +44,8 @@ export const withSlashes = (path: string): string => (isWindows ? path.replaceAl
 /** Makes the creations, renames and removals in a directory durable. Rejects with the system's error. */
 export async function fsyncDirectory(path: string): Promise<void> {
   if (!platformHas.directorySync) return
-  const directory = await fs.promises.open(path, 'r')
-  try {
-    await directory.sync()
-  } finally {
-    await directory.close()
-  }
+  await using directory = await fs.promises.open(path, 'r')
+  await directory.sync()
 }
 
 export function fsyncDirectorySync(path: string): void {

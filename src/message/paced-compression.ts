@@ -45,11 +45,7 @@ function inTurn(
   { clock, owner, isWanted }: Converter,
   convert: () => Buffer | Promise<Buffer>,
 ): Promise<Buffer | undefined> {
-  let queue = queues.get(clock)
-  if (queue === undefined) {
-    queue = new Semaphore(1)
-    queues.set(clock, queue)
-  }
+  const queue = queues.getOrInsertComputed(clock, () => new Semaphore(1))
   return queue.run(async () => {
     if (isWanted()) await pace(clock, LARGE_UNITS, owner)
     return isWanted() ? convert() : undefined

@@ -136,8 +136,7 @@ export class StockPops {
     }
     const { t: topic, c: group, q: queueId, so: start, pt: popTimeMs, ao = -1, aol = [] } = json
     const key = [topic, group, queueId, start, popTimeMs].join('@')
-    const row = this.#rows.get(key) ?? { acknowledged: [] }
-    this.#rows.set(key, row)
+    const row = this.#rows.getOrInsert(key, { acknowledged: [] })
     if (tag === 'ack') row.acknowledged.push(ao)
     else if (tag === 'bAck') row.acknowledged.push(...aol)
     else if (poppedBatch !== undefined) {

@@ -1,6 +1,6 @@
 /** Payloads and replies as RocketMQ messages. A body holds only the value, so that other clients can read it. */
 import { isUtf8 } from 'node:buffer'
-import { isNativeError, isUint8Array } from 'node:util/types'
+import { isUint8Array } from 'node:util/types'
 import type { WritePacket } from '@nestjs/microservices'
 import * as z from 'zod/mini'
 import { decoding, json, text, type AsyncCodec } from '../client/codec.ts'
@@ -94,7 +94,7 @@ function guessPayload(body: Buffer): unknown {
 /** Errors are always JSON, because a codec describes only successful results. */
 export function encodeReply(packet: WritePacket, sequence: number, codec: AsyncCodec<unknown> | undefined): Encoded {
   const isError = 'err' in packet
-  const error: unknown = isNativeError(packet.err) ? errorReply(packet.err.message) : packet.err
+  const error: unknown = Error.isError(packet.err) ? errorReply(packet.err.message) : packet.err
   const { body, properties } = isError ? encodePayload(error, anyJson) : encodePayload(packet.response, codec)
   const kind = isError ? 'error' : packet.isDisposed === true ? 'last' : 'next'
   return { body, properties: { [REPLY_KIND]: kind, [REPLY_SEQUENCE]: String(sequence), ...properties } }

@@ -5,7 +5,7 @@ import { formatAddress } from '../broker/foundation/config/options-values.ts'
 import type { BrokerConfiguration } from '../broker/foundation/config/options.ts'
 import { startBroker } from '../server/main.ts'
 import type { BrokerParts, RunningBroker } from '../server/running-broker.ts'
-import { systemClock } from '../lib/clock.ts'
+import { systemClock, withKeepAlive } from '../lib/clock.ts'
 import { errorCode } from '../lib/errors.ts'
 import { childLog, type Log } from '../lib/log.ts'
 import { systemRandom } from '../lib/prng.ts'
@@ -29,9 +29,6 @@ import { describeError } from './user-errors.ts'
 /** Graceful shutdown timeout for a supervised node. */
 const SHUTDOWN_TIMEOUT_MS = 15_000
 
-/** The maximum delay that Node.js timers support. */
-const MAX_TIMER_MS = 2 ** 31 - 1
-
 const resolveHost = (name: string): Promise<readonly string[]> => systemAddresses.resolve(name)
 
 export interface BrokerProcessOptions {
@@ -52,12 +49,7 @@ export async function runBrokerProcess(
   setInterval(heapGrowthAdjuster(process.execArgv), 500).unref()
   watchEventLoop()
   // Clock timers are unref'd, so the process would otherwise exit silently while it waits for the directory lock.
-  const keepAlive = setInterval(() => {}, MAX_TIMER_MS)
-  try {
-    await run(await checkAddresses(configuration), processOptions)
-  } finally {
-    clearInterval(keepAlive)
-  }
+  await withKeepAlive(systemClock, async () => run(await checkAddresses(configuration), processOptions))
 }
 
 async function run(

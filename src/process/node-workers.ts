@@ -17,8 +17,8 @@ type Requests = Map<string, Map<string, number>>
 
 function addRequests(totals: Requests, { requests }: NodeProxyReport): void {
   for (const [method, status, count] of requests) {
-    const counts = totals.get(method) ?? new Map<string, number>()
-    totals.set(method, counts.set(status, (counts.get(status) ?? 0) + count))
+    const counts = totals.getOrInsertComputed(method, () => new Map())
+    counts.set(status, (counts.get(status) ?? 0) + count)
   }
 }
 

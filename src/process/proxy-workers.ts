@@ -92,8 +92,7 @@ export class ProxyWorkers {
       this.#pool.slots.map(async ({ worker }) => {
         if (worker?.state !== 'listening') return ''
         if (!this.#scrapes.has(worker)) worker.handle.send({ type: 'scrape' })
-        const scrape = this.#scrapes.get(worker) ?? Promise.withResolvers()
-        this.#scrapes.set(worker, scrape)
+        const scrape = this.#scrapes.getOrInsertComputed(worker, () => Promise.withResolvers())
         return Promise.race([scrape.promise, timeout.promise])
       }),
     )

@@ -133,7 +133,7 @@ export class Candidate {
     const voteResult = tally(membership, (voter) => (isCounted(voter) ? this.#votes.get(voter) : undefined))
     if (voteResult !== 'won' || this.role === 'candidate') return voteResult
     if (this.#moreUpToDate.size > 0) return 'lost'
-    if ([...accepted].some((id) => isVoter(membership, id) && !this.#votes.has(id))) return 'pending'
+    if (accepted.values().some((id) => isVoter(membership, id) && !this.#votes.has(id))) return 'pending'
     return this.tick() || this.#everyVote((vote) => vote !== undefined) ? 'won' : 'pending'
   }
 

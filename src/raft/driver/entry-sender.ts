@@ -128,7 +128,7 @@ export class EntrySender {
     if (leader === undefined) return
     const isProgressing = core.node.commit > commit && clock.monotonicMs() < endMs
     const isDelayed = (progress: Progress): boolean => this.#canDelay(leader, progress)
-    if (isProgressing && [...leader.progress.values()].some(isDelayed)) return this.#scheduleDelayCheck(endMs)
+    if (isProgressing && leader.progress.values().some(isDelayed)) return this.#scheduleDelayCheck(endMs)
     // Send entries first, because they carry the commit index.
     for (const peer of leader.progress.keys()) this.#sendEntries(leader, peer)
     leader.broadcastCommit()
