@@ -8,13 +8,15 @@ import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
 import { parseNumbers } from '../../sim/runtime/step-numbers.ts'
 import { queryOffset, updateOffset } from '../../src/client/core/broker-client.ts'
 import { present } from '../../src/lib/assert.ts'
+import type { AnyFeature } from '../../src/broker/foundation/api/feature.ts'
 
 export const topic = 'orders'
 
 /** Starts two groups without workloads, with one static queue in the metadata group. */
-export async function twoGroups(onLine: (line: string) => void = () => {}) {
+export async function twoGroups(onLine: (line: string) => void = () => {}, moreFeatures: readonly AnyFeature[] = []) {
   const harness = createHarness({ seed: 1, without: parseNumbers('1-9,1041'), trace: onLine })
   const { cluster, host, operator, offsets } = harness
+  cluster.moreFeaturesOf = () => moreFeatures
   onTestFinished(() => tearDown({ ...harness, tables: offsets }))
   const run = <T>(work: Promise<T>): Promise<T> => runWithTimeout(cluster, 60_000, 'a step completes', work)
   const retry = <T>(work: () => Promise<T>): Promise<T> => run(host.retryForever(async () => work()))
