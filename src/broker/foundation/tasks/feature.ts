@@ -7,7 +7,7 @@ import { Terms } from './terms.ts'
 export const taskFeature = defineFeature({
   directory: 'foundation/tasks',
   services(deps: BasicDeps & TaskDeps) {
-    const tasks = deps.listen(new Tasks(deps))
+    const tasks = new Tasks(deps)
     return { tasks, terms: deps.listen(new Terms({ ...deps, tasks })) }
   },
   metrics: [

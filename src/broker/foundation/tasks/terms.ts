@@ -29,17 +29,26 @@ export class Terms extends Leading<Term> implements Lifecycle {
   }
 
   get current(): Term | undefined {
-    return this.#term?.isCurrent === true ? this.#term : undefined
+    if (this.#term?.isCurrent !== true) this.roleChanged()
+    return this.#term
+  }
+
+  /** For a service that outlives terms: the part of its state that must not. It is created on first use. */
+  local<State>(create: (term: Term) => State): Leading<State> {
+    return new TermLocal(this, create)
   }
 
   roleChanged(): void {
     const { leadership, tasks } = this.#deps
-    if (this.current !== undefined) return
-    this.#term?.end()
+    const last = this.#term
+    if (last?.isCurrent === true) return
     this.#term = leadership.isReady && !tasks.isClosed ? new Term(this.#deps) : undefined
+    last?.end()
   }
 
   close(): void {
+    // The tasks close first, so that no cleanup can begin another term.
+    this.#deps.tasks.close()
     this.#term?.end()
   }
 }
@@ -60,31 +69,33 @@ export function whileLeading<Deps extends LeadingDeps, Service extends object>(
   deps: Deps,
   Service: new (deps: InTerm<NoInfer<Deps>>) => Service & Unheard,
 ): Leading<Service> {
-  return deps.listen(
-    new LeaderService(deps.terms, (term) => {
-      const listen: BasicDeps['listen'] = (listener) => deps.listen(listener, term)
-      return listen(new Service({ ...deps, term, proposals: term.proposals, tasks: term.tasks, listen }))
-    }),
-  )
+  const service = deps.terms.local((term) => {
+    const listen: BasicDeps['listen'] = (listener) => deps.listen(listener, term)
+    return listen(new Service({ ...deps, term, proposals: term.proposals, tasks: term.tasks, listen }))
+  })
+  deps.listen({ roleChanged: () => void service.current })
+  return service
 }
 
-class LeaderService<Service> extends Leading<Service> implements Lifecycle {
+class TermLocal<State> extends Leading<State> {
   readonly #terms: Terms
-  readonly #create: (term: Term) => Service
-  #running: { readonly term: Term; readonly service: Service } | undefined
+  readonly #create: (term: Term) => State
+  #held: { readonly term: Term; readonly state: State } | undefined
 
-  constructor(terms: Terms, create: (term: Term) => Service) {
+  constructor(terms: Terms, create: (term: Term) => State) {
     super()
     this.#terms = terms
     this.#create = create
   }
 
-  get current(): Service | undefined {
-    return this.#running?.term.isCurrent === true ? this.#running.service : undefined
-  }
-
-  roleChanged(): void {
+  get current(): State | undefined {
     const term = this.#terms.current
-    if (term !== this.#running?.term) this.#running = term && { term, service: this.#create(term) }
+    if (term !== undefined && term !== this.#held?.term) {
+      this.#held = { term, state: this.#create(term) }
+      term.onEnd(() => {
+        if (this.#held?.term === term) this.#held = undefined
+      })
+    }
+    return term && this.#held?.state
   }
 }

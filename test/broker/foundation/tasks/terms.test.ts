@@ -48,7 +48,8 @@ function setUp() {
   })
   const context = { clock, leadership, proposals, log: silentLog }
   const node = new RunningFeatures<never>([taskFeature, feature], context, [])
-  const { service, tasks }: { service: Leading<Service>; tasks: Tasks } = node.provided
+  const provided: { service: Leading<Service>; tasks: Tasks } = trusted(node.provided)
+  const { service, tasks } = provided
   const become = (term: number, isReady: boolean): void => {
     Object.assign(leadership, { term, isReady })
     node.emit('roleChanged')
@@ -147,6 +148,17 @@ test('the failures of a term are forgotten with it, but its bugs are counted', (
   task.failed(brokerError('BROKER_NOT_LEADER', 'deposed'))
   task.failed(new TypeError('second'))
   expect([tasks.failing(), tasks.bugCount, tasks.names]).toEqual([[], 2, ['ticks', 'work']])
+})
+
+test('a lasting service gets new local state in each term, and none in between', () => {
+  const { become, first } = setUp()
+  const seen = first.deps.terms.local((term) => [term.number])
+  seen.require().push(7)
+  expect(seen.current).toEqual([1, 7])
+  become(2, false)
+  expect(seen.current).toBeUndefined()
+  become(3, true)
+  expect(seen.current).toEqual([3])
 })
 
 test('a node that closes ends its term, and begins no other', async () => {
