@@ -15,20 +15,16 @@ import { Semaphore } from '../../../lib/semaphore.ts'
 import { DELETE_RETENTION, DELETE_RETENTION_DEFAULT_MS } from '../../../domain/topic-flags.ts'
 import { decodeRecord, type StoredMessage } from '../../../message/record.ts'
 import { Numbering } from '../../../store/index.ts'
-import { brokerError } from '../../foundation/common/errors.ts'
 import { isCompacted, isLiteTopic } from '../../foundation/metadata/topics.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
-import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import { type MirroredQueue, type QueueHistory, type Stop, stopOf } from './queue-history.ts'
 import { replaceQueue, type ReplaceQueueDeps } from './replace-queue.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import { numberingIn, type SourceBounds, type SourcePage, unreadable } from './source.ts'
 import { mirrorCommands } from './tables.ts'
 
-export interface FollowerDeps extends ReplaceQueueDeps {
-  readonly retention: RetentionService
-}
+export interface FollowerDeps extends ReplaceQueueDeps {}
 
 /** How the source differs from the copy. The queue continues at `resumeAt` once its messages here are discarded. */
 interface Divergence {
@@ -278,15 +274,13 @@ export class QueueFollower {
 
   /** Resolves with true if the queue was empty, and has been moved to the oldest message of the source. */
   async #read(maxCount?: number): Promise<Fetched | Divergence | true> {
-    const { counters, topics, retention, clock } = this.#deps
+    const { counters, topics, queueCopier, clock } = this.#deps
     const { source, mirror } = this.#session
     const { queue } = this
     this.checkRunning()
     const { min, max: end } = this.bounds
     if (counters.peek(queue.topic, queue.queueId) !== end) throw busy('an earlier page is not applied yet')
-    if (retention.rejectsSends) {
-      throw brokerError('BROKER_DISK_FULL', 'the disks of this group are nearly full; free space to resume copying')
-    }
+    queueCopier.requireRoom()
     const readAtMs = clock.nowMs()
     const last = await this.#lastMessage()
     const isUnknown = last === undefined && min === end && end > 0

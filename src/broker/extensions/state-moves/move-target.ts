@@ -31,6 +31,7 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
 
   return {
     async beginPlacementMove(move) {
+      copier.requireRoom()
       if (holdings.get(move.name)?.epoch !== move.epoch) await startReceiving(move)
       await propose(holdingCommands.attempt(move))
       return { cursor: receiving(move).cursor ?? '' }

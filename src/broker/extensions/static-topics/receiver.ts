@@ -2,14 +2,13 @@
 
 import { DEDUPLICATION_WINDOW } from '../../../domain/topic-flags.ts'
 import { decodeRecords } from '../../../message/record.ts'
-import { brokerError, queueMoved } from '../../foundation/common/errors.ts'
+import { queueMoved } from '../../foundation/common/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import type { Deduplicator } from '../../messaging/deduplication/deduplicator.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { TimerSchedule } from '../../messaging/schedule/timer-schedule.ts'
-import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { DrainTable } from '../drain/table.ts'
 import type { Move, StaticTopicHandlers } from './operations.ts'
 import { type Holding, type QueueHomes, queueHomeCommands } from './queue-homes.ts'
@@ -22,7 +21,6 @@ export interface ReceiverDeps extends Foundation {
   readonly drainTable: DrainTable
   readonly timers: TimerSchedule
   readonly deduplicator: Deduplicator
-  readonly retention: RetentionService
 }
 
 type Steps = 'recallStaticMessage' | 'openQueueCopy' | 'copyQueueRecords' | 'copyQueueState' | 'activateQueue'
@@ -55,6 +53,7 @@ export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, 
         const config = staticTopics.live(move.topic)?.config
         if (move.outlivesLog === true && config !== undefined) deps.retentionPolicy.check(config, undefined)
         if (start !== undefined) {
+          queueCopier.requireRoom()
           await propose(queueHomeCommands.restart(move, start, { id, state: 'incoming', generation }))
         }
         return { isActive: false, position: incoming(move) && (await queueCopier.position(move)) }
@@ -63,13 +62,6 @@ export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, 
     copyQueueRecords: (move) =>
       queueCopier.exclusively(move, async () => {
         if (incoming(move) === undefined) throw queueMoved(move)
-        // Copied records bypass the write path, so its check for a full disk is repeated here.
-        if (deps.retention.rejectsSends) {
-          throw brokerError(
-            'BROKER_DISK_FULL',
-            'the disks of the target are nearly full; free space there, or move the queue to another group',
-          )
-        }
         await queueCopier.append(move, decodeRecords(move.body), move)
         return counters.peek(move.topic, move.queueId)
       }),

@@ -1,5 +1,6 @@
 /** Retention, the repair of corrupt entries, and backups. */
 import { DEFAULT_RETENTION_OPTIONS } from '../../../store/index.ts'
+import type { QueueCopier } from '../replication/queue-copier.ts'
 import { defineFeature } from '../api/feature.ts'
 import { LogStartTable } from '../metadata/log-start-table.ts'
 import { type BackupDeps, Backups } from './backups.ts'
@@ -17,6 +18,7 @@ export type MaintenanceDeps = HeldMessagesDeps &
     'retention' | 'heldMessages' | 'diskOptions' | 'openBackup'
   > & {
     readonly state: Pick<BackupDeps, 'openBackup'>
+    readonly queueCopier: QueueCopier
   }
 
 export const maintenanceFeature = defineFeature({
@@ -42,6 +44,7 @@ export const maintenanceFeature = defineFeature({
         yieldUsedRatio: options.diskSpaceCleanForciblyRatio / 100,
       }),
     })
+    deps.queueCopier.isFull = () => retention.rejectsSends
     listen({
       // Completes a deletion of segments that a crash may have interrupted.
       start: () => retention.apply(),

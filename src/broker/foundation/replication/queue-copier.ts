@@ -83,6 +83,8 @@ export class QueueCopier {
    * its messages out of old segments (`extensions/carry`).
    */
   carriedCopies: Pick<CompactedCopies, 'appendSurvivors'> = WITHOUT_COMPACTION
+  /** Whether this group refuses sends for lack of disk space. Retention provides it. */
+  isFull = (): boolean => false
   readonly #deps: QueueCopierDeps
   readonly #busy = new Set<string>()
 
@@ -118,6 +120,19 @@ export class QueueCopier {
    */
   markersFrom(queue: Queue): number {
     return this.compactedCopies.markersFrom(queue)
+  }
+
+  /**
+   * Target: throws `BROKER_DISK_FULL` while this group refuses sends. Copied records bypass the write path, and a queue
+   * that moved here could not be written to. Every page is checked, and a move also calls this before its first one.
+   */
+  requireRoom(): void {
+    if (!this.isFull()) return
+    const { brokerName } = this.#deps.identity
+    throw brokerError(
+      'BROKER_DISK_FULL',
+      `the disks of ${brokerName} are nearly full; free space there to resume copying`,
+    )
   }
 
   /** Target: the position of the applied part of the queue. */
@@ -164,6 +179,7 @@ export class QueueCopier {
       )
     }
     if (next === end) return Promise.resolve(true)
+    this.requireRoom()
     compactedCopies.admitCopy(
       topic,
       messages.reduce((bytes, { size }) => bytes + size, 0),
@@ -208,6 +224,7 @@ export class QueueCopier {
    * Target: like `append`, for messages of several queues, none of them compacted. They are stored in the given order.
    */
   appendMerged(messages: readonly StoredMessage[]): Promise<boolean> {
+    this.requireRoom()
     const ends = new Map<string, number>()
     for (const { topic, queueId, queueOffset } of messages) {
       const key = `${topic}@${queueId}`
