@@ -35,6 +35,8 @@ const KEYS_PER_TURN = 500
  */
 const MOVES_PER_TARGET = 2
 const RETRY_MS = 500
+/** A move that fails after it has sealed its queue has interrupted clients, so its pause doubles up to this. */
+const RETRY_MAX_MS = 8_000
 
 /**
  * The queue offset at which a queue continues after it has lost its messages. It must exceed every offset that the
@@ -52,7 +54,9 @@ export class Reconciler implements Lifecycle {
   readonly #task: Task
   readonly #due = new Set<string>()
   readonly #running = new Map<string, Promise<void>>()
-  readonly #failed = new Set<string>()
+  /** When each failed step is repeated. */
+  readonly #failed = new Map<string, number>()
+  readonly #pausesMs = new Map<string, number>()
   readonly #waiting = new MoveTurns()
   /** The topics whose routes may have changed. */
   readonly #unregistered = new Set<string>()
@@ -65,11 +69,7 @@ export class Reconciler implements Lifecycle {
     this.#deps = deps
     this.#task = deps.tasks.define({ name: 'static-topics', isLeaderOnly: true })
     this.#alarm = new Alarm(deps.clock, () => this.#run())
-    this.#retryAlarm = new Alarm(deps.clock, () => {
-      const failed = [...this.#failed]
-      this.#failed.clear()
-      this.#mark(failed)
-    })
+    this.#retryAlarm = new Alarm(deps.clock, () => this.#retry())
     deps.cluster.watch(STATIC_TOPICS_TABLE, (keys) => this.#changed(keys ?? this.#allKeys()))
     deps.cluster.watch('brokerGroups', () => this.#mark(deps.staticTopics.byHome.get(deps.identity.brokerName)))
     deps.cluster.beforeServing(async () => {
@@ -120,7 +120,14 @@ export class Reconciler implements Lifecycle {
     this.#term = 0
     this.#alarm.cancel()
     this.#retryAlarm.cancel()
-    for (const collection of [this.#due, this.#failed, this.#waiting, this.#unregistered, this.problems]) {
+    for (const collection of [
+      this.#due,
+      this.#failed,
+      this.#pausesMs,
+      this.#waiting,
+      this.#unregistered,
+      this.problems,
+    ]) {
       collection.clear()
     }
   }
@@ -182,22 +189,28 @@ export class Reconciler implements Lifecycle {
     const [topic, queueId] = keyParts(key)
     const step = queueId === '' ? this.#topicStep(topic) : this.#queueStep({ topic, queueId: Number(queueId) }, hasTurn)
     if (step !== undefined) void this.#start(key, step)
-    else if (!this.#failed.has(key) && !this.#isMoving(key)) this.#solved(key)
+    else if (!this.#failed.has(key)) this.#solved(key)
   }
 
+  /** The problem of a queue stays while it is to move, because a step such as reopening it does not solve that. */
   #solved(key: string): void {
+    if (this.#isMoving(key)) return
+    this.#pausesMs.delete(key)
     this.problems.delete(key)
     this.#task.succeeded(key)
   }
 
   #start(key: string, step: Step): Promise<void> {
-    const { clock } = this.#deps
+    const { queueHomes, clock } = this.#deps
     const failed = (error: unknown): void => {
       this.#task.failed(error, key)
       if (this.#term === 0) return
       this.problems.set(key, errorMessage(error))
-      this.#failed.add(key)
-      this.#retryAlarm.fireBy(clock.monotonicMs() + RETRY_MS)
+      const lastMs = queueHomes.holding(key)?.state === 'sealed' ? (this.#pausesMs.get(key) ?? 0) : 0
+      const pauseMs = Math.min(RETRY_MAX_MS, 2 * lastMs || RETRY_MS)
+      this.#pausesMs.set(key, pauseMs)
+      this.#failed.set(key, clock.monotonicMs() + pauseMs)
+      this.#retryAlarm.fireBy(clock.monotonicMs() + pauseMs)
     }
     const running = step()
       .then(() => this.#solved(key), failed)
@@ -207,6 +220,13 @@ export class Reconciler implements Lifecycle {
       })
     this.#running.set(key, running)
     return running
+  }
+
+  #retry(): void {
+    for (const [key, dueMs] of this.#failed) {
+      if (dueMs > this.#deps.clock.monotonicMs()) this.#retryAlarm.fireBy(dueMs)
+      else if (this.#failed.delete(key)) this.#mark([key])
+    }
   }
 
   #topicStep(topic: string): Step | undefined {
