@@ -3,32 +3,21 @@
 import { isDeepStrictEqual } from 'node:util'
 import { STATIC_QUEUES_MAX, type StaticTopicDescription } from '../../../domain/contracts/static-topics.ts'
 import { commandWord } from '../../../lib/command-word.ts'
-import { Alarm } from '../../../lib/alarm.ts'
 import { sleep } from '../../../lib/clock.ts'
 import { SetMap } from '../../../lib/set-map.ts'
 import { reservedNameError } from '../../../message/logical-queues.ts'
 import { MQTT_TOPIC, topicKind, topicNameError } from '../../../message/topic-name.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { alterAttributes, checkAttributeChanges, topicAttributes } from '../../foundation/metadata/attributes.ts'
-import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import { type StaticTopicHandlers, staticTopicOperations as operations } from './operations.ts'
-import {
-  keyOfQueue,
-  STATIC_TOPICS_TABLE,
-  staticTopicCommands as commands,
-  type StaticTopics,
-  TARGETS_PER_ENTRY,
-} from './static-topics.ts'
+import { keyOfQueue, staticTopicCommands as commands, type StaticTopics } from './static-topics.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { chargedTo } from '../../foundation/common/ports.ts'
 import { type TopicConfig, topicConfig } from '../../foundation/metadata/topics.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
-import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
-import type { Task } from '../../foundation/tasks/task.ts'
 import { MESSAGE_TYPE } from '../../../domain/topic-flags.ts'
 
 export interface DefinitionsDeps extends Foundation {
@@ -60,8 +49,6 @@ const SYNC_TIMEOUT_MS = 800
  */
 const MAPPING_WAIT_MS = 1_000
 const POLL_MS = 25
-const PLAN_PERIOD_MS = 1_000
-const DELETION_PERIOD_MS = 5_000
 
 const invalid = (message: string): Error => brokerError('BROKER_INVALID_PARAMETER', message)
 
@@ -74,7 +61,7 @@ export function describe(staticTopics: StaticTopics, topic: string): StaticTopic
 }
 
 /** Chooses the group with the fewest queues of the topic, and among those the one with the fewest of all topics. */
-function homeChooser(staticTopics: StaticTopics, topic: string, candidates: readonly string[]): () => string {
+export function homeChooser(staticTopics: StaticTopics, topic: string, candidates: readonly string[]): () => string {
   const loads = new Map(
     candidates.map((name) => [
       name,
@@ -305,7 +292,7 @@ async function syncGroups(deps: DefinitionsDeps, topic: string) {
 /**
  * Removes the marker of a deleted topic if every group has deleted its part. Returns whether all groups have done so.
  */
-async function finishDeletion(deps: DefinitionsDeps, topic: string): Promise<boolean> {
+export async function finishDeletion(deps: DefinitionsDeps, topic: string): Promise<boolean> {
   const marker = deps.staticTopics.get(topic)
   if ((await syncGroups(deps, topic)).unreachable.length > 0) return false
   if (marker?.isDeleted === true) await deps.proposals.command(commands.purge(topic, marker.id))
@@ -331,96 +318,3 @@ const notStatic = (topic: string): Error =>
     'BROKER_TOPIC_NOT_EXIST',
     `${topic} is not a static topic; to make it one, run raftmq topic set ${commandWord(topic)} --static`,
   )
-
-/**
- * On the leader of the metadata group, finishes the deletions that a group has missed or an election has interrupted.
- */
-export class Deletions implements Lifecycle {
-  readonly #deps: DefinitionsDeps
-  readonly #task: PeriodicTask
-
-  constructor(deps: DefinitionsDeps) {
-    this.#deps = deps
-    const spec = {
-      name: 'static-topic-deletion',
-      periodMs: DELETION_PERIOD_MS,
-      isLeaderOnly: true,
-      startsStopped: true,
-    }
-    this.#task = deps.tasks.every({ ...spec, isDue: () => deps.cluster.isMetadataGroup }, async () => {
-      // Stop at the first deletion that cannot finish. The group that did not respond would make each of the others
-      // wait for a timeout too.
-      for (const topic of deps.staticTopics.deleted()) if (!(await finishDeletion(deps, topic))) return
-    })
-    deps.cluster.watch(STATIC_TOPICS_TABLE, () => this.roleChanged())
-  }
-
-  roleChanged(): void {
-    if (this.#task.isActive && this.#deps.staticTopics.deleted().length > 0) this.#task.start()
-    else this.#task.stop()
-  }
-}
-
-/** On the leader of the metadata group, finds new homes for the queues of groups that are draining or removed. */
-export class Evacuation implements Lifecycle {
-  readonly #deps: DefinitionsDeps
-  readonly #task: Task
-  readonly #alarm: Alarm
-
-  constructor(deps: DefinitionsDeps) {
-    this.#deps = deps
-    this.#task = deps.tasks.define({ name: 'static-queue-evacuation', isLeaderOnly: true })
-    this.#alarm = new Alarm(deps.clock, () => void this.#run())
-    for (const table of ['brokerGroups', STATIC_TOPICS_TABLE]) deps.cluster.watch(table, () => this.roleChanged())
-  }
-
-  roleChanged(): void {
-    if (this.#task.isActive) this.#alarm.fireBy(this.#deps.clock.monotonicMs())
-  }
-
-  close(): void {
-    this.#task.close()
-    this.#alarm.cancel()
-  }
-
-  async #run(): Promise<void> {
-    const { staticTopics, brokerGroups, cluster, leadership, clock } = this.#deps
-    const leaving = brokerGroups.namesIn('draining', 'removed')
-    const hasQueues = (name: string): boolean => staticTopics.byHome.count(name) + staticTopics.byTarget.count(name) > 0
-    if (!leadership.isReady || !leaving.some(hasQueues)) return this.#task.succeeded()
-    // Keep polling, because no row changes to wake this task when a round fails or when this group becomes the metadata
-    // group.
-    this.#alarm.fireBy(clock.monotonicMs() + PLAN_PERIOD_MS)
-    await this.#task.attempt(async () => {
-      if (cluster.isMetadataGroup) for (const name of leaving) await this.#evacuate(name)
-    })
-  }
-
-  async #evacuate(name: string): Promise<void> {
-    const { staticTopics, brokerGroups, proposals } = this.#deps
-    const active = brokerGroups.namesIn('active')
-    if (active.length === 0) return
-    const isRemoved = brokerGroups.get(name)?.state === 'removed'
-    const keys = [
-      ...(isRemoved ? staticTopics.byHome : staticTopics.settledByHome).get(name),
-      ...staticTopics.byTarget.get(name),
-    ]
-    const choosers = new Map<string, () => string>()
-    const planned = keys.slice(0, TARGETS_PER_ENTRY).flatMap((key) => {
-      const [topic] = keyParts(key)
-      const queue = staticTopics.queue(key, staticTopics.live(topic)?.id)
-      if (queue === undefined) return []
-      const choose = choosers.get(topic) ?? homeChooser(staticTopics, topic, active)
-      choosers.set(topic, choose)
-      // Prefer the current home, and then the target of the interrupted move, which may already have the queue.
-      const to = [queue.home, queue.target].find((group) => active.includes(group)) ?? choose()
-      return { key, queue, to, isLost: isRemoved && queue.home === name }
-    })
-    const lost = planned
-      .filter(({ isLost }) => isLost)
-      .map(({ key, queue, to }) => [key, queue.id, queue.generation, to] as const)
-    const moved = planned.filter(({ isLost }) => !isLost).map(({ key, queue, to }) => [key, queue.id, to] as const)
-    if (lost.length > 0) await proposals.command(commands.recover(lost))
-    if (moved.length > 0) await proposals.command(commands.target(moved))
-  }
-}

@@ -4,26 +4,26 @@
 
 import type { Foundation } from '../../foundation/foundation.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
-import { deleteLocalTopic, type TopicDeletionDeps } from '../../management/admin/topics.ts'
 import { callAsync } from '../../foundation/api/broker-api.ts'
 import { defineFeature } from '../../foundation/api/feature.ts'
-import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { QueueLocations } from '../../foundation/metadata/queue-locations.ts'
 import { onlyWhile } from '../../foundation/api/operation.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
-import { definitionHandlers, type DefinitionsDeps, Deletions, describe, Evacuation } from './definitions.ts'
+import { type Leading, whileLeading } from '../../foundation/tasks/terms.ts'
+import { Caretaker } from './caretaker.ts'
+import { definitionHandlers, type DefinitionsDeps, describe } from './definitions.ts'
 import { staticTopicOperations, type StaticTopicHandlers } from './operations.ts'
 import { QueueHomes, type QueueHomesDeps } from './queue-homes.ts'
 import { receiverHandlers, type ReceiverDeps } from './receiver.ts'
 import { Reconciler, type ReconcilerDeps } from './reconciler.ts'
 import { type InterceptorDeps, QueueRouter, type QueueRouterDeps, staticTopicInterceptors } from './routing.ts'
-import { StaticTopics } from './static-topics.ts'
+import { STATIC_TOPICS_TABLE, StaticTopics } from './static-topics.ts'
 
-export type StaticTopicDeps = Omit<ReconcilerDeps, 'deleteHere'> & DefinitionsDeps & QueueRouterDeps & TopicDeletionDeps
+export type StaticTopicDeps = ReconcilerDeps & DefinitionsDeps & QueueRouterDeps
 
 export interface StatusDeps extends Foundation, Pick<ReconcilerDeps, 'staticTopics' | 'queueHomes' | 'topics'> {
-  readonly staticReconciler: Reconciler
+  readonly staticReconciler: Leading<Reconciler>
 }
 
 /** The size of a page of `listStaticTopics`, in rows. A topic has one row, and one for each queue. */
@@ -41,14 +41,14 @@ export const staticTopicFeature = defineFeature({
     return { staticTopics, queueHomes }
   },
   services(deps: StaticTopicDeps) {
-    const { listen } = deps
-    listen(new Evacuation(deps))
-    listen(new Deletions(deps))
-    const deleteHere = (topic: string) => deleteLocalTopic(deps, topic, BROKER_OWNER)
-    return {
-      queueRouter: listen(new QueueRouter(deps)),
-      staticReconciler: listen(new Reconciler({ ...deps, deleteHere })),
-    }
+    const { cluster } = deps
+    const caretaker = whileLeading(deps, Caretaker)
+    const reconciler = whileLeading(deps, Reconciler)
+    for (const table of ['brokerGroups', STATIC_TOPICS_TABLE]) cluster.watch(table, () => caretaker.current?.wake())
+    cluster.watch(STATIC_TOPICS_TABLE, (keys) => reconciler.current?.definitionsChanged(keys))
+    cluster.watch('brokerGroups', () => reconciler.current?.groupsChanged())
+    cluster.beforeServing(async () => reconciler.require().settleAll())
+    return { queueRouter: deps.listen(new QueueRouter(deps)), staticReconciler: reconciler }
   },
   handlers: (deps: DefinitionsDeps & ReceiverDeps & StatusDeps & InterceptorDeps) => ({
     ...definitionHandlers(deps),
@@ -96,7 +96,7 @@ export const staticTopicFeature = defineFeature({
       name: 'raftmq_static_topic_problems',
       type: 'gauge',
       help: 'On the leader: static topics and queues whose last step failed, such as a move to a group that is down',
-      samples: ({ staticReconciler }) => [{ value: staticReconciler.problems.size }],
+      samples: ({ staticReconciler }) => [{ value: staticReconciler.current?.problems.size ?? 0 }],
     },
   ],
 })
@@ -104,7 +104,7 @@ export const staticTopicFeature = defineFeature({
 type Reports = 'listStaticTopics' | 'listQueueMoves' | 'syncStaticTopic' | 'checkStaticRetention'
 
 function statusHandlers(deps: StatusDeps): Pick<StaticTopicHandlers, Reports> {
-  const { staticTopics, queueHomes, topics, staticReconciler: reconciler } = deps
+  const { staticTopics, queueHomes, topics, staticReconciler } = deps
   return {
     listStaticTopics({ topic, after = '' }) {
       const keys = topic === undefined ? staticTopics.keys.after(after, ROWS_PER_LISTING) : [topic]
@@ -115,8 +115,10 @@ function statusHandlers(deps: StatusDeps): Pick<StaticTopicHandlers, Reports> {
       }
     },
 
-    listQueueMoves: () =>
-      [...new Set([...reconciler.moves.keys(), ...reconciler.problems.keys()])]
+    listQueueMoves() {
+      const reconciler = staticReconciler.current
+      if (reconciler === undefined) return []
+      return [...new Set([...reconciler.moves.keys(), ...reconciler.problems.keys()])]
         .slice(0, MOVES_LISTED_MAX)
         .map((key) => {
           const [topic, queue] = keyParts(key)
@@ -130,11 +132,12 @@ function statusHandlers(deps: StatusDeps): Pick<StaticTopicHandlers, Reports> {
             total: deps.store.countIn(topic, Number(queue), 0, Infinity),
             problem,
           }
-        }),
+        })
+    },
 
     async syncStaticTopic({ topic }) {
       await deps.cluster.sync()
-      await reconciler.settle(topic)
+      await staticReconciler.require().settle(topic)
       // Do not report success while this group still has the deleted topic, because the metadata group would then
       // remove the marker. `settle` can return early, since it does not repeat a step that has just failed.
       if (staticTopics.get(topic)?.isDeleted === true && queueHomes.adoption(topic) !== undefined) {

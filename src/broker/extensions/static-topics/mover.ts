@@ -10,12 +10,12 @@ import type { Foundation } from '../../foundation/foundation.ts'
 import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import { dataBytes } from '../../foundation/common/budgets.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
-import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import { ROWS_PER_PAGE, type Move, staticTopicOperations as operations } from './operations.ts'
 import { type Holding, type QueueHomes, queueHomeCommands } from './queue-homes.ts'
 import type { OffsetRow, QueueRow } from '../../messaging/queue-state/queue-state.ts'
 import { keyOfQueue, type StaticTopics } from './static-topics.ts'
-import type { Command } from '../../foundation/common/ports.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 
 export interface QueueMoveDeps extends Foundation {
   readonly recoveries: Recoveries
@@ -44,9 +44,8 @@ export class QueueMove {
   /** The queue offset that the target needs next. */
   position = 0
   readonly target: string
-  readonly #deps: QueueMoveDeps
+  readonly #deps: InTerm<QueueMoveDeps>
   readonly #move: Move
-  readonly #term: number
   /** The consumer groups whose settings the target has. */
   readonly #knownGroups = new Set<string>()
   /** The attempt in which the target is collecting the consumers' state, and the offsets that it has got. */
@@ -60,10 +59,9 @@ export class QueueMove {
   readonly #markersFrom: number
   #timeoutMs: number | undefined
 
-  constructor(deps: QueueMoveDeps, move: Move, target: string) {
+  constructor(deps: InTerm<QueueMoveDeps>, move: Move, target: string) {
     this.#deps = deps
     this.#move = move
-    this.#term = deps.leadership.term
     this.target = target
     this.#markersFrom = deps.queueCopier.markersFrom(move)
   }
@@ -83,10 +81,14 @@ export class QueueMove {
     if (!this.#isWanted || queueHomes.closesQueue(topic, queueId)) return
     const sealedMs = clock.monotonicMs()
     this.#timeoutMs = SEALED_CALL_MS
-    await this.#propose(queueHomeCommands.seal(this.#move, { id, state: 'sealed', generation: generation - 1 }))
+    await this.#deps.proposals.command(
+      queueHomeCommands.seal(this.#move, { id, state: 'sealed', generation: generation - 1 }),
+    )
     const delivered = await this.#deliver()
     this.#requireState('sealed')
-    await this.#propose(queueHomeCommands.set(this.#move, { id, state: 'released', generation, peer: this.target }))
+    await this.#deps.proposals.command(
+      queueHomeCommands.set(this.#move, { id, state: 'released', generation, peer: this.target }),
+    )
     this.#timeoutMs = undefined
     await this.#activate(delivered)
     await this.#drop()
@@ -155,7 +157,7 @@ export class QueueMove {
     const { queueHomes, commits, clock } = this.#deps
     // Commands that were proposed before the seal was applied, such as a POP redelivery, may still change the
     // consumers' state.
-    await Promise.all([this.#propose(queueHomeCommands.barrier()), commits.flushed()])
+    await Promise.all([this.#deps.proposals.command(queueHomeCommands.barrier()), commits.flushed()])
     const end = this.#end
     while (this.position < end) await this.#copyPage()
     if (this.position > end) throw busy(`the copy ends at ${this.position}, after the queue, and starts again`)
@@ -239,7 +241,7 @@ export class QueueMove {
   async #drop(): Promise<void> {
     const { id, generation } = this.#move
     this.#requireState('released')
-    await this.#propose(
+    await this.#deps.proposals.command(
       queueHomeCommands.restart(this.#move, this.#end, { id, state: 'gone', generation, peer: this.target }),
     )
   }
@@ -250,21 +252,8 @@ export class QueueMove {
   }
 
   #call<Request, Result>(operation: Operation<Request, Result>, request: NoInfer<Request>): Promise<Result> {
-    this.#requireTerm()
+    // Another leader may have reopened the queue and stored more messages since.
+    this.#deps.term.check()
     return this.#deps.otherGroups.call(this.target, operation, request, this.#timeoutMs)
-  }
-
-  #propose(command: Command): Promise<unknown> {
-    this.#requireTerm()
-    return this.#deps.proposals.commandWithRecords(command, [])
-  }
-
-  /**
-   * Throws once the term has ended, even if this node leads again: another leader may have reopened the queue and
-   * stored more messages in between.
-   */
-  #requireTerm(): void {
-    const { leadership } = this.#deps
-    if (!leadership.isReady || leadership.term !== this.#term) throw notLeader(`term ${this.#term} has ended`)
   }
 }

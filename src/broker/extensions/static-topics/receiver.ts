@@ -5,7 +5,7 @@ import { decodeRecords } from '../../../message/record.ts'
 import { queueMoved } from '../../foundation/common/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { Recoveries } from '../../messaging/consume/recoveries.ts'
-import type { Command } from '../../foundation/common/ports.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
 import type { Deduplicator } from '../../messaging/deduplication/deduplicator.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { TimerSchedule } from '../../messaging/schedule/timer-schedule.ts'
@@ -27,9 +27,9 @@ type Steps = 'recallStaticMessage' | 'openQueueCopy' | 'copyQueueRecords' | 'cop
 
 export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, Steps> {
   const { staticTopics, queueHomes, queueCopier, counters } = deps
-  // Unlike `Proposals.command`, this never forwards the command to another leader, whose state the checks here have not
-  // seen.
-  const propose = (command: Command): Promise<unknown> => deps.proposals.commandWithRecords(command, [])
+  /** The checks of a step hold only in the term in which they were made, so its commands are bound to that term. */
+  const step = <Result>(move: Move, run: (proposals: Proposals) => Promise<Result>): Promise<Result> =>
+    queueCopier.exclusively(move, () => run(deps.terms.require().proposals))
 
   return {
     async recallStaticMessage({ owner, ...target }) {
@@ -40,12 +40,12 @@ export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, 
     },
 
     openQueueCopy: (move) =>
-      queueCopier.exclusively(move, async () => {
+      step(move, async (proposals) => {
         const { id, generation, start } = move
         // An `activateQueue` that timed out may still be waiting in the log. Let it apply first, or the restart would
         // empty a live queue.
-        await (start === undefined ? deps.leadership.readBarrier() : propose(queueHomeCommands.barrier()))
-        if (wasActivated(move)) return { isActive: true }
+        await (start === undefined ? deps.leadership.readBarrier() : proposals.command(queueHomeCommands.barrier()))
+        if (wasActivated(deps, move)) return { isActive: true }
         const { state = 'gone' } = queueHomes.holding(keyOfQueue(move)) ?? {}
         if (queueHomes.homeOf(move.topic, move.queueId) === undefined || (state !== 'gone' && state !== 'incoming')) {
           throw busy(`this group is not ready for queue ${move.queueId} of topic ${move.topic}`)
@@ -54,72 +54,79 @@ export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, 
         if (move.outlivesLog === true && config !== undefined) deps.retentionPolicy.check(config, undefined)
         if (start !== undefined) {
           queueCopier.requireRoom()
-          await propose(queueHomeCommands.restart(move, start, { id, state: 'incoming', generation }))
+          await proposals.command(queueHomeCommands.restart(move, start, { id, state: 'incoming', generation }))
         }
-        return { isActive: false, position: incoming(move) && (await queueCopier.position(move)) }
+        return { isActive: false, position: incoming(deps, move) && (await queueCopier.position(move)) }
       }),
 
     copyQueueRecords: (move) =>
       queueCopier.exclusively(move, async () => {
-        if (incoming(move) === undefined) throw queueMoved(move)
+        if (incoming(deps, move) === undefined) throw queueMoved(move)
         await queueCopier.append(move, decodeRecords(move.body), move)
         return counters.peek(move.topic, move.queueId)
       }),
 
     copyQueueState: (request) =>
-      queueCopier.exclusively(request, async () => {
+      step(request, async (proposals) => {
         const { attempt, page, rows } = request
-        await propose(queueHomeCommands.stage(request, attempt, page, rows))
-        requireDelivered(request, page + 1)
+        await proposals.command(queueHomeCommands.stage(request, attempt, page, rows))
+        requireDelivered(deps, request, page + 1)
         await deps.recoveries.raise(request.topic, request.base)
       }),
 
     activateQueue: (request) =>
-      queueCopier.exclusively(request, async () => {
-        if (wasActivated(request)) return
+      step(request, async (proposals) => {
+        if (wasActivated(deps, request)) return
         // A restart or a page that timed out may still be waiting in the log. Let it apply first, so that the checks
         // see the final row.
-        await propose(queueHomeCommands.barrier())
-        if (wasActivated(request)) return
-        requireDelivered(request, request.pages)
-        await propose(queueHomeCommands.set(request, { id: request.id, state: 'held', generation: request.generation }))
-        requireOpen()
+        await proposals.command(queueHomeCommands.barrier())
+        if (wasActivated(deps, request)) return
+        requireDelivered(deps, request, request.pages)
+        await proposals.command(
+          queueHomeCommands.set(request, { id: request.id, state: 'held', generation: request.generation }),
+        )
+        requireOpen(deps)
       }),
   }
+}
 
-  /**
-   * Refuses a queue while this group is closed for its removal, because the group has already reported that it is
-   * empty. If the move were confirmed, the source would drop its messages, and the removal would lose the only copy.
-   * Unconfirmed, the source serves the queue again after the removal.
-   */
-  function requireOpen(): void {
-    if (deps.drainTable.isClosed) throw busy('this group is being removed, and takes no queue')
-  }
+/**
+ * Refuses a queue while this group is closed for its removal, because the group has already reported that it is
+ * empty. If the move were confirmed, the source would drop its messages, and the removal would lose the only copy.
+ * Unconfirmed, the source serves the queue again after the removal.
+ */
+function requireOpen(deps: ReceiverDeps): void {
+  if (deps.drainTable.isClosed) throw busy('this group is being removed, and takes no queue')
+}
 
-  /**
-   * Whether the queue has already been activated for this move or a later one. Throws unless this group has the topic
-   * with the same id.
-   */
-  function wasActivated(move: Move): boolean {
-    const { topic, id, generation } = move
-    requireOpen()
-    if (queueHomes.adoption(topic)?.id !== id) throw busy(`this group does not have the static topic ${topic} yet`)
-    const holding = queueHomes.holding(keyOfQueue(move))
-    if (holding?.state === 'incoming' && holding.generation === generation) return false
-    return Math.max(holding?.generation ?? 0, staticTopics.queue(keyOfQueue(move), id)?.generation ?? 0) >= generation
-  }
+/**
+ * Whether the queue has already been activated for this move or a later one. Throws unless this group has the topic
+ * with the same id.
+ */
+function wasActivated(deps: ReceiverDeps, move: Move): boolean {
+  const { queueHomes, staticTopics } = deps
+  const { topic, id, generation } = move
+  requireOpen(deps)
+  if (queueHomes.adoption(topic)?.id !== id) throw busy(`this group does not have the static topic ${topic} yet`)
+  const holding = queueHomes.holding(keyOfQueue(move))
+  if (holding?.state === 'incoming' && holding.generation === generation) return false
+  return Math.max(holding?.generation ?? 0, staticTopics.queue(keyOfQueue(move), id)?.generation ?? 0) >= generation
+}
 
-  function incoming(move: Move): Holding | undefined {
-    const holding = queueHomes.holding(keyOfQueue(move))
-    const isOfMove = holding?.id === move.id && holding.generation === move.generation
-    return isOfMove && holding.state === 'incoming' ? holding : undefined
-  }
+function incoming({ queueHomes }: ReceiverDeps, move: Move): Holding | undefined {
+  const holding = queueHomes.holding(keyOfQueue(move))
+  const isOfMove = holding?.id === move.id && holding.generation === move.generation
+  return isOfMove && holding.state === 'incoming' ? holding : undefined
+}
 
-  function requireDelivered(move: Move & { readonly attempt: string; readonly end: number }, pages: number): void {
-    const { topic, queueId, attempt, end } = move
-    const holding = incoming(move)
-    if (holding?.attempt !== attempt || (holding.pages ?? 0) < pages || counters.peek(topic, queueId) !== end) {
-      throw busy(`the copy of queue ${queueId} of topic ${topic} is incomplete`)
-    }
+function requireDelivered(
+  deps: ReceiverDeps,
+  move: Move & { readonly attempt: string; readonly end: number },
+  pages: number,
+): void {
+  const { topic, queueId, attempt, end } = move
+  const holding = incoming(deps, move)
+  if (holding?.attempt !== attempt || (holding.pages ?? 0) < pages || deps.counters.peek(topic, queueId) !== end) {
+    throw busy(`the copy of queue ${queueId} of topic ${topic} is incomplete`)
   }
 }

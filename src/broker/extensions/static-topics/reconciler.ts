@@ -3,26 +3,25 @@
  * have changed, and runs at most one step at a time for each topic and queue.
  */
 
-import { Alarm } from '../../../lib/alarm.ts'
+import type { Alarm } from '../../../lib/alarm.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { MoveTurns } from './turns.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
-import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import { HERE, type Holding, queueHomeCommands } from './queue-homes.ts'
 import { QueueMove, type QueueMoveDeps } from './mover.ts'
 import { staticTopicOperations } from './operations.ts'
-import { keyOfQueue, STATIC_TOPICS_TABLE, type StaticQueue } from './static-topics.ts'
+import { keyOfQueue, type StaticQueue } from './static-topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
+import { deleteLocalTopic, type TopicDeletionDeps } from '../../management/admin/topics.ts'
+import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 
-export interface ReconcilerDeps extends QueueMoveDeps {
+export interface ReconcilerDeps extends QueueMoveDeps, TopicDeletionDeps {
   readonly polls: LongPolls
-  /** Deletes the topic in this group only. */
-  readonly deleteHere: (topic: string) => Promise<unknown>
 }
 
 type Step = () => Promise<unknown>
@@ -45,12 +44,12 @@ const RETRY_MAX_MS = 8_000
  */
 const startAfterLoss = (nowMs: number): number => Math.max(1, Math.floor(nowMs / 1_000) - 1.7e9) * 1e6
 
-export class Reconciler implements Lifecycle {
+export class Reconciler {
   /** By the key of their queue. */
   readonly moves = new Map<string, QueueMove>()
   /** Why the last step of a topic or queue failed. */
   readonly problems = new Map<string, string>()
-  readonly #deps: ReconcilerDeps
+  readonly #deps: InTerm<ReconcilerDeps>
   readonly #task: Task
   readonly #due = new Set<string>()
   readonly #running = new Map<string, Promise<void>>()
@@ -62,25 +61,34 @@ export class Reconciler implements Lifecycle {
   readonly #unregistered = new Set<string>()
   readonly #alarm: Alarm
   readonly #retryAlarm: Alarm
-  /** The term in which this node is the ready leader, or 0. */
-  #term = 0
 
-  constructor(deps: ReconcilerDeps) {
+  constructor(deps: InTerm<ReconcilerDeps>) {
     this.#deps = deps
-    this.#task = deps.tasks.define({ name: 'static-topics', isLeaderOnly: true })
-    this.#alarm = new Alarm(deps.clock, () => this.#run())
-    this.#retryAlarm = new Alarm(deps.clock, () => this.#retry())
-    deps.cluster.watch(STATIC_TOPICS_TABLE, (keys) => this.#changed(keys ?? this.#allKeys()))
-    deps.cluster.watch('brokerGroups', () => this.#mark(deps.staticTopics.byHome.get(deps.identity.brokerName)))
-    deps.cluster.beforeServing(async () => {
-      for (const key of this.#allKeys()) if (!key.includes('@')) await this.settle(key)
-    })
+    this.#task = deps.tasks.define({ name: 'static-topics' })
+    this.#alarm = deps.term.alarm(() => this.#run())
+    this.#retryAlarm = deps.term.alarm(() => this.#retry())
+    this.#mark(this.#allKeys())
+  }
+
+  /** `keys` is undefined if any row may have changed. */
+  definitionsChanged(keys: readonly string[] = this.#allKeys()): void {
+    // A new target, or the cancellation of a move, does not wait for the pause after a failure.
+    for (const key of keys) this.#failed.delete(key)
+    this.#changed(keys)
+  }
+
+  groupsChanged(): void {
+    this.#mark(this.#deps.staticTopics.byHome.get(this.#deps.identity.brokerName))
+  }
+
+  async settleAll(): Promise<void> {
+    for (const key of this.#allKeys()) if (!key.includes('@')) await this.settle(key)
   }
 
   /** Runs the steps of a topic now. Rejects if one fails. */
   async settle(topic: string): Promise<void> {
     for (;;) {
-      if (!this.#deps.leadership.isReady) throw notLeader('this node is not the leader')
+      this.#deps.term.check()
       const step = this.#running.has(topic) ? undefined : this.#topicStep(topic)
       const running = step === undefined ? this.#running.get(topic) : this.#start(topic, step)
       if (running === undefined) return
@@ -88,15 +96,6 @@ export class Reconciler implements Lifecycle {
       const problem = this.problems.get(topic)
       if (problem !== undefined) throw brokerError('BROKER_REJECTED', problem)
     }
-  }
-
-  roleChanged(): void {
-    const { leadership } = this.#deps
-    const term = leadership.isReady ? leadership.term : 0
-    if (term === this.#term) return
-    this.close()
-    this.#term = term
-    this.#mark(term === 0 ? [] : this.#allKeys())
   }
 
   applied(command: Command): void {
@@ -116,35 +115,17 @@ export class Reconciler implements Lifecycle {
     if (this.#deps.staticTopics.get(topic) !== undefined) this.#mark([topic])
   }
 
-  close(): void {
-    this.#term = 0
-    this.#alarm.cancel()
-    this.#retryAlarm.cancel()
-    for (const collection of [
-      this.#due,
-      this.#failed,
-      this.#pausesMs,
-      this.#waiting,
-      this.#unregistered,
-      this.problems,
-    ]) {
-      collection.clear()
-    }
-  }
-
   #allKeys(): string[] {
     return [...this.#deps.staticTopics.keys.slice(), ...this.#deps.queueHomes.keys()]
   }
 
   #changed(keys: readonly string[]): void {
-    if (this.#term === 0) return
     const topics = new Set(keys.map((key) => keyParts(key)[0]))
     for (const topic of topics) this.#unregistered.add(topic)
     this.#mark([...topics, ...keys])
   }
 
   #mark(keys: readonly string[]): void {
-    if (this.#term === 0) return
     for (const key of keys) this.#due.add(key)
     if (this.#due.size > 0) this.#runSoon()
   }
@@ -171,7 +152,7 @@ export class Reconciler implements Lifecycle {
   }
 
   #runSoon(): void {
-    if (this.#term !== 0) this.#alarm.fireBy(this.#deps.clock.monotonicMs())
+    this.#alarm.fireBy(this.#deps.clock.monotonicMs())
   }
 
   #isMoving(key: string): boolean {
@@ -204,7 +185,6 @@ export class Reconciler implements Lifecycle {
     const { queueHomes, clock } = this.#deps
     const failed = (error: unknown): void => {
       this.#task.failed(error, key)
-      if (this.#term === 0) return
       this.problems.set(key, errorMessage(error))
       const lastMs = queueHomes.holding(key)?.state === 'sealed' ? (this.#pausesMs.get(key) ?? 0) : 0
       const pauseMs = Math.min(RETRY_MAX_MS, 2 * lastMs || RETRY_MS)
@@ -230,14 +210,16 @@ export class Reconciler implements Lifecycle {
   }
 
   #topicStep(topic: string): Step | undefined {
-    const { staticTopics, queueHomes, topics, store, identity, deleteHere } = this.#deps
+    const { staticTopics, queueHomes, topics, store, identity } = this.#deps
     const defined = staticTopics.get(topic)
     const adoption = queueHomes.adoption(topic)
     if (staticTopics.live(topic) === undefined) this.#unregistered.delete(topic)
     // A topic whose definition is missing is not deleted here. The definition may be missing only because a group with
     // outdated metadata has taken over as the metadata group.
     if (defined === undefined || defined.id < (adoption?.id ?? 0) || this.#failed.has(topic)) return undefined
-    if (adoption !== undefined && (defined.isDeleted || defined.id > adoption.id)) return () => deleteHere(topic)
+    if (adoption !== undefined && (defined.isDeleted || defined.id > adoption.id)) {
+      return () => deleteLocalTopic(this.#deps, topic, BROKER_OWNER)
+    }
     if (defined.isDeleted) return undefined
     if (adoption?.version !== defined.version) {
       const hasMessages = (queueId: number): boolean => (store.queueBounds(topic, queueId)?.max ?? 0) > 0
@@ -250,14 +232,14 @@ export class Reconciler implements Lifecycle {
         return () => Promise.reject(brokerError('BROKER_ILLEGAL_OPERATION', problem))
       }
       return async () => {
-        await this.#propose(queueHomeCommands.adopt(defined, identity.brokerName))
+        await this.#deps.proposals.command(queueHomeCommands.adopt(defined, identity.brokerName))
         this.#changed([topic, ...staticTopics.keys.withPrefix(`${topic}@`)])
       }
     }
     if (!this.#unregistered.has(topic)) return undefined
     return async () => {
       this.#unregistered.delete(topic)
-      await this.#propose(topics.commands.touch(topic)).catch((error: unknown) => {
+      await this.#deps.proposals.command(topics.commands.touch(topic)).catch((error: unknown) => {
         this.#unregistered.add(topic)
         throw error
       })
@@ -273,7 +255,8 @@ export class Reconciler implements Lifecycle {
     const isHome = home === identity.brokerName
     const holding = queueHomes.holding(key)
     const { state = isHome && listed.generation === 0 ? 'held' : 'gone', generation = 0, peer = '' } = holding ?? {}
-    const set = (changed: Omit<Holding, 'id'>) => () => this.#propose(queueHomeCommands.set(queue, { id, ...changed }))
+    const set = (changed: Omit<Holding, 'id'>) => () =>
+      this.#deps.proposals.command(queueHomeCommands.set(queue, { id, ...changed }))
 
     // The queue is sealed but no move is running, so the move has failed or the leader has changed. Reopen it at once,
     // without the retry delay.
@@ -323,7 +306,7 @@ export class Reconciler implements Lifecycle {
     const held = { id, state: 'held', generation } as const
     const hasMessages = holding?.state === 'held' || holding?.state === 'released'
     const wasCopied = holding?.state === 'incoming' && holding.generation === generation
-    if (hasMessages || wasCopied) return void (await this.#propose(queueHomeCommands.set(queue, held)))
+    if (hasMessages || wasCopied) return void (await this.#deps.proposals.command(queueHomeCommands.set(queue, held)))
     const start = startAfterLoss(clock.nowMs())
     await queueCopier.exclusively(queue, () => this.#restart(queue, holding, start, held))
     log.error(
@@ -350,13 +333,9 @@ export class Reconciler implements Lifecycle {
    */
   async #restart(queue: Queue, expected: Holding | undefined, start: number, holding: Holding): Promise<void> {
     const { queueHomes } = this.#deps
-    await this.#propose(queueHomeCommands.barrier())
+    await this.#deps.proposals.command(queueHomeCommands.barrier())
     if (queueHomes.holding(keyOfQueue(queue)) === expected && queueHomes.adoption(queue.topic)?.id === holding.id) {
-      await this.#propose(queueHomeCommands.restart(queue, start, holding))
+      await this.#deps.proposals.command(queueHomeCommands.restart(queue, start, holding))
     }
-  }
-
-  #propose(command: Command): Promise<unknown> {
-    return this.#deps.proposals.commandWithRecords(command, [])
   }
 }

@@ -28,8 +28,4 @@ export class MoveTurns {
   targets(): Iterable<string> {
     return this.#waiting.keys()
   }
-
-  clear(): void {
-    this.#waiting.clear()
-  }
 }
