@@ -127,14 +127,13 @@ export class Placements implements TopicLocator {
    */
   async changing<Result>(name: PlacementName, change: () => Promise<Result>): Promise<Result> {
     this.require(name, 'write')
-    const running = this.#running.get(name) ?? new Set()
-    const { leadership } = this.#deps
-    const { term } = leadership
+    const running = this.#running.getOrInsertComputed(name, () => new Set())
+    const term = this.#deps.terms.current
     const result = change()
-    this.#running.set(name, running.add(result))
+    running.add(result)
     try {
       const value = await result
-      if ((leadership.isReady && leadership.term === term) || this.allows(name, 'write')) return value
+      if (term?.isCurrent === true || this.allows(name, 'write')) return value
       // The command may have been forwarded to a new leader that had already copied the state.
       throw brokerError('BROKER_OUTCOME_UNKNOWN', `the ${name.toUpperCase()} state moved during the request`)
     } finally {

@@ -6,10 +6,11 @@ import type { Holdings } from '../protocol-state/placement-holdings.ts'
 import { type MoveTargetDeps, moveTargetHandlers } from './move-target.ts'
 import { Mover, type MoverDeps } from './mover.ts'
 import { stateMoveOperations } from './operations.ts'
-import { placementCommands } from '../protocol-state/placement-table.ts'
+import { PLACEMENT_TABLE, placementCommands } from '../protocol-state/placement-table.ts'
 import { PLACEMENT_NAMES } from '../protocol-state/shapes.ts'
 import { trusted } from '../../foundation/common/commands.ts'
 import { QueueState, type QueueStateDeps } from '../../messaging/queue-state/queue-state.ts'
+import { whileLeading } from '../../foundation/tasks/terms.ts'
 
 export type StateMoveDeps = Omit<MoverDeps, 'queueState'> & MoveTargetDeps & QueueStateDeps
 
@@ -30,11 +31,11 @@ export const stateMoveFeature = defineFeature({
     return {}
   },
   services(deps: StateMoveDeps) {
-    const copier = deps.queueCopier
-    return {
-      stateMover: deps.listen(new Mover({ ...deps, queueState: new QueueState(deps) }, copier)),
-      stateMoveTarget: moveTargetHandlers(deps, copier),
-    }
+    const stateMover = whileLeading({ ...deps, queueState: new QueueState(deps) }, Mover)
+    const wake = (): void => stateMover.current?.wake()
+    for (const table of [PLACEMENT_TABLE, deps.brokerGroups.name]) deps.cluster.watch(table, wake)
+    deps.placements.onFirstUse = wake
+    return { stateMover, stateMoveTarget: moveTargetHandlers(deps) }
   },
   handlers: ({ placements, stateMover, stateMoveTarget, brokerGroups, proposals }) => ({
     ...stateMoveTarget,
@@ -51,7 +52,7 @@ export const stateMoveFeature = defineFeature({
         name,
         ...placements.listed(name),
         state: placements.holdingOf(name).state,
-        problem: stateMover.problemOf(name),
+        problem: stateMover.current?.problemOf(name),
       })),
     }),
     findHolder: ({ name }) => placements.holderOf(name),
@@ -62,7 +63,7 @@ export const stateMoveFeature = defineFeature({
   }),
   remains: ({ placements, stateMover }) =>
     PLACEMENT_NAMES.map((name) => {
-      const problem = stateMover.problemOf(name)
+      const problem = stateMover.current?.problemOf(name)
       return {
         kind: 'placements',
         name,

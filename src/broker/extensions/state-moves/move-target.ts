@@ -5,7 +5,6 @@ import type { Foundation } from '../../foundation/foundation.ts'
 import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import { chargedTo, type Command } from '../../foundation/common/ports.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
-import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import { holdingCommands, type Holdings } from '../protocol-state/placement-holdings.ts'
 import type { StateMoveHandlers } from './operations.ts'
 import type { Placements } from '../protocol-state/placements.ts'
@@ -25,27 +24,27 @@ export interface Move {
   readonly attempt: Attempt
 }
 
-export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
-  const { holdings, placements, topics, proposals, leadership } = deps
-  const { brokerName } = deps.options
+export function moveTargetHandlers(deps: MoveTargetDeps) {
+  const { holdings, topics, proposals, leadership, queueCopier: copier } = deps
 
   return {
     async beginPlacementMove(move) {
       copier.requireRoom()
-      if (holdings.get(move.name)?.epoch !== move.epoch) await startReceiving(move)
-      await propose(holdingCommands.attempt(move))
-      return { cursor: receiving(move).cursor ?? '' }
+      if (holdings.get(move.name)?.epoch !== move.epoch) await startReceiving(deps, move)
+      await propose(deps, holdingCommands.attempt(move))
+      return { cursor: receiving(deps, move).cursor ?? '' }
     },
 
     preparePlacedTopic({ config, owner, restartAt, base, ...move }) {
       const { topicName: topic, attributes } = config
       const queue = { topic, queueId: 0 }
       return copier.exclusively(queue, async () => {
-        receiving(move, topic)
+        receiving(deps, move, topic)
         const changes = Object.fromEntries(Object.entries(attributes).map(([key, value]) => [`+${key}`, value]))
         // The update is proposed even if it changes nothing. Once the update is applied, so are the pending steps of
         // any earlier attempt, and the position that is returned is final.
         await propose(
+          deps,
           restartAt === undefined
             ? chargedTo(owner, topics.commands.update([config], [changes]))
             : holdingCommands.restartQueue({ ...queue, queueOffset: restartAt }),
@@ -58,82 +57,83 @@ export function moveTargetHandlers(deps: MoveTargetDeps, copier: QueueCopier) {
     copyPlacedMessages({ topic, body, span, ...move }) {
       const queue = { topic, queueId: 0 }
       return copier.exclusively(queue, () => {
-        receiving(move, topic)
+        receiving(deps, move, topic)
         return topics.has(topic) ? copier.append(queue, decodeRecords(body), span) : Promise.resolve(false)
       })
     },
 
     async copyPlacedRows(part) {
-      receiving(part)
+      receiving(deps, part)
       return proposals.command(holdingCommands.import(part))
     },
 
     async completePlacementMove(move) {
       await leadership.readBarrier()
       const own = holdings.get(move.name)
-      if ((own?.epoch ?? -1) < move.epoch) throw notReceiving(move)
+      if ((own?.epoch ?? -1) < move.epoch) throw notReceiving(deps, move)
       if (own?.epoch !== move.epoch || own.state !== 'receiving') return
-      await change(move.name, 'held', move.epoch)
+      await change(deps, move.name, 'held', move.epoch)
     },
   } satisfies Partial<StateMoveHandlers>
+}
 
-  async function startReceiving({ name, epoch }: Move): Promise<void> {
-    await leadership.readBarrier()
-    const own = holdings.get(name)
-    if (own?.epoch === epoch) return
-    // A valid move has the epoch that follows the one in the cluster-wide table. Otherwise this group's copy of that
-    // table is behind, or the request is a late one of a move that its source has cancelled.
-    if (deps.placementTable.get(name)?.epoch !== epoch - 1) {
-      throw busy(`${brokerName} does not have the current cluster-wide metadata`)
-    }
-    if (own !== undefined && own.state !== 'vacant') throw busy(`${brokerName} has not discarded an earlier copy yet`)
-    const used = placements.topicsOf(name).find((topic) => (deps.store.queueBounds(topic, 0)?.max ?? 0) > 0)
-    if (used !== undefined) throw inTheWay(used)
-    const [leftover] = holdings.movable(name).leftovers?.keys() ?? []
-    if (leftover === undefined) return change(name, 'receiving', epoch)
-    // This group has rows of its own from before it joined the cluster. No client has been able to reach them since, so
-    // they are discarded.
-    await change(name, 'discarding', epoch - 1)
-    throw busy(`${brokerName} has not discarded its own state yet`)
+async function startReceiving(deps: MoveTargetDeps, { name, epoch }: Move): Promise<void> {
+  const { holdings, placements, leadership } = deps
+  const { brokerName } = deps.options
+  await leadership.readBarrier()
+  const own = holdings.get(name)
+  if (own?.epoch === epoch) return
+  // A valid move has the epoch that follows the one in the cluster-wide table. Otherwise this group's copy of that
+  // table is behind, or the request is a late one of a move that its source has cancelled.
+  if (deps.placementTable.get(name)?.epoch !== epoch - 1) {
+    throw busy(`${brokerName} does not have the current cluster-wide metadata`)
   }
+  if (own !== undefined && own.state !== 'vacant') throw busy(`${brokerName} has not discarded an earlier copy yet`)
+  const used = placements.topicsOf(name).find((topic) => (deps.store.queueBounds(topic, 0)?.max ?? 0) > 0)
+  if (used !== undefined) throw inTheWay(deps, used)
+  const [leftover] = holdings.movable(name).leftovers?.keys() ?? []
+  if (leftover === undefined) return change(deps, name, 'receiving', epoch)
+  // This group has rows of its own from before it joined the cluster. No client has been able to reach them since, so
+  // they are discarded.
+  await change(deps, name, 'discarding', epoch - 1)
+  throw busy(`${brokerName} has not discarded its own state yet`)
+}
 
-  /**
-   * Unlike `Proposals.command`, this never forwards the command to a later leader, where the caller's checks may not
-   * hold.
-   */
-  function propose(command: Command): Promise<unknown> {
-    return proposals.commandWithRecords(command, [])
-  }
+/**
+ * Unlike `Proposals.command`, this never forwards the command to a later leader, where the caller's checks may not
+ * hold.
+ */
+function propose({ proposals }: MoveTargetDeps, command: Command): Promise<unknown> {
+  return proposals.commandWithRecords(command, [])
+}
 
-  function notReceiving({ name, epoch }: Omit<Move, 'attempt'>): Error {
-    return brokerError(
-      'BROKER_ILLEGAL_OPERATION',
-      `${brokerName} is not receiving this copy of ${name} (epoch ${epoch})`,
-    )
-  }
+function notReceiving({ options: { brokerName } }: MoveTargetDeps, { name, epoch }: Omit<Move, 'attempt'>): Error {
+  return brokerError('BROKER_ILLEGAL_OPERATION', `${brokerName} is not receiving this copy of ${name} (epoch ${epoch})`)
+}
 
-  /** Throws unless the move is in progress here, and `topic` is a part of it. */
-  function receiving(move: Move, topic?: string) {
-    const { name, epoch, attempt } = move
-    const own = holdings.get(name)
-    if (own?.state !== 'receiving' || own.epoch !== epoch || compareAttempts(attempt, own.attempt) !== 0) {
-      throw notReceiving(move)
-    }
-    if (topic !== undefined && holdings.placementOf(topic) !== name) throw inTheWay(topic)
-    return own
+/** Throws unless the move is in progress here, and `topic` is a part of it. */
+function receiving(deps: MoveTargetDeps, move: Move, topic?: string) {
+  const { holdings } = deps
+  const { name, epoch, attempt } = move
+  const own = holdings.get(name)
+  if (own?.state !== 'receiving' || own.epoch !== epoch || compareAttempts(attempt, own.attempt) !== 0) {
+    throw notReceiving(deps, move)
   }
+  if (topic !== undefined && holdings.placementOf(topic) !== name) throw inTheWay(deps, topic)
+  return own
+}
 
-  async function change(name: PlacementName, state: HoldingState, epoch: number): Promise<void> {
-    const command = holdings.commandToChange(name, {
-      state,
-      epoch,
-      origin: placements.listed(name).origin,
-      target: brokerName,
-    })
-    if (!(await proposals.command(command))) throw busy(`the placement ${name} changed in the meantime`)
-  }
+async function change(deps: MoveTargetDeps, name: PlacementName, state: HoldingState, epoch: number): Promise<void> {
+  const { holdings, placements, proposals, options } = deps
+  const command = holdings.commandToChange(name, {
+    state,
+    epoch,
+    origin: placements.listed(name).origin,
+    target: options.brokerName,
+  })
+  if (!(await proposals.command(command))) throw busy(`the placement ${name} changed in the meantime`)
+}
 
-  function inTheWay(topic: string): Error {
-    return brokerError('BROKER_ILLEGAL_OPERATION', `${brokerName} has its own topic ${topic}; delete it in that group`)
-  }
+function inTheWay({ options: { brokerName } }: MoveTargetDeps, topic: string): Error {
+  return brokerError('BROKER_ILLEGAL_OPERATION', `${brokerName} has its own topic ${topic}; delete it in that group`)
 }

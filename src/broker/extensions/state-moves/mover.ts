@@ -6,20 +6,19 @@
  * it (`HoldingState`). Finally the target reports itself to the metadata group, which is needed only to start a move
  * and to record its end.
  */
-import { Alarm } from '../../../lib/alarm.ts'
+import type { Alarm } from '../../../lib/alarm.ts'
 import { errorMessage } from '../../../lib/errors.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import { dropExcessDependents } from '../../foundation/limits/dependents.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import { type Holding, holdingCommands } from '../protocol-state/placement-holdings.ts'
 import { stateMoveOperations } from './operations.ts'
-import { PLACEMENT_TABLE, placementCommands, type PlacementTable } from '../protocol-state/placement-table.ts'
+import { placementCommands, type PlacementTable } from '../protocol-state/placement-table.ts'
 import { PLACEMENT_NAMES, type PlacementName } from '../protocol-state/shapes.ts'
 import { forEachTopic, StateCopy, type StateCopyDeps } from './state-copy.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 
 export interface MoverDeps extends StateCopyDeps {
   readonly placementTable: PlacementTable
@@ -50,60 +49,37 @@ const DISCARDED_KEY_BYTES_MAX = 256 * 1024
  */
 const FORCED_EPOCHS = 3
 
-export class Mover implements Lifecycle {
-  readonly #deps: MoverDeps
-  readonly #copier: QueueCopier
+export class Mover {
+  readonly #deps: InTerm<MoverDeps>
   readonly #alarm: Alarm
   readonly #task: Task
   readonly #progress = new Map(PLACEMENT_NAMES.map((name): [PlacementName, Progress] => [name, { isRunning: false }]))
   #attempts = 0
-  #isClosed = false
 
-  constructor(deps: MoverDeps, copier: QueueCopier) {
+  constructor(deps: InTerm<MoverDeps>) {
     this.#deps = deps
-    this.#copier = copier
-    this.#task = deps.tasks.define({ name: 'protocol-state-moves', isLeaderOnly: true })
-    this.#alarm = new Alarm(deps.clock, () =>
-      this.#progress.forEach((progress, name) => void this.#run(name, progress)),
-    )
-    for (const table of [PLACEMENT_TABLE, deps.brokerGroups.name]) deps.cluster.watch(table, () => this.#wake())
-    deps.placements.onFirstUse = () => this.#wake()
+    this.#task = deps.tasks.define({ name: 'protocol-state-moves' })
+    this.#alarm = deps.term.alarm(() => this.#progress.forEach((progress, name) => void this.#run(name, progress)))
+    this.wake()
   }
 
   problemOf(name: PlacementName): string | undefined {
     return this.#progress.get(name)?.problem
   }
 
-  roleChanged(): void {
-    for (const progress of this.#progress.values()) {
-      progress.problem = undefined
-      progress.stalledSinceMs = undefined
-    }
-    this.#wake()
-  }
-
   applied(command: Command): void {
-    if (holdingCommands.change.is(command)) this.#wake()
+    if (holdingCommands.change.is(command)) this.wake()
   }
 
-  close(): void {
-    this.#isClosed = true
-    this.#alarm.cancel()
-  }
-
-  get #isActive(): boolean {
-    return this.#deps.leadership.isReady && !this.#isClosed
-  }
-
-  #wake(delayMs = 0): void {
-    if (this.#isActive) this.#alarm.fireBy(this.#deps.clock.monotonicMs() + delayMs)
+  wake(delayMs = 0): void {
+    this.#alarm.fireBy(this.#deps.clock.monotonicMs() + delayMs)
   }
 
   async #run(name: PlacementName, progress: Progress): Promise<void> {
     if (progress.isRunning) return
     progress.isRunning = true
     try {
-      while (this.#isActive) {
+      while (this.#deps.term.isCurrent) {
         const step = this.#decide(name) ?? this.#step(name, progress)
         if (step === undefined) break
         await step
@@ -113,7 +89,7 @@ export class Mover implements Lifecycle {
     } catch (error) {
       progress.problem = errorMessage(error)
       this.#task.failed(error, name)
-      this.#wake(RETRY_MS)
+      this.wake(RETRY_MS)
     }
     progress.isRunning = false
   }
@@ -201,19 +177,13 @@ export class Mover implements Lifecycle {
 
     const isStalled = clock.monotonicMs() - (progress.stalledSinceMs ?? Infinity) > STALL_MS
     if (row.target !== target || isStalled) return change({ state: 'held', epoch: epoch + 1, target: brokerName })
-    const { term } = this.#deps.leadership
-    const copy = new StateCopy(
-      this.#deps,
-      this.#copier,
-      { name, epoch, target, attempt: [term, ++this.#attempts] },
-      () => {
-        this.#deps.log.debug({ placement: name, state }, 'copied a page of a placement')
-        progress.problem = undefined
-        progress.stalledSinceMs = undefined
-        const isCurrent = this.#isActive && this.#deps.leadership.term === term && holdings.get(name)?.epoch === epoch
-        return isCurrent && placementTable.get(name)?.target === target
-      },
-    )
+    const { term } = this.#deps
+    const copy = new StateCopy(this.#deps, { name, epoch, target, attempt: [term.number, ++this.#attempts] }, () => {
+      this.#deps.log.debug({ placement: name, state }, 'copied a page of a placement')
+      progress.problem = undefined
+      progress.stalledSinceMs = undefined
+      return term.isCurrent && holdings.get(name)?.epoch === epoch && placementTable.get(name)?.target === target
+    })
     if (state === 'copying') return copy.copyAhead().then(() => change({ state: 'sealed' }))
     return copy.copyRest().then(
       () => change({ state: 'released' }),
@@ -247,11 +217,7 @@ export class Mover implements Lifecycle {
     if (holdings.get(name)?.state !== 'discarding') await this.#change(name, placements.holdingOf(name))
     await forEachTopic(placements.topicsOf(name), async (topic) => {
       await dropExcessDependents(this.#deps, ['topic', topic], BROKER_OWNER)
-      // Unlike `command`, `commandWithRecords` is never forwarded to a later leader, which may already be receiving the
-      // topic again.
-      if (holdings.get(name)?.state === 'discarding') {
-        await proposals.commandWithRecords(topics.commands.delete(topic, []), [])
-      }
+      if (holdings.get(name)?.state === 'discarding') await proposals.command(topics.commands.delete(topic, []))
     })
     let keys: string[] = []
     let bytes = 0

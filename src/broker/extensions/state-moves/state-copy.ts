@@ -7,7 +7,6 @@ import type { Foundation } from '../../foundation/foundation.ts'
 import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
-import type { QueueCopier } from '../../foundation/replication/queue-copier.ts'
 import { holdingCommands, type Holdings, type MovedRow, QUEUE_ROW } from '../protocol-state/placement-holdings.ts'
 import { stateMoveOperations } from './operations.ts'
 import type { Placements } from '../protocol-state/placements.ts'
@@ -29,20 +28,13 @@ const TAIL_MESSAGES = 1_000
 
 export class StateCopy {
   readonly #deps: StateCopyDeps
-  readonly #copier: QueueCopier
   readonly #move: Move
   readonly #target: string
   readonly #progressed: () => boolean
 
   /** `progressed` is called after each page, and returns whether the move is still wanted. */
-  constructor(
-    deps: StateCopyDeps,
-    copier: QueueCopier,
-    { target, ...move }: Move & { readonly target: string },
-    progressed: () => boolean,
-  ) {
+  constructor(deps: StateCopyDeps, { target, ...move }: Move & { readonly target: string }, progressed: () => boolean) {
     this.#deps = deps
-    this.#copier = copier
     this.#move = move
     this.#target = target
     this.#progressed = progressed
@@ -63,7 +55,7 @@ export class StateCopy {
     await placements.changesEnded(this.#move.name)
     // The queues already refuse writes. This empty command waits for the changes that were proposed before they were
     // closed.
-    await proposals.commandWithRecords(holdingCommands.sealQueue({ topic: '', queueId: 0 }), [])
+    await proposals.command(holdingCommands.sealQueue({ topic: '', queueId: 0 }))
     const { cursor } = await this.#begin()
     if (cursor === '') await this.#forEachTopic((config) => this.#copyTopic(config, 0))
     await this.#copyRows(cursor)
@@ -83,7 +75,7 @@ export class StateCopy {
 
   /** Copies until at most `leftMax` messages are left. */
   async #copyTopic(config: TopicConfig, leftMax: number): Promise<void> {
-    const { otherGroups, store, owners } = this.#deps
+    const { otherGroups, queueCopier, store, owners } = this.#deps
     const { topicName: topic } = config
     const queue = { topic, queueId: 0 }
     const bounds = () => store.queueBounds(topic, 0) ?? { min: 0, max: 0 }
@@ -92,9 +84,9 @@ export class StateCopy {
     const prepare = (restartAt?: number) =>
       otherGroups.call(this.#target, stateMoveOperations.preparePlacedTopic, { ...request, restartAt })
     let position = await prepare()
-    if (!(await this.#copier.continues(queue, position))) position = await prepare(bounds().min)
+    if (!(await queueCopier.continues(queue, position))) position = await prepare(bounds().min)
     for (let { end } = position; bounds().max - end > leftMax;) {
-      const page = await this.#copier.read(queue, end)
+      const page = await queueCopier.read(queue, end)
       const isStored =
         page !== undefined &&
         (await otherGroups.call(this.#target, stateMoveOperations.copyPlacedMessages, {
