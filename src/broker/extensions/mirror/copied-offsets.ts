@@ -247,10 +247,11 @@ export class CopiedOffsetsService implements Lifecycle {
   }
 
   async #prune(): Promise<void> {
-    const { copiedOffsets, proposals, clock } = this.#deps
+    const { copiedOffsets, terms, clock } = this.#deps
+    const { proposals } = terms.require()
     const ifObsolete = (key: string): string | undefined => (copiedOffsets.isObsolete(key) ? key : undefined)
     for (const keys of chunksOf(await collectPaced(clock, copiedOffsets.keys(), ifObsolete, 2), KEYS_PER_COMMAND)) {
-      await proposals.commandWithRecords(copiedOffsetCommands.prune(keys), [])
+      await proposals.command(copiedOffsetCommands.prune(keys))
     }
   }
 }

@@ -8,6 +8,7 @@ import type { PreparedSend } from '../../messaging/produce/prepared-send.ts'
 import { onlyWhile } from '../../foundation/api/operation.ts'
 import { whileEither } from '../../foundation/common/scopes.ts'
 import { QueueState, type QueueStateDeps } from '../../messaging/queue-state/queue-state.ts'
+import { type Leading, whileLeading } from '../../foundation/tasks/terms.ts'
 import { CopiedOffsets, type CopiedOffsetsDeps, CopiedOffsetsService } from './copied-offsets.ts'
 import { FencedSource } from './fenced-source.ts'
 import { type MirrorHandlerDeps, mirrorHandlers, mirrorInterceptors } from './handlers.ts'
@@ -16,9 +17,9 @@ import { mirrorOperations } from './operations.ts'
 import { MirroredQueues } from './queue-history.ts'
 import { earlyQueue, stagedHolds, stagingQueue } from './staging.ts'
 import { ClosedTopics, type ClosedTopicsDeps, isOpened, type Mirror, Mirrors } from './tables.ts'
-import { type MirrorDeps, MirrorRunner } from './runner.ts'
+import { type MirrorDeps, MirrorRunner, progressOf } from './runner.ts'
 
-type Reporting = Pick<MirrorDeps, 'mirrors' | 'leadership'> & { readonly mirrorRunner: MirrorRunner }
+type Reporting = Pick<MirrorDeps, 'mirrors' | 'leadership'> & { readonly mirrorRunner: Leading<MirrorRunner> }
 
 const gauge = (name: string, help: string, valueOf: (progress: MirrorProgress) => number): MetricFamily<Reporting> => ({
   name,
@@ -28,7 +29,7 @@ const gauge = (name: string, help: string, valueOf: (progress: MirrorProgress) =
     mirrors
       .all()
       .filter((mirror) => leadership.isReady && !isOpened(mirror))
-      .map((mirror) => ({ labels: { mirror: mirror.name }, value: valueOf(mirrorRunner.progressOf(mirror)) })),
+      .map((mirror) => ({ labels: { mirror: mirror.name }, value: valueOf(progressOf(mirrorRunner.current, mirror)) })),
 })
 
 export const mirrorFeature = defineFeature({
@@ -66,8 +67,8 @@ export const mirrorFeature = defineFeature({
     })
     deps.positions.expectForeignWhile(() => mirrors.all().some(isOpened))
     listen(new CopiedOffsetsService(deps))
-    const fencedSource = new FencedSource(deps)
-    return { mirrorRunner: listen(new MirrorRunner({ ...deps, fencedSource })), fencedSource: listen(fencedSource) }
+    const fencedSource = whileLeading(deps, FencedSource)
+    return { mirrorRunner: whileLeading({ ...deps, fencedSource }, MirrorRunner), fencedSource }
   },
   handlers: (deps: MirrorHandlerDeps) => mirrorHandlers(deps),
   interceptors: (deps) => onlyWhile(deps.closedTopics.scope, mirrorInterceptors(deps)),

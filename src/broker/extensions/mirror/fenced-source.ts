@@ -13,12 +13,11 @@ import { RETRY_TOPIC_PREFIX, retryTopic, SystemTopic } from '../../../message/to
 import type { RequestOf, ResultOf } from '../../foundation/api/operation.ts'
 import { dataBytes } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Command } from '../../foundation/common/ports.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import { isRetryOf, type RetryTables } from '../../messaging/consume/retry-topics.ts'
 import { offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
-import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { type DelayLevels, delayQueueId, highestLevel } from '../../messaging/schedule/delay-levels.ts'
 import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
@@ -34,6 +33,7 @@ import { type ClosedTopics, mirrorCommands, MIRRORS_MAX, selects } from './table
 import { poppedTopicOf } from '../../../message/pop-retries.ts'
 import { popChanges, type PoppedBatches, popCommands } from '../../messaging/pop/popped-batches.ts'
 import { orderChanges } from '../../messaging/pop/ordered-pops.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 
 export interface FencedSourceDeps extends Foundation, RetryTables {
   readonly poppedBatches: PoppedBatches
@@ -62,7 +62,7 @@ const READ = { maxCount: 256, maxBytes: 512 * 1024 }
 const RETIREMENT_PASSES = 10
 
 export class FencedSource {
-  readonly #deps: FencedSourceDeps
+  readonly #deps: InTerm<FencedSourceDeps>
   /**
    * By the id of a fence, its read in progress. The cursor changes with each page, so that a lost page is never
    * skipped.
@@ -72,12 +72,8 @@ export class FencedSource {
   )
   readonly #retirements = new Semaphore(1)
 
-  constructor(deps: FencedSourceDeps) {
+  constructor(deps: InTerm<FencedSourceDeps>) {
     this.#deps = deps
-  }
-
-  roleChanged(): void {
-    this.#readings.clear()
   }
 
   async fence(id: string, name: string, names: readonly string[], isDryRun: boolean): Promise<void> {
@@ -96,8 +92,8 @@ export class FencedSource {
       }
     }
     if (isDryRun) return
-    await this.#propose(mirrorCommands.close({ kind: 'fence', id, name }, names))
-    await this.#propose(mirrorCommands.barrier())
+    await this.#deps.proposals.command(mirrorCommands.close({ kind: 'fence', id, name }, names))
+    await this.#deps.proposals.command(mirrorCommands.barrier())
     await commits.flushed()
   }
 
@@ -106,7 +102,7 @@ export class FencedSource {
     const topics = [...this.#deps.closedTopics.fences()].flatMap(([topic, fence]) =>
       fence.name === name && fence.id === (id ?? fence.id) ? topic : [],
     )
-    for (const chunk of chunksOf(topics, 1_000)) await this.#propose(mirrorCommands.open(chunk))
+    for (const chunk of chunksOf(topics, 1_000)) await this.#deps.proposals.command(mirrorCommands.open(chunk))
     return topics.length
   }
 
@@ -117,8 +113,7 @@ export class FencedSource {
   }: RequestOf<typeof mirrorOperations.readFencedPending>): Promise<
     ResultOf<typeof mirrorOperations.readFencedPending>
   > {
-    const { leadership, uniqueId } = this.#deps
-    const { term } = leadership
+    const { leadership, term, uniqueId } = this.#deps
     const id = unfenced === undefined ? fenceId : `preview of ${fenceId}`
     const reading = this.#readings.get(id)
     if (cursor !== undefined && cursor !== reading?.cursor) throw busy('the read has been interrupted; begin again')
@@ -127,8 +122,7 @@ export class FencedSource {
     await leadership.readBarrier()
     const items = []
     for (let bytes = 0; bytes < PAGE_BYTES;) {
-      const { done, value } = await pending.next()
-      if (!leadership.isReady || leadership.term !== term) throw notLeader('leadership changed during the read')
+      const { done, value } = await term.wait(pending.next())
       if (done === true) return { items }
       const item = 'queue' in value ? value : { record: recordOf(value.message).toString('base64'), dueMs: value.dueMs }
       items.push(item)
@@ -146,12 +140,12 @@ export class FencedSource {
   retire(id: string): Promise<void> {
     if (!this.#retirements.isIdle) throw busy('pending messages are being dropped; retry later')
     return this.#retirements.run(async () => {
-      const { closedTopics, schedule, leadership } = this.#deps
+      const { closedTopics, schedule, leadership, term } = this.#deps
       const isFenced = this.#isFencedBy(id)
       await leadership.readBarrier()
       const fenced = closedTopics.topicsOf(id).filter(isFenced)
       if (fenced.length === 0) return
-      for (const chunk of chunksOf(fenced, 100)) await this.#propose(mirrorCommands.forgetPops(chunk))
+      for (const chunk of chunksOf(fenced, 100)) await this.#deps.proposals.command(mirrorCommands.forgetPops(chunk))
       await this.#forgetPoppedRetries(isFenced)
       await this.#skipRetries(isFenced)
       for (let pass = 0; pass < RETIREMENT_PASSES; pass++) {
@@ -167,7 +161,7 @@ export class FencedSource {
         }
         await Promise.all(ends)
         await schedule.moveAll({
-          isWanted: () => leadership.isReady,
+          isWanted: () => term.isCurrent,
           prepare: () => Promise.resolve(),
           move: (message) => (isDestinedFor(isFenced, message) ? undefined : KEEP),
         })
@@ -195,7 +189,7 @@ export class FencedSource {
             .ofQueue({ topic, queueId })
             .flatMap(([key, row]) => (isCarried(row) ? [orderChanges.drop(key)] : [])),
         ])
-      for (const chunk of chunksOf(changes, ROWS_PER_ITEM)) await this.#propose(popCommands.apply(chunk))
+      for (const chunk of chunksOf(changes, ROWS_PER_ITEM)) await this.#deps.proposals.command(popCommands.apply(chunk))
     }
   }
 
@@ -220,7 +214,9 @@ export class FencedSource {
             skipped.set(queueId, message.queueOffset + 1)
           }
         }
-        if (skipped.size > 0) await this.#propose(offsetCommands.commit([{ topic, group, offsets: skipped }]))
+        if (skipped.size > 0) {
+          await this.#deps.proposals.command(offsetCommands.commit([{ topic, group, offsets: skipped }]))
+        }
       }
       await spend(20)
     }
@@ -334,10 +330,6 @@ export class FencedSource {
       at = nextQueueOffset
       await pace(clock, 2 * READ.maxCount)
     }
-  }
-
-  #propose(command: Command): Promise<unknown> {
-    return this.#deps.proposals.commandWithRecords(command, [])
   }
 }
 

@@ -15,6 +15,7 @@ import { popOperations } from '../../messaging/pop/operations.ts'
 import { produceOperations } from '../../messaging/produce/operations.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Recoveries } from '../../messaging/consume/recoveries.ts'
+import type { Leading } from '../../foundation/tasks/terms.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
 import type { FencedSource } from './fenced-source.ts'
 import { type MirrorHandlers, mirrorOperations } from './operations.ts'
@@ -25,15 +26,15 @@ import { describeSource, MIRROR_GROUP, type MirrorSource, type SourceTopics } fr
 import { stagingQueue } from './staging.ts'
 import { isOpened, type Mirror, mirrorCommands, type Mirrors, MIRRORS_MAX, selects } from './tables.ts'
 import { obstacleTo, type TopicSyncDeps } from './topic-sync.ts'
-import type { MirrorRunner } from './runner.ts'
+import { type MirrorRunner, progressOf } from './runner.ts'
 
 export interface MirrorHandlerDeps
   extends Pick<TopicSyncDeps, 'closedTopics' | 'store' | 'topics'>,
     Omit<SourceFindingsDeps, 'store' | 'topics'> {
   readonly recoveries: Recoveries
   readonly mirrors: Mirrors
-  readonly mirrorRunner: MirrorRunner
-  readonly fencedSource: FencedSource
+  readonly mirrorRunner: Leading<MirrorRunner>
+  readonly fencedSource: Leading<FencedSource>
   readonly staticTopics: StaticTopics
 }
 
@@ -46,6 +47,9 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
   const propose = (command: Command): Promise<unknown> => deps.proposals.commandWithRecords(command, [])
   // Runs one inspection at a time, because each holds connections and a copy of the source's topic table.
   const inspections = new Semaphore(1)
+  let ownNonce: string | undefined
+  /** Lets a mirror recognize that its source is this very node. */
+  const nonce = (): string => (ownNonce ??= `${deps.clock.nowMs()}-${random.next()}`)
 
   return {
     inspectMirrorSource(request) {
@@ -102,7 +106,15 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
             isTls: source.tls !== undefined,
             accessKey: source.credentials?.accessKey,
           }
-          return { name, ...access, sourceBroker, topics, phase, progress: mirrorRunner.progressOf(mirror), promotion }
+          return {
+            name,
+            ...access,
+            sourceBroker,
+            topics,
+            phase,
+            progress: progressOf(mirrorRunner.current, mirror),
+            promotion,
+          }
         }),
         fences: Array.from(fenced, ([name, topics]) => ({
           name,
@@ -186,7 +198,7 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
       await leadership.readBarrier()
       const { staticTopics } = deps
       return {
-        nonce: mirrorRunner.nonce,
+        nonce: nonce(),
         canPreview: true,
         unretiredIds: mirrors.all().flatMap(({ id, needsRetirement }) => (needsRetirement ? id : [])),
         reducedTopics: await collectPaced(deps.clock, deps.topics.namesWithPrefix(''), (topic) => {
@@ -205,10 +217,10 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
       const next = closedTopics.get(topic)?.kind === 'mirror' ? end : deps.recoveries.nextOffset(topic, end)
       return (next > end ? numbering.withGap([numbering.ordinalOf(end), next]) : numbering).gapEnds
     },
-    fenceTopics: ({ id, name, topics, isDryRun = false }) => fencedSource.fence(id, name, topics, isDryRun),
-    unfenceTopics: ({ name, id }) => fencedSource.unfence(name, id),
-    readFencedPending: (request) => fencedSource.read(request),
-    retireFencedPending: ({ id }) => fencedSource.retire(id),
+    fenceTopics: ({ id, name, topics, isDryRun = false }) => fencedSource.require().fence(id, name, topics, isDryRun),
+    unfenceTopics: ({ name, id }) => fencedSource.require().unfence(name, id),
+    readFencedPending: (request) => fencedSource.require().read(request),
+    retireFencedPending: ({ id }) => fencedSource.require().retire(id),
   }
 
   /**
@@ -233,7 +245,7 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
   }
 
   function runningOf({ id, name }: Mirror): RunningMirror {
-    const running = mirrorRunner.running.get(id)
+    const running = mirrorRunner.current?.running.get(id)
     if (running === undefined) throw busy(`mirror ${name} is not running; see raftmq mirror status`)
     return running
   }
@@ -259,7 +271,7 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
 
   async function checkIsOther(source: MirrorSource): Promise<void> {
     await source.locate()
-    if ((await describeSource(source))?.nonce === mirrorRunner.nonce) {
+    if ((await describeSource(source))?.nonce === nonce()) {
       throw brokerError(
         'BROKER_INVALID_PARAMETER',
         'the source is this cluster; name the name servers of the other one',
@@ -359,7 +371,7 @@ export function mirrorInterceptors({ closedTopics, mirrors, mirrorRunner }: Mirr
     intercept(adminOperations.deleteTopic, (next) => (request, context, done) => {
       const { topic } = request
       const mirror = mirrors.byId(closedTopics.get(topic)?.id)
-      const source = mirror && mirrorRunner.running.get(mirror.id)?.topics.source
+      const source = mirror && mirrorRunner.current?.running.get(mirror.id)?.topics.source
       if (mirror !== undefined && source?.configs.has(topic) !== false) {
         throw refused(
           `topic ${topic} belongs to mirror ${mirror.name}, whose source still has it; leave it out of the mirror, or, if it has stopped, run raftmq mirror resync ${mirror.name}`,

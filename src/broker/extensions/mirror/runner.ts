@@ -1,11 +1,11 @@
 /** Starts and stops the mirrors of a broker group. */
 import type { MirrorProgress } from '../../../domain/contracts/mirrors.ts'
 import { toError } from '../../../lib/errors.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import type { MessageHomes } from '../../messaging/outbox/homes.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 import type { CopiedOffsetsServiceDeps } from './copied-offsets.ts'
 import type { FencedSourceDeps } from './fenced-source.ts'
 import { RunningMirror, type RunningMirrorDeps } from './running-mirror.ts'
@@ -21,27 +21,21 @@ export type MirrorDeps = Omit<RunningMirrorDeps, 'mirrorTask' | 'fencedSource'> 
   }
 
 /** Runs each mirror while this node is the leader. */
-export class MirrorRunner implements Lifecycle {
+export class MirrorRunner {
   /** By the ids of the mirrors. */
   readonly running = new Map<string, RunningMirror>()
   /** Why this node cannot start a mirror, by the mirror's id. */
   readonly failures = new Map<string, string>()
   readonly #deps: MirrorDeps & RunningMirrorDeps
-  #nonce: string | undefined
-  #term = 0
-  #isClosed = false
 
-  constructor(deps: MirrorDeps & Pick<RunningMirrorDeps, 'fencedSource'>) {
-    this.#deps = { ...deps, mirrorTask: deps.tasks.define({ name: 'mirror', isLeaderOnly: true }) }
-  }
-
-  /** Lets a mirror recognize that its source is this very node. */
-  get nonce(): string {
-    return (this.#nonce ??= `${this.#deps.clock.nowMs()}-${this.#deps.random.next()}`)
+  constructor(deps: InTerm<MirrorDeps & Pick<RunningMirrorDeps, 'fencedSource'>>) {
+    this.#deps = { ...deps, mirrorTask: deps.tasks.define({ name: 'mirror' }) }
+    deps.term.onEnd(() => this.running.forEach(({ session }) => session.close()))
+    this.#reconcile()
   }
 
   applied({ table }: Command): void {
-    if (table === this.#deps.mirrors.name) this.roleChanged()
+    if (table === this.#deps.mirrors.name) this.#reconcile()
   }
 
   topicDeleted(topic: string): void {
@@ -51,18 +45,15 @@ export class MirrorRunner implements Lifecycle {
     }
   }
 
-  roleChanged(): void {
-    const { mirrors, leadership, fatal } = this.#deps
-    const wanted = leadership.isReady && !this.#isClosed ? mirrors.all() : []
-    const active = wanted.filter(({ phase, needsRetirement }) => phase !== 'promoted' || needsRetirement)
+  #reconcile(): void {
+    const { mirrors, fatal } = this.#deps
+    const active = mirrors.all().filter(({ phase, needsRetirement }) => phase !== 'promoted' || needsRetirement)
     for (const [id, running] of this.running) {
       running.reconcile()
-      const isCurrent = active.some((mirror) => mirror.id === id && mirror.revision === running.revision)
-      if (isCurrent && leadership.term === this.#term) continue
+      if (active.some((mirror) => mirror.id === id && mirror.revision === running.revision)) continue
       running.session.close()
       this.running.delete(id)
     }
-    this.#term = leadership.term
     this.failures.clear()
     for (const mirror of active.filter(({ id }) => !this.running.has(id))) {
       try {
@@ -74,15 +65,11 @@ export class MirrorRunner implements Lifecycle {
       }
     }
   }
+}
 
-  close(): void {
-    this.#isClosed = true
-    this.roleChanged()
-  }
-
-  progressOf({ id, progress }: Mirror): MirrorProgress {
-    const message = this.failures.get(id)
-    if (message !== undefined) return { ...progress, problems: [{ kind: 'failing', message }], problemCount: 1 }
-    return this.running.get(id)?.progress() ?? progress
-  }
+/** Without a runner, it is the progress that a leader has saved. */
+export function progressOf(runner: MirrorRunner | undefined, { id, progress }: Mirror): MirrorProgress {
+  const message = runner?.failures.get(id)
+  if (message !== undefined) return { ...progress, problems: [{ kind: 'failing', message }], problemCount: 1 }
+  return runner?.running.get(id)?.progress() ?? progress
 }

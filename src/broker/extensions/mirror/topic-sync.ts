@@ -17,6 +17,7 @@ import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { canonicalRow } from '../../foundation/metadata/table-rows.ts'
 import { clampQueueCount, queuesOf, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import type { Leading } from '../../foundation/tasks/terms.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
 import type { FencedSource } from './fenced-source.ts'
 import { type FollowerDeps, QueueFollower } from './follower.ts'
@@ -30,7 +31,7 @@ export type TopicSyncDeps = FollowerDeps &
   LocalChangesDeps & {
     readonly closedTopics: ClosedTopics
     readonly staticTopics: StaticTopics
-    readonly fencedSource: FencedSource
+    readonly fencedSource: Leading<FencedSource>
   }
 
 const TOPICS_AT_A_TIME = 64
@@ -175,7 +176,7 @@ export class TopicSync {
     const fenceIds = new Set(topics.flatMap((topic) => closedTopics.get(topic)?.id ?? []))
     if (fenceIds.size === 0) return
     const { unretiredIds = [] } = (await describeSource(this.#session.source)) ?? {}
-    for (const id of unretiredIds) if (fenceIds.has(id)) await fencedSource.retire(id)
+    for (const id of unretiredIds) if (fenceIds.has(id)) await fencedSource.require().retire(id)
   }
 
   /** Attributes that the source does not have are kept, so that a copy can have its own limits. */
