@@ -1,6 +1,8 @@
 import type { TaskDeps } from '../../src/broker/foundation/tasks/task.ts'
 import { Tasks } from '../../src/broker/foundation/tasks/tasks.ts'
 import { type Log, silentLog } from '../../src/lib/log.ts'
+import { Terms } from '../../src/broker/foundation/tasks/terms.ts'
+import type { Proposals } from '../../src/broker/foundation/common/ports.ts'
 import { fakeDeps } from './fake-deps.ts'
 
 /**
@@ -35,4 +37,13 @@ export function testTasks(deps: {
       },
     }),
   )
+}
+
+/** Like `testTasks`, with terms whose commands go to `proposals`. Closing the tasks stops the service. */
+export function testTerms(
+  deps: Pick<TaskDeps, 'clock' | 'leadership'> & { readonly log?: Log },
+  proposals: Proposals,
+): { readonly tasks: Tasks; readonly terms: Terms } {
+  const tasks = testTasks(deps)
+  return { tasks, terms: new Terms({ ...deps, proposals, tasks }) }
 }

@@ -73,7 +73,7 @@ export class RemovalWatch {
     this.#removed.add(offset)
   }
 
-  end(): void {
+  [Symbol.dispose](): void {
     this.#close(this)
   }
 }

@@ -385,7 +385,7 @@ describe('the timer index', () => {
     expect(await index.due(5, 10)).toHaveLength(1)
     index.remove(timer)
     expect(watch.has(100)).toBe(true)
-    watch.end()
+    watch[Symbol.dispose]()
     index.remove({ ...timer, offset: 200 })
     expect(watch.has(200)).toBe(false)
     await index.close()

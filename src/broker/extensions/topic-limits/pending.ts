@@ -240,7 +240,7 @@ export class PendingCounts implements Lifecycle {
     this.#next = tally
     const isWanted = (): boolean => this.#task.isActive && this.#valid(this.#next) === tally
     const startMs = clock.monotonicMs()
-    const removed = timerIndex.watch()
+    using removed = timerIndex.watch()
     const isPending = ([source, key]: ReturnType<typeof positionOf>): boolean => {
       if (source === TIMERS) return !removed.has(key)
       return source === HALF_MESSAGES ? halfMessages.isPending(key) : key >= delayOffsets.get(source + 1)
@@ -253,7 +253,6 @@ export class PendingCounts implements Lifecycle {
       if (isWanted()) this.#current = tally
       this.#pausedUntilMs = clock.monotonicMs() + Math.max(PAUSE.ms, PAUSE.factor * (clock.monotonicMs() - startMs))
     } finally {
-      removed.end()
       this.#next = undefined
     }
   }

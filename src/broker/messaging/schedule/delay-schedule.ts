@@ -17,12 +17,15 @@ import { deliveredDraft, delayQueueId, type DelayLevels, highestLevel } from './
 import { delayCommands, type DelayOffsets } from './delay-offsets.ts'
 import { timerDraft } from './timer-messages.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 
 export interface DelayScheduleDeps extends Foundation {
   readonly delayOffsets: DelayOffsets
   readonly messageHomes: MessageHomes
   readonly levels: DelayLevels
   readonly corruptMessages: CorruptMessages
+  /** Called with the size of each message that `rewriteBefore` writes. */
+  readonly onRewritten: (bytes: number) => void
 }
 
 interface Level {
@@ -34,8 +37,8 @@ interface Level {
   /** The first message that is not yet due, with its due time on the monotonic clock. */
   head: { readonly queueOffset: number; readonly dueMs: number } | undefined
   seen: MessageAgeTracker
-  /** A delivery with an unknown outcome. It blocks the level until it is applied or the term changes. */
-  unresolved: { readonly term: number; readonly next: number } | undefined
+  /** The end of a delivery with an unknown outcome, which blocks the level until it is applied. */
+  unresolvedNext: number
 }
 
 /** Whether to process a pending message. The first one that is not selected ends the pass. */
@@ -53,24 +56,13 @@ const BATCH_MESSAGES = 256
 const BATCH_BYTES = 512 * 1024
 
 export class DelaySchedule {
-  readonly #deps: DelayScheduleDeps
+  readonly #deps: InTerm<DelayScheduleDeps>
   readonly #levels: Level[] = []
   readonly #task: PeriodicTask
-  #rewrittenBytes = 0
-  #term = -1
 
-  constructor(deps: DelayScheduleDeps) {
+  constructor(deps: InTerm<DelayScheduleDeps>) {
     this.#deps = deps
-    this.#task = deps.tasks.every({ name: 'delay-delivery', periodMs: TICK_MS, isLeaderOnly: true }, () => this.#tick())
-  }
-
-  close(): void {
-    this.#task.close()
-  }
-
-  /** Total bytes rewritten by `rewriteBefore`. */
-  get rewrittenBytes(): number {
-    return this.#rewrittenBytes
+    this.#task = deps.tasks.every({ name: 'delay-delivery', periodMs: TICK_MS }, () => this.#tick())
   }
 
   /**
@@ -86,21 +78,17 @@ export class DelaySchedule {
   }
 
   #tick(): void {
-    const { leadership } = this.#deps
     const { levels, store } = this.#deps
     const timingOf = (level: number) => {
       const delayMs = levels.delayMs(level)
       return { delayMs, head: undefined, seen: new MessageAgeTracker(delayMs) }
     }
-    const isNewTerm = this.#term !== leadership.term
-    this.#term = leadership.term
-    const highest = isNewTerm ? highestLevel(levels, store) : levels.max
+    const highest = this.#levels.length === 0 ? highestLevel(levels, store) : levels.max
     for (let level = this.#levels.length + 1; level <= highest; level++) {
-      this.#levels.push({ level, isBusy: false, unresolved: undefined, ...timingOf(level) })
+      this.#levels.push({ level, isBusy: false, unresolvedNext: 0, ...timingOf(level) })
     }
     for (const level of this.#levels) {
-      if (isNewTerm) level.unresolved = undefined
-      if (isNewTerm || level.delayMs !== levels.delayMs(level.level)) Object.assign(level, timingOf(level.level))
+      if (level.delayMs !== levels.delayMs(level.level)) Object.assign(level, timingOf(level.level))
       if (level.isBusy || !this.#mayBeDue(level)) continue
       const select: Select = (message) => this.#isDue(level, message)
       const deliver = (): Promise<void> => this.#whileBusy(level, select, (message) => this.#delivered(message))
@@ -125,11 +113,8 @@ export class DelaySchedule {
     return level.head?.queueOffset !== from || level.head.dueMs <= this.#deps.clock.monotonicMs()
   }
 
-  #isUnresolved(level: Level): boolean {
-    const { unresolved } = level
-    if (unresolved !== undefined && this.#deps.delayOffsets.get(level.level) >= unresolved.next)
-      level.unresolved = undefined
-    return level.unresolved !== undefined
+  #isUnresolved({ level, unresolvedNext }: Level): boolean {
+    return this.#deps.delayOffsets.get(level) < unresolvedNext
   }
 
   /** The next queueOffset to deliver, or undefined if no message is pending. */
@@ -144,16 +129,13 @@ export class DelaySchedule {
 
   /** Processes messages from the head of the level's queue until one is not selected. */
   async #process(level: Level, select: Select, transform: Transform, owner?: string): Promise<void> {
-    const { leadership } = this.#deps
-    const { term } = leadership
-    for (;;) {
+    while (this.#deps.term.isCurrent) {
       const from = this.#nextOf(level)
       if (from === undefined) return
       const position = { topic: SystemTopic.schedule, queueId: delayQueueId(level.level), queueOffset: from }
       const loan = new BufferLoan()
       const read = await this.#read({ loan, ...position })
       const corrupt = read === undefined ? await this.#deps.corruptMessages.lostRunLength(position) : 0
-      if (!leadership.isReady || leadership.term !== term) return
       if (read === undefined) {
         if (!(await this.#advance(level, [], from + corrupt))) return
         const { topic, queueId, queueOffset } = position
@@ -168,8 +150,7 @@ export class DelaySchedule {
       loan.end()
       // Messages that have become due meanwhile wait for the next tick. Under steady load there always are some, and
       // each few would take a read of a whole batch and an entry.
-      if (!isAdvanced || selected.length < read.count) return
-      if (!leadership.isReady || leadership.term !== term || this.#nextOf(level) === from) return
+      if (!isAdvanced || selected.length < read.count || this.#nextOf(level) === from) return
     }
   }
 
@@ -222,23 +203,21 @@ export class DelaySchedule {
       delivered,
       Math.ceil(clock.nowMs() + this.#remainingMs(level, pending, clock.monotonicMs())),
     )
-    this.#rewrittenBytes += recordLength(draft)
+    this.#deps.onRewritten(recordLength(draft))
     return draft
   }
 
   /** Atomically stores `drafts` and advances the level to `next`. Returns false if the outcome is unknown. */
   async #advance(level: Level, drafts: readonly RecordDraft[], next: number, owner?: string): Promise<boolean> {
-    const { proposals, leadership, stats } = this.#deps
+    const { proposals, stats } = this.#deps
     const command = delayCommands.advance(level.level, next)
-    const { term } = leadership
     try {
-      if (drafts.length > 0) await proposals.commandWithRecords(command, drafts, undefined, owner)
-      else await proposals.command(command)
+      await proposals.commandWithRecords(command, drafts, undefined, owner)
       stats.delivered(drafts)
       return true
     } catch (error) {
       if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') throw error
-      level.unresolved = { term, next }
+      level.unresolvedNext = next
       return false
     }
   }

@@ -2,6 +2,7 @@
 import { SystemTopic } from '../../../message/topic-name.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
+import type { Term } from '../../foundation/tasks/term.ts'
 import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
 import { delayQueueId, highestLevel } from './delay-levels.ts'
 import type { PendingRecordsDeps } from './pending-records.ts'
@@ -21,11 +22,11 @@ const DUTY = 1 / 100
 export class ScheduleCounts {
   readonly #deps: ScheduleCountsDeps
   readonly #task: PeriodicTask
-  #timers = { term: -1, count: 0, nextMs: 0 }
+  #timers: { readonly term: Term; readonly count: number; readonly nextMs: number } | undefined
 
   constructor(deps: ScheduleCountsDeps) {
     this.#deps = deps
-    const isDue = (): boolean => deps.clock.monotonicMs() >= this.#timers.nextMs
+    const isDue = (): boolean => deps.clock.monotonicMs() >= (this.#timers?.nextMs ?? 0)
     const spec = { name: 'timer-count', periodMs: PERIOD_MS, isLeaderOnly: true, startsStopped: true, isDue }
     this.#task = deps.tasks.every(spec, () => this.#countTimers())
   }
@@ -48,12 +49,12 @@ export class ScheduleCounts {
   /** The last count of this term, if any. Counting reads the timer index, so it begins only with the first call. */
   recentTimers(): number | undefined {
     this.#task.start()
-    return this.#timers.term === this.#deps.leadership.term ? this.#timers.count : undefined
+    return this.#timers?.term.isCurrent === true ? this.#timers.count : undefined
   }
 
   async #countTimers(): Promise<void> {
-    const { timers, leadership, clock } = this.#deps
-    const { term } = leadership
+    const { timers, terms, clock } = this.#deps
+    const term = terms.require()
     const startMs = clock.monotonicMs()
     const count = await timers.count()
     this.#timers = { term, count, nextMs: startMs + (clock.monotonicMs() - startMs) / DUTY }

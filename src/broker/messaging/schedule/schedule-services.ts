@@ -4,6 +4,7 @@ import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messa
 import type { MessageHomes } from '../outbox/homes.ts'
 import type { Recoveries } from '../consume/recoveries.ts'
 import { Claims } from '../../foundation/replication/claims.ts'
+import { type Leading, whileLeading } from '../../foundation/tasks/terms.ts'
 import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
 import { TransactionChecks } from '../transaction/transaction-checks.ts'
 import { Transactions } from '../transaction/transactions.ts'
@@ -13,15 +14,6 @@ import { DelaySchedule } from './delay-schedule.ts'
 import { PinnedOffsets } from './pinned-offsets.ts'
 import { ScheduledMessages } from './scheduled-messages.ts'
 import { TimerSchedule, type TimerMove } from './timer-schedule.ts'
-
-/** A periodic service that manages pending messages. */
-interface PendingMessageService {
-  /** Total bytes rewritten by `rewriteBefore`. */
-  readonly rewrittenBytes: number
-  /** Rewrites the pending messages before `offset`, except those affected by an in-flight entry. */
-  rewriteBefore(offset: number): Promise<unknown>
-  close(): void
-}
 
 export interface ScheduleServicesDeps extends Foundation {
   readonly delayOffsets: DelayOffsets
@@ -35,14 +27,14 @@ export class ScheduleServices {
   readonly scheduled: ScheduledMessages
   readonly transactions: Transactions
   readonly timers: TimerSchedule
+  readonly delays: Leading<DelaySchedule>
   readonly levels: ReturnType<typeof delayLevels>
   /** Half messages that an in-flight entry resolves or rewrites. */
   readonly claims: Claims<number>
   readonly #offsets: PinnedOffsets
-  readonly #createServices: () => readonly [delays: DelaySchedule, checks: TransactionChecks]
-  #services: readonly PendingMessageService[] = []
-  #delays: DelaySchedule | undefined
+  readonly #createChecks: () => TransactionChecks
   #checks: TransactionChecks | undefined
+  #rewrittenDelayedBytes = 0
 
   constructor(deps: ScheduleServicesDeps) {
     const { options, identity } = deps
@@ -55,17 +47,16 @@ export class ScheduleServices {
     const schedule = scheduled.schedule.bind(scheduled)
     const { storeHost, brokerName } = identity
     this.transactions = new Transactions({ ...deps, claims, schedule, storeHost })
-    const checks = { ...deps, claims, brokerName }
-    this.#createServices = () => [new DelaySchedule({ ...deps, levels: this.levels }), new TransactionChecks(checks)]
+    this.#createChecks = () => new TransactionChecks({ ...deps, claims, brokerName })
+    const onRewritten = (bytes: number): void => {
+      this.#rewrittenDelayedBytes += bytes
+    }
+    this.delays = whileLeading({ ...deps, levels: this.levels, onRewritten }, DelaySchedule)
     this.#offsets = new PinnedOffsets({ ...deps, delayLevels: this.levels })
   }
 
-  /** Starts delayed message delivery and transaction status checks. */
   start(): void {
-    const services = this.#createServices()
-    this.#services = services
-    this.#delays = services[0]
-    this.#checks = services[1]
+    this.#checks = this.#createChecks()
   }
 
   get orphanedTransactions(): TransactionChecks['orphaned'] {
@@ -74,7 +65,7 @@ export class ScheduleServices {
 
   /** Total bytes rewritten by `rewriteBefore`. */
   get rewrittenBytes(): number {
-    return [this.timers, ...this.#services].reduce((bytes, { rewrittenBytes }) => bytes + rewrittenBytes, 0)
+    return this.timers.rewrittenBytes + this.#rewrittenDelayedBytes + (this.#checks?.rewrittenBytes ?? 0)
   }
 
   /** Whether any message before `offset` is pending. */
@@ -89,7 +80,8 @@ export class ScheduleServices {
   async rewriteBefore(offset: number): Promise<number> {
     // Usually there are none, and finding the oldest is cheaper than reading the pending messages.
     if ((await this.#offsets.lowest()) < offset) {
-      for (const service of this.#services) await service.rewriteBefore(offset)
+      await this.delays.current?.rewriteBefore(offset)
+      await this.#checks?.rewriteBefore(offset)
     }
     const lowest = await this.#offsets.lowest()
     // If delayed or half messages still keep the segment from being deleted, rewriting its timer messages would gain
@@ -106,12 +98,7 @@ export class ScheduleServices {
 
   /** Offers each scheduled message to `moving`, as a timer message with its due time. */
   async moveAll(moving: TimerMove): Promise<void> {
-    await this.#delays?.rewriteBefore(Infinity)
+    await this.delays.current?.rewriteBefore(Infinity)
     await this.timers.moveAll(moving)
-  }
-
-  close(): void {
-    for (const service of this.#services) service.close()
-    this.timers.close()
   }
 }

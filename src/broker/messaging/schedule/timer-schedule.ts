@@ -20,7 +20,7 @@ import type { MessageHomes } from '../outbox/homes.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
 import { deliveredTimer, rolledTimer, timerSetMs } from './timer-messages.ts'
 import { timerCommands } from './timer-removals.ts'
-import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
+import type { Term } from '../../foundation/tasks/term.ts'
 
 export interface TimerScheduleDeps extends Foundation {
   readonly messageHomes: MessageHomes
@@ -55,7 +55,8 @@ type Transform = (message: StoredMessage, timer: PendingTimer) => RecordDraft | 
 
 /** How far the timers have been examined since the clock stepped (`#deliverStepped`). */
 interface Sweep {
-  /** The term and the steps for which it is valid. */
+  readonly term: Term
+  /** The steps for which it is valid. */
   readonly key: string
   /** For each step that a timer may have to ignore, the last timer that is due without it. */
   readonly cursors: { readonly stepMs: number; last: PendingTimer }[]
@@ -93,22 +94,15 @@ export class TimerSchedule {
   readonly #deps: TimerScheduleDeps
   /** Offsets of the timers that an in-flight entry removes. */
   readonly #claims: Claims<number>
-  readonly #task: PeriodicTask
   #rewrittenBytes = 0
   #sweep: Sweep | undefined
 
   constructor(deps: TimerScheduleDeps) {
     this.#deps = deps
     this.#claims = new Claims(deps.leadership)
-    this.#task = deps.tasks.every({ name: 'timer-delivery', periodMs: TICK_MS, isLeaderOnly: true }, () =>
-      deps.timerIndex.earliestMs > deps.clock.nowMs()
-        ? undefined
-        : this.#deliverDue().then(() => this.#deliverStepped()),
+    deps.tasks.every({ name: 'timer-delivery', periodMs: TICK_MS, isLeaderOnly: true }, () =>
+      deps.timerIndex.earliestMs > deps.clock.nowMs() ? undefined : this.#deliver(deps.terms.require()),
     )
-  }
-
-  close(): void {
-    this.#task.close()
   }
 
   /**
@@ -128,28 +122,25 @@ export class TimerSchedule {
     owner?: string,
   ): Promise<boolean> {
     const { timerIndex, clock } = this.#deps
+    const term = this.#deps.terms.require()
     let isAfterBarrier = false
     let isRecalled = false
     for (let waits = 0; waits < CLAIMED_WAITS;) {
-      const watch = timerIndex.watch()
-      try {
-        let copies = await this.#copiesOf(target)
-        // A timer that was migrated from RocketMQ is due at the end of its time slot, while its handle names the start.
-        if (copies.length === 0 && target.dueMs % STOCK_TIMER_SLOT_MS === 0) {
-          copies = await this.#copiesOf({ ...target, dueMs: target.dueMs + STOCK_TIMER_SLOT_MS })
-        }
-        if (copies.length === 0 && isAfterBarrier) return isRecalled
-        // If a copy is not free, another entry is removing it or has removed it. That may be a rewrite, which creates a
-        // new copy, so the copies are looked up again after a pause.
-        if (copies.every(({ timer, message }) => message !== undefined && this.#isFree(timer, watch))) {
-          const found = copies.map(({ timer }) => timer)
-          await this.#propose(found, [], receipt?.(found.length > 0), owner)
-          isAfterBarrier = true
-          isRecalled ||= found.length > 0
-          continue
-        }
-      } finally {
-        watch.end()
+      using watch = timerIndex.watch()
+      let copies = await this.#copiesOf(target)
+      // A timer that was migrated from RocketMQ is due at the end of its time slot, while its handle names the start.
+      if (copies.length === 0 && target.dueMs % STOCK_TIMER_SLOT_MS === 0) {
+        copies = await this.#copiesOf({ ...target, dueMs: target.dueMs + STOCK_TIMER_SLOT_MS })
+      }
+      if (copies.length === 0 && isAfterBarrier) return isRecalled
+      // If a copy is not free, another entry is removing it or has removed it. That may be a rewrite, which creates a
+      // new copy, so the copies are looked up again after a pause.
+      if (copies.every(({ timer, message }) => message !== undefined && this.#isFree(timer, watch))) {
+        const found = copies.map(({ timer }) => timer)
+        await this.#propose(term, found, [], receipt?.(found.length > 0), owner)
+        isAfterBarrier = true
+        isRecalled ||= found.length > 0
+        continue
       }
       waits++
       await sleep(clock, CLAIMED_WAIT_MS)
@@ -169,37 +160,31 @@ export class TimerSchedule {
   /** Rewrites the pending timer messages before `offset`. Resolves with the offset of the oldest that remains. */
   async rewriteBefore(offset: number): Promise<number> {
     const { timerIndex } = this.#deps
+    const term = this.#deps.terms.require()
     for (;;) {
-      const watch = timerIndex.watch()
-      try {
-        const found = await timerIndex.before(offset, BATCH_MESSAGES)
-        const first = found[0]
-        if (first === undefined) return Infinity
-        // Timers claimed by other entries are left to the next retention pass.
-        const rewritten = await this.#removeAll(found, watch, (message) => this.#rolled(message), {
-          writer: RETENTION_OWNER,
-        })
-        if (rewritten === 0) return first.offset
-      } finally {
-        watch.end()
-      }
+      using watch = timerIndex.watch()
+      const found = await timerIndex.before(offset, BATCH_MESSAGES)
+      const first = found[0]
+      if (first === undefined) return Infinity
+      // Timers claimed by other entries are left to the next retention pass.
+      const rewritten = await this.#removeAll(term, found, watch, (message) => this.#rolled(message), {
+        writer: RETENTION_OWNER,
+      })
+      if (rewritten === 0) return first.offset
     }
   }
 
   /** Offers each pending timer message to `move` once, in log order. */
   async moveAll(moving: TimerMove): Promise<void> {
     const { timerIndex } = this.#deps
+    const term = this.#deps.terms.require()
     for (let offset = 0; moving.isWanted();) {
-      const watch = timerIndex.watch()
-      try {
-        const found = await timerIndex.from(offset, LIST_TIMERS)
-        const last = found.at(-1)
-        if (last === undefined) return
-        await this.#removeAll(found, watch, moving.move, { prepare: moving.prepare })
-        offset = last.offset + 1
-      } finally {
-        watch.end()
-      }
+      using watch = timerIndex.watch()
+      const found = await timerIndex.from(offset, LIST_TIMERS)
+      const last = found.at(-1)
+      if (last === undefined) return
+      await this.#removeAll(term, found, watch, moving.move, { prepare: moving.prepare })
+      offset = last.offset + 1
     }
   }
 
@@ -235,22 +220,21 @@ export class TimerSchedule {
     return sizes
   }
 
-  async #deliverDue(): Promise<void> {
-    const { leadership, timerIndex, clock } = this.#deps
-    const { term } = leadership
-    const isLeader = (): boolean => leadership.isReady && leadership.term === term
-    while (isLeader()) {
-      const watch = timerIndex.watch()
-      try {
-        const due = await timerIndex.due(earliestNowMs(clock), LIST_TIMERS)
-        if (due.length === 0) return await timerIndex.findEarliest()
-        const delivered = await this.#removeAll(due, watch, (message) => this.#delivered(message))
-        // Timers that have become due meanwhile wait for the next tick. Under steady load there always are some, and
-        // each few would take a scan of the index and an entry. If none was delivered, all are claimed or corrupt.
-        if (due.length < LIST_TIMERS || delivered === 0) return
-      } finally {
-        watch.end()
-      }
+  async #deliver(term: Term): Promise<void> {
+    await this.#deliverDue(term)
+    await this.#deliverStepped(term)
+  }
+
+  async #deliverDue(term: Term): Promise<void> {
+    const { timerIndex, clock } = this.#deps
+    for (;;) {
+      using watch = timerIndex.watch()
+      const due = await timerIndex.due(earliestNowMs(clock), LIST_TIMERS)
+      if (due.length === 0) return await timerIndex.findEarliest()
+      const delivered = await this.#removeAll(term, due, watch, (message) => this.#delivered(message))
+      // Timers that have become due meanwhile wait for the next tick. Under steady load there always are some, and
+      // each few would take a scan of the index and an entry. If none was delivered, all are claimed or corrupt.
+      if (due.length < LIST_TIMERS || delivered === 0) return
     }
   }
 
@@ -259,19 +243,20 @@ export class TimerSchedule {
    * due if they were set after it, which their records show. There may be millions that must wait, so each is examined
    * only once for each step.
    */
-  async #deliverStepped(): Promise<void> {
-    const { leadership, timerIndex, clock, store } = this.#deps
+  async #deliverStepped(term: Term): Promise<void> {
+    const { timerIndex, clock, store } = this.#deps
     const steps = clock.steps?.all() ?? []
-    const key = `${leadership.term} ${steps.join()}`
-    if (this.#sweep?.key !== key) {
+    const key = steps.join()
+    if (this.#sweep?.term !== term || this.#sweep.key !== key) {
       const last = { dueMs: earliestNowMs(clock), offset: 0, keyHash: 0 }
       const cursors = steps.map((_, at) => ({ stepMs: steps[at + 1] ?? 0, last }))
-      this.#sweep = { key, cursors, offset: store.endOffset }
+      this.#sweep = { term, key, cursors, offset: store.endOffset }
     }
     const sweep = this.#sweep
     const latest = sweep.cursors.at(-1)
     if (latest === undefined) return
     await this.#examine(
+      term,
       () => timerIndex.from(sweep.offset, LIST_TIMERS),
       ({ offset }) => {
         sweep.offset = offset + 1
@@ -280,6 +265,7 @@ export class TimerSchedule {
     )
     for (const cursor of sweep.cursors) {
       await this.#examine(
+        term,
         () => timerIndex.dueAfter(cursor.last, clock.nowMs() - cursor.stepMs, LIST_TIMERS),
         (last) => {
           cursor.last = last
@@ -289,22 +275,23 @@ export class TimerSchedule {
   }
 
   /** Delivers those of the listed timers that are due, page by page. Those due after `untilMs` are not read. */
-  async #examine(list: () => Promise<PendingTimer[]>, advance: (last: PendingTimer) => void, untilMs = Infinity) {
-    const { timerIndex, clock, leadership } = this.#deps
+  async #examine(
+    term: Term,
+    list: () => Promise<PendingTimer[]>,
+    advance: (last: PendingTimer) => void,
+    untilMs = Infinity,
+  ) {
+    const { timerIndex, clock } = this.#deps
     const ifDue: Transform = (message, { dueMs }) =>
       dueMs <= nowMsFor(clock, timerSetMs(message, dueMs)) ? this.#delivered(message) : KEEP
-    for (let isFull = true; isFull && leadership.isReady;) {
-      const watch = timerIndex.watch()
-      try {
-        const found = await list()
-        const candidates = found.filter(({ dueMs }) => dueMs <= untilMs)
-        await this.#removeAll(candidates, watch, ifDue)
-        const last = found.at(-1)
-        if (last !== undefined) advance(last)
-        isFull = found.length === LIST_TIMERS
-      } finally {
-        watch.end()
-      }
+    for (let isFull = true; isFull && term.isCurrent;) {
+      using watch = timerIndex.watch()
+      const found = await list()
+      const candidates = found.filter(({ dueMs }) => dueMs <= untilMs)
+      await this.#removeAll(term, candidates, watch, ifDue)
+      const last = found.at(-1)
+      if (last !== undefined) advance(last)
+      isFull = found.length === LIST_TIMERS
     }
   }
 
@@ -325,13 +312,12 @@ export class TimerSchedule {
 
   /** Removes `timers`, storing the result of `transform` for each. Returns the number removed. */
   async #removeAll(
+    term: Term,
     timers: readonly PendingTimer[],
     watch: RemovalWatch,
     transform: Transform,
     { prepare, writer }: { readonly prepare?: TimerMove['prepare']; readonly writer?: string } = {},
   ): Promise<number> {
-    const { leadership } = this.#deps
-    const { term } = leadership
     let count = 0
     for (let from = 0; from < timers.length;) {
       const loan = new BufferLoan()
@@ -339,10 +325,10 @@ export class TimerSchedule {
       from += read.length
       if (prepare !== undefined) await prepare(read.flatMap((loaded) => loaded?.message ?? []))
       for (let at = 0; at < read.length;) {
-        if (!leadership.isReady || leadership.term !== term) return count
+        term.check()
         const entry = this.#entryOf(read, at, watch, transform)
         at = entry.until
-        if (entry.timers.length > 0) await this.#propose(entry.timers, entry.drafts, undefined, undefined, writer)
+        if (entry.timers.length > 0) await this.#propose(term, entry.timers, entry.drafts, undefined, undefined, writer)
         for (const { offset } of entry.lost) this.#deps.corruptMessages.recordSkipped(SystemTopic.timer, { offset }, 1)
         count += entry.timers.length
       }
@@ -410,17 +396,17 @@ export class TimerSchedule {
    * There must be no await between `#isFree` and this call. `owner` is charged for the rows, and `writer` for the log.
    */
   async #propose(
+    { proposals }: Term,
     timers: readonly PendingTimer[],
     drafts: readonly RecordDraft[],
     receipt?: SendReceipt,
     owner?: string,
     writer?: string,
   ): Promise<void> {
-    const { proposals, stats } = this.#deps
     const command = { owner, ...timerCommands.remove(timers) }
     const offsets = timers.map(({ offset }) => offset)
     await whileClaimed(this.#claims, offsets, () => proposals.commandWithRecords(command, drafts, receipt, writer))
-    stats.delivered(drafts)
+    this.#deps.stats.delivered(drafts)
   }
 
   /** Has undefined for a record that is corrupt but may be repaired from a peer. Other timers do not wait for that. */

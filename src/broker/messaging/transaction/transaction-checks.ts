@@ -37,6 +37,8 @@ import { OrphanedTransactions } from './orphaned-transactions.ts'
 import { halfMessageCommands, type PendingHalfMessages } from './pending-half-messages.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
+import type { Term } from '../../foundation/tasks/term.ts'
+import type { Leading } from '../../foundation/tasks/terms.ts'
 
 export interface TransactionChecksDeps extends Foundation {
   readonly halfMessages: PendingHalfMessages
@@ -55,6 +57,15 @@ interface Rewrite {
   readonly draft: RecordDraft
 }
 
+/** What a leader knows of its own checks. */
+interface Tenure {
+  readonly term: Term
+  /** The queueOffsets of the half messages that it has checked. */
+  readonly checked: Set<number>
+  hasPassed: boolean
+  orphaned?: OrphanedTransactions | undefined
+}
+
 const BATCH_MESSAGES = 64
 const BATCH_BYTES = 256 * 1024
 /**
@@ -66,32 +77,22 @@ const OVERDUE_PERIOD_MS = 5_000
 export class TransactionChecks {
   readonly #deps: TransactionChecksDeps
   readonly #task: PeriodicTask
-  readonly #overdueTask: PeriodicTask
-  #term = -1
-  /** The term of the last regular pass. */
-  #passTerm = -1
-  /** The queueOffsets of half messages that were checked in this term. */
-  #checked = new Set<number>()
+  readonly #tenure: Leading<Tenure>
   readonly #ages = new MessageAgeTracker(RENEW_AFTER_MS)
   readonly #retentionClock: RetentionClock
   /** The start of the pass according to `#retentionClock`, so that a wall clock jump does not expire half messages. */
   #passStartMs = 0
   #rewrittenBytes = 0
-  #orphaned: OrphanedTransactions | undefined
 
   constructor(deps: TransactionChecksDeps) {
     this.#deps = deps
     this.#retentionClock = new RetentionClock(timesOf(deps.clock))
+    this.#tenure = deps.terms.local((term): Tenure => ({ term, checked: new Set(), hasPassed: false }))
     const periodMs = (): number => deps.options.transactionCheckInterval
     this.#task = deps.tasks.every({ name: 'transaction-checks', periodMs }, () => this.#check())
-    const isDue = (): boolean => this.#passTerm !== deps.leadership.term
+    const isDue = (): boolean => !this.#tenure.require().hasPassed
     const overdue = { name: 'overdue-transaction-checks', periodMs: OVERDUE_PERIOD_MS, isLeaderOnly: true, isDue }
-    this.#overdueTask = deps.tasks.every(overdue, () => this.#checkOverdue())
-  }
-
-  close(): void {
-    this.#task.close()
-    this.#overdueTask.close()
+    deps.tasks.every(overdue, () => this.#checkOverdue())
   }
 
   /** Makes one pass over the pending half messages. Never rejects: the next pass retries whatever failed. */
@@ -100,17 +101,18 @@ export class TransactionChecks {
   }
 
   async #check(): Promise<void> {
-    const { leadership, halfMessages, clock } = this.#deps
+    const { halfMessages, clock } = this.#deps
     // Followers read the clock too, because it must be read regularly to advance.
     this.#passStartMs = this.#retentionClock.nowMs(timesOf(clock))
-    if (!leadership.isReady) return
-    this.#beginTerm()
+    const tenure = this.#tenure.current
+    if (tenure === undefined) return
+    const { checked } = tenure
     // The first regular pass forgets the overdue checks of this term. Their producers may not have had time to answer,
     // so those messages must not be discarded yet.
-    if (this.#passTerm !== this.#term) this.#checked.clear()
-    this.#passTerm = this.#term
-    for (const queueOffset of this.#checked) if (!halfMessages.isPending(queueOffset)) this.#checked.delete(queueOffset)
-    await this.#checkWhere(clock.nowMs(), () => true)
+    if (!tenure.hasPassed) checked.clear()
+    tenure.hasPassed = true
+    for (const queueOffset of checked) if (!halfMessages.isPending(queueOffset)) checked.delete(queueOffset)
+    await this.#checkWhere(tenure, clock.nowMs(), () => true)
   }
 
   /**
@@ -123,25 +125,25 @@ export class TransactionChecks {
     const isOverdue = (half: StoredMessage): boolean =>
       startMs - half.storeTimestampMs > options.transactionCheckInterval
     this.#passStartMs = this.#retentionClock.nowMs(timesOf(clock))
-    this.#beginTerm()
-    await this.#checkWhere(startMs, isOverdue)
+    await this.#checkWhere(this.#tenure.require(), startMs, isOverdue)
   }
 
-  async #checkWhere(startMs: number, isSelected: (half: StoredMessage) => boolean): Promise<void> {
+  async #checkWhere(tenure: Tenure, startMs: number, isSelected: (half: StoredMessage) => boolean): Promise<void> {
     const orphaned = new OrphanedTransactions()
     await this.#pass(
-      (half) => (isSelected(half) ? this.#decide(half, startMs) : 'wait'),
+      tenure,
+      (half) => (isSelected(half) ? this.#decide(tenure, half, startMs) : 'wait'),
       Infinity,
       (half) => {
         if (!this.#isImmune(half, startMs) && this.#producersOf(half).length === 0) orphaned.add(half)
       },
     )
-    this.#orphaned = orphaned.count === 0 ? undefined : orphaned
+    tenure.orphaned = orphaned.count === 0 ? undefined : orphaned
   }
 
   /** What the leader's last pass could not check for lack of a producer, if anything. */
   get orphaned(): OrphanedTransactions | undefined {
-    return this.#isLeader() ? this.#orphaned : undefined
+    return this.#tenure.current?.orphaned
   }
 
   /** Total bytes that `rewriteBefore` has re-appended. */
@@ -151,30 +153,20 @@ export class TransactionChecks {
 
   /** Re-appends the pending half messages that are stored before `offset`. */
   async rewriteBefore(offset: number): Promise<void> {
-    this.#beginTerm()
-    await this.#pass((half) => (half.offset < offset ? 'keep' : 'wait'), offset)
-  }
-
-  #beginTerm(): void {
-    const { term } = this.#deps.leadership
-    if (this.#term === term) return
-    this.#term = term
-    this.#checked = new Set()
-    this.#orphaned = undefined
+    await this.#pass(this.#tenure.require(), (half) => (half.offset < offset ? 'keep' : 'wait'), offset)
   }
 
   /** Visits the pending half messages, oldest first, until it reaches CommitLog offset `until`. */
-  async #pass(decide: Decide, until: number, observe?: (half: StoredMessage) => void): Promise<void> {
+  async #pass(tenure: Tenure, decide: Decide, until: number, observe?: (half: StoredMessage) => void): Promise<void> {
     const { halfMessages, store, clock } = this.#deps
     // Messages re-appended during this pass are left for the next one.
     const end = store.queueBounds(SystemTopic.transactionHalf, 0)?.max ?? 0
     this.#ages.observe(end, clock.monotonicMs())
     let at = halfMessages.next(0, end)
-    while (at !== undefined && this.#isLeader()) {
-      const read = await this.#read(at)
-      if (!this.#isLeader()) return
+    while (at !== undefined) {
+      const read = await tenure.term.wait(this.#read(at))
       if (read === 'lost' || read === 'corrupt') {
-        if (read === 'lost') await this.#dropUnrecoverable(at)
+        if (read === 'lost') await this.#dropUnrecoverable(tenure, at)
         at = halfMessages.next(at + 1, end)
         continue
       }
@@ -182,7 +174,7 @@ export class TransactionChecks {
       const found = read.slices.flatMap((slice) => decodeRecords(slice))
       const halves = found.filter((half) => half.queueOffset < end)
       for (const half of halves) if (halfMessages.isPending(half.queueOffset)) observe?.(half)
-      await this.#handle(halves, decide)
+      await this.#handle(tenure, halves, decide)
       if (found.some(({ offset }) => offset >= until)) return
       at = halfMessages.next(Math.max(at + 1, read.nextQueueOffset), end)
     }
@@ -203,19 +195,14 @@ export class TransactionChecks {
    * Ends an unrecoverable half message. It can be neither checked nor delivered, and would block retention while
    * pending.
    */
-  async #dropUnrecoverable(queueOffset: number): Promise<void> {
+  async #dropUnrecoverable(tenure: Tenure, queueOffset: number): Promise<void> {
     const { halfMessages, claims, corruptMessages } = this.#deps
     if (!halfMessages.isPending(queueOffset) || claims.has(queueOffset)) return
-    await this.#end([queueOffset], [])
+    await this.#end(tenure, [queueOffset], [])
     corruptMessages.recordSkipped(SystemTopic.transactionHalf, { queueId: 0, queueOffset }, 1)
   }
 
-  #isLeader(): boolean {
-    const { leadership } = this.#deps
-    return this.#task.isActive && leadership.isReady && leadership.term === this.#term
-  }
-
-  async #handle(found: readonly StoredMessage[], decide: Decide): Promise<void> {
+  async #handle(tenure: Tenure, found: readonly StoredMessage[], decide: Decide): Promise<void> {
     const { halfMessages, claims, autoCreate, clock } = this.#deps
     const actionOf: Decide = (half) =>
       halfMessages.isPending(half.queueOffset) && !claims.has(half.queueOffset) ? decide(half) : 'wait'
@@ -225,21 +212,22 @@ export class TransactionChecks {
     }
     const rewrites: Rewrite[] = []
     // There must be no await between here and the claim.
+    tenure.term.check()
     for (const half of found) {
       const action = actionOf(half)
       if (action === 'recheck') this.#sendCheck(half)
       if (action !== 'wait') rewrites.push({ half, action, draft: draftOf(half, action, clock.nowMs()) })
     }
-    if (rewrites.length > 0) await this.#rewrite(rewrites)
+    if (rewrites.length > 0) await this.#rewrite(tenure, rewrites)
   }
 
   /**
    * RocketMQ's needDiscard, immunity and needSkip. Age alone does not discard the message of a connected producer.
    */
-  #decide(half: StoredMessage, startMs: number): CheckAction {
+  #decide(tenure: Tenure, half: StoredMessage, startMs: number): CheckAction {
     const { options, clock } = this.#deps
     const isLast = checkTimesOf(half) >= options.transactionCheckMax
-    if (isLast && this.#checked.has(half.queueOffset)) return 'discard'
+    if (isLast && tenure.checked.has(half.queueOffset)) return 'discard'
     if (checkTimesOf(half) > options.transactionCheckMax) {
       return startMs - half.storeTimestampMs >= options.transactionCheckInterval ? 'discard' : 'wait'
     }
@@ -278,24 +266,31 @@ export class TransactionChecks {
     )
   }
 
-  async #rewrite(rewrites: readonly Rewrite[]): Promise<void> {
+  async #rewrite(tenure: Tenure, rewrites: readonly Rewrite[]): Promise<void> {
     for (const { action, draft } of rewrites) if (action === 'keep') this.#rewrittenBytes += recordLength(draft)
     const stored = await this.#end(
+      tenure,
       rewrites.map(({ half }) => half.queueOffset),
       rewrites.map(({ draft }) => draft),
       rewrites.some(({ action }) => action === 'keep') ? RETENTION_OWNER : undefined,
     )
-    if (!this.#isLeader()) return
+    tenure.term.check()
     rewrites.forEach(({ action, draft }, at) => {
       const position = stored[at]
       if (action !== 'check' || position === undefined) return
       // The producer may have gone while the check was recorded. If that was the last check, it is then repeated.
-      if (this.#sendCheck({ ...draft, ...position, size: 0, bodyCrc: 0 })) this.#checked.add(position.queueOffset)
+      if (this.#sendCheck({ ...draft, ...position, size: 0, bodyCrc: 0 })) tenure.checked.add(position.queueOffset)
     })
   }
 
-  #end(queueOffsets: number[], drafts: readonly RecordDraft[], owner?: string): Promise<readonly Stored[]> {
-    const { claims, proposals } = this.#deps
+  #end(
+    tenure: Tenure,
+    queueOffsets: number[],
+    drafts: readonly RecordDraft[],
+    owner?: string,
+  ): Promise<readonly Stored[]> {
+    const { claims } = this.#deps
+    const { proposals } = tenure.term
     const command = halfMessageCommands.end(queueOffsets)
     return whileClaimed(claims, queueOffsets, () => proposals.commandWithRecords(command, drafts, undefined, owner))
   }

@@ -54,7 +54,7 @@ const rewritten: Scenario<undefined> = {
   async run(group) {
     await sendAll(group)
     await group.wait(200)
-    group.leader.delays.rewriteBefore(Infinity).catch(() => undefined)
+    group.leader.harness.schedule.delays.current?.rewriteBefore(Infinity).catch(() => undefined)
     await group.wait(8_000)
     if (group.failovers === 0) expect(group.leader.harness.log.messages(TIMER, 0)).toHaveLength(levels.size)
     return undefined

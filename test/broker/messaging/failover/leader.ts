@@ -5,7 +5,6 @@
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
 import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type { Command, Proposals, Stored } from '../../../../src/broker/foundation/common/ports.ts'
-import { DelaySchedule } from '../../../../src/broker/messaging/schedule/delay-schedule.ts'
 import { timerCommands } from '../../../../src/broker/messaging/schedule/timer-removals.ts'
 import {
   TransactionChecks,
@@ -55,10 +54,8 @@ const COMMIT_MS = 3
 export class Leader implements Proposals {
   readonly harness: Harness
   readonly steps: Step[] = []
-  readonly delays: DelaySchedule
   readonly checks: TransactionChecks
   readonly #deps: LeaderDeps
-  readonly #closing: { close(): void }[]
   #proposals: InFlightProposal[] = []
   #applied = 0
   #state: 'leader' | 'follower' | 'dead' = 'follower'
@@ -75,18 +72,14 @@ export class Leader implements Proposals {
     this.harness.leadership.isReady = false
     if (deps.fromSnapshot) this.#loadSnapshot()
     this.catchUp()
-    const { delayOffsets: offsets, delayLevels: levels, services } = this.harness
-    const delays = { ...this.harness.deps, delayOffsets: offsets, proposals: this, levels }
     const relay: TransactionChecksDeps['relay'] = fakeDeps({
       notify: (member, request) => {
         if (this.step('request')) this.harness.relay.notify(member, request)
       },
     })
     const { brokerName } = identity
-    const checks = { ...this.harness.deps, proposals: this, relay, brokerName }
-    this.delays = new DelaySchedule(fakeDeps(delays))
+    const checks = { ...this.harness.deps, relay, brokerName }
     this.checks = new TransactionChecks(fakeDeps(checks))
-    this.#closing = [services, this.delays, this.checks]
   }
 
   get isLeader(): boolean {
@@ -101,6 +94,7 @@ export class Leader implements Proposals {
     this.catchUp()
     this.#state = 'leader'
     Object.assign(this.harness.leadership, { term, isReady: true })
+    this.harness.services.emit('roleChanged')
   }
 
   /** Records the next step. Returns false if the leader fails instead of taking it. */
@@ -165,7 +159,7 @@ export class Leader implements Proposals {
   }
 
   close(): void {
-    for (const service of this.#closing) service.close()
+    void this.harness.services.close()
   }
 
   #propose(command: Command | undefined, drafts: readonly RecordDraft[], done: InFlightProposal['done']): void {

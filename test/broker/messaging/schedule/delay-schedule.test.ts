@@ -2,22 +2,14 @@ import { describe, expect, test, vi } from 'vitest'
 import { wait } from '../../../gateway/remoting/bindings/topic-harness.ts'
 import { sleep } from '../../../../src/lib/clock.ts'
 import { decodeProperties } from '../../../../src/message/properties.ts'
-import { delayLevels } from '../../../../src/broker/messaging/schedule/delay-levels.ts'
-import { DelaySchedule } from '../../../../src/broker/messaging/schedule/delay-schedule.ts'
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 import { createHarness, type Harness, sendHeader } from '../../../gateway/remoting/bindings/harness.ts'
-import { fakeDeps } from '../../../support/fake-deps.ts'
 
-function scheduled(): Harness & { schedule: DelaySchedule } {
+function scheduled(): Harness {
   const harness = createHarness()
   harness.topics.apply('create', [topicConfig('T', { readQueueNums: 4, writeQueueNums: 4 })], { timestampMs: 1 })
-  return Object.assign(harness, { schedule: scheduleOf(harness) })
-}
-
-function scheduleOf(harness: Harness): DelaySchedule {
-  const { delayOffsets: offsets, log: proposals, delayLevels: levels } = harness
-  return new DelaySchedule(fakeDeps({ ...harness.deps, delayOffsets: offsets, proposals, levels }))
+  return harness
 }
 
 async function send(harness: Harness, text: string, level: number): Promise<void> {
@@ -66,8 +58,7 @@ describe('a delayed message', () => {
     await wait(harness, 5_000)
     expect(delivered(harness)).toEqual(['once'])
     expect(harness.delayOffsets.get(1)).toBe(1)
-    harness.schedule.close()
-    scheduleOf(harness)
+    harness.elected()
     await wait(harness, 5_000)
     expect(delivered(harness)).toEqual(['once'])
   })
@@ -75,8 +66,8 @@ describe('a delayed message', () => {
   test('is delivered after one second if its level is no longer configured', async () => {
     const harness = scheduled()
     await send(harness, 'left over', 3)
-    harness.schedule.close()
-    scheduleOf({ ...harness, delayLevels: delayLevels({ messageDelayLevel: [60_000] }) })
+    harness.options.messageDelayLevel = [60_000]
+    harness.elected()
     await wait(harness, 1_500)
     expect(delivered(harness)).toEqual(['left over'])
   })
@@ -108,7 +99,7 @@ describe('a delayed message', () => {
     await wait(harness, 3_000)
     expect(delivered(harness)).toEqual([])
     harness.leadership.isReady = true
-    harness.leadership.term = 2
+    harness.elected()
     await wait(harness, 200)
     expect(delivered(harness)).toEqual(['m'])
   })
@@ -163,7 +154,7 @@ describe('a delayed message', () => {
     harness.log.isHolding = false
     await wait(harness, 3_000)
     expect(delivered(harness)).toEqual([])
-    harness.leadership.term = 2
+    harness.elected()
     await wait(harness, 200)
     expect(delivered(harness)).toEqual(['m'])
   })
@@ -175,7 +166,7 @@ describe('a delayed message', () => {
       await wait(harness, 1_000)
     }
     const retained = harness.log.messages('SCHEDULE_TOPIC_XXXX', 1)[1]
-    await harness.schedule.rewriteBefore(retained?.offset ?? 0)
+    await harness.schedule.delays.require().rewriteBefore(retained?.offset ?? 0)
     expect(harness.log.messages('rmq_sys_wheel_timer', 0).map(({ body }) => body.toString())).toEqual(['first'])
     expect(harness.delayOffsets.get(2)).toBe(1)
     await wait(harness, 2_900)

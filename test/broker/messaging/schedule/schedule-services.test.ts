@@ -27,5 +27,4 @@ test('rewrites each pending delayed, timer and half message once, and still deli
   expect(texts(harness, 'T', 1)).toEqual(['paid'])
   await wait(harness, 1_200)
   expect(texts(harness, 'T', 1)).toEqual(['paid', 'level', 'timer'])
-  schedule.close()
 })

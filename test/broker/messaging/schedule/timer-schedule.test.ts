@@ -10,7 +10,7 @@ import { decodeProperties } from '../../../../src/message/properties.ts'
 import { fakeDeps } from '../../../support/fake-deps.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 import { createHarness, type Harness, sendHeader } from '../../../gateway/remoting/bindings/harness.ts'
-import { testTasks } from '../../../support/tasks.ts'
+import { testTerms } from '../../../support/tasks.ts'
 
 const TIMER = 'rmq_sys_wheel_timer'
 const YEAR_MS = 365 * 86_400_000
@@ -188,13 +188,11 @@ describe('a timer message', () => {
   test('causes at most one warning a minute while its delivery keeps failing', async () => {
     const log = new RecordedLog()
     const harness = withTopic()
-    const tasks = testTasks({ ...harness, log })
-    harness.timers.close()
-    const schedule = new TimerSchedule(fakeDeps({ ...harness.deps, proposals: harness.log, tasks }))
+    const stop = replaceSchedule(harness, harness.log, log)
     await send(harness, 'TIMER_DELAY_SEC\u00011')
     harness.log.failure = brokerError('BROKER_BUSY', 'full')
     await wait(harness, 50_000)
-    schedule.close()
+    stop()
     expect(log.texts).toEqual(['a background task keeps failing; will retry'])
   })
 
@@ -232,26 +230,32 @@ describe('a timer message', () => {
   })
 })
 
+/** Runs a schedule in place of the harness's own, and returns a function that stops it. */
+function replaceSchedule(harness: Harness, proposals: Proposals, log = new RecordedLog()): () => void {
+  harness.tasks.close()
+  const own = testTerms({ ...harness.deps, log }, proposals)
+  void new TimerSchedule(fakeDeps({ ...harness.deps, ...own }))
+  return () => own.tasks.close()
+}
+
 describe('when the leader crashes during a delivery', () => {
   test.each(['lost', 'kept'] as const)('and the entry is %s, the messages are delivered once', async (outcome) => {
     const harness = withTopic()
-    harness.timers.close()
     const crashing: Pick<Proposals, 'commandWithRecords'> = {
       commandWithRecords(command, drafts) {
         if (outcome === 'kept') void harness.log.commandWithRecords(command, drafts)
         return new Promise(() => undefined)
       },
     }
-    const parts = harness.deps
-    const first = new TimerSchedule(fakeDeps({ ...parts, proposals: crashing }))
+    const crash = replaceSchedule(harness, fakeDeps(crashing))
     for (const key of ['a', 'b', 'c']) await send(harness, 'TIMER_DELAY_SEC\u00011', key)
     await wait(harness, 1_200)
-    first.close()
+    crash()
     expect(delivered(harness)).toEqual(outcome === 'kept' ? ['a', 'b', 'c'] : [])
     harness.leadership.term = 2
-    const next = new TimerSchedule(fakeDeps({ ...parts, proposals: harness.log }))
+    const stop = replaceSchedule(harness, harness.log)
     await wait(harness, 500)
-    next.close()
+    stop()
     expect(delivered(harness)).toEqual(['a', 'b', 'c'])
   })
 })

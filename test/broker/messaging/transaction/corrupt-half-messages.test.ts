@@ -1,13 +1,12 @@
 import { expect, test } from 'vitest'
-import { TransactionChecks } from '../../../../src/broker/messaging/transaction/transaction-checks.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
-import { createHarness, FakeOrigin, identity, sendHeader } from '../../../gateway/remoting/bindings/harness.ts'
-import { fakeDeps } from '../../../support/fake-deps.ts'
+import { createHarness, FakeOrigin, sendHeader } from '../../../gateway/remoting/bindings/harness.ts'
+import { checksOf } from './transaction-fixture.ts'
 
 test('checks valid half messages despite corrupt ones, and drops those once no replica can repair them', async () => {
   const harness = createHarness()
   const { clock, log, store } = harness
-  const checks = new TransactionChecks(fakeDeps({ ...harness.deps, proposals: log, brokerName: identity.brokerName }))
+  const checks = checksOf(harness)
   const producer = new FakeOrigin()
   const body = { clientID: 'p1', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
   await harness.sendRequest(RequestCode.HEART_BEAT, {}, JSON.stringify(body), { origin: producer })

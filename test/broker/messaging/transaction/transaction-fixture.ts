@@ -6,6 +6,7 @@ import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { FakeOrigin, type Harness, identity, sendHeader } from '../../../gateway/remoting/bindings/harness.ts'
 import { withTopic } from '../../../gateway/remoting/bindings/topic-harness.ts'
 import { fakeDeps } from '../../../support/fake-deps.ts'
+import { testTerms } from '../../../support/tasks.ts'
 
 export const HALF = 'RMQ_SYS_TRANS_HALF_TOPIC'
 export const OP = 'RMQ_SYS_TRANS_OP_HALF_TOPIC'
@@ -15,7 +16,7 @@ export const ROLLBACK = 12
 
 export interface TransactionFixture extends Harness {
   readonly producer: FakeOrigin
-  readonly checks: TransactionChecks
+  readonly checks: ReturnType<typeof checksOf>
 }
 
 export function createFixture(): TransactionFixture {
@@ -27,15 +28,10 @@ export function checksOf(
   harness: Harness,
   proposals: Proposals = harness.log,
   claims = harness.claims,
-): TransactionChecks {
-  return new TransactionChecks(
-    fakeDeps({
-      ...harness.deps,
-      proposals,
-      claims,
-      brokerName: identity.brokerName,
-    }),
-  )
+): TransactionChecks & { close(): void } {
+  const own = testTerms(harness.deps, proposals)
+  const checks = new TransactionChecks(fakeDeps({ ...harness.deps, ...own, claims, brokerName: identity.brokerName }))
+  return Object.assign(checks, { close: () => own.tasks.close() })
 }
 
 export interface HalfPosition {

@@ -1,12 +1,9 @@
 /** Messages with the largest accepted properties must leave space for the properties that the broker adds later. */
 import { describe, expect, test } from 'vitest'
-import { DelaySchedule } from '../../../../src/broker/messaging/schedule/delay-schedule.ts'
-import { TransactionChecks } from '../../../../src/broker/messaging/transaction/transaction-checks.ts'
 import { encodeBatch } from '../../../../src/message/batch.ts'
 import { findProperty } from '../../../../src/message/properties.ts'
 import { PROPERTIES_BYTES_MAX } from '../../../../src/message/record.ts'
-import { fakeDeps } from '../../../support/fake-deps.ts'
-import { FakeOrigin, type Harness, identity, sendHeader } from './harness.ts'
+import { FakeOrigin, type Harness, sendHeader } from './harness.ts'
 import { wait, withTopic } from './topic-harness.ts'
 
 const HALF = 'RMQ_SYS_TRANS_HALF_TOPIC'
@@ -70,14 +67,9 @@ describe('a message with maximum-size properties', () => {
 
   test('with a delay level is rewritten before retention deletes it', async () => {
     const harness = withTopic(1)
-    const { delayOffsets: offsets, delayLevels: levels } = harness
-    const schedule = new DelaySchedule(
-      fakeDeps({ ...harness.deps, delayOffsets: offsets, levels, proposals: harness.log }),
-    )
     await sendBoth(harness, 'DELAY\u000118\u0002')
     await wait(harness, 200)
-    await schedule.rewriteBefore(Infinity)
-    schedule.close()
+    await harness.schedule.delays.require().rewriteBefore(Infinity)
     expect(texts(harness, TIMER)).toEqual(['large', 'small'])
   })
 
@@ -86,10 +78,9 @@ describe('a message with maximum-size properties', () => {
     const producer = new FakeOrigin('10.0.0.9')
     const body = { clientID: 'p1', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
     await harness.sendRequest(34, {}, JSON.stringify(body), { origin: producer })
-    const checks = new TransactionChecks(fakeDeps({ ...harness.deps, brokerName: identity.brokerName }))
+    harness.schedule.start()
     await sendBoth(harness, 'TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002')
     await wait(harness, 31_000)
-    checks.close()
     expect(producer.received.filter(({ code }) => code === 39)).toHaveLength(2)
     expect(texts(harness, HALF)).toEqual(['large', 'small', 'large', 'small'])
   })
