@@ -4,15 +4,16 @@ import type { LongPolls } from '../delivery/long-polls.ts'
 import { offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
+import { whileLeading } from '../../foundation/tasks/terms.ts'
 import { addedQueueCommands, AddedQueues, type AddedQueuesDeps } from './added-queues.ts'
 import { type AssignmentDeps, assignmentHandlers } from './assignment.ts'
 import { ConsumerPositions, type ConsumerPositionsDeps } from './consumer-positions.ts'
 import { DeliveryHistory, type DeliveryHistoryDeps } from './delivery-history.ts'
 import { DeletedQueues } from './stale-range-table.ts'
 import { failedDeliveryHandlers } from './failed-deliveries.ts'
-import { LockLeases, type LockLeasesDeps, type QueueLockDeps, queueLockHandlers } from './locks.ts'
+import { LockLeases, type QueueLockDeps, queueLockHandlers } from './locks.ts'
 import { OffsetCommits, type OffsetCommitsDeps } from './offset-commits.ts'
-import { OffsetInheritance, type OffsetInheritanceDeps } from './offset-inheritance.ts'
+import { offsetInheritance, type OffsetInheritanceDeps } from './offset-inheritance.ts'
 import { offsetHandlers, type OffsetHandlersDeps } from './offsets.ts'
 import { consumeOperations } from './operations.ts'
 import { PullOffsets, type PullOffsetsDeps } from './pull-offsets.ts'
@@ -27,7 +28,6 @@ import { pullConsumers, type PullConsumersDeps } from './consumer-kind.ts'
 import { GroupSubscriptions } from './group-subscriptions.ts'
 
 type ConsumeDeps = OffsetInheritanceDeps &
-  LockLeasesDeps &
   DeliveryHistoryDeps &
   StaleRangesDeps &
   ReusedOffsetsDeps &
@@ -47,30 +47,25 @@ function consumeServices(deps: ConsumeDeps) {
   const reused = listen(new ReusedOffsets(deps))
   const recoveries = listen(new Recoveries({ ...deps, ranges, reused }))
   const commits = listen(new OffsetCommits({ ...deps, limits: OFFSET_COMMIT_LIMITS }))
-  const inheritance = listen(new OffsetInheritance(deps))
   const report: PullOffsetsDeps['report'] = (positions) => relay.reportPullOffsets(positions)
   const pullOffsets = listen(new PullOffsets({ ...deps, budget: budgets.pullOffsets, report }))
   deps.progress.register(pullConsumers({ ...deps, commits, pullOffsets }))
   relay.onPullOffsets((positions) => pullOffsets.merge(positions))
   deps.clients.onGroupChanged((group) => deps.polls.wake(SUBSCRIPTIONS, group))
   listen({
-    applied({ table }) {
-      if (table === 'topics') inheritance.wake()
-    },
     roleChanged() {
       if (!leadership.isReady) pullOffsets.clear()
-      inheritance.wake()
     },
   })
   return {
     commits,
-    inheritance,
+    inheritance: offsetInheritance(deps),
     pullOffsets,
     recoveries,
     reusedOffsets: reused,
     deliveryHistory: listen(new DeliveryHistory(deps, budgets.deliveries)),
     positions: listen(new ConsumerPositions({ ...deps, commits, pullOffsets, recoveries, ranges, reused })),
-    lockLeases: listen(new LockLeases(deps)),
+    lockLeases: whileLeading(deps, LockLeases),
     truncatedQueues: new TruncatedQueues({ ...deps, isElectedUncleanly: () => deps.replica.status().electedUncleanly }),
     topicQueues: new TopicQueues({ ...deps, brokerName: options.brokerName }),
   }

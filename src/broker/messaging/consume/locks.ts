@@ -1,18 +1,16 @@
 /** Queue locks for ordered consumption (RocketMQ AdminBrokerProcessor.lockBatchMQ). */
 import { errorCode } from '../../../lib/errors.ts'
 import { groupNameError } from '../../../message/topic-name.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { QueueRef } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
-import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
+import { LeaseWatcher } from '../../foundation/leases/lease-watcher.ts'
 import type { LockedQueue, LockLease } from '../../foundation/metadata/queue-locks.ts'
 import { consumableTopic } from '../../foundation/metadata/topics.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
+import type { InTerm, Leading } from '../../foundation/tasks/terms.ts'
 import type { ConsumeHandlers } from './operations.ts'
-
-export type LockLeasesDeps = Foundation & LeaseWatcherDeps
 
 /** RocketMQ rocketmq.broker.rebalance.lockMaxLiveTime. */
 const LEASE_MS = 60_000
@@ -23,18 +21,15 @@ const RELEASES_PER_CHECK = 1_000
  * Grants and renews locks on the leader. It releases expired ones through the log, so that the next leader does not
  * revive them.
  */
-export class LockLeases implements Lifecycle {
-  readonly #deps: LockLeasesDeps
+export class LockLeases {
+  readonly #deps: InTerm<Foundation>
   readonly #watcher: LeaseWatcher<LockLease>
   readonly #release: Task
-  /** The term in which this node is the ready leader, if any. */
-  #term: number | undefined
-  #isClosed = false
 
-  constructor(deps: LockLeasesDeps) {
+  constructor(deps: InTerm<Foundation>) {
     const { locks } = deps
     this.#deps = deps
-    this.#release = deps.tasks.define({ name: 'queue-lock-expiry', isLeaderOnly: true })
+    this.#release = deps.tasks.define({ name: 'queue-lock-expiry' })
     this.#watcher = new LeaseWatcher(deps, {
       name: 'queueLock',
       idOf: ({ key }) => key,
@@ -43,25 +38,14 @@ export class LockLeases implements Lifecycle {
       timeoutMs: () => LEASE_MS,
       checked: (expired) => this.#releaseExpired(expired),
     })
-    locks.onLocked = () => this.roleChanged()
-    this.roleChanged()
-  }
-
-  /** Only the leader of a group that has locks needs a timer. */
-  roleChanged(): void {
-    const { leadership, locks } = this.#deps
-    const term = leadership.isReady && !this.#isClosed ? leadership.term : undefined
-    if (term !== this.#term) {
-      this.#term = term
+    locks.resetLeases()
+    // Only the leader of a group that has locks needs a timer.
+    locks.onLocked = () => this.#watcher.start()
+    if (!locks.isEmpty) this.#watcher.start()
+    deps.term.onEnd(() => {
+      locks.onLocked = () => {}
       this.#watcher.stop()
-      locks.resetLeases()
-    }
-    if (term !== undefined && !locks.isEmpty) this.#watcher.start()
-  }
-
-  close(): void {
-    this.#isClosed = true
-    this.#watcher.stop()
+    })
   }
 
   /** Acquires or renews locks and resolves with the queues that the client holds. Rejects like `Proposals.command`. */
@@ -71,8 +55,7 @@ export class LockLeases implements Lifecycle {
     queues: readonly Queue[],
     owner: string,
   ): Promise<Queue[]> {
-    const { locks } = this.#deps
-    const term = this.#term
+    const { locks, term } = this.#deps
     const held = (): Queue[] => queues.filter((queue) => locks.isHeldBy(group, clientId, queue))
     const renew = (): Promise<unknown> => Promise.all(held().map(async (queue) => this.#renew(group, queue)))
     for (const queue of queues) this.#expireIfDue(locks.leaseOf(group, queue))
@@ -85,9 +68,7 @@ export class LockLeases implements Lifecycle {
     // Only what is renewed here is reported, and an unlock may be applied during each wait.
     const renewed = held()
     await renew()
-    if (term === undefined || term !== this.#term) {
-      throw brokerError('BROKER_NOT_LEADER', 'leadership changed before the locks were granted')
-    }
+    term.check()
     return renewed.filter((queue) => locks.isHeldBy(group, clientId, queue))
   }
 
@@ -117,7 +98,7 @@ export class LockLeases implements Lifecycle {
 }
 
 export interface QueueLockDeps extends Foundation {
-  readonly lockLeases: LockLeases
+  readonly lockLeases: Leading<LockLeases>
 }
 
 export function queueLockHandlers({
@@ -133,7 +114,7 @@ export function queueLockHandlers({
       // A renewal usually writes no log entry, so leadership must be confirmed.
       await leadership.readBarrier()
       // Locks on queues that do not exist would let a client grow the table without bound.
-      return lockLeases.lock(group, clientId, queues.filter(exists), ownerOf(context))
+      return lockLeases.require().lock(group, clientId, queues.filter(exists), ownerOf(context))
     },
 
     async unlockQueues({ group, clientId, queues }, context) {

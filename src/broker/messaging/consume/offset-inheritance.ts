@@ -2,7 +2,7 @@
  * Finds the consumer groups that have consumed a topic in other broker groups when this one adds queues to it
  * (`added-queues.ts`). Until they are recorded, a group without an offset starts at the beginning of those queues.
  */
-import { Alarm } from '../../../lib/alarm.ts'
+import type { Alarm } from '../../../lib/alarm.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { RateLimitedLogger } from '../../../lib/rate-limited-logger.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
@@ -12,6 +12,8 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import { type AddedQueues, addedQueueCommands } from './added-queues.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
+import { type InTerm, whileLeading } from '../../foundation/tasks/terms.ts'
+import type { Command } from '../../foundation/common/ports.ts'
 
 export interface OffsetInheritanceDeps extends Foundation {
   readonly addedQueues: AddedQueues
@@ -24,70 +26,70 @@ const TOPICS_AT_A_TIME = 64
 const CONSUMERS_PER_ENTRY = 100
 const OFFSETS_PER_ENTRY = 100_000
 
-export class OffsetInheritance {
-  readonly #deps: OffsetInheritanceDeps
-  readonly #alarm: Alarm
-  readonly #task: Task
-  readonly #warnings: RateLimitedLogger
-  readonly #attempts = new Map<string, Promise<void>>()
-  /** The topics whose last attempt failed. Consumers do not wait for the next one. */
-  readonly #failed = new Set<string>()
-  #isRunning = false
-  #isClosed = false
-
-  constructor(deps: OffsetInheritanceDeps) {
-    this.#deps = deps
-    this.#alarm = new Alarm(deps.clock, () => void this.#run())
-    this.#warnings = new RateLimitedLogger(deps)
-    this.#task = deps.tasks.define({ name: 'offset-inheritance', isLeaderOnly: true })
-  }
-
-  /** Called when topics or the role have changed. */
-  wake(): void {
-    if (this.#isActive && !this.#isRunning) this.#alarm.fireBy(this.#deps.clock.monotonicMs())
-  }
-
+export interface OffsetInheritance {
   /**
    * Call this before choosing where a group without an offset starts, and then read the offset again: the group may
    * have inherited one. True means that the group may have consumed the topic in a broker group that cannot be asked,
    * so it must start at 0. A new group then also gets the messages since the queue was added. That is better than
    * waiting, which would stop all consumers for as long as the outage lasts.
    */
-  async isUndecided(topic: string, queueId: number): Promise<boolean> {
-    const { addedQueues } = this.#deps
-    if (addedQueues.hasQueue(topic, queueId) && !this.#failed.has(topic)) await this.#attempt(topic)
-    return addedQueues.hasQueue(topic, queueId)
+  isUndecided(topic: string, queueId: number): Promise<boolean>
+}
+
+export function offsetInheritance(deps: OffsetInheritanceDeps): OffsetInheritance {
+  const { addedQueues } = deps
+  const finder = whileLeading(deps, ConsumerFinder)
+  return {
+    async isUndecided(topic, queueId) {
+      if (addedQueues.hasQueue(topic, queueId)) await finder.current?.search(topic)
+      return addedQueues.hasQueue(topic, queueId)
+    },
+  }
+}
+
+class ConsumerFinder {
+  readonly #deps: InTerm<OffsetInheritanceDeps>
+  readonly #alarm: Alarm
+  readonly #task: Task
+  readonly #warnings: RateLimitedLogger
+  readonly #attempts = new Map<string, Promise<void>>()
+  readonly #failed = new Set<string>()
+  #isRunning = false
+
+  constructor(deps: InTerm<OffsetInheritanceDeps>) {
+    this.#deps = deps
+    this.#alarm = deps.term.alarm(() => void this.#run())
+    this.#warnings = new RateLimitedLogger(deps)
+    this.#task = deps.tasks.define({ name: 'offset-inheritance' })
+    if (deps.addedQueues.topics().length > 0) this.#alarm.fireBy(deps.clock.monotonicMs())
   }
 
-  close(): void {
-    this.#isClosed = true
-    this.#alarm.cancel()
+  applied({ table }: Command): void {
+    if (table === 'topics' && !this.#isRunning) this.#alarm.fireBy(this.#deps.clock.monotonicMs())
   }
 
-  get #isActive(): boolean {
-    return this.#deps.leadership.isReady && !this.#isClosed
+  /** Consumers do not wait for a topic whose last attempt has failed. */
+  async search(topic: string): Promise<void> {
+    if (!this.#failed.has(topic)) await this.#attempt(topic)
   }
 
   async #run(): Promise<void> {
-    const { addedQueues, clock } = this.#deps
+    const { addedQueues, term, clock } = this.#deps
     this.#isRunning = true
     const topics = addedQueues.topics()
-    for (let at = 0; at < topics.length && this.#isActive; at += TOPICS_AT_A_TIME) {
+    for (let at = 0; at < topics.length && term.isCurrent; at += TOPICS_AT_A_TIME) {
       await Promise.all(topics.slice(at, at + TOPICS_AT_A_TIME).map((topic) => this.#attempt(topic)))
     }
     for (const topic of this.#failed) if (!addedQueues.has(topic)) this.#failed.delete(topic)
     const hasFailed = this.#failed.size > 0
     this.#isRunning = false
     if (!hasFailed) this.#task.succeeded()
-    if (this.#isActive && addedQueues.topics().length > 0) {
-      this.#alarm.fireBy(clock.monotonicMs() + (hasFailed ? RETRY_MS : 0))
-    }
+    if (addedQueues.topics().length > 0) this.#alarm.fireBy(clock.monotonicMs() + (hasFailed ? RETRY_MS : 0))
   }
 
   #attempt(topic: string): Promise<void> {
     if (!this.#deps.addedQueues.has(topic)) return Promise.resolve()
-    const attempt =
-      this.#attempts.get(topic) ??
+    return this.#attempts.getOrInsertComputed(topic, () =>
       this.#inherit(topic)
         .then(
           () => void this.#failed.delete(topic),
@@ -96,9 +98,8 @@ export class OffsetInheritance {
             this.#task.skipped(topic, error)
           },
         )
-        .finally(() => this.#attempts.delete(topic))
-    this.#attempts.set(topic, attempt)
-    return attempt
+        .finally(() => this.#attempts.delete(topic)),
+    )
   }
 
   async #inherit(topic: string): Promise<void> {
@@ -107,15 +108,10 @@ export class OffsetInheritance {
     if (brokers === undefined) throw unknownConsumers(topic, 'no name server responded')
     const others = brokers.filter((brokerName) => brokerName !== options.brokerName)
     const consumers = (await Promise.all(others.map((brokerName) => this.#ask(brokerName, topic)))).flat()
-    const byOwner = new Map<string, TopicConsumer[]>()
-    for (const one of consumers) {
-      const owned = byOwner.get(one.owner ?? BROKER_OWNER) ?? []
-      byOwner.set(one.owner ?? BROKER_OWNER, owned)
-      // Without its settings, the group is not created here. Its offsets then wait for an operator to create it.
-      owned.push(
-        options.autoCreateSubscriptionGroup || one.subscription !== undefined ? one : { ...one, settings: undefined },
-      )
-    }
+    // Without its settings, the group is not created here. Its offsets then wait for an operator to create it.
+    const adoptable = (one: TopicConsumer): TopicConsumer =>
+      options.autoCreateSubscriptionGroup || one.subscription !== undefined ? one : { ...one, settings: undefined }
+    const byOwner = Map.groupBy(consumers.map(adoptable), ({ owner = BROKER_OWNER }) => owner)
     // The cost of an entry grows with the number of queues.
     const queues = Math.max(1, this.#deps.topics.get(topic)?.readQueueNums ?? 0)
     const count = Math.min(CONSUMERS_PER_ENTRY, Math.ceil(OFFSETS_PER_ENTRY / queues))

@@ -388,14 +388,14 @@ describe('a send to a retry topic', () => {
 
   test('by an orderly consumer group goes to the dead-letter topic', async () => {
     const harness = createHarness()
-    await harness.lockLeases.lock('CG', 'c1', [{ topic: 'T', queueId: 0 }], 'shop')
+    await harness.lockLeases.require().lock('CG', 'c1', [{ topic: 'T', queueId: 0 }], 'shop')
     await harness.sendRequest(10, sendHeader('%RETRY%CG', { reconsumeTimes: 1 }), 'x')
     expect(harness.log.messages('%DLQ%CG', 0)).toHaveLength(1)
   })
 
   test('by an administrator is delivered to an orderly consumer group', async () => {
     const harness = createHarness()
-    await harness.lockLeases.lock('CG', 'c1', [{ topic: 'T', queueId: 0 }], 'shop')
+    await harness.lockLeases.require().lock('CG', 'c1', [{ topic: 'T', queueId: 0 }], 'shop')
     await harness.sendRequest(10, sendHeader('%RETRY%CG', {}), 'x')
     expect(harness.log.messages('%RETRY%CG', 0)).toHaveLength(1)
   })
