@@ -54,7 +54,7 @@ export const deletionMutants: readonly Mutant[] = [
     name: 'a broadcasting member is a reader only while it is connected',
     seed: 2,
     file: 'broker/messaging/broadcasting/feature',
-    find: 'members.membersOf(topic)',
+    find: 'members.current?.membersOf(topic) ?? recordedMembers(deps.broadcastTable, topic)',
     replace: '[]',
     scope: 'space',
     reference: 'past RaftMQ bug: a full disk deleted the messages of a broadcasting consumer that was restarting',

@@ -2,8 +2,9 @@
 import { LEVEL_OF } from '../../../domain/feature-levels.ts'
 import { defineFeature } from '../../foundation/api/feature.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
+import { whileLeading } from '../../foundation/tasks/terms.ts'
 import { MemberOffsets, type MemberOffsetsDeps } from './member-offsets.ts'
-import { BroadcastMembers, type BroadcastMembersDeps } from './members.ts'
+import { BroadcastMembers, type BroadcastMembersDeps, recordedMembers } from './members.ts'
 import { broadcastCommands, BroadcastTable } from './table.ts'
 
 export type BroadcastingDeps = BroadcastMembersDeps & MemberOffsetsDeps
@@ -13,10 +14,11 @@ export const broadcastingFeature = defineFeature({
   featureLevel: LEVEL_OF.broadcastMembers,
   tables: ({ topics }: { readonly topics: Topics }) => ({ broadcastTable: new BroadcastTable(topics) }),
   services(deps: BroadcastingDeps) {
-    const members = deps.listen(new BroadcastMembers(deps))
+    const members = whileLeading(deps, BroadcastMembers)
+    deps.clients.onGroupChanged((group) => members.current?.groupChanged(group))
     const memberOffsets = deps.listen(new MemberOffsets(deps))
     deps.progress.register({
-      membersOf: (topic) => members.membersOf(topic),
+      membersOf: (topic) => members.current?.membersOf(topic) ?? recordedMembers(deps.broadcastTable, topic),
       reportedNextOf: (queue) => memberOffsets.slowestOf(queue),
     })
     return { memberOffsets }

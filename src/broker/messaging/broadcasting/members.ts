@@ -6,7 +6,6 @@ import { allows } from '../../../domain/feature-levels.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { isSystemGroup } from '../../../message/topic-name.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { chargedTo } from '../../foundation/common/ports.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
@@ -52,7 +51,7 @@ const nameOf = ({ topic, clientId }: MemberOfTopic): string => `${topic}@${witho
 
 const markOf = (positions: Positions): number => sumOf(positions, ([, queueOffset]) => queueOffset)
 
-export class BroadcastMembers implements Lifecycle {
+export class BroadcastMembers {
   readonly #deps: BroadcastMembersDeps
   /** By group and client id. */
   readonly #visits = new Map<string, Map<string, Visit>>()
@@ -62,25 +61,18 @@ export class BroadcastMembers implements Lifecycle {
 
   constructor(deps: BroadcastMembersDeps) {
     this.#deps = deps
-    const { clients, clock, tasks } = deps
-    clients.onGroupChanged((group) => {
-      if (!this.#isTracking) return
-      if (this.#changedGroups.size === 0) clock.endOfTurn(() => this.#trackChanged())
-      this.#changedGroups.add(group)
-    })
     const isDue = (): boolean => this.#isTracking
-    tasks.every({ name: 'broadcasting-members', periodMs: TICK_MS, isLeaderOnly: true, isDue }, () => this.#run())
+    deps.tasks.every({ name: 'broadcasting-members', periodMs: TICK_MS, isDue }, () => this.#run())
   }
 
   get #isTracking(): boolean {
-    const { leadership, featureLevel } = this.#deps
-    return leadership.isReady && allows(featureLevel.current, 'broadcastMembers')
+    return allows(this.#deps.featureLevel.current, 'broadcastMembers')
   }
 
-  roleChanged(): void {
-    if (this.#isTracking) return
-    this.#visits.clear()
-    this.#leaving.clear()
+  groupChanged(group: string): void {
+    if (!this.#isTracking) return
+    if (this.#changedGroups.size === 0) this.#deps.clock.endOfTurn(() => this.#trackChanged())
+    this.#changedGroups.add(group)
   }
 
   /** See `ConsumerKind.membersOf`. Only those that are not connected. */
@@ -100,7 +92,7 @@ export class BroadcastMembers implements Lifecycle {
   }
 
   #trackChanged(): void {
-    if (this.#isTracking) for (const group of this.#changedGroups) this.#track(group)
+    for (const group of this.#changedGroups) this.#track(group)
     this.#changedGroups.clear()
   }
 
@@ -176,7 +168,7 @@ export class BroadcastMembers implements Lifecycle {
     let size = 0
     const flush = async (): Promise<void> => {
       try {
-        await proposals.commandWithRecords(chargedTo(owner, broadcastCommands.record(rows)), [])
+        await proposals.command(chargedTo(owner, broadcastCommands.record(rows)))
         await this.#forget(this.#predecessorsOf(arrivals))
       } catch (error) {
         // Like any refusal of a budget, this one is counted. The member is then a reader only while it is connected.
@@ -257,9 +249,14 @@ export class BroadcastMembers implements Lifecycle {
   async #forget(members: readonly MemberOfTopic[]): Promise<void> {
     for (let at = 0; at < members.length; at += POSITIONS_PER_COMMAND) {
       const keys = members.slice(at, at + POSITIONS_PER_COMMAND).map(memberKey)
-      await this.#deps.proposals.commandWithRecords(broadcastCommands.forget(keys), [])
+      await this.#deps.proposals.command(broadcastCommands.forget(keys))
     }
   }
+}
+
+/** See `ConsumerKind.membersOf`. Only the leader knows which of them are connected. */
+export function recordedMembers(table: BroadcastTable, topic: string): IndependentMember[] {
+  return Array.from(table.ofTopic(topic), (member) => absentMember(member, table.get(member) ?? []))
 }
 
 function absentMember({ group, clientId }: Omit<MemberOfTopic, 'topic'>, positions: Positions): IndependentMember {
