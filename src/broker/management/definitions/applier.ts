@@ -2,12 +2,11 @@
  * Applies each revision of a definition once to this group's own tables. Runs on the leader. A later per-broker change
  * therefore stays in effect until the definition changes again.
  */
-import { Alarm } from '../../../lib/alarm.ts'
+import type { Alarm } from '../../../lib/alarm.ts'
 import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
 import { lruCache } from '../../../lib/lru-cache.ts'
 import { forEachPaced } from '../../../lib/pacing.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { topicCommands } from '../../foundation/metadata/topics.ts'
 import { groupCommands } from '../../foundation/metadata/subscription-groups.ts'
@@ -18,6 +17,7 @@ import { type Definitions, keyOf, kindOf, KINDS, memberOf, nameOf, variantOf } f
 import { isTransientFailure, type LocalChanges, localChanges, type LocalChangesDeps } from './local-changes.ts'
 import { definitionOperations, type Outcome } from './operations.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 
 export interface ApplierDeps extends LocalChangesDeps {
   readonly definitions: Definitions
@@ -35,8 +35,8 @@ const DELETIONS = [
   ['scriptFilter', scriptFilterCommands.delete],
 ] as const
 
-export class DefinitionApplier implements Lifecycle {
-  readonly #deps: ApplierDeps
+export class DefinitionApplier {
+  readonly #deps: InTerm<ApplierDeps>
   readonly #task: Task
   readonly #local: ReturnType<typeof localChanges>
   readonly #turns = new Semaphore(1)
@@ -46,18 +46,16 @@ export class DefinitionApplier implements Lifecycle {
   readonly #reasons = lruCache<number, Error>(REASONS_MAX)
   /** The pass that waits for its turn. */
   #next: Promise<void> | undefined
-  /** The last term in which all keys were examined. */
-  #scannedTerm = 0
-  #isRunning = false
+  /** Whether all keys have been examined since the last failure. */
+  #isScanned = false
 
-  constructor(deps: ApplierDeps) {
+  constructor(deps: InTerm<ApplierDeps>) {
     this.#deps = deps
-    this.#task = deps.tasks.define({ name: 'definitions', isLeaderOnly: true })
+    this.#task = deps.tasks.define({ name: 'definitions' })
     this.#local = localChanges(deps)
     // A pass reports its own failure.
-    this.#alarm = new Alarm(deps.clock, () => void this.settle().catch(() => undefined))
-    deps.cluster.watch(deps.definitions.name, (keys) => this.#changed(keys ?? []))
-    deps.cluster.beforeServing(() => this.settle())
+    this.#alarm = deps.term.alarm(() => void this.settle().catch(() => undefined))
+    this.changed([])
   }
 
   /** Resolves once the definitions that this group has now are dealt with. */
@@ -83,81 +81,62 @@ export class DefinitionApplier implements Lifecycle {
     }
   }
 
-  start(): void {
-    this.#isRunning = true
-    this.roleChanged()
-  }
-
-  roleChanged(): void {
-    this.#changed([])
-  }
-
   /**
    * If a topic, consumer group or script filter is deleted in this broker group alone, the group withdraws from its
    * definition.
    */
   applied(command: Command): void {
-    const { leadership, definitions } = this.#deps
-    if (!leadership.isReady) return
+    const { definitions } = this.#deps
     for (const [kind, deletion] of DELETIONS) {
       const name = deletion.argsOf(command)?.[0]
-      if (name !== undefined) this.#changed([keyOf(kind, name), ...definitions.dependentsOf(keyOf(kind, name))])
+      if (name !== undefined) this.changed([keyOf(kind, name), ...definitions.dependentsOf(keyOf(kind, name))])
     }
   }
 
-  close(): void {
-    this.#isRunning = false
-    this.#alarm.cancel()
-  }
-
-  #changed(keys: readonly string[]): void {
-    const { leadership, clock } = this.#deps
-    if (!leadership.isReady) return this.#dirty.clear()
+  changed(keys: readonly string[]): void {
     for (const key of keys) this.#dirty.add(key)
-    if (this.#isRunning) this.#alarm.fireBy(clock.monotonicMs())
+    this.#alarm.fireBy(this.#deps.clock.monotonicMs())
   }
 
   async #pass(): Promise<void> {
-    const { definitions, appliedDefinitions, clusterState, leadership, clock } = this.#deps
-    const { term } = leadership
+    const { definitions, appliedDefinitions, clusterState, term, clock } = this.#deps
     try {
-      this.#checkTerm(term)
+      term.check()
       // Wait while the metadata is copied in full. Its rows arrive in no particular order then, so a request mode could
       // be applied before the earlier deletion of its topic.
       if (clusterState.position?.stamp === '') throw brokerError('BROKER_BUSY', 'the metadata is being copied')
-      if (this.#scannedTerm !== term) {
+      if (!this.#isScanned) {
         const examine = (key: string): unknown =>
           (this.#nextStep(key) !== undefined || this.#isAbandoned(key)) && this.#dirty.add(key)
         for (const table of [definitions, appliedDefinitions]) await forEachPaced(clock, table.keys(), examine)
-        this.#scannedTerm = term
+        this.#isScanned = true
       }
       const keys = [...this.#dirty]
       this.#dirty.clear()
       for (const kind of KINDS) {
         const ofKind = keys.filter((key) => kindOf(key) === kind)
         for (let at = 0; at < ofKind.length; at += BATCH_KEYS) {
-          await this.#applyAll(ofKind.slice(at, at + BATCH_KEYS), this.#local[kind], term)
+          await this.#applyAll(ofKind.slice(at, at + BATCH_KEYS), this.#local[kind])
         }
       }
       this.#task.succeeded()
     } catch (error) {
       this.#task.failed(error)
-      this.#scannedTerm = 0
-      if (this.#isRunning && leadership.isReady) this.#alarm.fireBy(clock.monotonicMs() + RETRY_MS)
+      this.#isScanned = false
+      this.#alarm.fireBy(clock.monotonicMs() + RETRY_MS)
       throw error
     }
   }
 
-  async #applyAll(keys: readonly string[], local: LocalChanges, term: number): Promise<void> {
+  async #applyAll(keys: readonly string[], local: LocalChanges): Promise<void> {
     // A key can need two steps: a deletion, and then a new variant. Each is recorded before the next begins, so that
     // the deletion is never repeated after the name has been created again.
     for (let steps = 0; steps < 2; steps++) {
-      this.#checkTerm(term)
+      this.#deps.term.check()
       const outcomes = await Promise.allSettled(keys.map((key) => this.#step(key, local)))
       const changes = outcomes.flatMap((one) =>
         one.status === 'fulfilled' && one.value !== undefined ? [one.value] : [],
       )
-      this.#checkTerm(term)
       if (changes.length > 0) await this.#deps.proposals.command(appliedCommands.set(changes))
       for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
     }
@@ -225,12 +204,5 @@ export class DefinitionApplier implements Lifecycle {
     const applied: Applied = this.#deps.appliedDefinitions.get(key) ?? {}
     const deletion = row?.deletion?.members.includes(member) === true ? row.deletion : undefined
     return { deletion, variant: variantOf(row, member), applied }
-  }
-
-  #checkTerm(term: number): void {
-    const { leadership } = this.#deps
-    if (!leadership.isReady || leadership.term !== term) {
-      throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
-    }
   }
 }

@@ -18,6 +18,7 @@ import type { ApplierDeps, DefinitionApplier } from './applier.ts'
 import { type Definition, definitionCommands, latestOf, memberOf } from './definitions-table.ts'
 import { definitionOperations, type Outcome } from './operations.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
+import type { Leading } from '../../foundation/tasks/terms.ts'
 
 export type DefinerDeps = ApplierDeps
 
@@ -42,11 +43,11 @@ const KEYS_MAX = 1_000
 
 export class Definer implements Lifecycle {
   readonly #deps: DefinerDeps
-  readonly #applier: DefinitionApplier
+  readonly #applier: Leading<DefinitionApplier>
   readonly #task: PeriodicTask
   readonly #underway = new Underway()
 
-  constructor(deps: DefinerDeps, applier: DefinitionApplier) {
+  constructor(deps: DefinerDeps, applier: Leading<DefinitionApplier>) {
     this.#deps = deps
     this.#applier = applier
     const spec = { name: 'definition-cleanup', periodMs: SWEEP_MS, isLeaderOnly: true, startsStopped: true }
@@ -170,8 +171,9 @@ export class Definer implements Lifecycle {
           .call(name, definitionOperations.getDefinitionOutcomes, { keys }, OUTCOME_TIMEOUT_MS)
           .catch(() => [])
       }
-      await this.#applier.settle().catch(incomplete)
-      return keys.map((key) => this.#applier.outcomeOf(key))
+      const applier = this.#applier.current
+      await applier?.settle().catch(incomplete)
+      return keys.map((key) => applier?.outcomeOf(key) ?? PENDING)
     }
     return Promise.all(groups.map(async (group) => [group.name, await ask(group)] as const))
   }

@@ -11,6 +11,7 @@ import { withChanges } from '../../foundation/api/edits.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { alterAttributes } from '../../foundation/metadata/attributes.ts'
 import type { TopicConfig } from '../../foundation/metadata/topics.ts'
+import { type Leading, whileLeading } from '../../foundation/tasks/terms.ts'
 import { AppliedDefinitions } from './applied-table.ts'
 import { DefinitionApplier } from './applier.ts'
 import { Definer, type DefinerDeps, type Holdings } from './definer.ts'
@@ -35,7 +36,9 @@ export const definitionFeature = defineFeature({
   operations: definitionOperations,
   tables: () => ({ definitions: new Definitions(), appliedDefinitions: new AppliedDefinitions() }),
   services(deps: DefinitionDeps) {
-    const definitionApplier = deps.listen(new DefinitionApplier(deps))
+    const definitionApplier = whileLeading(deps, DefinitionApplier)
+    deps.cluster.watch(deps.definitions.name, (keys) => definitionApplier.current?.changed(keys ?? []))
+    deps.cluster.beforeServing(async () => definitionApplier.require().settle())
     return { definitionApplier, definer: deps.listen(new Definer(deps, definitionApplier)) }
   },
   handlers: (deps) => definitionHandlers(deps),
@@ -68,9 +71,9 @@ const isInEffect = (config: TopicConfig | undefined, update: TopicConfig): boole
   )
 
 function definitionHandlers(
-  deps: DefinerDeps & { readonly definer: Definer; readonly definitionApplier: DefinitionApplier },
+  deps: DefinerDeps & { readonly definer: Definer; readonly definitionApplier: Leading<DefinitionApplier> },
 ): Handlers<typeof definitionOperations> {
-  const { definer, definitionApplier: applier, definitions, topics, proposals, broker, cluster } = deps
+  const { definer, definitionApplier, definitions, topics, proposals, broker, cluster } = deps
   // A static topic has its own cluster-wide rows, which the per-broker operations change.
   const { queueLocations } = deps
 
@@ -205,13 +208,14 @@ function definitionHandlers(
 
     async getHolding({ key }) {
       const revision = latestOf(definitions.get(key))?.revision
-      await applier.settle()
+      await definitionApplier.require().settle()
       const topic = kindOf(key) === 'topic' ? topics.get(nameOf(key)) : undefined
       const group = kindOf(key) === 'group' ? deps.groups.get(nameOf(key)) : undefined
       return { revision, topic, group, exists: (topic ?? group) !== undefined }
     },
 
     async getDefinitionOutcomes({ keys }) {
+      const applier = definitionApplier.require()
       await applier.settle()
       return keys.map((key) => applier.outcomeOf(key))
     },

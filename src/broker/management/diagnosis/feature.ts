@@ -5,6 +5,7 @@ import { admitListing } from '../../../lib/pacing.ts'
 import { defineFeature } from '../../foundation/api/feature.ts'
 import { onCluster } from '../../foundation/api/permissions.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
+import { whileLeading } from '../../foundation/tasks/terms.ts'
 import { QUEUE_UNITS } from '../admin/listing.ts'
 import { Arrivals } from './arrivals.ts'
 import { AttemptHistory } from './attempt-history.ts'
@@ -24,7 +25,7 @@ export const diagnosisFeature = defineFeature({
   operations: diagnosisOperations,
   services(deps: DiagnosisDeps) {
     const diagnoser = new Diagnoser(deps, new FactFinder(deps, new AttemptHistory(deps), new Arrivals(deps)))
-    return { diagnoser, stateGauge: deps.listen(new StateGauge(deps, () => diagnoser.all())) }
+    return { diagnoser, stateGauge: whileLeading({ ...deps, diagnoser }, StateGauge) }
   },
   handlers: ({ diagnoser, authorizer, leadership, identity, clock }: DiagnosisHandlerDeps) => ({
     async diagnoseGroups(request, context) {
@@ -56,7 +57,7 @@ export const diagnosisFeature = defineFeature({
       help:
         `Always 1, on the leader: the \`state\` of a \`consumer_group\` in this broker group (${CONSUMER_GROUP_STATES.join(', ')}). ` +
         'Limited to the 10,000 most urgent',
-      samples: ({ stateGauge }) => stateGauge.samples(),
+      samples: ({ stateGauge }) => stateGauge.current?.samples() ?? [],
     },
   ],
 })

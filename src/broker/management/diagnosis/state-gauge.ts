@@ -1,9 +1,9 @@
 /** The states of all consumer groups, for the metrics. They are decided only while this node leads and is scraped. */
 import { type ConsumerGroupState, urgencyOf } from '../../../domain/group-diagnosis.ts'
 import type { Sample } from '../../../net/metrics/exposition.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
+import type { Diagnoser } from './diagnoser.ts'
 
 interface GroupState {
   readonly group: string
@@ -16,29 +16,23 @@ const PERIOD_PER_GROUP_MS = 5
 const SCRAPED_WITHIN_MS = 600_000
 const SERIES_MAX = 10_000
 
-export class StateGauge implements Lifecycle {
+export class StateGauge {
   readonly #deps: Foundation
   readonly #task: PeriodicTask
   #states: readonly GroupState[] = []
   #periodMs = PERIOD_MS
   #scrapedMs = -Infinity
 
-  constructor(deps: Foundation, decideAll: () => AsyncIterable<GroupState>) {
+  constructor(deps: Foundation & { readonly diagnoser: Diagnoser }) {
     this.#deps = deps
     const isDue = (): boolean => deps.clock.monotonicMs() - this.#scrapedMs < SCRAPED_WITHIN_MS
-    const spec = {
-      name: 'group-states',
-      periodMs: () => this.#periodMs,
-      isLeaderOnly: true,
-      startsStopped: true,
-      isDue,
-    }
+    const spec = { name: 'group-states', periodMs: () => this.#periodMs, startsStopped: true, isDue }
     this.#task = deps.tasks.every(spec, async () => {
       const states: GroupState[] = []
-      for await (const { group, state } of decideAll()) states.push({ group, state })
+      for await (const { group, state } of deps.diagnoser.all()) states.push({ group, state })
       this.#periodMs = Math.max(PERIOD_MS, states.length * PERIOD_PER_GROUP_MS)
       states.sort((a, b) => urgencyOf(b.state) - urgencyOf(a.state))
-      this.#states = deps.leadership.isReady ? states.slice(0, SERIES_MAX) : []
+      this.#states = states.slice(0, SERIES_MAX)
     })
   }
 
@@ -48,9 +42,5 @@ export class StateGauge implements Lifecycle {
     this.#scrapedMs = nowMs
     this.#task.start()
     return this.#states.map(({ group, state }) => ({ labels: { consumer_group: group, state }, value: 1 }))
-  }
-
-  roleChanged(): void {
-    if (!this.#deps.leadership.isReady) this.#states = []
   }
 }

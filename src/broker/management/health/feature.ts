@@ -7,7 +7,7 @@ import { defineFeature } from '../../foundation/api/feature.ts'
 import { groupTopicCommands, GroupTopics } from './group-topics.ts'
 import { healthOperations } from './operations.ts'
 import { OtherConsumers } from './other-consumers.ts'
-import { TopicReporter, type TopicReporterDeps } from './topic-reporter.ts'
+import { reportTopics, type TopicReporterDeps } from './topic-reporter.ts'
 
 export interface HealthDeps extends TopicReporterDeps {
   /** The name servers with which this node has tried to register. */
@@ -21,7 +21,7 @@ export const healthFeature = defineFeature({
   operations: healthOperations,
   tables: () => ({ groupTopics: new GroupTopics() }),
   services(deps: HealthDeps) {
-    deps.listen(new TopicReporter(deps))
+    reportTopics(deps)
     return { otherConsumers: new OtherConsumers(deps) }
   },
   handlers: ({ groupTopics, brokerGroups, clusterState, offsets, nameServerStates, proposals }) => ({

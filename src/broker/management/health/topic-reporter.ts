@@ -1,14 +1,14 @@
 /** Keeps this group's row of `GroupTopics` up to date. Runs on the leader, and only if the cluster has other groups. */
 import { isDeepStrictEqual } from 'node:util'
 import { LISTED_TOPICS_MAX, type TopicList } from '../../../domain/contracts/cluster.ts'
-import { Alarm } from '../../../lib/alarm.ts'
+import type { Alarm } from '../../../lib/alarm.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { topicKind } from '../../../message/topic-name.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { GroupTopics } from './group-topics.ts'
 import { healthOperations } from './operations.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
+import { type InTerm, whileLeading } from '../../foundation/tasks/terms.ts'
 
 export interface TopicReporterDeps extends Foundation {
   readonly groupTopics: GroupTopics
@@ -20,38 +20,35 @@ export interface TopicReporterDeps extends Foundation {
  */
 const INTERVAL_MS = 1_000
 
-export class TopicReporter implements Lifecycle {
-  readonly #deps: TopicReporterDeps
+export function reportTopics(deps: TopicReporterDeps): void {
+  const { cluster, identity } = deps
+  const reporter = whileLeading(deps, TopicReporter)
+  const wake = (): void => reporter.current?.wake()
+  // Report again when this group's row changes, because replacing the metadata group by force can lose the last report.
+  cluster.watch('groupTopics', (keys) => {
+    if (keys?.includes(identity.brokerName) !== false) wake()
+  })
+  for (const table of ['brokerGroups', 'staticTopics']) cluster.watch(table, wake)
+  cluster.onServingChange(wake)
+}
+
+class TopicReporter {
+  readonly #deps: InTerm<TopicReporterDeps>
   readonly #task: Task
   readonly #alarm: Alarm
   #counter = -1
   #isDirty = false
   #earliestMs = 0
 
-  constructor(deps: TopicReporterDeps) {
+  constructor(deps: InTerm<TopicReporterDeps>) {
     this.#deps = deps
-    this.#task = deps.tasks.define({ name: 'topic-report', isLeaderOnly: true })
-    this.#alarm = new Alarm(deps.clock, () => void this.#report())
-    // Report again when this group's row changes, because replacing the metadata group by force can lose the last
-    // report.
-    deps.cluster.watch('groupTopics', (keys) => {
-      if (keys?.includes(deps.identity.brokerName) !== false) this.#wake()
-    })
-    for (const table of ['brokerGroups', 'staticTopics']) deps.cluster.watch(table, () => this.#wake())
-    deps.cluster.onServingChange(() => this.#wake())
+    this.#task = deps.tasks.define({ name: 'topic-report' })
+    this.#alarm = deps.term.alarm(() => void this.#report())
+    this.wake()
   }
 
   applied(): void {
-    if (this.#deps.topics.version.counter !== this.#counter) this.#wake()
-  }
-
-  roleChanged(): void {
-    this.#wake()
-  }
-
-  close(): void {
-    this.#task.close()
-    this.#alarm.cancel()
+    if (this.#deps.topics.version.counter !== this.#counter) this.wake()
   }
 
   get #isActive(): boolean {
@@ -59,7 +56,7 @@ export class TopicReporter implements Lifecycle {
     return this.#task.isActive && brokerGroups.size > 1 && cluster.isServing
   }
 
-  #wake(): void {
+  wake(): void {
     this.#counter = this.#deps.topics.version.counter
     this.#isDirty = true
     if (this.#isActive && !this.#task.isRunning()) this.#alarm.fireBy(this.#earliestMs)
@@ -75,7 +72,7 @@ export class TopicReporter implements Lifecycle {
         throw error
       }),
     )
-    if (this.#isDirty) this.#wake()
+    if (this.#isDirty) this.wake()
   }
 
   async #send(): Promise<void> {

@@ -15,6 +15,7 @@ import { isModeCommand, modeCommands } from '../../foundation/metadata/group-mod
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
+import type { Term } from '../../foundation/tasks/term.ts'
 import type { temporaryModeOperations } from './operations.ts'
 
 export interface ModeKeeperDeps extends Foundation {
@@ -27,7 +28,7 @@ type Outcome = ResultOf<Operations['renewTemporaryMode']>
 interface Grant {
   readonly id: string
   readonly topic: string | null
-  readonly term: number
+  readonly term: Term
   readonly timeoutMs: number
   renewedMs: number
   /** The command that begins the mode has been proposed, and is not applied yet. */
@@ -99,13 +100,13 @@ export class ModeKeeper implements Lifecycle {
   }
 
   async begin(request: RequestOf<Operations['beginTemporaryMode']>): Promise<void> {
-    const { proposals, leadership, clock } = this.#deps
+    const { proposals, terms, clock } = this.#deps
     const { id, flush, replication, timeoutMs } = request
     this.check(request)
     const grant: Grant = {
       id,
       topic: request.isForced ? null : request.topic,
-      term: leadership.term,
+      term: terms.require(),
       timeoutMs,
       renewedMs: clock.monotonicMs(),
       isBeginning: true,
@@ -152,10 +153,10 @@ export class ModeKeeper implements Lifecycle {
 
   /** Why the mode `id` has ended or must end, if so. */
   #endOf(id: string): string | undefined {
-    const { leadership, clock } = this.#deps
+    const { clock } = this.#deps
     const grant = this.#grant
     if (grant?.id !== id) return ELECTION
-    if (grant.term !== leadership.term) grant.endedBecause ??= ELECTION
+    if (!grant.term.isCurrent) grant.endedBecause ??= ELECTION
     if (clock.monotonicMs() - grant.renewedMs > grant.timeoutMs) {
       grant.endedBecause ??= `it was not renewed for ${grant.timeoutMs} ms`
     }
