@@ -22,6 +22,7 @@ import type { Carrier, CarryPlan } from '../../foundation/maintenance/log-holds.
 import { HeldQueue } from '../../foundation/progress/queue-holds.ts'
 import { COPY_OWNER, type Queue, type QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
+import type { Term } from '../../foundation/tasks/term.ts'
 import { keyOf } from '../compaction/page-table.ts'
 import { PAGE_BYTES, QUEUE_UNITS } from '../compaction/rewriter.ts'
 import { type Survivor, survivorDraft } from '../compaction/table.ts'
@@ -115,16 +116,15 @@ export class CarryWriter implements Carrier {
   }
 
   async carry(plan: CarryPlan): Promise<void> {
-    const { leadership, clock } = this.#deps
-    const { term } = leadership
+    const { terms, clock } = this.#deps
+    const term = terms.require()
     const queues = [...plan.queues]
     const spend = workMeter(clock)
     let failure: unknown
     const work = async (): Promise<void> => {
-      for (let held = queues.pop(); held !== undefined; held = queues.pop()) {
-        if (!leadership.isReady || leadership.term !== term) return
+      for (let held = queues.pop(); held !== undefined && term.isCurrent; held = queues.pop()) {
         const queue = held
-        await this.#exclusively(queue, () => this.#carryQueue(queue, plan)).catch(
+        await this.#exclusively(queue, () => this.#carryQueue(term, queue, plan)).catch(
           (error: unknown) => (failure ??= error),
         )
         await spend(QUEUE_UNITS)
@@ -159,9 +159,9 @@ export class CarryWriter implements Carrier {
 
   /** See `CompactedCopies.appendSurvivors`. */
   appendSurvivors(queue: Queue, span: QueueSpan, messages: readonly Survivor[]): Promise<void> {
-    const { store, counters, leadership, retentionPolicy, clock } = this.#deps
-    const { term } = leadership
+    const { store, counters, terms, retentionPolicy, clock } = this.#deps
     return this.#exclusively(queue, async () => {
+      const term = terms.require()
       // Advancing the end of the queue empties its consume queue, so all earlier messages must be in pages first.
       const held = new HeldQueue(queue, [{ ...queue, group: '', reason: 'unconsumed', from: 0 }])
       const plan: Job['plan'] = {
@@ -172,16 +172,16 @@ export class CarryWriter implements Carrier {
         agesFromMs: () => clock.nowMs(),
         count: () => Promise.resolve(undefined),
       }
-      const version = await this.#open(queue)
+      const version = await this.#open(term, queue)
       const logFrom = store.localMin(queue.topic, queue.queueId)
-      await this.#run({ held, plan, version, logFrom, logTo: span.from, owner: COPY_OWNER })
-      if (counters.peek(queue.topic, queue.queueId) !== span.from || leadership.term !== term) throw changed(queue)
+      await this.#run(term, { held, plan, version, logFrom, logTo: span.from, owner: COPY_OWNER })
+      if (counters.peek(queue.topic, queue.queueId) !== span.from) throw changed(queue)
       const command = carryCommands.advance({ ...queue, queueOffset: span.next }, span.from)
-      await this.#propose(command, messages.map(survivorDraft), COPY_OWNER)
+      await propose(term, command, messages.map(survivorDraft), COPY_OWNER)
     })
   }
 
-  async #carryQueue(held: HeldQueue, plan: CarryPlan): Promise<void> {
+  async #carryQueue(term: Term, held: HeldQueue, plan: CarryPlan): Promise<void> {
     const { carriedTable } = this.#deps
     let job = await this.#jobOf(held, plan)
     const takesFromLog = job.logFrom < job.logTo
@@ -189,14 +189,14 @@ export class CarryWriter implements Carrier {
     if (job.version === undefined) {
       // Read the queue again now that its row exists. What was read before may belong to a deleted queue of the same
       // name.
-      await this.#open(held)
+      await this.#open(term, held)
       job = await this.#jobOf(held, plan)
     }
     this.#done.delete(keyOf(held))
-    await this.#run(job)
+    await this.#run(term, job)
     if (carriedTable.queue(held)?.version !== job.version) throw changed(held)
     if (takesFromLog || this.pages(held).length > 0) this.#done.set(keyOf(held), job)
-    else await this.#propose(carryCommands.close(held.topic, held.queueId))
+    else await propose(term, carryCommands.close(held.topic, held.queueId))
   }
 
   async #jobOf(held: HeldQueue, plan: CarryPlan): Promise<Job> {
@@ -213,8 +213,8 @@ export class CarryWriter implements Carrier {
     return min < logTo ? { ...job, logTo } : job
   }
 
-  async #run(job: Job): Promise<void> {
-    for await (const page of this.#pagesOf(job)) await this.#write(page, job)
+  async #run(term: Term, job: Job): Promise<void> {
+    for await (const page of this.#pagesOf(job)) await this.#write(term, page, job)
   }
 
   /** Merges adjacent chunks into pages. */
@@ -340,7 +340,7 @@ export class CarryWriter implements Carrier {
     return this.#withSmallNeighbor(merged(chunkOf(page, await this.#recordsOf(job.held, page)), last), job)
   }
 
-  async #write({ from, next, records, bytes, agesFromMs, dropped }: Chunk, job: Job): Promise<void> {
+  async #write(term: Term, { from, next, records, bytes, agesFromMs, dropped }: Chunk, job: Job): Promise<void> {
     const { carriedTable, store, uniqueId } = this.#deps
     const { held, plan } = job
     const { topic, queueId } = held
@@ -355,7 +355,8 @@ export class CarryWriter implements Carrier {
     const origins = records.map((record) => recordOffset(record, 0))
     const listings = records.flatMap((record) => this.#listingsOf(record))
     const condition = { topic, queueId, expected: job.version ?? '', logStart: plan.logStart, version: uniqueId() }
-    await this.#propose(
+    await propose(
+      term,
       carryCommands.replace({ ...condition, from, next, agesFromMs, origins, listings }, deleted ?? null),
       records.map(draftOf),
       job.owner,
@@ -382,16 +383,12 @@ export class CarryWriter implements Carrier {
   }
 
   /** Resolves with the version of the queue's row, which is added if necessary. */
-  async #open(queue: Queue): Promise<string | undefined> {
+  async #open(term: Term, queue: Queue): Promise<string | undefined> {
     const { carriedTable, uniqueId } = this.#deps
     if (carriedTable.queue(queue) === undefined) {
-      await this.#propose(carryCommands.open(queue.topic, queue.queueId, uniqueId()))
+      await propose(term, carryCommands.open(queue.topic, queue.queueId, uniqueId()))
     }
     return carriedTable.queue(queue)?.version
-  }
-
-  async #propose(command: Command, drafts: readonly MessagesDraft[] = [], owner = RETENTION_OWNER): Promise<void> {
-    await this.#deps.proposals.commandWithRecords(command, drafts, undefined, owner)
   }
 
   async #exclusively(queue: Queue, work: () => Promise<void>): Promise<void> {
@@ -400,6 +397,9 @@ export class CarryWriter implements Carrier {
     await work().finally(() => this.#busy.delete(keyOf(queue)))
   }
 }
+
+const propose = (term: Term, command: Command, drafts: readonly MessagesDraft[] = [], owner = RETENTION_OWNER) =>
+  term.proposals.commandWithRecords(command, drafts, undefined, owner)
 
 const nextAfter = (record: Buffer): number => recordQueueOffset(record, 0) + messagesInRecord(record, 0)
 

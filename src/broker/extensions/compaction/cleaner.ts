@@ -11,21 +11,23 @@ import { compactionKey, isDeletionMarker } from '../../../message/compaction-key
 import { recordBodyLength, recordProperties, recordQueueOffset } from '../../../message/record.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { CompactionBudget } from './budget.ts'
 import { OffsetMap } from './offset-map.ts'
 import { bytesFrom } from './queue-bytes.ts'
-import { PAGE_BYTES, QUEUE_UNITS, type Rewrite, type Rewriter } from './rewriter.ts'
-import { type CompactedQueue, compactionCommands, type CompactionTable } from './table.ts'
+import { PAGE_BYTES, QUEUE_UNITS, type Rewrite, Rewriter, type RewriterDeps } from './rewriter.ts'
+import { type CompactedQueue, compactionCommands } from './table.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import { isBug } from '../../foundation/tasks/failures.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
+import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
+import type { Command } from '../../foundation/common/ports.ts'
+import type { Scope } from '../../foundation/common/scopes.ts'
+import { advancedQueue } from '../../foundation/replication/queue-restarts.ts'
 import { keyOf } from './page-table.ts'
 
-export interface CleanerDeps extends Foundation {
-  readonly compactionTable: CompactionTable
-  readonly rewriter: Rewriter
+export interface CleanerDeps extends RewriterDeps {
   readonly compactionBudget: CompactionBudget
   readonly retention: RetentionService
 }
@@ -49,20 +51,50 @@ const ALLOWANCE_OF_BUDGET = 1 / 256
  */
 const RETRIES_MAX = 50
 const RETRY_MS = 100
+const PERIOD_MS = 1_000
 
 export class Cleaner {
-  passCount = 0
-  failureCount = 0
-  readonly #deps: CleanerDeps
+  readonly arrivalScope: Scope
+  readonly #deps: InTerm<CleanerDeps> & { readonly rewriter: Rewriter }
+  /** It starts with the first compacted queue, so other groups pay nothing. */
+  readonly #measuring: PeriodicTask
   readonly #task: Task
   /** The queues to look at, in order, with the queue offset up to which each must be cleaned at any cost. */
   readonly #candidates = new Map<string, { readonly queue: Queue; readonly to: number | undefined }>()
   #roundMs = -Infinity
   #allowanceBytes = 0
 
-  constructor(deps: CleanerDeps) {
-    this.#deps = deps
-    this.#task = deps.tasks.define({ name: 'compaction', isLeaderOnly: true })
+  constructor(deps: InTerm<CleanerDeps>) {
+    const { compactionTable, compactionBudget, tasks, term } = deps
+    this.#deps = { ...deps, rewriter: new Rewriter(deps) }
+    this.arrivalScope = compactionTable.isCompacted
+    this.#task = tasks.define({ name: 'compaction' })
+    const spec = { name: 'compaction-measurement', periodMs: PERIOD_MS, startsStopped: true }
+    this.#measuring = tasks.every(spec, async () => {
+      try {
+        for (const queue of await compactionBudget.measure()) this.consider(queue)
+      } finally {
+        void this.run()
+      }
+    })
+    term.onEnd(() => compactionBudget.forget())
+    for (const { topic, queueId } of this.#deps.rewriter.queues()) this.arrived(topic, queueId)
+  }
+
+  arrived(topic: string, queueId: number): void {
+    this.#deps.compactionBudget.changed({ topic, queueId })
+    if (this.#measuring.isStarted) return
+    this.#measuring.start()
+    this.#deps.clock.endOfTurn(() => void this.#measuring.run())
+  }
+
+  applied(command: Command): void {
+    const queue = advancedQueue(command)
+    if (queue !== undefined && this.arrivalScope(queue.topic)) this.arrived(queue.topic, queue.queueId)
+  }
+
+  topicDeleted(topic: string): void {
+    this.#deps.compactionBudget.forget(topic)
   }
 
   /**
@@ -87,11 +119,11 @@ export class Cleaner {
   }
 
   async #cleanAll(): Promise<void> {
-    const { leadership, retention } = this.#deps
+    const { term, retention } = this.#deps
     this.#startRoundIfDue()
     const spend = workMeter(this.#deps.clock)
     for (const [key, { queue, to }] of this.#candidates) {
-      if (!leadership.isReady || retention.rejectsSends) break
+      if (!term.isCurrent || retention.rejectsSends) break
       this.#startRoundIfDue()
       this.#candidates.delete(key)
       const subject = `queue ${queue.queueId} of ${queue.topic}`
@@ -99,19 +131,13 @@ export class Cleaner {
         await this.#cleanIfDue(queue, to)
         this.#task.succeeded(subject)
       } catch (error) {
-        const isWanted = leadership.isReady && this.#deps.compactionTable.isCompacted(queue.topic)
-        if (isWanted) this.failureCount++
+        const isWanted = term.isCurrent && this.#deps.compactionTable.isCompacted(queue.topic)
+        if (isWanted) this.#deps.totals.failureCount++
         if (isWanted || isBug(error)) this.#task.failed(error, subject)
         else this.#task.succeeded(subject)
       }
       await spend(QUEUE_UNITS)
     }
-  }
-
-  /** Called when this node stops leading. */
-  reset(): void {
-    this.#candidates.clear()
-    this.#roundMs = -Infinity
   }
 
   #startRoundIfDue(): void {
@@ -199,7 +225,7 @@ export class Cleaner {
     const isGraceRunning = row.graceEnd > 0 && !isGraceOver
     const grace = isGraceRunning && hasMarkers ? {} : { graceEnd: hasMarkers ? cleaned : 0, graceFromMs: cleanedMs }
     await rewriter.propose(compactionCommands.progress(queue, { ...row, ...grace, cleaned, cleanedMs }))
-    this.passCount++
+    this.#deps.totals.passCount++
     log.debug({ ...queue, cleaned, elapsedMs: Math.round(clock.monotonicMs() - startedMs) }, 'compacted a queue')
     return cleaned
   }

@@ -14,6 +14,7 @@ import { isCompacted } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { advancedQueue } from '../../foundation/replication/queue-restarts.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
+import { whileLeading } from '../../foundation/tasks/terms.ts'
 import { CompactionBudget, type CompactionBudgetDeps } from './budget.ts'
 import { Cleaner, type CleanerDeps } from './cleaner.ts'
 import { CompactedContents } from './contents.ts'
@@ -27,13 +28,11 @@ import { CompactionTable, type CompactionTableDeps } from './table.ts'
 export interface CompactionDeps
   extends Omit<
     SurvivorsDeps & RewriterDeps & CompactionBudgetDeps & CleanerDeps & KeeperDeps,
-    'survivors' | 'rewriter' | 'compactionBudget' | 'cleaner'
+    'survivors' | 'rewriter' | 'compactionBudget' | 'cleaner' | 'totals'
   > {
   readonly writeGuards: WriteGuards
   readonly polls: LongPolls
 }
-
-const PERIOD_MS = 1_000
 
 export const compactionFeature = defineFeature({
   directory: 'extensions/compaction',
@@ -41,9 +40,10 @@ export const compactionFeature = defineFeature({
   tables: (deps: CompactionTableDeps) => ({ compactionTable: new CompactionTable(deps) }),
   services(deps: CompactionDeps) {
     const survivors = new Survivors(deps)
-    const rewriter = new Rewriter({ ...deps, survivors })
+    const totals = { passCount: 0, failureCount: 0, writtenBytes: 0, removedCount: 0 }
+    const rewriter = new Rewriter({ ...deps, survivors, totals })
     const compactionBudget = new CompactionBudget(deps)
-    const cleaner = new Cleaner({ ...deps, rewriter, compactionBudget })
+    const cleaner = whileLeading({ ...deps, survivors, totals, compactionBudget }, Cleaner)
     const keeper = new Keeper({ ...deps, rewriter, compactionBudget, cleaner })
     deps.store.addOlderMessages(survivors)
     deps.logHolds.addRewritten(keeper)
@@ -51,15 +51,20 @@ export const compactionFeature = defineFeature({
     deps.queueCopier.compactedCopies = keeper
     deps.retentionPolicy.extend({ name: 'compaction', keeps: isCompacted, defaultAgeMs: Infinity })
     deps.retentionPolicy.addRule(attributesProblem)
-    runOnLeader(deps, { rewriter, compactionBudget, cleaner })
+    deps.listen({
+      applied(command) {
+        const queue = advancedQueue(command)
+        if (queue !== undefined) deps.polls.arrived(queue.topic, queue.queueId, queue.queueOffset)
+      },
+    })
     const compactedContents = new CompactedContents({ ...deps, survivors })
-    return { compactionBudget, compactedContents, compaction: { rewriter, cleaner } }
+    return { compactionBudget, compactedContents, compaction: { rewriter, cleaner, totals } }
   },
   handlers: (deps) => ({
     async compactTopic({ topic, untilMs = deps.clock.nowMs() }) {
       const { store, topics, compactionTable, leadership } = deps
-      const { cleaner } = deps.compaction
       await leadership.readBarrier()
+      const cleaner = deps.compaction.cleaner.require()
       if (!topics.has(topic)) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic ${topic} does not exist`)
       if (!compactionTable.isCompacted(topic)) {
         throw brokerError('BROKER_INVALID_PARAMETER', `topic ${topic} does not have ${CLEANUP_POLICY}=COMPACTION`)
@@ -106,79 +111,28 @@ export const compactionFeature = defineFeature({
       name: 'raftmq_compaction_passes_total',
       type: 'counter',
       help: 'Passes over compacted queues that this node has completed as the leader',
-      samples: ({ compaction }) => [{ value: compaction.cleaner.passCount }],
+      samples: ({ compaction }) => [{ value: compaction.totals.passCount }],
     },
     {
       name: 'raftmq_compaction_failures_total',
       type: 'counter',
       help: 'Passes over compacted queues that failed and will be repeated',
-      samples: ({ compaction }) => [{ value: compaction.cleaner.failureCount }],
+      samples: ({ compaction }) => [{ value: compaction.totals.failureCount }],
     },
     {
       name: 'raftmq_compaction_removed_messages_total',
       type: 'counter',
       help: 'Superseded messages and expired deletion markers that this node has removed as the leader',
-      samples: ({ compaction }) => [{ value: compaction.rewriter.removedCount }],
+      samples: ({ compaction }) => [{ value: compaction.totals.removedCount }],
     },
     {
       name: 'raftmq_compaction_written_bytes_total',
       type: 'counter',
       help: 'Bytes of surviving messages that this node has written to the log again as the leader',
-      samples: ({ compaction }) => [{ value: compaction.rewriter.writtenBytes }],
+      samples: ({ compaction }) => [{ value: compaction.totals.writtenBytes }],
     },
   ],
 })
-
-/**
- * Measures and cleans while this node leads. The timer starts with the first compacted queue, so other groups pay
- * nothing.
- */
-function runOnLeader(
-  deps: CompactionDeps,
-  { rewriter, compactionBudget, cleaner }: { rewriter: Rewriter; compactionBudget: CompactionBudget; cleaner: Cleaner },
-): void {
-  const { leadership, compactionTable, clock } = deps
-  const spec = { name: 'compaction-measurement', periodMs: PERIOD_MS, isLeaderOnly: true, startsStopped: true }
-  const task = deps.tasks.every(spec, async () => {
-    try {
-      for (const queue of await compactionBudget.measure()) cleaner.consider(queue)
-    } finally {
-      void cleaner.run()
-    }
-  })
-
-  function changed(queue: Queue): void {
-    compactionBudget.changed(queue)
-    if (task.isStarted) return
-    task.start()
-    clock.endOfTurn(() => void task.run())
-  }
-
-  function stop(): void {
-    task.stop()
-    compactionBudget.forget()
-    cleaner.reset()
-  }
-
-  deps.listen({
-    roleChanged: () => (leadership.isReady ? rewriter.queues().forEach(changed) : stop()),
-    arrivalScope: compactionTable.isCompacted,
-    arrived(topic, queueId) {
-      if (leadership.isReady) changed({ topic, queueId })
-    },
-    applied(command) {
-      const queue = advancedQueue(command)
-      if (queue === undefined) return
-      deps.polls.arrived(queue.topic, queue.queueId, queue.queueOffset)
-      if (leadership.isReady && compactionTable.isCompacted(queue.topic)) changed(queue)
-    },
-    topicDeleted: (topic) => compactionBudget.forget(topic),
-    close() {
-      stop()
-      rewriter.close()
-    },
-  })
-}
 
 /** The number of messages in a queue, including those of a page that a floor hides in part. */
 function messagesOf({ store, compactionTable }: CompactionDeps, queue: Queue): number {

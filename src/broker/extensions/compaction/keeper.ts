@@ -13,12 +13,13 @@ import type { Cleaner } from './cleaner.ts'
 import { QUEUE_UNITS, type Rewriter } from './rewriter.ts'
 import { type CompactionTable, type Survivor, survivorsEntry } from './table.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
+import type { Leading } from '../../foundation/tasks/terms.ts'
 import { bytesFrom } from './queue-bytes.ts'
 
 export interface KeeperDeps extends Foundation {
   readonly compactionTable: CompactionTable
   readonly rewriter: Rewriter
-  readonly cleaner: Cleaner
+  readonly cleaner: Leading<Cleaner>
   readonly compactionBudget: CompactionBudget
 }
 
@@ -88,18 +89,19 @@ export class Keeper implements RewrittenMessages, CompactedCopies {
   }
 
   async appendSurvivors(queue: Queue, span: QueueSpan, messages: readonly Survivor[]): Promise<void> {
-    const { rewriter, counters, leadership, cleaner } = this.#deps
+    const { rewriter, counters, terms, cleaner } = this.#deps
     const { topic, queueId } = queue
-    const { term } = leadership
+    const term = terms.require()
     // Advancing the end of the queue empties its consume queue, so all earlier messages must be rewritten into pages
     // first.
     const { epoch, end } = await rewriter.open(queue)
     await rewriter.rewrite(queue, epoch, { from: end, to: span.from })
     const isAtEnd = rewriter.rowOf(queue, epoch).end === span.from && counters.peek(topic, queueId) === span.from
-    if (!isAtEnd || leadership.term !== term) throw busy(`queue ${queueId} of ${topic} changed during the copy`)
+    term.check()
+    if (!isAtEnd) throw busy(`queue ${queueId} of ${topic} changed during the copy`)
     const { command, drafts } = survivorsEntry(queue, span, messages)
     await rewriter.propose(command, drafts)
-    cleaner.consider(queue)
+    cleaner.current?.consider(queue)
   }
 
   /** Resolves with the offset of the oldest message that remains. */
@@ -125,7 +127,7 @@ export class Keeper implements RewrittenMessages, CompactedCopies {
       }
       const to = store.queueBounds(queue.topic, queue.queueId)?.max ?? 0
       await rewriter.rewrite(queue, epoch, { from: rewriter.rowOf(queue, epoch).end, to, before, onWritten })
-      cleaner.consider(queue)
+      cleaner.current?.consider(queue)
       this.#task.succeeded(subject)
     } catch (error) {
       this.#task.failed(error, subject)

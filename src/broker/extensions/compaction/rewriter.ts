@@ -14,7 +14,7 @@ import { sumOf } from '../../foundation/common/budgets.ts'
 import { type Command, RETENTION_OWNER } from '../../foundation/common/ports.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
+import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { Page } from './page-table.ts'
 import type { Survivors } from './survivors.ts'
@@ -23,6 +23,8 @@ import { type CompactedQueue, compactionCommands, type CompactionTable, survivor
 export interface RewriterDeps extends Foundation {
   readonly compactionTable: CompactionTable
   readonly survivors: Survivors
+  /** Since this node started. */
+  readonly totals: { passCount: number; failureCount: number; writtenBytes: number; removedCount: number }
   readonly corruptMessages: CorruptMessages
 }
 
@@ -66,10 +68,7 @@ const RECORD_UNITS = 5
 export const QUEUE_UNITS = 10
 
 export class Rewriter {
-  writtenBytes = 0
-  removedCount = 0
   readonly #deps: RewriterDeps
-  #isClosed = false
 
   constructor(deps: RewriterDeps) {
     this.#deps = deps
@@ -92,7 +91,7 @@ export class Rewriter {
 
   /** Throws unless this node leads and the queue still has that epoch. */
   rowOf(queue: Queue, epoch?: number): CompactedQueue {
-    if (this.#isClosed || !this.#deps.leadership.isReady) throw notLeader('only the leader compacts')
+    this.#deps.terms.require()
     const row = this.#deps.compactionTable.queue(queue)
     if (row === undefined || row.epoch !== (epoch ?? row.epoch)) throw changed(queue)
     return row
@@ -127,8 +126,8 @@ export class Rewriter {
           drafts,
           before === undefined ? OWNER : RETENTION_OWNER,
         )
-        this.writtenBytes += page.bytes
-        this.removedCount += page.removed
+        this.#deps.totals.writtenBytes += page.bytes
+        this.#deps.totals.removedCount += page.removed
         rewrite.onWritten?.(page.bytes)
       }
       if (this.rowOf(queue, epoch).version !== version) throw changed(queue)
@@ -160,10 +159,6 @@ export class Rewriter {
 
   async propose(command: Command, drafts: readonly RecordDraft[] = [], owner = OWNER): Promise<void> {
     await this.#deps.proposals.commandWithRecords(command, drafts, undefined, owner)
-  }
-
-  close(): void {
-    this.#isClosed = true
   }
 
   async #chunkAt(queue: Queue, { end }: CompactedQueue, from: number, to: number): Promise<Chunk> {
