@@ -2,6 +2,7 @@
 import { defineFeature } from '../../foundation/api/feature.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import { whileEither } from '../../foundation/common/scopes.ts'
+import { whileLeading } from '../../foundation/tasks/terms.ts'
 import { DrainGuard, type DrainGuardDeps } from './guard.ts'
 import { groupHandlers, type GroupHandlersDeps } from './group-handlers.ts'
 import { MovedTimers, type MovedTimersDeps } from './moved-timers.ts'
@@ -13,7 +14,7 @@ import { DrainTable } from './table.ts'
 import { type UnreadDeps, soleSubscriptions, unreadMessages } from './unread.ts'
 
 export interface DrainDeps
-  extends Omit<DrainGuardDeps & MoverDeps & MovedTimersDeps & UnreadDeps, 'drainGuard' | 'successors'> {
+  extends Omit<DrainGuardDeps & MoverDeps & MovedTimersDeps & UnreadDeps, 'drainGuard' | 'successors' | 'moved'> {
   readonly writeGuards: WriteGuards
   readonly drainTable: DrainTable
 }
@@ -38,12 +39,13 @@ export const drainFeature = defineFeature({
       lookUp: (topics) => successors.lookUp(topics),
       successorOf: (topic, queueId) => successors.of(topic, queueId),
     }
-    const mover = deps.listen(new Mover({ ...deps, drainGuard, successors }))
+    const moved = { count: 0 }
+    whileLeading({ ...deps, drainGuard, successors, moved }, Mover)
     const arrivals = { count: 0 }
     deps.listen({ arrivalScope: whileEither(scope, drainTable.isUsed), arrived: () => void arrivals.count++ })
     const movedTimers = new MovedTimers(deps)
     deps.queueLocations.movedTimers = movedTimers
-    return { drainGuard, successors, mover, arrivals, movedTimers }
+    return { drainGuard, successors, drainedTimers: moved, arrivals, movedTimers }
   },
   handlers: (deps: GroupHandlersDeps & StateHandlersDeps) => ({ ...groupHandlers(deps), ...stateHandlers(deps) }),
   remains: async (deps) => [
@@ -62,7 +64,7 @@ export const drainFeature = defineFeature({
       name: 'raftmq_drain_moved_messages_total',
       type: 'counter',
       help: 'Scheduled messages that this node has moved to other broker groups',
-      samples: ({ mover }) => [{ value: mover.movedCount }],
+      samples: ({ drainedTimers }) => [{ value: drainedTimers.count }],
     },
   ],
 })

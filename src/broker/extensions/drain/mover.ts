@@ -18,10 +18,12 @@ import { KEEP } from '../../messaging/schedule/timer-schedule.ts'
 import type { DrainGuard } from './guard.ts'
 import type { Successors } from './successors.ts'
 import { drainCommands, type DrainTable } from './table.ts'
-import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import { subscribedTopicOf } from '../../../message/pop-retries.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 
 export interface MoverDeps extends Foundation, RetryTables {
+  /** The scheduled messages that this node has proposed to move since it started. */
+  readonly moved: { count: number }
   readonly drainTable: DrainTable
   readonly drainGuard: DrainGuard
   readonly successors: Successors
@@ -49,37 +51,23 @@ const RETRIES_PERIOD_MS = 5_000
 const MOVED_MARGIN_MS = 3_600_000
 
 export class Mover {
-  /** The scheduled messages that this node has proposed to move since it started. */
-  movedCount = 0
-  readonly #deps: MoverDeps
-  /** The steps of a drain are separate tasks, so that a slow or failing step does not delay the others. */
-  readonly #tasks: readonly PeriodicTask[]
-  #isClosed = false
+  readonly #deps: InTerm<MoverDeps>
 
-  constructor(deps: MoverDeps) {
+  constructor(deps: InTerm<MoverDeps>) {
     this.#deps = deps
-    this.#tasks = [
-      this.#every('drain-reopening', () => this.#reopen()),
-      this.#every('drain-metadata', () => this.#moveMetadata()),
-      this.#every('drain-scheduled-messages', () => this.#moveScheduled()),
-      this.#every('drain-pop-retries', () => this.#moveRetries()),
-    ]
-  }
-
-  start(): void {
-    for (const task of this.#tasks) task.start()
-  }
-
-  close(): void {
-    this.#isClosed = true
+    // The steps of a drain are separate tasks, so that a slow or failing step does not delay the others.
+    this.#every('drain-reopening', () => this.#reopen())
+    this.#every('drain-metadata', () => this.#moveMetadata())
+    this.#every('drain-scheduled-messages', () => this.#moveScheduled())
+    this.#every('drain-pop-retries', () => this.#moveRetries())
   }
 
   get #isDraining(): boolean {
-    return !this.#isClosed && this.#deps.leadership.isReady && this.#deps.cluster.ownState === 'draining'
+    return this.#deps.term.isCurrent && this.#deps.cluster.ownState === 'draining'
   }
 
   /** `work` resolves with the pause before its next run, in milliseconds. */
-  #every(name: string, work: () => Promise<number | void>): PeriodicTask {
+  #every(name: string, work: () => Promise<number | void>): void {
     const { tasks, drainTable, successors, clock } = this.#deps
     let dueMs = 0
     const isDue = (): boolean => dueMs <= clock.monotonicMs()
@@ -87,7 +75,7 @@ export class Mover {
       const pauseMs = (await work()) ?? 0
       dueMs = clock.monotonicMs() + pauseMs
     }
-    return tasks.every({ name, periodMs: TICK_MS, isLeaderOnly: true, startsStopped: true, isDue }, () =>
+    tasks.every({ name, periodMs: TICK_MS, isDue }, () =>
       drainTable.isClosed || successors.others('active', 'draining').length > 0 ? run() : undefined,
     )
   }
@@ -133,7 +121,7 @@ export class Mover {
           kept++
           return KEEP
         }
-        this.movedCount++
+        this.#deps.moved.count++
         return messageHomes.handTo(target, draftFrom(message))
       },
     })

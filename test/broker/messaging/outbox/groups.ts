@@ -55,7 +55,6 @@ export function createGroups() {
     group.queueLocations.homeOf = (topic, queueId) => (topic === 'T' ? homes.get(queueId) : undefined)
     group.cluster.moveMetadata = () => Promise.resolve()
     group.schedule.start()
-    group.mover.start()
     groups.set(brokerName, group)
     return group
   }
