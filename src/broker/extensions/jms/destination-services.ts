@@ -6,7 +6,6 @@ import { oncePerTurn } from '../../../lib/clock.ts'
 import { hasExpired, JmsProperty } from '../../../message/jms-properties.ts'
 import { decodeProperties, EditedProperties, PropertyName } from '../../../message/properties.ts'
 import { decodeRecord, type RecordDraft } from '../../../message/record.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { deadLetterOf } from '../../messaging/delivery/dead-letters.ts'
 import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
@@ -22,6 +21,7 @@ import { dropExcessDependents } from '../../foundation/limits/dependents.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 
 export interface DestinationServicesDeps extends JmsDispatcherDeps, LeaseWatcherDeps {
   readonly corruptMessages: CorruptMessages
@@ -36,20 +36,20 @@ const DELETIONS_PER_TICK = 256
 const MESSAGES_PER_ENTRY = 256
 const BYTES_PER_ENTRY = 1 << 20
 
-export class DestinationServices implements Lifecycle {
+export class DestinationServices {
   readonly table: DestinationsTable
   readonly leases: Leases
   readonly dispatcher: JmsDispatcher
   /** Transactions and dead letters that this leader has proposed. */
   readonly claims: Claims<string>
-  readonly #deps: DestinationServicesDeps
+  readonly #deps: InTerm<DestinationServicesDeps>
   readonly #task: Task
   #ticks = 0
 
-  constructor(deps: DestinationServicesDeps) {
-    const { table, clock, leadership } = deps
+  constructor(deps: InTerm<DestinationServicesDeps>) {
+    const { table, term, clock, leadership } = deps
     this.#deps = deps
-    this.#task = deps.tasks.define({ name: 'jms-cleanup', isLeaderOnly: true })
+    this.#task = deps.tasks.define({ name: 'jms-cleanup' })
     this.table = table
     this.leases = new Leases({
       ...deps,
@@ -68,24 +68,16 @@ export class DestinationServices implements Lifecycle {
       changed.add(group)
       wakeSoon()
     }
-    table.onUse = () => this.roleChanged()
+    // Only the leader of a group that serves JMS clients needs a timer.
+    table.onUse = () => {
+      if (term.isCurrent && !table.isEmpty) this.leases.start()
+    }
     table.onUse()
-  }
-
-  /** Only the leader of a group that serves JMS clients needs a timer. */
-  roleChanged(): void {
-    if (!this.#task.isActive) this.leases.stop()
-    else if (!this.table.isEmpty) this.leases.start()
   }
 
   async deleteTemporary(topic: string): Promise<void> {
     await dropExcessDependents(this.#deps, ['topic', topic], BROKER_OWNER)
     await this.#deps.proposals.command(this.#deps.topics.commands.delete(topic, []))
-  }
-
-  close(): void {
-    this.#task.close()
-    this.leases.stop()
   }
 
   #tick(expired: readonly string[]): void {

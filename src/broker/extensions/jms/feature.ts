@@ -8,6 +8,7 @@ import type { GroupSubscriptions } from '../../messaging/consume/group-subscript
 import { type Interceptor, intercept, type Operation } from '../../foundation/api/operation.ts'
 import { dataBytes } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import { whileLeading } from '../../foundation/tasks/terms.ts'
 import { DestinationServices, type DestinationServicesDeps } from './destination-services.ts'
 import { destinationCommands, DestinationsTable } from './destinations-table.ts'
 import { destinationHandlers } from './handlers.ts'
@@ -75,7 +76,7 @@ export const jmsFeature = defineFeature({
   },
   services(deps: JmsDeps) {
     deps.progress.register(jmsConsumers(deps.jmsTable, deps.clock))
-    return { destinations: deps.listen(new DestinationServices({ ...deps, table: deps.jmsTable })) }
+    return { destinations: whileLeading({ ...deps, table: deps.jmsTable }, DestinationServices) }
   },
   handlers: destinationHandlers,
   interceptors: (deps) => jmsInterceptors(deps),
@@ -96,12 +97,12 @@ export const jmsFeature = defineFeature({
     jmsLeases: {
       size: 1 / 4,
       remedy: 'close unused AMQP connections',
-      deleteRow: (id, { destinations }) => destinations.leases.closeLease(id),
+      deleteRow: (id, { destinations }) => destinations.require().leases.closeLease(id),
     },
     jmsConsumers: {
       size: 1 / 2,
       remedy: 'close unused JMS consumers',
-      deleteRow: (id, { destinations }) => destinations.leases.closeConsumer(id),
+      deleteRow: (id, { destinations }) => destinations.require().leases.closeConsumer(id),
     },
     jmsSubscriptions: {
       size: 1 / 2,
@@ -111,7 +112,7 @@ export const jmsFeature = defineFeature({
     jmsTemporaries: {
       size: 1 / 32,
       remedy: 'delete unused temporary destinations',
-      deleteRow: (topic, { destinations }) => destinations.deleteTemporary(topic),
+      deleteRow: (topic, { destinations }) => destinations.require().deleteTemporary(topic),
     },
     jmsMessageGroups: {
       size: 1 / 2,

@@ -4,6 +4,7 @@ import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lea
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 import { type ConnectionLease, destinationCommands, type DestinationsTable } from './destinations-table.ts'
 
 export interface LeasesDeps extends Foundation, LeaseWatcherDeps {
@@ -17,17 +18,17 @@ export interface LeasesDeps extends Foundation, LeaseWatcherDeps {
 const CHECK_PERIOD_MS = 250
 
 export class Leases {
-  readonly #deps: LeasesDeps
+  readonly #deps: InTerm<LeasesDeps>
   readonly #liveness: LeaseWatcher<ConnectionLease>
   /**
    * The monotonic time of each lease's last renewal at this leader. Unlike `#liveness`, it does not count an election
    * as a renewal.
    */
-  #renewedMs = new WeakMap<ConnectionLease, number>()
+  readonly #renewedMs = new WeakMap<ConnectionLease, number>()
   /** Leases and consumers whose closing has been proposed. Nothing may commit for them afterwards. */
   readonly #closing: Claims<string>
 
-  constructor(deps: LeasesDeps) {
+  constructor(deps: InTerm<LeasesDeps>) {
     this.#deps = deps
     this.#closing = new Claims(deps.leadership)
     this.#liveness = new LeaseWatcher(deps, {
@@ -41,16 +42,12 @@ export class Leases {
       timeoutMs: ({ id, durationMs }) => (this.isClosing(id) ? Infinity : durationMs),
       checked: (expired) => deps.checked(expired.map(({ id }) => id)),
     })
+    deps.term.onEnd(() => this.#liveness.stop())
   }
 
-  /** Starts the checks. Only a ready leader runs them. */
+  /** Starts the checks, unless they are running. */
   start(): void {
     this.#liveness.start()
-  }
-
-  stop(): void {
-    this.#liveness.stop()
-    this.#renewedMs = new WeakMap()
   }
 
   /** Rejects like `Proposals.command`. */

@@ -16,6 +16,7 @@ import { LeaseSilences } from '../../../../src/broker/foundation/leases/silences
 import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { testTasks } from '../../../support/tasks.ts'
+import type { InTerm } from '../../../../src/broker/foundation/tasks/terms.ts'
 
 const topic = 'orders'
 const group = 'JMS_Q_orders'
@@ -139,6 +140,7 @@ test.each([
     table,
     clock,
     tasks: testTasks({ clock }),
+    term: { isCurrent: true, onEnd() {} },
     leaseSilences: new LeaseSilences(),
     featureLevel: { current: 1 },
     leadership: { isReady: true, term: 1 },
@@ -148,7 +150,7 @@ test.each([
     placements: { holdingOf: () => ({ state: 'held' }) },
   }
   // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- only these dependencies are used
-  const { dispatcher } = new DestinationServices(deps as DestinationServicesDeps)
+  const { dispatcher } = new DestinationServices(deps as InTerm<DestinationServicesDeps>)
   const consumer = present(table.consumers.get('consumer'), 'the consumer is open')
   expect(dispatcher.hasWork(consumer, topic)).toBe(false)
   clock.advance(60_000)
