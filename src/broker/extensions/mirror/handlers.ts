@@ -7,7 +7,7 @@ import { findingText, MIRROR_FINDINGS } from '../../../domain/migration-findings
 import { collectPaced } from '../../../lib/pacing.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
-import { intercept, type Interceptor, type RequestOf } from '../../foundation/api/operation.ts'
+import { intercept, type Interceptor, type Operation, type RequestOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import { consumeOperations } from '../../messaging/consume/operations.ts'
@@ -42,9 +42,8 @@ const LISTED_MAX = 20
 const refused = (message: string): Error => brokerError('BROKER_ILLEGAL_OPERATION', message)
 
 export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
-  const { mirrors, closedTopics, mirrorRunner, fencedSource, leadership, random, storedCredentials } = deps
+  const { mirrors, closedTopics, mirrorRunner, leadership, random, storedCredentials } = deps
   storedCredentials.addTable(() => mirrors.all().map(({ source }) => source))
-  const propose = (command: Command): Promise<unknown> => deps.proposals.commandWithRecords(command, [])
   // Runs one inspection at a time, because each holds connections and a copy of the source's topic table.
   const inspections = new Semaphore(1)
   let ownNonce: string | undefined
@@ -55,7 +54,7 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
     inspectMirrorSource(request) {
       storedCredentials.checkStorable(request.source)
       if (inspections.waiting > 1) throw busy('other sources are being inspected; retry later')
-      return inspections.run(() => inspect(request))
+      return inspections.run(() => inspect(deps, request))
     },
 
     async setMirror({ name, source, sourceBroker, otherBrokers, topics, adopts, mustExist }) {
@@ -63,9 +62,9 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
         throw brokerError('BROKER_INVALID_PARAMETER', 'a mirror needs a topic and a name server')
       }
       storedCredentials.checkStorable(source)
-      await withSource(source, sourceBroker, checkIsOther)
+      await withSource(deps, source, sourceBroker, (opened) => checkIsOther(opened, nonce()))
       await leadership.readBarrier()
-      await dropRemains(name)
+      await dropRemains(deps, name)
       const previous = mirrors.get(name)
       if (previous === undefined && mustExist === true) {
         throw refused(`there is no mirror ${name}; see raftmq mirror status`)
@@ -74,7 +73,7 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
         throw refused(`mirror ${name} is ${previous.phase}, so it cannot be changed; delete it or use another name`)
       }
       const id = previous?.id ?? [0, 1].map(() => random.integer(0, 2 ** 48).toString(36)).join('')
-      await propose(mirrorCommands.define(name, id, { source, sourceBroker, otherBrokers, topics, adopts }))
+      await propose(deps, mirrorCommands.define(name, id, { source, sourceBroker, otherBrokers, topics, adopts }))
       if (mirrors.get(name) === undefined) throw refused(`this group has ${MIRRORS_MAX} mirrors; delete one`)
       if (mirrors.get(name)?.revision === previous?.revision || mirrors.get(name)?.id !== id) {
         throw busy(`mirror ${name} has changed meanwhile; repeat the command`)
@@ -84,20 +83,19 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
     async deleteMirror({ name }) {
       await leadership.readBarrier()
       const mirror = mirrors.get(name)
-      if (mirror !== undefined) await propose(mirrorCommands.delete(mirror.id, ['copying', 'cancelling', 'promoted']))
+      if (mirror !== undefined) {
+        await propose(deps, mirrorCommands.delete(mirror.id, ['copying', 'cancelling', 'promoted']))
+      }
       if (mirrors.byId(mirror?.id) !== undefined) {
         throw refused(`mirror ${name} is being promoted; wait, or run raftmq mirror cancel ${name}`)
       }
-      await dropRemains(name)
+      await dropRemains(deps, name)
       return mirror !== undefined
     },
 
     async listMirrors() {
       await leadership.readBarrier()
-      const fenced = new Map<string, string[]>()
-      for (const [topic, { name }] of closedTopics.fences()) {
-        if (fenced.get(name)?.push(topic) === undefined) fenced.set(name, [topic])
-      }
+      const fenced = Map.groupBy(closedTopics.fences(), ([, { name }]) => name)
       return {
         mirrors: mirrors.all().map((mirror) => {
           const { name, source, sourceBroker, topics, phase, promotion } = mirror
@@ -119,15 +117,26 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
         fences: Array.from(fenced, ([name, topics]) => ({
           name,
           topicCount: topics.length,
-          topics: topics.sort().slice(0, LISTED_MAX),
+          topics: topics
+            .map(([topic]) => topic)
+            .sort()
+            .slice(0, LISTED_MAX),
         })),
       }
     },
 
+    ...promotionHandlers(deps),
+    ...sourceHandlers(deps, nonce),
+  }
+}
+
+function promotionHandlers(deps: MirrorHandlerDeps) {
+  const { mirrors } = deps
+  return {
     async checkMirrorPromotion({ name, accepted = [] }) {
-      const mirror = await existing(name)
+      const mirror = await existing(deps, name)
       if (mirror.phase !== 'copying') return []
-      const { promoter, session } = runningOf(mirror)
+      const { promoter, session } = runningOf(deps, mirror)
       const obstacles = await promoter.check()
       try {
         // Findings outside `MIRROR_FINDINGS` cannot be accepted. They are already in `obstacles`, and only a forced
@@ -142,22 +151,23 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
     },
 
     async promoteMirror({ name, force = false }) {
-      const { id, phase } = await existing(name)
+      const { id, phase } = await existing(deps, name)
       if (phase === 'cancelling' && !force) {
         throw refused(`the promotion of mirror ${name} is being cancelled; wait, or force it`)
       }
       const promotion = { atMs: deps.clock.nowMs(), obstacles: [], isComplete: false }
       if (phase === 'copying') {
-        await propose(mirrorCommands.change(id, ['copying'], { phase: 'preparing', isForced: force, promotion }))
+        await propose(deps, mirrorCommands.change(id, ['copying'], { phase: 'preparing', isForced: force, promotion }))
       } else if (force) {
-        await propose(mirrorCommands.change(id, ['preparing', 'fencing', 'cancelling'], { isForced: true }))
+        await propose(deps, mirrorCommands.change(id, ['preparing', 'fencing', 'cancelling'], { isForced: true }))
       }
     },
 
     async cancelMirrorPromotion({ name }) {
-      const { id } = await existing(name)
+      const { id } = await existing(deps, name)
       const promotion = { atMs: deps.clock.nowMs(), obstacles: ['it was cancelled'], isComplete: false }
       await propose(
+        deps,
         mirrorCommands.change(id, ['preparing', 'fencing', 'cancelling'], {
           phase: 'cancelling',
           isForced: false,
@@ -171,11 +181,11 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
     },
 
     async resyncMirror({ name, topic, isDryRun }) {
-      const mirror = await existing(name)
+      const mirror = await existing(deps, name)
       if (mirror.phase !== 'copying') {
         throw refused(`mirror ${name} is ${mirror.phase}, not copying, so it cannot be resynced`)
       }
-      const { topics } = runningOf(mirror)
+      const { topics } = runningOf(deps, mirror)
       try {
         // The topics are synchronized first, for two reasons: a new leader knows no queues until then, and a recreated
         // topic must not be copied under the limits of the old one.
@@ -193,7 +203,13 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
         throw brokerError('BROKER_REJECTED', `the source cannot be read: ${reasonOf(error)}`)
       }
     },
+  } satisfies Partial<MirrorHandlers>
+}
 
+/** What this group does as the source of another cluster's mirror. */
+function sourceHandlers(deps: MirrorHandlerDeps, nonce: () => string) {
+  const { mirrors, closedTopics, fencedSource, leadership } = deps
+  return {
     async describeMirrorSource() {
       await leadership.readBarrier()
       const { staticTopics } = deps
@@ -221,113 +237,130 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
     unfenceTopics: ({ name, id }) => fencedSource.require().unfence(name, id),
     readFencedPending: (request) => fencedSource.require().read(request),
     retireFencedPending: ({ id }) => fencedSource.require().retire(id),
-  }
+  } satisfies Partial<MirrorHandlers>
+}
 
-  /**
-   * Removes the staging queue and the rows that a deleted mirror has left. Otherwise a forced promotion of a new mirror
-   * with the same name would deliver the old staged messages.
-   */
-  async function dropRemains(name: string): Promise<void> {
-    const { topic } = stagingQueue({ name })
-    if (mirrors.get(name) === undefined && deps.store.queueIds(topic).length > 0) {
-      await propose(deps.topics.commands.delete(topic, []))
-    }
-    for (const chunk of chunksOf(closedTopics.abandonedLightQueues(), 1_000)) await propose(mirrorCommands.open(chunk))
-  }
+/** Unlike `Proposals.command`, this never forwards a command to another leader, which has not made the checks. */
+const propose = ({ proposals }: MirrorHandlerDeps, command: Command): Promise<unknown> =>
+  proposals.commandWithRecords(command, [])
 
-  async function existing(name: string): Promise<Mirror> {
-    await leadership.readBarrier()
-    const mirror = mirrors.get(name)
-    if (mirror === undefined) {
-      throw brokerError('BROKER_NOT_FOUND', `this group has no mirror ${name}; see raftmq mirror status`)
-    }
-    return mirror
+/**
+ * Removes the staging queue and the rows that a deleted mirror has left. Otherwise a forced promotion of a new mirror
+ * with the same name would deliver the old staged messages.
+ */
+async function dropRemains(deps: MirrorHandlerDeps, name: string): Promise<void> {
+  const { mirrors, closedTopics } = deps
+  const { topic } = stagingQueue({ name })
+  if (mirrors.get(name) === undefined && deps.store.queueIds(topic).length > 0) {
+    await propose(deps, deps.topics.commands.delete(topic, []))
   }
-
-  function runningOf({ id, name }: Mirror): RunningMirror {
-    const running = mirrorRunner.current?.running.get(id)
-    if (running === undefined) throw busy(`mirror ${name} is not running; see raftmq mirror status`)
-    return running
+  for (const chunk of chunksOf(closedTopics.abandonedLightQueues(), 1_000)) {
+    await propose(deps, mirrorCommands.open(chunk))
   }
+}
 
-  async function withSource<Result>(
-    access: SourceAccess,
-    brokerName: string,
-    use: (source: MirrorSource) => Promise<Result>,
-  ) {
-    if (access.namesrvs.some((address) => deps.nameServers().includes(address))) {
-      throw brokerError('BROKER_INVALID_PARAMETER', 'the source uses a name server of this cluster; each needs its own')
-    }
-    const source = deps.openSource(access, brokerName)
-    try {
-      return await use(source)
-    } catch (error) {
-      if (errorCode(error) === 'BROKER_INVALID_PARAMETER') throw error
-      throw brokerError('BROKER_REJECTED', `the source cannot be read: ${reasonOf(error)}`)
-    } finally {
-      source.close()
-    }
+async function existing(deps: MirrorHandlerDeps, name: string): Promise<Mirror> {
+  const { mirrors, leadership } = deps
+  await leadership.readBarrier()
+  const mirror = mirrors.get(name)
+  if (mirror === undefined) {
+    throw brokerError('BROKER_NOT_FOUND', `this group has no mirror ${name}; see raftmq mirror status`)
   }
+  return mirror
+}
 
-  async function checkIsOther(source: MirrorSource): Promise<void> {
-    await source.locate()
-    if ((await describeSource(source))?.nonce === nonce()) {
-      throw brokerError(
-        'BROKER_INVALID_PARAMETER',
-        'the source is this cluster; name the name servers of the other one',
-      )
-    }
-    await source.offsets()
+function runningOf(deps: MirrorHandlerDeps, { id, name }: Mirror): RunningMirror {
+  const { mirrorRunner } = deps
+  const running = mirrorRunner.current?.running.get(id)
+  if (running === undefined) throw busy(`mirror ${name} is not running; see raftmq mirror status`)
+  return running
+}
+
+async function withSource<Result>(
+  deps: MirrorHandlerDeps,
+  access: SourceAccess,
+  brokerName: string,
+  use: (source: MirrorSource) => Promise<Result>,
+) {
+  if (access.namesrvs.some((address) => deps.nameServers().includes(address))) {
+    throw brokerError('BROKER_INVALID_PARAMETER', 'the source uses a name server of this cluster; each needs its own')
   }
-
-  /** Why this group would refuse the attributes of a source's topic, such as a maximum age that it cannot provide. */
-  function refusalOf({ configs }: SourceTopics, topicName: string): string | undefined {
-    const own = deps.topics.get(topicName)
-    const attributes = { ...own?.attributes, ...configs.get(topicName)?.attributes }
-    try {
-      deps.retentionPolicy.check({ topicName, attributes }, own)
-      return undefined
-    } catch (error) {
-      return reasonOf(error)
-    }
+  const source = deps.openSource(access, brokerName)
+  try {
+    return await use(source)
+  } catch (error) {
+    if (errorCode(error) === 'BROKER_INVALID_PARAMETER') throw error
+    throw brokerError('BROKER_REJECTED', `the source cannot be read: ${reasonOf(error)}`)
+  } finally {
+    source.close()
   }
+}
 
-  function inspect({
+/** Why this group would refuse the attributes of a source's topic, such as a maximum age that it cannot provide. */
+function refusalOf(deps: MirrorHandlerDeps, { configs }: SourceTopics, topicName: string): string | undefined {
+  const own = deps.topics.get(topicName)
+  const attributes = { ...own?.attributes, ...configs.get(topicName)?.attributes }
+  try {
+    deps.retentionPolicy.check({ topicName, attributes }, own)
+    return undefined
+  } catch (error) {
+    return reasonOf(error)
+  }
+}
+
+function inspect(
+  deps: MirrorHandlerDeps,
+  {
     name,
     source: access,
     topics: patterns,
     adopts,
     sourceBroker = '',
-  }: RequestOf<typeof mirrorOperations.inspectMirrorSource>) {
-    const mirror = { id: mirrors.get(name)?.id, adopts }
-    return withSource(access, sourceBroker, async (source) => {
-      const found = []
-      const findings =
-        sourceBroker === ''
-          ? []
-          : await source.locate().then(() => findingsOf(deps, source, { source: access, topics: patterns }))
-      for (const brokerName of await source.brokerNames()) {
-        try {
-          const theirs = await source.topics(brokerName)
-          const selected = [...theirs.configs.keys()].filter((topic) => selects(patterns, topic))
-          const obstacles = selected.flatMap(
-            (topic) => obstacleTo(deps, mirror, theirs, topic)?.message ?? refusalOf(theirs, topic) ?? [],
-          )
-          const topics = patterns.filter((pattern) => selected.some((topic) => selects([pattern], topic)))
-          found.push({
-            brokerName,
-            topics,
-            obstacles: obstacles.slice(0, LISTED_MAX),
-            ...(brokerName === sourceBroker && { findings }),
-          })
-        } catch (error) {
-          found.push({ brokerName, topics: [], obstacles: [], error: reasonOf(error) })
-        }
+  }: RequestOf<typeof mirrorOperations.inspectMirrorSource>,
+) {
+  const { mirrors } = deps
+  const mirror = { id: mirrors.get(name)?.id, adopts }
+  return withSource(deps, access, sourceBroker, async (source) => {
+    const found = []
+    const findings =
+      sourceBroker === ''
+        ? []
+        : await source.locate().then(() => findingsOf(deps, source, { source: access, topics: patterns }))
+    for (const brokerName of await source.brokerNames()) {
+      try {
+        const theirs = await source.topics(brokerName)
+        const selected = [...theirs.configs.keys()].filter((topic) => selects(patterns, topic))
+        const obstacles = selected.flatMap(
+          (topic) => obstacleTo(deps, mirror, theirs, topic)?.message ?? refusalOf(deps, theirs, topic) ?? [],
+        )
+        const topics = patterns.filter((pattern) => selected.some((topic) => selects([pattern], topic)))
+        found.push({
+          brokerName,
+          topics,
+          obstacles: obstacles.slice(0, LISTED_MAX),
+          ...(brokerName === sourceBroker && { findings }),
+        })
+      } catch (error) {
+        found.push({ brokerName, topics: [], obstacles: [], error: reasonOf(error) })
       }
-      return found
-    })
-  }
+    }
+    return found
+  })
 }
+
+async function checkIsOther(source: MirrorSource, nonce: string): Promise<void> {
+  await source.locate()
+  if ((await describeSource(source))?.nonce === nonce) {
+    throw brokerError('BROKER_INVALID_PARAMETER', 'the source is this cluster; name the name servers of the other one')
+  }
+  await source.offsets()
+}
+
+const checking = <Request, Result>(operation: Operation<Request, Result>, check: (request: NoInfer<Request>) => void) =>
+  intercept(operation, (next) => (request, context, done) => {
+    check(request)
+    return next(request, context, done)
+  })
 
 export function mirrorInterceptors({ closedTopics, mirrors, mirrorRunner }: MirrorHandlerDeps): Interceptor[] {
   function checkReadable({ topic, group }: { readonly topic: string; readonly group: string }): void {
@@ -342,34 +375,17 @@ export function mirrorInterceptors({ closedTopics, mirrors, mirrorRunner }: Mirr
     if (fenced !== undefined) throw present(closedTopics.refusal(fenced), 'a fence')
   }
   return [
-    intercept(popOperations.ack, (next) => (request, context, done) => {
-      checkSettleable(request)
-      return next(request, context, done)
-    }),
-    intercept(popOperations.ackBatch, (next) => (request, context, done) => {
-      for (const ack of request.acks) checkSettleable(ack)
-      return next(request, context, done)
-    }),
-    intercept(popOperations.changeInvisibility, (next) => (request, context, done) => {
-      checkSettleable(request)
-      return next(request, context, done)
-    }),
-    intercept(consumeOperations.pull, (next) => (request, context, done) => {
-      checkReadable(request)
-      return next(request, context, done)
-    }),
-    intercept(popOperations.pop, (next) => (request, context, done) => {
-      checkReadable(request)
-      return next(request, context, done)
-    }),
+    checking(popOperations.ack, checkSettleable),
+    checking(popOperations.ackBatch, ({ acks }) => acks.forEach(checkSettleable)),
+    checking(popOperations.changeInvisibility, checkSettleable),
+    checking(consumeOperations.pull, checkReadable),
+    checking(popOperations.pop, checkReadable),
     // A closed topic refuses recalls, because the message may be waiting in the other cluster.
-    intercept(produceOperations.recall, (next) => (request, context, done) => {
-      const refusal = closedTopics.refusal(request.topic)
+    checking(produceOperations.recall, ({ topic }) => {
+      const refusal = closedTopics.refusal(topic)
       if (refusal !== undefined) throw refusal
-      return next(request, context, done)
     }),
-    intercept(adminOperations.deleteTopic, (next) => (request, context, done) => {
-      const { topic } = request
+    checking(adminOperations.deleteTopic, ({ topic }) => {
       const mirror = mirrors.byId(closedTopics.get(topic)?.id)
       const source = mirror && mirrorRunner.current?.running.get(mirror.id)?.topics.source
       if (mirror !== undefined && source?.configs.has(topic) !== false) {
@@ -377,7 +393,6 @@ export function mirrorInterceptors({ closedTopics, mirrors, mirrorRunner }: Mirr
           `topic ${topic} belongs to mirror ${mirror.name}, whose source still has it; leave it out of the mirror, or, if it has stopped, run raftmq mirror resync ${mirror.name}`,
         )
       }
-      return next(request, context, done)
     }),
   ]
 }

@@ -2,11 +2,11 @@
 import { earliestNowMs, oncePerTurn } from '../../../lib/clock.ts'
 import { forEachPaced } from '../../../lib/pacing.ts'
 import { MQTT_TOPIC } from '../../../message/topic-name.ts'
-import { pollDeadline } from '../../foundation/api/context.ts'
+import { pollDeadline, type RequestContext } from '../../foundation/api/context.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
-import { DEFERRED } from '../../foundation/api/operation.ts'
+import { type Callback, DEFERRED, type RequestOf, type ResultOf } from '../../foundation/api/operation.ts'
 import { keysOf } from '../../foundation/common/scopes.ts'
-import type { MqttHandlers } from './operations.ts'
+import type { MqttHandlers, mqttOperations } from './operations.ts'
 import { hasIdempotencyKey, hasRecovered, type MqttAction } from './shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Admitted, WritePath } from '../../messaging/produce/write-path.ts'
@@ -129,117 +129,12 @@ export class MqttServices implements Lifecycle {
   }
 
   #sessionHandlers(): Omit<MqttHandlers, keyof MqttQueue['handlers']> {
-    const { table, writePath, leadership, placements, clock } = this.#deps
-    const { throttle } = writePath
+    const { table, leadership, placements, clock } = this.#deps
     const queue = this.#queue
     const rules = this.#rules
     return {
-      mqttConnect: async (request, context) => {
-        placements.require('mqtt', 'write')
-        const { will } = request
-        const clientId = rules.sessionKey(request.clientId, context)
-        const willAction = will && ({ kind: 'publish', packetId: 0, message: will.message } as const)
-        if (willAction !== undefined) checkAction(willAction)
-        if (will !== undefined && isReserved(will.message.topic, request.clientId)) {
-          throw brokerError('BROKER_NO_PERMISSION', 'the topic of a will must not be under $SYS')
-        }
-        // A will is published even if it exceeds the quota. A user who is over its quota must therefore wait here,
-        // before it can set another will.
-        if (will !== undefined && throttle.isActive) await throttle.awaitCredit(context, [MQTT_TOPIC])
-        await queue.create()
-        const previous = table.sessions.get(clientId)
-        if (previous?.owner !== undefined && table.sessionOf(request) === undefined) {
-          await this.#gateways.evict(previous.owner)
-        }
-        await this.#submit(
-          clientId,
-          clientId.length + (willAction === undefined ? 0 : bytesOf(willAction)),
-          (entry) => {
-            // After the deadline the client may have connected elsewhere, and this request must not take over that
-            // session.
-            if (clock.monotonicMs() > (context.deadlineMs ?? Infinity)) {
-              throw brokerError('BROKER_BUSY', 'the connect timed out')
-            }
-            rules.connect(entry, request, context)
-          },
-          ownerOf(context),
-        )
-        this.#updateSweeper()
-        const session = table.sessionOf(request)
-        if (session === undefined) throw takenOver()
-        const { username, isResumed, expirySeconds, cursor } = session
-        const subscriptions = [...session.subscriptions.values()]
-        const inflight = [...session.inflight.values()]
-        const generation = [placements.holderOf('mqtt').epoch, this.#deps.machine.appliedIndex] as const
-        const positions = { cursor, end: queue.end, recoveryTerm: this.#recoveryTerm }
-        return { username, isResumed, expirySeconds, subscriptions, inflight, generation, ...positions }
-      },
-
-      mqttUpdate: (request, context, done) => {
-        placements.require('mqtt', 'write')
-        const { actions } = request
-        const clientId = table.sessionOf(request)?.clientId
-        let bytes = 0
-        let publishes = 0
-        let publishedBytes = 0
-        let subscribes = false
-        let isKeyed = false
-        for (const action of actions) {
-          checkAction(action)
-          bytes += bytesOf(action)
-          subscribes ||= action.kind === 'subscribe'
-          if (action.kind !== 'publish') continue
-          isKeyed ||= hasIdempotencyKey(action.message.userProperties)
-          publishes++
-          publishedBytes += bytesOf(action)
-        }
-        const submit = (admitted: Admitted | undefined): void =>
-          this.#sequencer.submit({
-            clientId,
-            isKeyed,
-            owner: ownerOf(context),
-            bytes: bytes + (1 + publishes) * (clientId?.length ?? 0),
-            plan: (entry) => {
-              if (clientId === undefined || this.#isStale(request)) throw takenOver()
-              rules.update(entry, request, context)
-            },
-            done: (error) => {
-              const session = table.sessionOf(request)
-              if (error !== undefined || session === undefined) {
-                const failure = error ?? takenOver()
-                return done(admitted === undefined ? failure : writePath.abandon(admitted, failure))
-              }
-              const { end } = queue
-              const starts = (subscribes ? actions : []).flatMap((action) => {
-                if (action.kind !== 'subscribe') return []
-                const subscription = session.subscriptions.get(action.subscription.filter)
-                return { from: subscription?.from ?? end }
-              })
-              const result = {
-                rejections: session.rejections,
-                starts,
-                end,
-                batchLimit: throttle.batchLimit(context, MQTT_TOPIC),
-              }
-              if (publishes < actions.length) this.#dispatchShares()
-              if (admitted === undefined) return done(undefined, result)
-              writePath.confirm(admitted, (status) => {
-                // MQTT cannot report that no slave has the messages, so the gateway gets an error and repeats the
-                // request until one does.
-                if (status === 'stored') done(undefined, result)
-                else done(brokerError('BROKER_OUTCOME_UNKNOWN', 'the messages are stored, but no slave confirmed them'))
-              })
-            },
-          })
-        if (publishes === 0) submit(undefined)
-        else {
-          const usage = { topic: MQTT_TOPIC, messages: publishes, bytes: publishedBytes }
-          writePath.admit(context, [usage], (admitted) =>
-            admitted instanceof Error ? done(admitted) : submit(admitted),
-          )
-        }
-        return DEFERRED
-      },
+      mqttConnect: (request, context) => this.#connect(request, context),
+      mqttUpdate: (request, context, done) => this.#update(request, context, done),
 
       mqttDisconnect: async (request) => {
         placements.require('mqtt', 'write')
@@ -283,6 +178,117 @@ export class MqttServices implements Lifecycle {
           return { end: queue.end, nowMs: clock.nowMs(), recoveryTerm: this.#recoveryTerm, ...events }
         }),
     }
+  }
+
+  async #connect(request: RequestOf<typeof mqttOperations.mqttConnect>, context: RequestContext) {
+    const { table, writePath, placements, clock } = this.#deps
+    placements.require('mqtt', 'write')
+    const { will } = request
+    const clientId = this.#rules.sessionKey(request.clientId, context)
+    const willAction = will && ({ kind: 'publish', packetId: 0, message: will.message } as const)
+    if (willAction !== undefined) checkAction(willAction)
+    if (will !== undefined && isReserved(will.message.topic, request.clientId)) {
+      throw brokerError('BROKER_NO_PERMISSION', 'the topic of a will must not be under $SYS')
+    }
+    // A will is published even if it exceeds the quota. A user who is over its quota must therefore wait here,
+    // before it can set another will.
+    if (will !== undefined && writePath.throttle.isActive) await writePath.throttle.awaitCredit(context, [MQTT_TOPIC])
+    await this.#queue.create()
+    const previous = table.sessions.get(clientId)
+    if (previous?.owner !== undefined && table.sessionOf(request) === undefined) {
+      await this.#gateways.evict(previous.owner)
+    }
+    await this.#submit(
+      clientId,
+      clientId.length + (willAction === undefined ? 0 : bytesOf(willAction)),
+      (entry) => {
+        // After the deadline the client may have connected elsewhere, and this request must not take over that
+        // session.
+        if (clock.monotonicMs() > (context.deadlineMs ?? Infinity)) {
+          throw brokerError('BROKER_BUSY', 'the connect timed out')
+        }
+        this.#rules.connect(entry, request, context)
+      },
+      ownerOf(context),
+    )
+    this.#updateSweeper()
+    const session = table.sessionOf(request)
+    if (session === undefined) throw takenOver()
+    const { username, isResumed, expirySeconds, cursor } = session
+    const subscriptions = [...session.subscriptions.values()]
+    const inflight = [...session.inflight.values()]
+    const generation = [placements.holderOf('mqtt').epoch, this.#deps.machine.appliedIndex] as const
+    const positions = { cursor, end: this.#queue.end, recoveryTerm: this.#recoveryTerm }
+    return { username, isResumed, expirySeconds, subscriptions, inflight, generation, ...positions }
+  }
+
+  #update(
+    request: RequestOf<typeof mqttOperations.mqttUpdate>,
+    context: RequestContext,
+    done: Callback<ResultOf<typeof mqttOperations.mqttUpdate>>,
+  ): typeof DEFERRED {
+    const { table, writePath, placements } = this.#deps
+    placements.require('mqtt', 'write')
+    const { actions } = request
+    const clientId = table.sessionOf(request)?.clientId
+    let bytes = 0
+    let publishes = 0
+    let publishedBytes = 0
+    let subscribes = false
+    let isKeyed = false
+    for (const action of actions) {
+      checkAction(action)
+      bytes += bytesOf(action)
+      subscribes ||= action.kind === 'subscribe'
+      if (action.kind !== 'publish') continue
+      isKeyed ||= hasIdempotencyKey(action.message.userProperties)
+      publishes++
+      publishedBytes += bytesOf(action)
+    }
+    const submit = (admitted: Admitted | undefined): void =>
+      this.#sequencer.submit({
+        clientId,
+        isKeyed,
+        owner: ownerOf(context),
+        bytes: bytes + (1 + publishes) * (clientId?.length ?? 0),
+        plan: (entry) => {
+          if (clientId === undefined || this.#isStale(request)) throw takenOver()
+          this.#rules.update(entry, request, context)
+        },
+        done: (error) => {
+          const session = table.sessionOf(request)
+          if (error !== undefined || session === undefined) {
+            const failure = error ?? takenOver()
+            return done(admitted === undefined ? failure : writePath.abandon(admitted, failure))
+          }
+          const { end } = this.#queue
+          const starts = (subscribes ? actions : []).flatMap((action) => {
+            if (action.kind !== 'subscribe') return []
+            const subscription = session.subscriptions.get(action.subscription.filter)
+            return { from: subscription?.from ?? end }
+          })
+          const result = {
+            rejections: session.rejections,
+            starts,
+            end,
+            batchLimit: writePath.throttle.batchLimit(context, MQTT_TOPIC),
+          }
+          if (publishes < actions.length) this.#dispatchShares()
+          if (admitted === undefined) return done(undefined, result)
+          writePath.confirm(admitted, (status) => {
+            // MQTT cannot report that no slave has the messages, so the gateway gets an error and repeats the
+            // request until one does.
+            if (status === 'stored') done(undefined, result)
+            else done(brokerError('BROKER_OUTCOME_UNKNOWN', 'the messages are stored, but no slave confirmed them'))
+          })
+        },
+      })
+    if (publishes === 0) submit(undefined)
+    else {
+      const usage = { topic: MQTT_TOPIC, messages: publishes, bytes: publishedBytes }
+      writePath.admit(context, [usage], (admitted) => (admitted instanceof Error ? done(admitted) : submit(admitted)))
+    }
+    return DEFERRED
   }
 
   #submit(

@@ -84,12 +84,12 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
 
   return {
     async updateStaticTopic(request, context) {
-      await define(request, ownerOf(context))
+      await define(deps, request, ownerOf(context))
       return describe(staticTopics, request.topic)
     },
 
     async checkStaticTopic(request) {
-      await definitionOf(request)
+      await definitionOf(deps, request)
     },
 
     async applyQueueMapping({ topic, queueCount, brokerName, homes }, context) {
@@ -101,20 +101,25 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
         const others = brokerGroups.namesIn('active').filter((name) => name !== brokerName)
         const rest = others.length === 1 ? others[0] : undefined
         const named = new Map(homes)
-        await define({ topic, queueCount }, ownerOf(context), (queueId) => named.get(queueId) ?? rest ?? brokerName)
-      } else if (existing !== queueCount) await definitionOf({ topic, queueCount })
+        await define(
+          deps,
+          { topic, queueCount },
+          ownerOf(context),
+          (queueId) => named.get(queueId) ?? rest ?? brokerName,
+        )
+      } else if (existing !== queueCount) await definitionOf(deps, { topic, queueCount })
       const moves = homes.map(([queueId, home]) => ({ topic, queueId, brokerName: home }))
-      await move(moves)
+      await move(deps, moves)
       const id = staticTopics.live(topic)?.id
       const isMoving = (): boolean => moves.some((one) => Boolean(staticTopics.queue(keyOfQueue(one), id)?.target))
       for (let waitedMs = 0; waitedMs < MAPPING_WAIT_MS && isMoving(); waitedMs += POLL_MS) await sleep(clock, POLL_MS)
     },
 
-    moveQueues: ({ moves }) => move(moves),
+    moveQueues: ({ moves }) => move(deps, moves),
 
     async changeStaticTopic(request) {
       if (staticTopics.live(request.topic) === undefined) throw notStatic(request.topic)
-      await define(request, undefined)
+      await define(deps, request, undefined)
     },
 
     async deleteStaticTopic({ topic }) {
@@ -126,150 +131,165 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
       await proposals.command(commands.confirm(keyOfQueue(queue), id, generation, brokerName))
     },
   }
+}
 
-  async function define(request: Update, owner: string | undefined, homeOf?: HomeOf): Promise<void> {
-    const { topic } = request
-    const command = await definitionOf(request, homeOf)
-    if (!(await proposals.command(owner === undefined ? command : chargedTo(owner, command)))) {
-      throw busy(`topic ${topic} was changed at the same time; retry`)
-    }
-    await syncGroups(deps, topic)
+async function define(
+  deps: DefinitionsDeps,
+  request: Update,
+  owner: string | undefined,
+  homeOf?: HomeOf,
+): Promise<void> {
+  const { proposals } = deps
+  const { topic } = request
+  const command = await definitionOf(deps, request, homeOf)
+  if (!(await proposals.command(owner === undefined ? command : chargedTo(owner, command)))) {
+    throw busy(`topic ${topic} was changed at the same time; retry`)
   }
+  await syncGroups(deps, topic)
+}
 
-  /**
-   * Validates the request, and returns the command that defines the topic. The command fails if the topic changes
-   * before it is applied.
-   */
-  async function definitionOf(request: Update, homeOf?: HomeOf) {
-    const { topic, brokerNames, attributes = {} } = request
-    const problem = topicNameError(topic) ?? reservedNameError(topic)
-    if (problem !== undefined) throw invalid(problem)
-    if (topicKind(topic, [deps.identity]) !== 'user' || isPlaced(topic) || brokerGroups.get(topic) !== undefined) {
-      throw invalid(`${topic} is a system topic, and cannot be static`)
-    }
-    brokerNames?.forEach(requireActive)
-
-    const previous = staticTopics.get(topic)
-    const live = staticTopics.live(topic)
-    const { ordinary, unreachable } = live === undefined ? await findOrdinary(topic) : { ordinary: [], unreachable: [] }
-    if (ordinary.length > 1) {
-      throw invalid(
-        `${topic} is an ordinary topic of ${ordinary.map(([name]) => name).join(' and ')}, whose queues cannot be merged; create a static topic with another name`,
-      )
-    }
-    const [convertedIn, converted, obstacle] = ordinary[0] ?? []
-    if (obstacle !== undefined) throw invalid(`${topic} has ${obstacle}, which a static topic cannot have`)
-    const current = live?.config ?? converted
-    const queueCount = checkedQueueCount(request, current)
-    checkAttributeChanges(topicAttributes, current?.attributes, attributes)
-    const base = current ?? topicConfig(topic)
-    const config: TopicConfig = {
-      topicName: topic,
-      readQueueNums: queueCount,
-      writeQueueNums: queueCount,
-      perm: request.perm ?? base.perm,
-      topicFilterType: base.topicFilterType,
-      topicSysFlag: base.topicSysFlag,
-      order: request.order ?? base.order,
-      attributes: alterAttributes(base.attributes, attributes),
-    }
-    const { expectedQueueCount: expected } = request
-    const isRepeated = isDeepStrictEqual(live?.config, config)
-    if (expected !== undefined && expected !== (current?.readQueueNums ?? 0) && !isRepeated) {
-      const state = current === undefined ? 'does not exist' : `already exists, with ${current.readQueueNums} queues`
-      throw brokerError('BROKER_ILLEGAL_OPERATION', `topic ${topic} ${state}`)
-    }
-    deps.retentionPolicy.check(config, current)
-    const type = config.attributes[MESSAGE_TYPE]
-    if (type === 'PRIORITY') throw invalid('a PRIORITY topic cannot be static, because its queues are its priorities')
-    if (type === 'LITE') {
-      throw invalid('a LITE topic cannot be static, because the offsets of its keys cannot move with a queue')
-    }
-    if (type === 'MIXED' && !deps.options.enableMixedMessageType) throw invalid('MIXED message type is not supported.')
-
-    const candidates = brokerNames ?? brokerGroups.namesIn('active').filter((name) => !unreachable.includes(name))
-    const added = queueCount - (live?.config.readQueueNums ?? 0)
-    if (added > 0 && candidates.length === 0) throw busy(`no active broker group can take the queues of ${topic}`)
-    const choose = homeChooser(staticTopics, topic, candidates)
-    const homes = Array.from({ length: added }, (_, at) => {
-      const asked = homeOf?.(queueCount - added + at)
-      return convertedIn ?? (asked !== undefined && candidates.includes(asked) ? asked : choose())
-    })
-    const isAgeChanged = live !== undefined && limitsOf(config).maxAgeMs !== limitsOf(live.config).maxAgeMs
-    const holders = isAgeChanged ? staticTopics.queuesOf(topic).flatMap((one) => one?.target || one?.home || []) : []
-    await requireLimitsAccepted(config, [...homes, ...holders])
-    const row =
-      live === undefined
-        ? {
-            id: Math.max(Math.floor(clock.nowMs()), (previous?.id ?? 0) + 1),
-            version: 0,
-            config,
-            convertedIn,
-            isDeleted: false,
-          }
-        : { ...live, version: live.version + 1, config }
-    return commands.define(row, previous, homes)
+/**
+ * Validates the request, and returns the command that defines the topic. The command fails if the topic changes
+ * before it is applied.
+ */
+async function definitionOf(deps: DefinitionsDeps, request: Update, homeOf?: HomeOf) {
+  const { staticTopics, brokerGroups, clock } = deps
+  const { topic, brokerNames, attributes = {} } = request
+  const problem = topicNameError(topic) ?? reservedNameError(topic)
+  if (problem !== undefined) throw invalid(problem)
+  if (topicKind(topic, [deps.identity]) !== 'user' || isPlaced(topic) || brokerGroups.get(topic) !== undefined) {
+    throw invalid(`${topic} is a system topic, and cannot be static`)
   }
+  for (const name of brokerNames ?? []) requireActive(deps, name)
 
-  async function move(moves: RequestOf<typeof operations.moveQueues>['moves']): Promise<void> {
-    const arrivals = new SetMap()
-    for (const { topic, queueId, brokerName } of moves) {
-      const queue = staticTopics.queue(keyOfQueue({ topic, queueId }), staticTopics.live(topic)?.id)
-      if (queue !== undefined && queue.home !== brokerName) arrivals.add(topic, brokerName)
-    }
-    await Promise.all(
-      Array.from(new Set(moves.map(({ topic }) => topic)), (topic) =>
-        requireLimitsAccepted(staticTopics.live(topic)?.config, arrivals.get(topic)),
-      ),
+  const previous = staticTopics.get(topic)
+  const live = staticTopics.live(topic)
+  const { ordinary, unreachable } =
+    live === undefined ? await findOrdinary(deps, topic) : { ordinary: [], unreachable: [] }
+  if (ordinary.length > 1) {
+    throw invalid(
+      `${topic} is an ordinary topic of ${ordinary.map(([name]) => name).join(' and ')}, whose queues cannot be merged; create a static topic with another name`,
     )
-    const targets = moves.flatMap(({ topic, queueId, brokerName }) => {
-      const key = keyOfQueue({ topic, queueId })
-      const { id, config } = staticTopics.live(topic) ?? {}
-      if (config === undefined) throw notStatic(topic)
-      const queue = staticTopics.queue(key, id)
-      if (queue === undefined) throw invalid(`${topic} has the queues 0 to ${config.readQueueNums - 1}, got ${queueId}`)
-      if ((queue.target || queue.home) === brokerName) return []
-      requireActive(brokerName)
-      return [[key, queue.id, brokerName] as const]
-    })
-    if (targets.length > 0) await proposals.command(commands.target(targets))
   }
+  const [convertedIn, converted, obstacle] = ordinary[0] ?? []
+  if (obstacle !== undefined) throw invalid(`${topic} has ${obstacle}, which a static topic cannot have`)
+  const current = live?.config ?? converted
+  const queueCount = checkedQueueCount(request, current)
+  checkAttributeChanges(topicAttributes, current?.attributes, attributes)
+  const base = current ?? topicConfig(topic)
+  const config: TopicConfig = {
+    topicName: topic,
+    readQueueNums: queueCount,
+    writeQueueNums: queueCount,
+    perm: request.perm ?? base.perm,
+    topicFilterType: base.topicFilterType,
+    topicSysFlag: base.topicSysFlag,
+    order: request.order ?? base.order,
+    attributes: alterAttributes(base.attributes, attributes),
+  }
+  const { expectedQueueCount: expected } = request
+  const isRepeated = isDeepStrictEqual(live?.config, config)
+  if (expected !== undefined && expected !== (current?.readQueueNums ?? 0) && !isRepeated) {
+    const state = current === undefined ? 'does not exist' : `already exists, with ${current.readQueueNums} queues`
+    throw brokerError('BROKER_ILLEGAL_OPERATION', `topic ${topic} ${state}`)
+  }
+  deps.retentionPolicy.check(config, current)
+  const type = config.attributes[MESSAGE_TYPE]
+  if (type === 'PRIORITY') throw invalid('a PRIORITY topic cannot be static, because its queues are its priorities')
+  if (type === 'LITE') {
+    throw invalid('a LITE topic cannot be static, because the offsets of its keys cannot move with a queue')
+  }
+  if (type === 'MIXED' && !deps.options.enableMixedMessageType) throw invalid('MIXED message type is not supported.')
 
-  /**
-   * Throws if one of the groups cannot keep messages for the topic's maximum age. A group that does not respond gets
-   * its queues anyway, and then keeps its log for as long as they need (`topic-limits/log-guard.ts`).
-   */
-  async function requireLimitsAccepted(config: TopicConfig | undefined, names: readonly string[]): Promise<void> {
-    if (config === undefined || limitsOf(config).maxAgeMs === undefined) return
-    const request = { topic: config.topicName, attributes: config.attributes }
-    const ask = (name: string) => deps.otherGroups.call(name, operations.checkStaticRetention, request, SYNC_TIMEOUT_MS)
-    for (const result of await Promise.allSettled([...new Set(names)].map(ask))) {
-      if (result.status === 'fulfilled' && result.value.problem !== undefined) throw invalid(result.value.problem)
-    }
-  }
+  const candidates = brokerNames ?? brokerGroups.namesIn('active').filter((name) => !unreachable.includes(name))
+  const added = queueCount - (live?.config.readQueueNums ?? 0)
+  if (added > 0 && candidates.length === 0) throw busy(`no active broker group can take the queues of ${topic}`)
+  const choose = homeChooser(staticTopics, topic, candidates)
+  const homes = Array.from({ length: added }, (_, at) => {
+    const asked = homeOf?.(queueCount - added + at)
+    return convertedIn ?? (asked !== undefined && candidates.includes(asked) ? asked : choose())
+  })
+  const isAgeChanged = live !== undefined && limitsOf(config).maxAgeMs !== limitsOf(live.config).maxAgeMs
+  const holders = isAgeChanged ? staticTopics.queuesOf(topic).flatMap((one) => one?.target || one?.home || []) : []
+  await requireLimitsAccepted(deps, config, [...homes, ...holders])
+  const row =
+    live === undefined
+      ? {
+          id: Math.max(Math.floor(clock.nowMs()), (previous?.id ?? 0) + 1),
+          version: 0,
+          config,
+          convertedIn,
+          isDeleted: false,
+        }
+      : { ...live, version: live.version + 1, config }
+  return commands.define(row, previous, homes)
+}
 
-  function requireActive(name: string): void {
-    const state = brokerGroups.get(name)?.state ?? 'not a member of this cluster'
-    if (state !== 'active') {
-      throw invalid(`broker group ${name} cannot take queues, because it is ${state}; choose an active group`)
-    }
+async function move(deps: DefinitionsDeps, moves: RequestOf<typeof operations.moveQueues>['moves']): Promise<void> {
+  const { staticTopics, proposals } = deps
+  const arrivals = new SetMap()
+  for (const { topic, queueId, brokerName } of moves) {
+    const queue = staticTopics.queue(keyOfQueue({ topic, queueId }), staticTopics.live(topic)?.id)
+    if (queue !== undefined && queue.home !== brokerName) arrivals.add(topic, brokerName)
   }
+  await Promise.all(
+    Array.from(new Set(moves.map(({ topic }) => topic)), (topic) =>
+      requireLimitsAccepted(deps, staticTopics.live(topic)?.config, arrivals.get(topic)),
+    ),
+  )
+  const targets = moves.flatMap(({ topic, queueId, brokerName }) => {
+    const key = keyOfQueue({ topic, queueId })
+    const { id, config } = staticTopics.live(topic) ?? {}
+    if (config === undefined) throw notStatic(topic)
+    const queue = staticTopics.queue(key, id)
+    if (queue === undefined) throw invalid(`${topic} has the queues 0 to ${config.readQueueNums - 1}, got ${queueId}`)
+    if ((queue.target || queue.home) === brokerName) return []
+    requireActive(deps, brokerName)
+    return [[key, queue.id, brokerName] as const]
+  })
+  if (targets.length > 0) await proposals.command(commands.target(targets))
+}
 
-  /**
-   * Finds the groups that have an ordinary topic of this name. Throws if a group that may have one cannot be asked,
-   * because the static topic would hide that topic and its messages.
-   */
-  async function findOrdinary(topic: string) {
-    const [found, listed] = await Promise.all([syncGroups(deps, topic), deps.brokersOf(topic)])
-    const members = brokerGroups.namesIn('active', 'draining')
-    const foreign = listed?.find((name) => !members.includes(name))
-    if (foreign !== undefined) {
-      throw invalid(`${foreign}, which is not a member of this cluster, has a topic ${topic}; choose another name`)
-    }
-    const silent = found.unreachable.find((name) => listed?.includes(name) !== false)
-    if (silent !== undefined) throw busy(`${silent} may have a topic ${topic}, and did not respond; retry`, 'remote')
-    return found
+/**
+ * Throws if one of the groups cannot keep messages for the topic's maximum age. A group that does not respond gets
+ * its queues anyway, and then keeps its log for as long as they need (`topic-limits/log-guard.ts`).
+ */
+async function requireLimitsAccepted(
+  deps: DefinitionsDeps,
+  config: TopicConfig | undefined,
+  names: readonly string[],
+): Promise<void> {
+  if (config === undefined || limitsOf(config).maxAgeMs === undefined) return
+  const request = { topic: config.topicName, attributes: config.attributes }
+  const ask = (name: string) => deps.otherGroups.call(name, operations.checkStaticRetention, request, SYNC_TIMEOUT_MS)
+  for (const result of await Promise.allSettled([...new Set(names)].map(ask))) {
+    if (result.status === 'fulfilled' && result.value.problem !== undefined) throw invalid(result.value.problem)
   }
+}
+
+function requireActive(deps: DefinitionsDeps, name: string): void {
+  const { brokerGroups } = deps
+  const state = brokerGroups.get(name)?.state ?? 'not a member of this cluster'
+  if (state !== 'active') {
+    throw invalid(`broker group ${name} cannot take queues, because it is ${state}; choose an active group`)
+  }
+}
+
+/**
+ * Finds the groups that have an ordinary topic of this name. Throws if a group that may have one cannot be asked,
+ * because the static topic would hide that topic and its messages.
+ */
+async function findOrdinary(deps: DefinitionsDeps, topic: string) {
+  const { brokerGroups } = deps
+  const [found, listed] = await Promise.all([syncGroups(deps, topic), deps.brokersOf(topic)])
+  const members = brokerGroups.namesIn('active', 'draining')
+  const foreign = listed?.find((name) => !members.includes(name))
+  if (foreign !== undefined) {
+    throw invalid(`${foreign}, which is not a member of this cluster, has a topic ${topic}; choose another name`)
+  }
+  const silent = found.unreachable.find((name) => listed?.includes(name) !== false)
+  if (silent !== undefined) throw busy(`${silent} may have a topic ${topic}, and did not respond; retry`, 'remote')
+  return found
 }
 
 /**

@@ -13,11 +13,12 @@ import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import { type Leading, whileLeading } from '../../foundation/tasks/terms.ts'
 import { Caretaker } from './caretaker.ts'
 import { definitionHandlers, type DefinitionsDeps, describe } from './definitions.ts'
+import { type InterceptorDeps, staticTopicInterceptors } from './interceptors.ts'
 import { staticTopicOperations, type StaticTopicHandlers } from './operations.ts'
 import { QueueHomes, type QueueHomesDeps } from './queue-homes.ts'
 import { receiverHandlers, type ReceiverDeps } from './receiver.ts'
 import { Reconciler, type ReconcilerDeps } from './reconciler.ts'
-import { type InterceptorDeps, QueueRouter, type QueueRouterDeps, staticTopicInterceptors } from './routing.ts'
+import { QueueRouter, type QueueRouterDeps } from './routing.ts'
 import { STATIC_TOPICS_TABLE, StaticTopics } from './static-topics.ts'
 
 export type StaticTopicDeps = ReconcilerDeps & DefinitionsDeps & QueueRouterDeps
