@@ -9,7 +9,8 @@ import { tierOperations } from './operations.ts'
 import { PageCache } from './page-cache.ts'
 import { TierReader } from './reader.ts'
 import { Remote, type RemoteDeps } from './remote.ts'
-import { TierService, type TierServiceDeps } from './service.ts'
+import { TierService } from './service.ts'
+import { type TierServiceDeps, wantsTier } from './worker.ts'
 import { beginCommand } from './session.ts'
 
 export interface TierDeps extends Omit<TierServiceDeps & RemoteDeps, 'remote'> {
@@ -51,11 +52,14 @@ function createTier(deps: TierDeps) {
     topics: tieredTopics.size,
     objects: total('objects'),
     storedBytes: total('storedBytes'),
-    missingObjects: service.missingObjects,
+    missingObjects: service.worker.current?.missingObjects ?? 0,
     pendingBytes: service.pendingBytes,
     heldUntilMs: manifest.current?.holds.at(-1)?.untilMs,
     heldFor: deps.backupStores.all().sort((a, b) => a.sinceMs - b.sinceMs)[0],
-    otherWriters: service.otherWriters.map(({ writer, publishedMs }) => ({ writer, publishedMs })),
+    otherWriters: (service.worker.current?.otherWriters ?? []).map(({ writer, publishedMs }) => ({
+      writer,
+      publishedMs,
+    })),
   })
 
   // A backup has the manifest but not the objects. It therefore adds a hold, which keeps the objects even after this
@@ -80,7 +84,7 @@ function createTier(deps: TierDeps) {
   store.addOlderMessages(new TierReader({ ...deps, remote, cache }))
   retentionPolicy.extend({
     name: 'tier',
-    keeps: (topic) => tieredTopics.get(topic.topicName) !== undefined || service.wants(topic),
+    keeps: (topic) => tieredTopics.get(topic.topicName) !== undefined || wantsTier(deps, topic),
   })
   logHolds.addPin({
     reason: 'a member cannot read tiered storage; give all members the same tierUrl (raftmq tier status)',

@@ -7,6 +7,7 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import { fixedLimits } from '../../foundation/config/fixed-limits.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 import { claimOf, writeClaim } from './claims.ts'
 import { type Change, type Manifest, manifestCommands, type ManifestTable } from './manifest.ts'
 import { objectKey, type ObjectRef, storedLength } from './objects.ts'
@@ -40,17 +41,15 @@ export class Session {
   /** The objects that this group needed when the epoch began, together with all that it writes from then on. */
   readonly claim: Claim
   readonly spend: Spend
-  readonly #deps: SessionDeps
-  readonly #term: number
+  readonly #deps: InTerm<SessionDeps>
   readonly #epoch: number
   readonly #pool = new BufferPool(fixedLimits.tierPackBytes)
   #output: Buffer | undefined
   #isPublished = false
   #isEnded = false
 
-  private constructor(deps: SessionDeps, term: number, manifest: Manifest) {
+  private constructor(deps: InTerm<SessionDeps>, manifest: Manifest) {
     this.#deps = deps
-    this.#term = term
     this.#epoch = manifest.epoch
     this.claim = claimOf(manifest, deps.identity.brokerName, deps.clock.nowMs())
     const spend = workMeter(deps.clock)
@@ -58,20 +57,17 @@ export class Session {
   }
 
   /** Ends all earlier sessions, of any node. Whatever they proposed is applied by then, or never will be. */
-  static async begin(deps: SessionDeps): Promise<Session> {
-    const { proposals, manifest, leadership } = deps
-    const { term } = leadership
+  static async begin(deps: InTerm<SessionDeps>): Promise<Session> {
+    const { proposals, manifest } = deps
     const epoch = await proposals.command(beginCommand(deps))
-    // A deposed leader forwards the command, and its own table may then be older than the epoch.
     const { current } = manifest
     if (current === undefined || current.epoch !== epoch) throw superseded()
-    return new Session(deps, term, current)
+    return new Session(deps, current)
   }
 
   get isCurrent(): boolean {
-    const { leadership, manifest, remote } = this.#deps
-    const isLeader = leadership.isReady && leadership.term === this.#term && !remote.signal.aborted
-    return isLeader && !this.#isEnded && manifest.current?.epoch === this.#epoch
+    const { term, manifest, remote } = this.#deps
+    return term.isCurrent && !remote.signal.aborted && !this.#isEnded && manifest.current?.epoch === this.#epoch
   }
 
   /** @throws `BROKER_NOT_LEADER` if the session is over. */
