@@ -13,7 +13,7 @@ import { DeliveryHistory, type DeliveryHistoryDeps } from './delivery-history.ts
 import { DeletedQueues } from './stale-range-table.ts'
 import { failedDeliveryHandlers } from './failed-deliveries.ts'
 import { LockLeases, type QueueLockDeps, queueLockHandlers } from './locks.ts'
-import { OffsetCommits, type OffsetCommitsDeps } from './offset-commits.ts'
+import { offsetCommits, type OffsetCommitsDeps } from './offset-commits.ts'
 import { offsetInheritance, type OffsetInheritanceDeps } from './offset-inheritance.ts'
 import { offsetHandlers, type OffsetHandlersDeps } from './offsets.ts'
 import { consumeOperations } from './operations.ts'
@@ -47,7 +47,7 @@ function consumeServices(deps: ConsumeDeps) {
   const ranges = new StaleRanges(deps)
   const reused = listen(new ReusedOffsets(deps))
   const recoveries = listen(new Recoveries({ ...deps, ranges, reused }))
-  const commits = listen(new OffsetCommits({ ...deps, limits: OFFSET_COMMIT_LIMITS }))
+  const commits = offsetCommits({ ...deps, limits: OFFSET_COMMIT_LIMITS })
   const report: PullOffsetsDeps['report'] = (positions) => relay.reportPullOffsets(positions)
   const pullOffsets = listen(new PullOffsets({ ...deps, budget: budgets.pullOffsets, report }))
   deps.progress.register(pullConsumers({ ...deps, commits, pullOffsets }))

@@ -8,10 +8,12 @@ import { oncePerTurn, sleep, type Timer } from '../../../lib/clock.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import { offsetCommands, type GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import { brokerError, busy } from '../../foundation/common/errors.ts'
+import { busy } from '../../foundation/common/errors.ts'
 import { topicGroupKey } from '../../foundation/common/group-keys.ts'
 import { FairShares } from '../../../lib/fair-shares.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import { type InTerm, whileLeading } from '../../foundation/tasks/terms.ts'
+import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 
 /** The position at which a group continues in a queue. */
 export interface GroupOffset extends GroupQueue {
@@ -67,8 +69,28 @@ export interface OffsetCommitsDeps extends Foundation {
   }
 }
 
-export class OffsetCommits {
-  readonly #deps: OffsetCommitsDeps
+/**
+ * Passes each call to the commits of the current term. Those of an earlier term are discarded: consumers may have
+ * committed newer offsets to another leader since, so proposing them could rewind the group. Consumers commit again.
+ */
+export type OffsetCommits = Pick<TermCommits, 'isOpen' | 'commit' | 'offer' | 'flushed' | 'pending' | 'forget'>
+
+export function offsetCommits(deps: OffsetCommitsDeps): OffsetCommits {
+  const commits = whileLeading(deps, TermCommits)
+  return {
+    get isOpen() {
+      return commits.current?.isOpen === true
+    },
+    commit: (offset, done) => commits.require().commit(offset, done),
+    offer: (offset) => commits.current?.offer(offset),
+    flushed: async () => commits.current?.flushed(),
+    pending: (topic, group, queueId) => commits.current?.pending(topic, group, queueId),
+    forget: (matches) => commits.current?.forget(matches),
+  }
+}
+
+class TermCommits {
+  readonly #deps: InTerm<OffsetCommitsDeps>
   #pending = new Map<string, Pending>()
   /** Each offset counts for the owner of its row. */
   #shares = new FairShares()
@@ -80,22 +102,21 @@ export class OffsetCommits {
   #nextFlushMs = 0
   #flushing: Promise<void> | undefined
   #isTransferring = false
-  #isClosed = false
-  /** The term in which this node is the ready leader, if any. */
-  #term: number | undefined
 
-  constructor(deps: OffsetCommitsDeps) {
+  constructor(deps: InTerm<OffsetCommitsDeps>) {
     this.#deps = deps
     this.#flushAtEndOfTurn = oncePerTurn(deps.clock, () => {
       if (this.#mayFlush && this.#waiting.length > 0) void this.#startFlush()
     })
-    this.#term = this.#leaderTerm()
-    deps.leadership.onChange(() => this.#roleChanged())
+    deps.term.onEnd(() => {
+      this.#timer?.cancel()
+      for (const { done } of this.#takeWaiting()) done(notLeader('leadership changed before the offset was committed'))
+    })
   }
 
-  /** False during a leadership transfer and after `close`, when commits must go to the next leader. */
+  /** False during a leadership transfer, when commits must go to the next leader. */
   get isOpen(): boolean {
-    return !this.#isTransferring && !this.#isClosed
+    return !this.#isTransferring
   }
 
   /**
@@ -125,7 +146,7 @@ export class OffsetCommits {
     const { topic, group, queueId, queueOffset } = offset
     const isKnown = this.#deps.offsets.get(topic, group, queueId) === queueOffset
     if (isKnown && this.pending(topic, group, queueId) === undefined) return
-    if (this.#isClosed || !this.#hasRoom(this.#pending.get(topicGroupKey(topic, group))?.owner ?? offset.owner)) return
+    if (!this.#hasRoom(this.#pending.get(topicGroupKey(topic, group))?.owner ?? offset.owner)) return
     this.commit(offset)
   }
 
@@ -185,15 +206,8 @@ export class OffsetCommits {
     if (this.#pending.size > 0 || this.#waiting.length > 0) this.#schedule()
   }
 
-  close(): void {
-    this.#isClosed = true
-    this.#timer?.cancel()
-    for (const { done } of this.#takeWaiting()) done(brokerError('BROKER_NOT_LEADER', 'this node is stopping'))
-  }
-
   #checkOpen(): void {
-    if (this.#isClosed) throw brokerError('BROKER_NOT_LEADER', 'this node is stopping')
-    if (this.#isTransferring) throw brokerError('BROKER_NOT_LEADER', 'a leadership transfer is in progress')
+    if (this.#isTransferring) throw notLeader('a leadership transfer is in progress')
   }
 
   #hasRoom(owner = BROKER_OWNER): boolean {
@@ -214,27 +228,6 @@ export class OffsetCommits {
     }
     this.#waitingShares.add(owner, 1)
     this.#waiting.push({ done, queue })
-  }
-
-  #leaderTerm(): number | undefined {
-    const { leadership } = this.#deps
-    return leadership.isReady ? leadership.term : undefined
-  }
-
-  /**
-   * Discards the offsets of an earlier term. Consumers may have committed newer ones to another leader since, so
-   * proposing them could rewind the group. Consumers commit again.
-   */
-  #roleChanged(): void {
-    const term = this.#leaderTerm()
-    if (term === this.#term) return
-    this.#term = term
-    this.#pending = new Map()
-    this.#shares = new FairShares()
-    this.#inFlight = new Map()
-    for (const { done } of this.#takeWaiting()) {
-      done(brokerError('BROKER_NOT_LEADER', 'leadership changed before the offset was committed'))
-    }
   }
 
   get #mayFlush(): boolean {
@@ -269,7 +262,6 @@ export class OffsetCommits {
     this.#shares = new FairShares()
     this.#inFlight = rows
     this.#nextFlushMs = this.#deps.clock.monotonicMs() + this.#deps.limits.periodMs
-    const term = this.#term
     let failure: Error | undefined
     /** By `topic@group`. */
     const refusals = new Map<string, Error>()
@@ -289,11 +281,11 @@ export class OffsetCommits {
       }
     }
     await Promise.all(this.#batchesOf(rows).map(propose))
-    if (failure !== undefined) {
-      // A new leader gets the offsets with the consumers' next commits. If this node is still the leader, it retries.
-      if (errorCode(failure) !== 'BROKER_NOT_LEADER' && term === this.#term) this.#restore(rows)
+    // A new leader gets the offsets with the consumers' next commits. If this node is still the leader, it retries.
+    if (failure !== undefined && errorCode(failure) !== 'BROKER_NOT_LEADER' && this.#deps.term.isCurrent) {
+      this.#restore(rows)
     }
-    if (term === this.#term) this.#inFlight = new Map()
+    this.#inFlight = new Map()
     for (const { done, queue } of waiting) {
       const key = queue === undefined || refusals.size === 0 ? '' : topicGroupKey(queue.topic, queue.group)
       const isDropped = queue !== undefined && rows.get(key)?.offsets.has(queue.queueId) !== true

@@ -1,16 +1,18 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { brokerError } from '../../../../src/broker/foundation/common/errors.ts'
-import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
+import type { Command, Proposals } from '../../../../src/broker/foundation/common/ports.ts'
 import { withOffsetFlush } from '../../../../src/broker/foundation/group/leadership-transfer.ts'
-import { OffsetCommits } from '../../../../src/broker/messaging/consume/offset-commits.ts'
+import { type OffsetCommits, offsetCommits } from '../../../../src/broker/messaging/consume/offset-commits.ts'
 import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
+import { testTerms } from '../../../support/tasks.ts'
+import type { Lifecycle, TransferListener } from '../../../../src/broker/foundation/api/feature.ts'
 
 let clock: ManualClock
 let commits: OffsetCommits
-let leadership: { isReady: boolean; term: number; onChange: (listener: () => void) => void }
-let roleChanged: () => void
+let leadership: { isReady: boolean; term: number }
+let listeners: Set<Lifecycle>
 let proposed: PromiseWithResolvers<unknown>[]
 /** Events, in order. */
 let events: string[]
@@ -19,30 +21,29 @@ beforeEach(() => {
   clock = new ManualClock()
   proposed = []
   events = []
-  leadership = {
-    isReady: true,
-    term: 1,
-    onChange: (listener) => {
-      roleChanged = listener
+  leadership = { isReady: true, term: 1 }
+  const proposals: Proposals = fakeDeps({
+    command: (command: Command) => {
+      events.push(`proposed ${JSON.stringify(command.args)}`)
+      const outcome = Promise.withResolvers<unknown>()
+      proposed.push(outcome)
+      return trusted(outcome.promise)
     },
-  }
-  commits = new OffsetCommits(
-    fakeDeps({
-      offsets: { get: () => -1 },
-      proposals: {
-        command: (command: Command) => {
-          events.push(`proposed ${JSON.stringify(command.args)}`)
-          const outcome = Promise.withResolvers<unknown>()
-          proposed.push(outcome)
-          return trusted(outcome.promise)
-        },
-      },
-      leadership,
-      clock,
-      limits: { periodMs: 200, maxPending: 100 },
-    }),
-  )
+  })
+  const { terms } = testTerms({ clock, leadership: fakeDeps(leadership) }, proposals)
+  listeners = new Set([terms])
+  const listen = <Listener extends Lifecycle>(listener: Listener): Listener => (listeners.add(listener), listener)
+  const limits = { periodMs: 200, maxPending: 100 }
+  commits = offsetCommits(fakeDeps({ offsets: { get: () => -1 }, terms, listen, clock, limits }))
+  setLeadership(true, 1)
 })
+
+const transfers: TransferListener = {
+  async prepareTransfer(withinMs) {
+    for (const listener of listeners) if (listener.prepareTransfer) return listener.prepareTransfer(withinMs)
+  },
+  transferEnded: () => listeners.forEach((listener) => listener.transferEnded?.()),
+}
 
 const offsetOf = (queueId: number, queueOffset: number) => ({ topic: 't', group: 'g', queueId, queueOffset })
 
@@ -61,7 +62,7 @@ const transfer = (): Promise<void> =>
         return Promise.resolve()
       },
     },
-    commits,
+    transfers,
   ).transferLeadership('n1')
 
 describe('before a leadership transfer', () => {
@@ -119,11 +120,11 @@ describe('before a leadership transfer', () => {
 
   test('resumes committing after a failed transfer', async () => {
     commits.offer(offsetOf(0, 5))
-    const prepared = commits.prepareTransfer(200)
+    const prepared = transfers.prepareTransfer(200)
     await settle()
     proposed[0]?.reject(brokerError('BROKER_BUSY', 'busy'))
     await prepared
-    commits.transferEnded()
+    transfers.transferEnded()
     clock.advance(200)
     expect(proposed).toHaveLength(2)
     expect(commits.pending('t', 'g', 0)).toBe(5)
@@ -132,7 +133,7 @@ describe('before a leadership transfer', () => {
 
 function setLeadership(isReady: boolean, term: number): void {
   Object.assign(leadership, { isReady, term })
-  roleChanged()
+  for (const listener of listeners) listener.roleChanged?.()
 }
 
 describe('after a leadership change', () => {

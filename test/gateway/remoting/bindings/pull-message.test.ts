@@ -243,13 +243,13 @@ describe('a pull', () => {
 
   test('is served during a leadership transfer, although its offset is not committed', async () => {
     const harness = await withMessages(3)
-    void harness.commits.prepareTransfer(200)
+    void harness.deps.declared.transfers.prepareTransfer(200)
     const reply = await harness.sendRequest(
       11,
       pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 2, queueOffset: 2 }),
     )
     expect([reply.code, bodies(reply)]).toEqual([0, ['m2']])
-    harness.commits.transferEnded()
+    harness.deps.declared.transfers.transferEnded()
     await harness.sendRequest(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 3, queueOffset: 2 }))
     harness.clock.advance(200)
     expect(harness.offsets.get('T', 'CG', 0)).toBe(3)
