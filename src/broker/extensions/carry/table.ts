@@ -172,10 +172,9 @@ export class CarriedTable extends PageTable<QueueRow, CarriedPage> implements Re
   #list({ topic, queueId }: Queue, { listings, latestMs }: CarriedPage): void {
     this.#account(topic, listings, 1)
     for (const [name, queueOffset, inParent] of listings) {
-      const entries = this.listed.get(name) ?? []
+      const entries = this.listed.getOrInsert(name, [])
       const at = partitionPoint(entries, (entry) => entry.queueOffset < queueOffset)
       entries.splice(at, 0, { queueOffset, topic, queueId, inParent, latestMs })
-      this.listed.set(name, entries)
     }
   }
 

@@ -150,13 +150,10 @@ export class CompactionBudget {
   }
 
   #accountOf(topic: string): Account {
-    let account = this.#accounts.get(topic)
-    if (account === undefined) {
+    return this.#accounts.getOrInsertComputed(topic, () => {
       const sizes = { chargedBytes: 0, admittedBytes: 0, queues: new Map(), pending: new Map() }
-      account = { owner: ownerOfTopic(this.#deps, topic), changed: new Set(this.#deps.store.queueIds(topic)), ...sizes }
-      this.#accounts.set(topic, account)
-    }
-    return account
+      return { owner: ownerOfTopic(this.#deps, topic), changed: new Set(this.#deps.store.queueIds(topic)), ...sizes }
+    })
   }
 
   /** Sets the bytes that the account is charged for. An account with any bytes counts as one row of the budget. */

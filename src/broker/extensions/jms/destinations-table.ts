@@ -439,13 +439,7 @@ export class DestinationsTable implements ReplicatedTable {
   }
 
   #settle(settlements: readonly Settlement[]): void {
-    const byConsumer = new Map<string, Settlement[]>()
-    for (const settlement of settlements) {
-      const list = byConsumer.get(settlement.consumer) ?? []
-      byConsumer.set(settlement.consumer, list)
-      list.push(settlement)
-    }
-    for (const [id, list] of byConsumer) {
+    for (const [id, list] of Map.groupBy(settlements, ({ consumer }) => consumer)) {
       const consumer = this.consumers.get(id)
       if (consumer !== undefined) this.backlogs.settle(consumer.group, id, list)
     }

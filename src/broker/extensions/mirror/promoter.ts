@@ -290,9 +290,8 @@ export class Promoter {
         for (const row of item.queue.rows) {
           if (row.kind !== 'pop') continue
           const key = `${item.queue.topic}@${row.group}@${item.queue.queueId}`
-          const queueOffsets = popped.get(key) ?? new Map<number, number>()
+          const queueOffsets = popped.getOrInsertComputed(key, () => new Map())
           for (const one of row.offsets) queueOffsets.set(one, row.popTimeMs + row.invisibleMs)
-          popped.set(key, queueOffsets)
         }
       }
     }

@@ -130,7 +130,7 @@ export class QueueHistory {
     const { last, stop, inherited, gapsBefore } = { ...previous, ...change }
     const fields = { ...(last && { last }), ...(stop && { stop }), ...(inherited && { inherited }) }
     const row = { topic, queueId, ...fields, ...(gapsBefore !== undefined && { gapsBefore }) }
-    this.#rows.set(topic, (this.#rows.get(topic) ?? new Map<number, MirroredQueue>()).set(queueId, row))
+    this.#rows.getOrInsertComputed(topic, () => new Map()).set(queueId, row)
     this.#unsaved.set(keyOf(row), row)
     this.#hasUnsavedStops ||= stop !== previous?.stop
   }

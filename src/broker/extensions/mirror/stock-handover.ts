@@ -222,7 +222,7 @@ export class StockHandover implements Handover {
       timers.next = queueOffset + 1
       if (timer === undefined || isDelivered(progress, queueOffset, timer.dueMs)) continue
       if (timer.recalls !== undefined) {
-        timers.recalls.set(timer.dueMs, (timers.recalls.get(timer.dueMs) ?? new Set<string>()).add(timer.recalls))
+        timers.recalls.getOrInsertComputed(timer.dueMs, () => new Set()).add(timer.recalls)
       } else if (realDestination(message)?.topic.startsWith(REVIVE_TOPIC_PREFIX) === true) timers.pops.add(message)
       else if (isDestinedFor(this.#isSelected, message)) timers.pending.set(queueOffset, timer.dueMs)
     }

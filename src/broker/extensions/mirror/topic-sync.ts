@@ -250,10 +250,11 @@ export class TopicSync {
     const { topics, clock, fatal } = this.#deps
     const config = topics.get(topic)
     if (config === undefined) return false
-    const followers = this.followers.get(topic) ?? []
-    this.followers.set(topic, followers)
-    const merged = this.#merged.get(topic) ?? new MergedCopy(this.#deps.queueCopier, this.#session, followers)
-    this.#merged.set(topic, merged)
+    const followers = this.followers.getOrInsertComputed(topic, () => [])
+    const merged = this.#merged.getOrInsertComputed(
+      topic,
+      () => new MergedCopy(this.#deps.queueCopier, this.#session, followers),
+    )
     const { contactAtMs = clock.nowMs(), lagMs } = this.#session.mirror.progress
     const sinceMs = this.source === undefined ? contactAtMs - lagMs : clock.nowMs()
     while (followers.length < queuesOf(config)) {

@@ -563,12 +563,7 @@ export class MqttTable implements ReplicatedTable, Movable {
 
   #index(session: Session): void {
     const { owner } = session
-    if (owner !== undefined) {
-      this.gateways.set(
-        owner.gateway,
-        (this.gateways.get(owner.gateway) ?? new Map<number, Session>()).set(owner.token, session),
-      )
-    }
+    if (owner !== undefined) this.gateways.getOrInsertComputed(owner.gateway, () => new Map()).set(owner.token, session)
   }
 
   #unindex(session: Session): void {
@@ -587,7 +582,7 @@ export class MqttTable implements ReplicatedTable, Movable {
     this.#countSubscription(session, subscriptionBytes(filter))
     if (!isShared(filter)) return
     const key = shareKey(session, filter)
-    this.members.set(key, (this.members.get(key) ?? new Set<Session>()).add(session))
+    this.members.getOrInsertComputed(key, () => new Set()).add(session)
     this.#packetBytesMax.delete(key)
   }
 }

@@ -77,8 +77,7 @@ export class FilterTree<T> {
     let node = this.#root
     for (const level of filter.split('/', INDEXED_LEVELS)) {
       const children = (node.children ??= new Map<string, TreeNode<T>>())
-      node = children.get(level) ?? { children: undefined, values: undefined }
-      children.set(level, node)
+      node = children.getOrInsertComputed(level, () => ({ children: undefined, values: undefined }))
     }
     node.values = (node.values ?? new Map<T, string>()).set(value, filter)
   }

@@ -66,8 +66,7 @@ export class Caretaker {
       const [topic] = keyParts(key)
       const queue = staticTopics.queue(key, staticTopics.live(topic)?.id)
       if (queue === undefined) return []
-      const choose = choosers.get(topic) ?? homeChooser(staticTopics, topic, active)
-      choosers.set(topic, choose)
+      const choose = choosers.getOrInsertComputed(topic, () => homeChooser(staticTopics, topic, active))
       // Prefer the current home, and then the target of the interrupted move, which may already have the queue.
       const to = [queue.home, queue.target].find((group) => active.includes(group)) ?? choose()
       return { key, queue, to, isLost: isRemoved && queue.home === name }

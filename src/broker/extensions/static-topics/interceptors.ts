@@ -33,6 +33,7 @@ import {
   type ResultOf,
 } from '../../foundation/api/operation.ts'
 import { callAsync, fail, promised } from '../../foundation/api/broker-api.ts'
+import { chunksOf } from '../../../lib/chunks.ts'
 import type { QueueRouter, QueueRouterDeps, RouteOptions } from './routing.ts'
 
 export interface InterceptorDeps extends QueueRouterDeps {
@@ -174,8 +175,8 @@ function ofAdministrators(deps: InterceptorDeps): Interceptor[] {
         const queue = staticTopics.queue(key, staticTopics.live(keyParts(key)[0])?.id)
         return queue === undefined || queue.target === '' ? [] : [[key, queue.id, brokerName] as const]
       })
-      for (let at = 0; at < moving.length; at += TARGETS_PER_ENTRY) {
-        await deps.proposals.command(staticTopicCommands.target(moving.slice(at, at + TARGETS_PER_ENTRY)))
+      for (const chunk of chunksOf(moving, TARGETS_PER_ENTRY)) {
+        await deps.proposals.command(staticTopicCommands.target(chunk))
       }
     }),
     intercept(adminOperations.resetOffsets, (next) => (request, context, done) => {

@@ -8,8 +8,8 @@ export class MoveTurns {
   readonly #waiting = new Map<string, Map<string, Set<string>>>()
 
   add(target: string, owner: string, key: string): void {
-    const byOwner = this.#waiting.get(target) ?? new Map<string, Set<string>>()
-    this.#waiting.set(target, byOwner.set(owner, (byOwner.get(owner) ?? new Set<string>()).add(key)))
+    const byOwner = this.#waiting.getOrInsertComputed(target, () => new Map())
+    byOwner.getOrInsertComputed(owner, () => new Set()).add(key)
   }
 
   /** Removes and returns the queue whose turn it is. */

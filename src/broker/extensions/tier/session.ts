@@ -8,6 +8,7 @@ import type { Command } from '../../foundation/common/ports.ts'
 import { fixedLimits } from '../../foundation/config/fixed-limits.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
+import { chunksOf } from '../../../lib/chunks.ts'
 import { claimOf, writeClaim } from './claims.ts'
 import { type Change, type Manifest, manifestCommands, type ManifestTable } from './manifest.ts'
 import { objectKey, type ObjectRef, storedLength } from './objects.ts'
@@ -87,9 +88,7 @@ export class Session {
     if (sizes.length <= TOPICS_PER_CHANGE) return this.#commit(change)
     // The sizes only give averages, so they need not change atomically. They go first, so that no upload is without its
     // sizes.
-    for (let at = 0; at < sizes.length; at += TOPICS_PER_CHANGE) {
-      await this.#commit({ sizes: sizes.slice(at, at + TOPICS_PER_CHANGE) })
-    }
+    for (const chunk of chunksOf(sizes, TOPICS_PER_CHANGE)) await this.#commit({ sizes: chunk })
     return this.#commit({ ...change, sizes: [] })
   }
 

@@ -162,7 +162,7 @@ export class MemberOffsets {
   #addressesOf(group: string): Map<string, string[]> {
     const addresses = new Map<string, string[]>()
     for (const { clientId, address } of this.#deps.clients.consumerGroup(group)?.members ?? []) {
-      addresses.set(clientId, [...(addresses.get(clientId) ?? []), address])
+      addresses.getOrInsert(clientId, []).push(address)
     }
     return addresses
   }

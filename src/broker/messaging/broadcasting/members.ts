@@ -10,6 +10,7 @@ import { sumOf } from '../../foundation/common/budgets.ts'
 import { chargedTo } from '../../foundation/common/ports.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { IndependentMember } from '../../foundation/progress/consumer-kind.ts'
+import { chunksOf } from '../../../lib/chunks.ts'
 import type { PullOffsets } from '../consume/pull-offsets.ts'
 import {
   broadcastCommands,
@@ -107,16 +108,8 @@ export class BroadcastMembers {
     const read = subscribed.filter((topic) => topics.has(topic) && progress.isConnected({ topic, group }))
     const present = new Set<string>()
     for (const { clientId, owner, address } of isBroadcasting ? connected.members : []) {
-      const visit = visits.get(clientId) ?? {
-        group,
-        clientId,
-        owner,
-        addresses: [],
-        topics: [],
-        dueMs: 0,
-        hasLeft: false,
-      }
-      visits.set(clientId, visit)
+      const arrival = { group, clientId, owner, addresses: [], topics: [], dueMs: 0, hasLeft: false }
+      const visit = visits.getOrInsert(clientId, arrival)
       visit.addresses = present.has(clientId) ? [...visit.addresses, address] : [address]
       if (visit.topics.length !== read.length) visit.dueMs = 0
       visit.topics = read
@@ -145,12 +138,7 @@ export class BroadcastMembers {
       if (visits === undefined) continue
       const due = [...visits.values()].filter(({ dueMs }) => dueMs <= clock.monotonicMs())
       const left = due.filter(({ hasLeft }) => hasLeft)
-      for (const owner of new Set(due.map((visit) => visit.owner))) {
-        await this.#record(
-          owner,
-          due.filter((visit) => visit.owner === owner),
-        )
-      }
+      for (const [owner, owned] of Map.groupBy(due, (visit) => visit.owner)) await this.#record(owner, owned)
       for (const visit of due) if (!visit.hasLeft) visit.dueMs = clock.monotonicMs() + RECORD_MS
       for (const visit of left) if (this.#leaving.delete(visit)) visits.delete(visit.clientId)
     }
@@ -217,9 +205,7 @@ export class BroadcastMembers {
     const arrived = new Set(arrivals.map(({ clientId }) => clientId))
     for (const member of broadcastTable.ofGroup(first.group)) {
       if (arrived.has(member.clientId) || this.#visitOf(member)?.hasLeft === false) continue
-      const namesakes = departed.get(nameOf(member)) ?? []
-      namesakes.push({ member, mark: markOf(broadcastTable.get(member) ?? []) })
-      departed.set(nameOf(member), namesakes)
+      departed.getOrInsert(nameOf(member), []).push({ member, mark: markOf(broadcastTable.get(member) ?? []) })
     }
     for (const namesakes of departed.values()) namesakes.sort((a, b) => a.mark - b.mark)
     const replaced = arrivals.flatMap((arrival) => departed.get(nameOf(arrival))?.pop()?.member ?? [])
@@ -247,8 +233,7 @@ export class BroadcastMembers {
   }
 
   async #forget(members: readonly MemberOfTopic[]): Promise<void> {
-    for (let at = 0; at < members.length; at += POSITIONS_PER_COMMAND) {
-      const keys = members.slice(at, at + POSITIONS_PER_COMMAND).map(memberKey)
+    for (const keys of chunksOf(members.map(memberKey), POSITIONS_PER_COMMAND)) {
       await this.#deps.proposals.command(broadcastCommands.forget(keys))
     }
   }

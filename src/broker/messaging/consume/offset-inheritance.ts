@@ -14,6 +14,7 @@ import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import { type InTerm, whileLeading } from '../../foundation/tasks/terms.ts'
 import type { Command } from '../../foundation/common/ports.ts'
+import { chunksOf } from '../../../lib/chunks.ts'
 
 export interface OffsetInheritanceDeps extends Foundation {
   readonly addedQueues: AddedQueues
@@ -117,7 +118,7 @@ class ConsumerFinder {
     const count = Math.min(CONSUMERS_PER_ENTRY, Math.ceil(OFFSETS_PER_ENTRY / queues))
     for (const [owner, owned] of byOwner) {
       try {
-        for (let at = 0; at < owned.length; at += count) await this.#adopt(topic, owned.slice(at, at + count), owner)
+        for (const chunk of chunksOf(owned, count)) await this.#adopt(topic, chunk, owner)
       } catch (error) {
         if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED') throw error
         // This owner is skipped, because waiting for room in its budget would keep all other new groups from consuming

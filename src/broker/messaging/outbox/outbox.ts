@@ -66,8 +66,11 @@ export class Outbox {
   arrived(topic: string): void {
     const target = targetOf(topic)
     if (target === undefined) return
-    const lane = this.#lanes.get(target) ?? { error: undefined, resendFrom: undefined, probeAtMs: 0 }
-    this.#lanes.set(target, lane)
+    const lane = this.#lanes.getOrInsertComputed(target, () => ({
+      error: undefined,
+      resendFrom: undefined,
+      probeAtMs: 0,
+    }))
     this.#task.start()
     if (lane.error === undefined) this.#wake(target, lane)
   }
