@@ -105,7 +105,7 @@ export function describeCluster(
     const address = `${HOST}:${plan.ports.client}`
     return `  ${plan.broker} ${plan.id}  ${address}  pid ${String(pid).padEnd(7)}  ${status?.role ?? ''}`
   })
-  const leader = leaderAmong(nodes, nodes[0]?.plan.broker ?? '')
+  const leader = leaderAmong(nodes, nodes[0]?.plan.broker)
   const stableGrpc = grpcStableAddress(nodes)
   const grpc = endpoints(nodes, 'grpc')
   const raftmq = 'npx raftmq'

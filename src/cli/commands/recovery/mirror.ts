@@ -53,6 +53,11 @@ interface CreateFlags extends MirrorFlags {
   readonly sourceInsecure?: boolean
 }
 
+interface ChangeFlags extends MirrorFlags {
+  readonly force?: boolean
+  readonly topic?: string
+}
+
 const POLL_MS = 100
 
 export function register(program: Command, io: ClientIo = processIo()): void {
@@ -61,8 +66,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     clientCommand(mirror, usage, description).option('--cluster <name>', 'limit to this cluster')
   const inGroups = (usage: string, description: string): Command =>
     command(usage, description).addOption(brokerOption())
-  const withMirrors = <Result>(flags: MirrorFlags, use: (mirrors: MirrorAdmin) => Promise<Result>): Promise<Result> =>
-    withConnection(flags, io, (connection) => use(new MirrorAdmin(connection, flags)))
+  const action = (run: typeof promote) => (name: string, flags: ChangeFlags) =>
+    withMirrors(flags, io, (mirrors) => run(mirrors, name, flags, io))
 
   const define = (verb: 'create' | 'set', description: string): Command =>
     command(`${verb} <name>`, description)
@@ -87,142 +92,145 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       .option('--source-key <file>', 'its unencrypted key')
       .option('--source-servername <name>', 'the name to verify in the source’s certificates; default: each address')
       .option('--source-insecure', 'do not verify the source’s certificates')
-      .action(async (name: string, flags: CreateFlags, self: Command) => {
-        const topics = flags.topics.split(LIST_SEPARATOR).map((topic) => topic.trim())
-        const invalid = topics.filter((topic) => !isTopicPattern(topic)).at(0)
-        if (!isMirrorName(name)) usageError(self, 'the name of a mirror has up to 64 letters, digits, - and _')
-        if (invalid !== undefined) {
-          usageError(self, `${JSON.stringify(invalid)} is neither a topic nor a prefix followed by *`)
-        }
-        const source = await sourceOf(flags, self, io)
-        const options = { name, source, topics, groups: Object.fromEntries(flags.map ?? []), adopts: flags.adopt }
-        const { copies, unmatched, findings } = await withMirrors(flags, async (mirrors) => {
-          if (verb === 'create' && (await mirrors.list(name)).mirrors.length > 0) {
-            throw clientErrors.create(
-              'CLIENT_EXISTS',
-              `mirror ${name} already exists; to change it, repeat this command with "set" in place of "create"`,
-            )
-          }
-          return mirrors.create({ ...options, accepted: flags.accept, mustExist: verb === 'set' })
-        })
-        if (flags.copyUsers === true) await copyUsers(source, copies, flags, io)
-        for (const finding of findings) {
-          if (finding.kind !== 'users' || flags.copyUsers !== true) {
-            printStatus(io, `warning: this will block the promotion: ${findingText(finding)}`)
-          }
-        }
-        for (const pattern of unmatched) printStatus(io, `warning: no topic of the source matches ${pattern} yet`)
-        const pairs = copies.map(({ broker, sourceBroker }) => `${sourceBroker} into ${broker}`).join(', ')
-        await reportChange(io, flags, `mirror ${name} copies ${pairs}; follow it with: raftmq mirror status`, {
-          command: `mirror ${verb}`,
-          name,
-          copies,
-        })
-      })
+      .action((name: string, flags: CreateFlags, self: Command) => defineMirror(verb, name, flags, self, io))
   define('create', 'start copying topics into this cluster')
   define('set', 'replace the source, topics and credentials of a mirror; takes all options again')
 
   inGroups('status [name]', 'show the lag and the problems of mirrors; exits with 1 if there are problems')
     .alias('list')
     .action((name: string | undefined, flags: MirrorFlags) =>
-      withMirrors(flags, async (mirrors) => showStatus(await mirrors.list(name), name, flags, io)),
+      withMirrors(flags, io, async (mirrors) => showStatus(await mirrors.list(name), name, flags, io)),
     )
 
   confirming(inGroups('promote <name>', 'fence the source, copy the rest, and open the topics here for writes'))
     .addOption(acceptOption(MIRROR_FINDINGS))
     .option('--force', 'promote even if the source is lost or something cannot be transferred')
-    .action((name: string, flags: MirrorFlags & { readonly force?: boolean }) =>
-      withMirrors(flags, async (mirrors) => {
-        const { dryRun = false, force = false } = flags
-        // A forced promotion does not wait for a rehearsal with a source that may be lost.
-        const obstacles = force && !dryRun ? [] : await mirrors.obstacles(name, flags.accept)
-        if (obstacles.length > 0) throw blocked(name, obstacles)
-        const preview = async () => {
-          const brokers = (await mirrors.parts(name)).map(({ broker }) => broker).join(', ')
-          const state =
-            force && !dryRun
-              ? `whatever ${name} has not copied would be lost`
-              : `nothing blocks the promotion of ${name}`
-          return {
-            plan: [state, `would fence the source, and open the topics for writes on ${brokers}`],
-            name,
-            obstacles,
-          }
-        }
-        if (!(await confirm(io, flags, { command: 'mirror promote', preview }))) return
-        const ended = await untilSettled(mirrors, name, await mirrors.promote(name, force), io)
-        const promoted = ended.filter(({ phase }) => phase === 'promoted')
-        if (flags.json === true) await printJson(io, { command: 'mirror promote', name, mirrors: ended })
-        else for (const one of promoted) await print(io, promotionText(one))
-        const refusals = ended.flatMap(({ broker, phase, promotion }) =>
-          phase === 'promoted' ? [] : (promotion?.obstacles ?? []).map((obstacle) => `${broker}: ${obstacle}`),
-        )
-        if (promoted.length < ended.length) throw blocked(name, refusals)
-        if (flags.json !== true) printStatus(io, `${name} is promoted; point your applications at this cluster`)
-      }),
-    )
+    .action(action(promote))
 
-  inGroups('cancel <name>', 'cancel a promotion that has not completed, and reopen the source').action(
-    (name: string, flags: MirrorFlags) =>
-      withMirrors(flags, async (mirrors) => {
-        await untilSettled(mirrors, name, await mirrors.cancel(name), io)
-        await reportChange(io, flags, `${name} is copying, and its source is open`, { command: 'mirror cancel', name })
-      }),
-  )
+  inGroups('cancel <name>', 'cancel a promotion that has not completed, and reopen the source').action(action(cancel))
 
   confirming(inGroups('resync <name>', 'discard the copies of queues that differ from the source, and copy them again'))
     .option('-t, --topic <topic>', 'limit to this topic')
-    .action((name: string, flags: MirrorFlags & { readonly topic?: string }) =>
-      withMirrors(flags, async (mirrors) => {
-        const run = async (isDryRun: boolean) => {
-          const { queues, messages } = await mirrors.resync(name, { topic: flags.topic, isDryRun })
-          const what = `${pluralize(messages, 'message')} in ${pluralize(queues, 'queue')}`
-          const outcome = isDryRun ? `would discard ${what}; save what you need first` : `discarded ${what}`
-          const result = { command: 'mirror resync', name, isDryRun, queues, messages }
-          return { line: queues === 0 ? 'no queue has stopped' : outcome, result }
-        }
-        const preview = () => run(true).then(({ line, result }) => ({ plan: [line], ...result }))
-        if (!(await confirm(io, flags, { command: 'mirror resync', preview }))) return
-        const { line, result } = await run(false)
-        await reportChange(io, flags, line, result)
-      }),
-    )
+    .action(action(resync))
 
   confirming(
     inGroups('delete <name>', 'stop copying without touching the source; the topics stay, and accept writes'),
-  ).action((name: string, flags: MirrorFlags) =>
-    withMirrors(flags, async (mirrors) => {
-      const preview = async () => {
-        const parts = (await mirrors.parts(name)).map(({ broker, phase }) => `${broker} (${phase})`)
-        return {
-          plan: [`would delete mirror ${name} on ${parts.join(', ')}; its topics stay, and accept writes`],
-          name,
-        }
-      }
-      if (!(await confirm(io, flags, { command: 'mirror delete', preview }))) return
-      for (const { broker, phase } of await mirrors.delete(name)) {
-        if (phase === 'cancelling') {
-          printStatus(io, `warning: the source of ${broker} may still be fenced; see docs/operations/mirroring.md`)
-        }
-      }
-      await reportChange(io, flags, `deleted mirror ${name}`, { command: 'mirror delete', name })
-    }),
-  )
+  ).action(action(remove))
 
   inGroups('unfence <name>', 'in a source: reopen the topics that the promotion of this mirror has closed').action(
-    (name: string, flags: MirrorFlags) =>
-      withMirrors(flags, async (mirrors) => {
-        const topicCount = await mirrors.unfence(name)
-        if (topicCount === 0) {
-          throw clientErrors.create('CLIENT_REJECTED', `mirror ${name} has fenced no topic of this cluster`)
-        }
-        await reportChange(io, flags, `reopened the topics that ${name} had fenced`, {
-          command: 'mirror unfence',
-          name,
-          topicCount,
-        })
-      }),
+    action(unfence),
   )
+}
+
+const withMirrors = <Result>(flags: MirrorFlags, io: ClientIo, use: (mirrors: MirrorAdmin) => Promise<Result>) =>
+  withConnection(flags, io, (connection) => use(new MirrorAdmin(connection, flags)))
+
+async function defineMirror(verb: 'create' | 'set', name: string, flags: CreateFlags, self: Command, io: ClientIo) {
+  const topics = flags.topics.split(LIST_SEPARATOR).map((topic) => topic.trim())
+  const invalid = topics.filter((topic) => !isTopicPattern(topic)).at(0)
+  if (!isMirrorName(name)) usageError(self, 'the name of a mirror has up to 64 letters, digits, - and _')
+  if (invalid !== undefined) {
+    usageError(self, `${JSON.stringify(invalid)} is neither a topic nor a prefix followed by *`)
+  }
+  const source = await sourceOf(flags, self, io)
+  const options = { name, source, topics, groups: Object.fromEntries(flags.map ?? []), adopts: flags.adopt }
+  const { copies, unmatched, findings } = await withMirrors(flags, io, async (mirrors) => {
+    if (verb === 'create' && (await mirrors.list(name)).mirrors.length > 0) {
+      throw clientErrors.create(
+        'CLIENT_EXISTS',
+        `mirror ${name} already exists; to change it, repeat this command with "set" in place of "create"`,
+      )
+    }
+    return mirrors.create({ ...options, accepted: flags.accept, mustExist: verb === 'set' })
+  })
+  if (flags.copyUsers === true) await copyUsers(source, copies, flags, io)
+  for (const finding of findings) {
+    if (finding.kind !== 'users' || flags.copyUsers !== true) {
+      printStatus(io, `warning: this will block the promotion: ${findingText(finding)}`)
+    }
+  }
+  for (const pattern of unmatched) printStatus(io, `warning: no topic of the source matches ${pattern} yet`)
+  const pairs = copies.map(({ broker, sourceBroker }) => `${sourceBroker} into ${broker}`).join(', ')
+  await reportChange(io, flags, `mirror ${name} copies ${pairs}; follow it with: raftmq mirror status`, {
+    command: `mirror ${verb}`,
+    name,
+    copies,
+  })
+}
+
+async function promote(mirrors: MirrorAdmin, name: string, flags: ChangeFlags, io: ClientIo): Promise<void> {
+  const { dryRun = false, force = false } = flags
+  // A forced promotion does not wait for a rehearsal with a source that may be lost.
+  const obstacles = force && !dryRun ? [] : await mirrors.obstacles(name, flags.accept)
+  if (obstacles.length > 0) throw blocked(name, obstacles)
+  const preview = async () => {
+    const brokers = (await mirrors.parts(name)).map(({ broker }) => broker).join(', ')
+    const state =
+      force && !dryRun ? `whatever ${name} has not copied would be lost` : `nothing blocks the promotion of ${name}`
+    return {
+      plan: [state, `would fence the source, and open the topics for writes on ${brokers}`],
+      name,
+      obstacles,
+    }
+  }
+  if (!(await confirm(io, flags, { command: 'mirror promote', preview }))) return
+  const ended = await untilSettled(mirrors, name, await mirrors.promote(name, force), io)
+  const promoted = ended.filter(({ phase }) => phase === 'promoted')
+  if (flags.json === true) await printJson(io, { command: 'mirror promote', name, mirrors: ended })
+  else for (const one of promoted) await print(io, promotionText(one))
+  const refusals = ended.flatMap(({ broker, phase, promotion }) =>
+    phase === 'promoted' ? [] : (promotion?.obstacles ?? []).map((obstacle) => `${broker}: ${obstacle}`),
+  )
+  if (promoted.length < ended.length) throw blocked(name, refusals)
+  if (flags.json !== true) printStatus(io, `${name} is promoted; point your applications at this cluster`)
+}
+
+async function resync(mirrors: MirrorAdmin, name: string, flags: ChangeFlags, io: ClientIo): Promise<void> {
+  const run = async (isDryRun: boolean) => {
+    const { queues, messages } = await mirrors.resync(name, { topic: flags.topic, isDryRun })
+    const what = `${pluralize(messages, 'message')} in ${pluralize(queues, 'queue')}`
+    const outcome = isDryRun ? `would discard ${what}; save what you need first` : `discarded ${what}`
+    const result = { command: 'mirror resync', name, isDryRun, queues, messages }
+    return { line: queues === 0 ? 'no queue has stopped' : outcome, result }
+  }
+  const preview = () => run(true).then(({ line, result }) => ({ plan: [line], ...result }))
+  if (!(await confirm(io, flags, { command: 'mirror resync', preview }))) return
+  const { line, result } = await run(false)
+  await reportChange(io, flags, line, result)
+}
+
+async function remove(mirrors: MirrorAdmin, name: string, flags: ChangeFlags, io: ClientIo): Promise<void> {
+  const preview = async () => {
+    const parts = (await mirrors.parts(name)).map(({ broker, phase }) => `${broker} (${phase})`)
+    return {
+      plan: [`would delete mirror ${name} on ${parts.join(', ')}; its topics stay, and accept writes`],
+      name,
+    }
+  }
+  if (!(await confirm(io, flags, { command: 'mirror delete', preview }))) return
+  for (const { broker, phase } of await mirrors.delete(name)) {
+    if (phase === 'cancelling') {
+      printStatus(io, `warning: the source of ${broker} may still be fenced; see docs/operations/mirroring.md`)
+    }
+  }
+  await reportChange(io, flags, `deleted mirror ${name}`, { command: 'mirror delete', name })
+}
+
+async function cancel(mirrors: MirrorAdmin, name: string, flags: ChangeFlags, io: ClientIo): Promise<void> {
+  await untilSettled(mirrors, name, await mirrors.cancel(name), io)
+  await reportChange(io, flags, `${name} is copying, and its source is open`, { command: 'mirror cancel', name })
+}
+
+async function unfence(mirrors: MirrorAdmin, name: string, flags: ChangeFlags, io: ClientIo): Promise<void> {
+  const topicCount = await mirrors.unfence(name)
+  if (topicCount === 0) {
+    throw clientErrors.create('CLIENT_REJECTED', `mirror ${name} has fenced no topic of this cluster`)
+  }
+  await reportChange(io, flags, `reopened the topics that ${name} had fenced`, {
+    command: 'mirror unfence',
+    name,
+    topicCount,
+  })
 }
 
 async function sourceOf(flags: CreateFlags, command: Command, io: ClientIo): Promise<SourceAccess> {
@@ -261,7 +269,7 @@ async function copyUsers(
   flags: MirrorFlags,
   io: ClientIo,
 ): Promise<void> {
-  const source = new AdminConnection({ namesrv: namesrvs.join(';'), ...credentials, tls, clock: io.clock })
+  using source = new AdminConnection({ namesrv: namesrvs.join(';'), ...credentials, tls, clock: io.clock })
   const rows: ImportResult[] = []
   try {
     await withConnection(flags, io, async (connection) => {
@@ -277,8 +285,6 @@ async function copyUsers(
       `the mirror is copying, but its users are not copied: ${errorMessage(error)}`,
       error,
     )
-  } finally {
-    source.close()
   }
   printStatus(io, `users and ACLs: ${summary(rows)}`)
 }
