@@ -11,7 +11,7 @@ import type { Holdings } from '../protocol-state/placement-holdings.ts'
 import { mqttConsumers, MQTT_SESSIONS } from './consumer-kind.ts'
 import { receivableFilter } from './receivable.ts'
 
-interface MqttDeps extends Omit<MqttServicesDeps, 'table'> {
+export interface MqttDeps extends Omit<MqttServicesDeps, 'table'> {
   readonly mqttTable: MqttTable
   readonly placements: Placements
   readonly writeGuards: WriteGuards

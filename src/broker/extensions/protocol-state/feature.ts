@@ -8,7 +8,7 @@ import { PLACEMENT_TABLE, PlacementTable } from './placement-table.ts'
 import { Placements, type PlacementsDeps } from './placements.ts'
 import { PLACEMENT_NAMES } from './shapes.ts'
 
-interface ProtocolStateDeps extends PlacementsDeps {
+export interface ProtocolStateDeps extends PlacementsDeps {
   readonly placementTable: PlacementTable
 }
 

@@ -11,7 +11,7 @@ import { type SendDeps, sendHandlers } from './send.ts'
 import { WritePath, type WritePathDeps } from './write-path.ts'
 import { WriteGuards } from './write-guards.ts'
 
-interface ProduceDeps extends Omit<WritePathDeps, 'admission' | 'appliedIndex'> {
+export interface ProduceDeps extends Omit<WritePathDeps, 'admission' | 'appliedIndex'> {
   readonly retention: RetentionService
 }
 
