@@ -117,12 +117,6 @@ const mayListen = [
 const mutualImports: readonly (readonly [string, string])[] = [
   // `OrderedPops` is a part of the table `PoppedBatches`, and has the same dependencies.
   ['src/broker/messaging/pop/popped-batches.ts', 'src/broker/messaging/pop/ordered-pops.ts'],
-  // As in RocketMQ, a flag makes either command run the other server. Each loads the other on demand.
-  ['src/cli/commands/servers/broker.ts', 'src/cli/commands/servers/proxy.ts'],
-  // A feed reports its deliveries, and the counts tell the feed which further deliveries to report.
-  ['src/client/consumer/delivery-counts.ts', 'src/client/consumer/queue-feed.ts'],
-  // A connection offers its transactions to its links, and the transactions commit through the connection.
-  ['src/gateway/amqp/link.ts', 'src/gateway/amqp/transactions.ts'],
 ]
 
 /** A key of the runtime information that `NodeStatus` has, or one that is put together from its prefix. */
@@ -192,6 +186,25 @@ function extensionsNamedIn(text: string): string[] {
     found.includes(' ') ? '' : found,
   )
   return Object.entries(extensionWords).flatMap(([extension, word]) => (word.test(code) ? extension : []))
+}
+
+/** Services that are no classes, or that have another name than their class. */
+const serviceTypes = new Set(['Clock', 'Proposals', 'OtherGroups', 'Topics', 'SubscriptionGroups'])
+
+/** The services of which a file of the broker picks methods. Picking fields of data, or of dependencies, is fine. */
+function pickedServices(path: string, text = read(path)): string[] {
+  const picked = Array.from(text.matchAll(/\bPick<\s*(\w+)/g), ([, name = '']) => name)
+  if (picked.length === 0) return []
+  const { staticImports } = parseSync(path, text).module
+  return picked.filter((name) => {
+    const from = staticImports.find(({ entries }) => entries.some(({ localName }) => localName.value === name))
+    const home = from && posix.join(posix.dirname(path), from.moduleRequest.value)
+    const homes = home === 'src/store/index.ts' ? filesIn('src/store') : [home]
+    const declaration = new RegExp(`\\bclass ${name}\\b`)
+    if (serviceTypes.has(name)) return true
+    // The containers of `lib` are picked to make them read-only.
+    return homes.some((file) => !file?.startsWith('src/lib/') && declaration.test(file ? read(file) : text))
+  })
 }
 
 /** Cycles between the nodes to which `nodeOf` assigns the files. */
@@ -274,6 +287,13 @@ describe('src', () => {
           .map((name) => `${path} declares ${name} inline`),
       )
     expect(inline).toEqual([])
+  })
+
+  test('takes a service of the broker whole, so that calling another method changes no type', () => {
+    const found = sources
+      .filter((path) => moduleOf(path) === 'broker')
+      .flatMap((path) => pickedServices(path).map((name) => `${path} picks from ${name}`))
+    expect(found).toEqual([])
   })
 
   test('has no import cycles between directories', () => {
@@ -399,6 +419,15 @@ describe('the import checks', () => {
     'detect the row of a status in %s',
     (text) => expect(text).toMatch(namesStatusRow),
   )
+
+  test.each([
+    ["import type { MessageStore } from '../store/index.ts'; type A = Pick<MessageStore, 'pull'>", ['MessageStore']],
+    ["import type { Tasks } from './foundation/tasks/tasks.ts'; type A = Pick<Tasks, 'every'>", ['Tasks']],
+    ["class Own {}; type A = Pick<Own, 'a'> & Pick<Proposals, 'command'>", ['Own', 'Proposals']],
+    ["import type { Stored } from './foundation/common/ports.ts'; type A = Pick<Stored, 'offset'>", []],
+  ])('detect that %s picks from the services %j', (text, names) => {
+    expect(pickedServices('src/broker/b.ts', text)).toEqual(names)
+  })
 
   test('detect a directory cycle that is not a file cycle', () => {
     const edges = [

@@ -10,7 +10,7 @@ import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messa
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
-import type { Page, PageTable } from './page-table.ts'
+import type { Page } from './page-table.ts'
 import type { CompactionTable } from './table.ts'
 
 export interface PageReaderDeps extends Foundation {
@@ -21,7 +21,10 @@ export interface SurvivorsDeps extends PageReaderDeps {
   readonly compactionTable: CompactionTable
 }
 
-type Pages = Pick<PageTable<object, Page>, 'pages' | 'pageFrom'>
+interface Pages {
+  pages(queue: Queue): readonly Page[]
+  pageFrom(queue: Queue, queueOffset: number): Page | undefined
+}
 
 /**
  * Reads a range of a queue from pages. A page may extend beyond the end of the range. That part is not returned,

@@ -17,7 +17,7 @@ export interface SessionDeps extends Foundation {
   readonly mirrors: Mirrors
   readonly openSource: OpenSource
   /** Shared by all mirrors. */
-  readonly mirrorTask: Pick<Task, 'failed' | 'succeeded'>
+  readonly mirrorTask: Task
 }
 
 /** How often the source is probed. */

@@ -35,7 +35,7 @@ export interface GroupServicesDeps
   readonly state: Pick<LossReportDeps, 'early' | 'lost'> &
     FitnessDeps['state'] & {
       readonly stableStore: StableStore
-      readonly unrecoverable: Pick<UnrecoverableEntries, 'ranges'>
+      readonly unrecoverable: UnrecoverableEntries
     }
   readonly members: Members
   /** Resolves when the proposals in flight are complete, or after `withinMs`. */

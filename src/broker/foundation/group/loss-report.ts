@@ -16,7 +16,7 @@ export type Exposure = Pick<Loss, 'maxBytes' | 'isUnclean'>
 export interface LossReportDeps extends Base {
   readonly ownId: string
   readonly early: { readonly value: EarlyTerm; save(value: EarlyTerm): Promise<void> }
-  readonly lost: Pick<LostMessages, 'resolvePending' | 'count'>
+  readonly lost: LostMessages
   /** Resolves when all pending log truncations have completed. */
   readonly flushLog: () => Promise<void>
   /** The maximum bytes this election may have lost, and whether incomplete logs are the cause. Undefined if none. */

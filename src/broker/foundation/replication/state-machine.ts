@@ -258,7 +258,7 @@ const REPAIR_WAIT_MS = 200
 /** Wraps `log` so that unrecoverable entries are read as empty entries. */
 export function skippingUnrecoverable(
   log: LogWithTerms,
-  unrecoverable: Pick<UnrecoverableEntries, 'ranges' | 'entriesFrom'>,
+  unrecoverable: UnrecoverableEntries,
 ): EntryLog {
   if (unrecoverable.ranges.length === 0) return log
   return {

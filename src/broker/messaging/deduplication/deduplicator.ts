@@ -245,10 +245,7 @@ export class Deduplicator {
     return matches
   }
 
-  #claim(
-    { runs, keys, bytes, destinations }: Pick<PlanBuilder, 'runs' | 'keys' | 'bytes' | 'destinations'>,
-    owner?: string,
-  ): SendReceipt | undefined {
+  #claim({ runs, keys, bytes, destinations }: Claimed, owner?: string): SendReceipt | undefined {
     if (runs.length === 0 && keys.length === 0) return undefined
     const claim = new Claim(runs, keys)
     for (const run of runs) {
@@ -273,6 +270,14 @@ export class Deduplicator {
 }
 
 const endOf = (run: ReceiptRun): number => run[2] + run[4].length / 3
+
+/** What the receipt of a request records. */
+interface Claimed {
+  readonly runs: ReceiptRun[]
+  readonly keys: ReceiptKey[]
+  readonly destinations: readonly { readonly topic: string; readonly queueId: number }[]
+  readonly bytes: number
+}
 
 class PlanBuilder {
   readonly drafts: MessagesDraft[] = []
