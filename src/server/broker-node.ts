@@ -373,7 +373,29 @@ export class BrokerNode implements RunningBroker {
       this.#registration?.settingsChanged()
     })
     this.#accessCheck = controlsAccess(options) ? new AccessCheck(services.provided) : undefined
-    this.#registration = new NamesrvRegistration({
+    this.#registration = this.#newRegistration(core, services)
+    network.onNamesrvLost((address) => this.#registration?.connectionLost(address))
+    leadership.onChange(() => this.#roleChanged(directory))
+    network.locator.onChange(() => this.#publishStatus())
+    network.forwarder.open(services.broker)
+    network.dispatcher.open(
+      [
+        publicOperationsRoute({ api: network.api, operations: this.#operations }),
+        ...this.#clusterAccess.relayRoutes(authThrottle),
+      ],
+      this.#accessCheck,
+    )
+    core.replica.setHealth({ diskFull: state.isDiskFull })
+    core.start()
+    services.emit('start')
+    // If the removal was reported during recovery, this starts a graceful shutdown.
+    network.peers.onRemoved(() => this.#removed())
+  }
+
+  #newRegistration(core: NodeCore, services: NodeServices): NamesrvRegistration {
+    const { options, leadership, clock, log, topics, queueLocations } = services.provided
+    const network = this.#network
+    return new NamesrvRegistration({
       client: new ProvingClient(network.client, this.#parts.clusterSecret),
       clock,
       log,
@@ -393,8 +415,8 @@ export class BrokerNode implements RunningBroker {
       // A displaced group may be a copy of a running one, so it registers under another log id. Under the original's
       // id, the copy would take over the original's routes as soon as it had a higher term.
       logId: () => (network.isGroupDisplaced ? `${core.replica.clusterId}-moved` : core.replica.clusterId),
-      topics: tables.topics,
-      queueLocations: tables.queueLocations,
+      topics,
+      queueLocations,
       changed: () => this.#publishStatus(),
       onLeaderRegistered: () => services.emit('leaderRegistered'),
       options: {
@@ -403,22 +425,6 @@ export class BrokerNode implements RunningBroker {
         retryMs: RETRY_REGISTRATION_MS,
       },
     })
-    network.onNamesrvLost((address) => this.#registration?.connectionLost(address))
-    leadership.onChange(() => this.#roleChanged(directory))
-    network.locator.onChange(() => this.#publishStatus())
-    network.forwarder.open(services.broker)
-    network.dispatcher.open(
-      [
-        publicOperationsRoute({ api: network.api, operations: this.#operations }),
-        ...this.#clusterAccess.relayRoutes(authThrottle),
-      ],
-      this.#accessCheck,
-    )
-    core.replica.setHealth({ diskFull: state.isDiskFull })
-    core.start()
-    services.emit('start')
-    // If the removal was reported during recovery, this starts a graceful shutdown.
-    network.peers.onRemoved(() => this.#removed())
   }
 
   #roleChanged(directory: DataDirectory): void {

@@ -114,8 +114,7 @@ export class NodeNetwork {
   constructor(deps: NodeNetworkDeps) {
     this.#deps = deps
     const { options, leadership } = deps
-    const { clock, log, sockets = nodeSockets, peerSockets = sockets, metricsSockets = sockets } = deps.parts
-    const { clusterSecret: secret } = deps.parts
+    const { clock, log, sockets = nodeSockets } = deps.parts
     const ownId = options.nodeId
     const arrivals = new Arrivals(clock, options.proposalTimeoutMs)
     this.#arrivals = arrivals
@@ -133,23 +132,7 @@ export class NodeNetwork {
     this.listeners = listeners
     this.#addresses = new PeerAddresses(options)
     this.locator = new LeaderLocator(ownId)
-    this.peers = new Peers({
-      identity: () => ({
-        ...deps.identity(),
-        peerAddress: this.#addresses.own,
-        maxUnflushedBytes: options.maxUnflushedBytes,
-        nowMs: deps.groupClock.local.nowMs(),
-      }),
-      addresses: this.#addresses.configured,
-      hasRoute: (peer, advertised) => this.#addresses.hasRoute(peer, advertised),
-      recordedAddress: (peer) => this.#addresses.recorded(peer),
-      listen: options.peerListen,
-      auth: secret === undefined ? undefined : { secret, isRequired: options.raftPeerSecretRequired },
-      network: streamPeerNetwork({ listeners, sockets: peerSockets, clock, limits: PEER_SOCKET_LIMITS }),
-      clock: deps.groupClock.local,
-      log,
-      link: { ...LINK_OPTIONS, maxInFlight: PEER_REQUESTS_MAX },
-    })
+    this.peers = peersOf(deps, listeners, this.#addresses)
     this.clients = new Clients({
       clock,
       budget: deps.budgets.clients,
@@ -205,46 +188,8 @@ export class NodeNetwork {
       clock,
       log,
     })
-    const { openFilesMax } = deps.parts
-    const connectionsMax = remotingConnectionsMax(options, openFilesMax)
-    if (connectionsMax < CONNECTIONS_MAX) {
-      log.warn(
-        { openFilesMax, clients: connectionsMax },
-        'the open file limit (ulimit -n) is low, reducing the maximum number of client connections',
-      )
-    }
-    this.server = new RemotingServer({
-      host: options.bindAddress,
-      port: options.listenPort,
-      sidePort:
-        options.vipChannel && options.listenPort > VIP_PORT_OFFSET ? options.listenPort - VIP_PORT_OFFSET : undefined,
-      router: this.dispatcher.router,
-      clock,
-      log,
-      sockets,
-      limits: { idleMs: options.serverChannelMaxIdleTimeSeconds * 1000 },
-      connectionsMax,
-      bufferBytesMax: options.maxConnectionBufferBytes,
-      listeners,
-      servesAnonymous: options.authenticationWhitelist.length > 0,
-      // In-flight proposals share these buffers. The rest is headroom for other requests.
-      requestBytesInFlightMax:
-        options.maxInFlightBytes + WAITING_BYTES_MAX + OTHER_REQUESTS_BYTES + options.maxHeldPulls * HELD_PULL_BYTES,
-    })
-    const { metricsExporterType, metricsPromExporterHost: metricsHost, metricsPromExporterPort: port } = options
-    const metricsBinding =
-      metricsHost === undefined ? { host: options.brokerIP1, fallbackHost: options.bindAddress } : { host: metricsHost }
-    this.metrics =
-      metricsExporterType === 'PROM'
-        ? new MetricsServer({
-            ...metricsBinding,
-            port,
-            token: options.metricsPromExporterToken,
-            listeners,
-            sockets: metricsSockets,
-            log,
-          })
-        : undefined
+    this.server = clientServerOf(deps, listeners, this.dispatcher.router)
+    this.metrics = metricsServerOf(deps, listeners)
     this.client = new RemotingClient({
       clock,
       log,
@@ -398,4 +343,67 @@ export class NodeNetwork {
       clients.nodeLost(peer)
     })
   }
+}
+
+function peersOf(deps: NodeNetworkDeps, listeners: Listeners, addresses: PeerAddresses): Peers {
+  const { options } = deps
+  const { clock, log, sockets = nodeSockets, peerSockets = sockets, clusterSecret: secret } = deps.parts
+  return new Peers({
+    identity: () => ({
+      ...deps.identity(),
+      peerAddress: addresses.own,
+      maxUnflushedBytes: options.maxUnflushedBytes,
+      nowMs: deps.groupClock.local.nowMs(),
+    }),
+    addresses: addresses.configured,
+    hasRoute: (peer, advertised) => addresses.hasRoute(peer, advertised),
+    recordedAddress: (peer) => addresses.recorded(peer),
+    listen: options.peerListen,
+    auth: secret === undefined ? undefined : { secret, isRequired: options.raftPeerSecretRequired },
+    network: streamPeerNetwork({ listeners, sockets: peerSockets, clock, limits: PEER_SOCKET_LIMITS }),
+    clock: deps.groupClock.local,
+    log,
+    link: { ...LINK_OPTIONS, maxInFlight: PEER_REQUESTS_MAX },
+  })
+}
+
+function clientServerOf(
+  { options, parts }: NodeNetworkDeps,
+  listeners: Listeners,
+  router: RequestDispatcher['router'],
+): RemotingServer {
+  const { clock, log, sockets = nodeSockets, openFilesMax } = parts
+  const connectionsMax = remotingConnectionsMax(options, openFilesMax)
+  if (connectionsMax < CONNECTIONS_MAX) {
+    log.warn(
+      { openFilesMax, clients: connectionsMax },
+      'the open file limit (ulimit -n) is low, reducing the maximum number of client connections',
+    )
+  }
+  return new RemotingServer({
+    host: options.bindAddress,
+    port: options.listenPort,
+    sidePort:
+      options.vipChannel && options.listenPort > VIP_PORT_OFFSET ? options.listenPort - VIP_PORT_OFFSET : undefined,
+    router,
+    clock,
+    log,
+    sockets,
+    limits: { idleMs: options.serverChannelMaxIdleTimeSeconds * 1000 },
+    connectionsMax,
+    bufferBytesMax: options.maxConnectionBufferBytes,
+    listeners,
+    servesAnonymous: options.authenticationWhitelist.length > 0,
+    // In-flight proposals share these buffers. The rest is headroom for other requests.
+    requestBytesInFlightMax:
+      options.maxInFlightBytes + WAITING_BYTES_MAX + OTHER_REQUESTS_BYTES + options.maxHeldPulls * HELD_PULL_BYTES,
+  })
+}
+
+function metricsServerOf({ options, parts }: NodeNetworkDeps, listeners: Listeners): MetricsServer | undefined {
+  if (options.metricsExporterType !== 'PROM') return undefined
+  const { metricsPromExporterHost: host, metricsPromExporterPort: port, metricsPromExporterToken: token } = options
+  const binding = host === undefined ? { host: options.brokerIP1, fallbackHost: options.bindAddress } : { host }
+  const sockets = parts.metricsSockets ?? parts.sockets ?? nodeSockets
+  return new MetricsServer({ ...binding, port, token, listeners, sockets, log: parts.log })
 }

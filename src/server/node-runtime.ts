@@ -1,47 +1,33 @@
 /** Collects what a node reports about itself in GET_BROKER_RUNTIME_INFO and in its metrics. */
 import { resolve } from 'node:path'
-import type { LiveConfiguration } from '../broker/foundation/config/live-configuration.ts'
 import { flushDiskTypeOf } from '../broker/foundation/config/mode.ts'
+import type { Foundation } from '../broker/foundation/foundation.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Tables } from '../broker/features.ts'
 import { frameTimestampMs } from '../message/entry-frame.ts'
 import type { NodeStatus, StatusReport } from '../net/status/node-status.ts'
 import type { Role } from '../raft/protocol/types.ts'
 import type { TruncatedQueues } from '../broker/messaging/consume/truncated-queues.ts'
-import type { Leadership } from '../broker/foundation/replication/leadership.ts'
-import type { Declared } from '../broker/foundation/api/feature.ts'
 import type { NodeCore } from './node-core.ts'
-import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import type { BrokerParts } from './running-broker.ts'
 import type { NodeRuntime } from '../broker/management/metrics/runtime-table.ts'
-import type { BrokerStats } from '../broker/foundation/stats/broker-stats.ts'
 import type { NodeState } from './node-state.ts'
-import { type Ledger, pressureOf } from '../broker/foundation/limits/ledger.ts'
-import type { Tasks } from '../broker/foundation/tasks/tasks.ts'
+import { pressureOf } from '../broker/foundation/limits/ledger.ts'
 import type { RetentionService } from '../broker/foundation/maintenance/retention-service.ts'
-import type { GroupSettings } from '../broker/foundation/settings/group-settings.ts'
 
-export interface NodeRuntimeDeps {
+export interface NodeRuntimeDeps extends Omit<Foundation, 'listen' | 'broker'> {
   /** `raftmq doctor` compares the clocks of the machines, not the group's time. */
   readonly localClock: Clock
-  readonly options: BrokerOptions
   readonly parts: BrokerParts
   readonly state: NodeState
   readonly tables: Tables
-  readonly ledger: Ledger
   readonly core: NodeCore
-  readonly leadership: Leadership
   readonly bootTimestampMs: number
   readonly namesrvRejections: () => NodeStatus['namesrvRejections']
   readonly peerRejections: NodeStatus['peerRejections']
   readonly dialFailures: NodeStatus['dialFailures']
-  readonly truncatedQueues: Pick<TruncatedQueues, 'all'>
-  readonly stats: Pick<BrokerStats, 'sums'>
-  readonly declared: Pick<Declared, 'status'>
-  readonly configuration: Pick<LiveConfiguration, 'fileMode'>
-  readonly groupSettings: Pick<GroupSettings, 'overridden' | 'hasBuiltInAge'>
-  readonly tasks: Pick<Tasks, 'failing'>
-  readonly retention: Pick<RetentionService, 'rejectsSends'>
+  readonly truncatedQueues: TruncatedQueues
+  readonly retention: RetentionService
 }
 
 /** A budget is reported to `raftmq doctor` when it, or the share of one of its owners, is this full. */

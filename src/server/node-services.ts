@@ -56,17 +56,40 @@ export interface NodeServicesDeps
 export type NodeServices = RunningFeatures<NodeContext & Tables & Services & { readonly declared: Declared }>
 
 export function startServices(deps: NodeServicesDeps): NodeServices {
-  const { options, parts, state, replicated, core, network, leadership, gateways } = deps
+  const { parts, state, replicated } = deps
+  const { peers } = deps.network
+  const { tables } = replicated
+  const bootTimestampMs = parts.clock.nowMs()
+  const context: NodeContext = {
+    ...contextOf(deps),
+    nodeRuntime: () =>
+      nodeRuntime({
+        ...deps,
+        ...services.provided,
+        state,
+        bootTimestampMs,
+        tables,
+        peerRejections: peers.rejections,
+        dialFailures: peers.dialFailures,
+      }),
+  }
+  const services: NodeServices = new RunningFeatures(featuresOf(parts), context, replicated.provisions)
+  connect(deps, services)
+  serveMetrics(deps, services)
+  return services
+}
+
+function contextOf(deps: NodeServicesDeps): Omit<NodeContext, 'nodeRuntime'> {
+  const { options, parts, state, replicated, core, network, leadership } = deps
   const { clock, random, log } = parts
   const { replica } = core
   const { peers } = network
   const { damagedFrames } = network.listeners
   const { tables, ledger, owners } = replicated
   const identity = identityOf(options)
-  const bootTimestampMs = clock.nowMs()
   const namesrvs = { client: network.client, namesrvs: namesrvsOf(options, parts) }
   const flushBarrier = new FlushBarrier({ mode: tables.mode, replica, proposals: core.proposals })
-  const context: NodeContext = {
+  return {
     ...deps,
     flushBarrier,
     otherGroups: flushBarrier.guardCalls(deps.otherGroups),
@@ -123,20 +146,12 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
       leadership,
       listedMaster: () => listedMaster(namesrvs, options.brokerName),
     }),
-    nodeRuntime: () =>
-      nodeRuntime({
-        ...deps,
-        ...services.provided,
-        state,
-        bootTimestampMs,
-        tables,
-        peerRejections: peers.rejections,
-        dialFailures: peers.dialFailures,
-      }),
     metadataDigest: () => replicated.digest(),
   }
-  const services: NodeServices = new RunningFeatures(featuresOf(parts), context, replicated.provisions)
-  const { provided } = services
+}
+
+/** Gives the parts of the node, which were built first, what they need from the services. */
+function connect({ core, network }: NodeServicesDeps, { provided }: NodeServices): void {
   core.spaceRefusal = provided.retention.admission.spaceRefusal.bind(provided.retention.admission)
   const { unknownOutcomes } = provided.writePath
   network.dispatcher.unknownOutcomes = unknownOutcomes
@@ -151,20 +166,23 @@ export function startServices(deps: NodeServicesDeps): NodeServices {
     if (fitness.isShedding) provided.polls.wakeAll(undefined, false)
     network.setShedding(fitness.isShedding)
   })
+}
+
+function serveMetrics(deps: NodeServicesDeps, { provided }: NodeServices): void {
+  const { parts, network, gateways } = deps
   network.metrics?.serve({
     metrics: () =>
       metricsText({ ...provided, authFailures: deps.authThrottle.counts }, [
         ...provided.declared.metrics(),
         ...gateways.metrics(),
-        damagedFrames.metric,
+        network.listeners.damagedFrames.metric,
         ...tlsMetrics(parts.certificates?.status),
       ]),
     async notReadyReason() {
       // Unreachable name servers are ignored: their outage must not take every broker out of service.
       const [first] = deps.namesrvRejections()
       if (first !== undefined) return `name server ${first.namesrv} rejects this node: ${first.reason}`
-      return (await fitness.notReadyReason()) ?? provided.cluster.absence
+      return (await provided.group.fitness.notReadyReason()) ?? provided.cluster.absence
     },
   })
-  return services
 }

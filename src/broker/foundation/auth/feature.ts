@@ -4,7 +4,7 @@ import { defineFeature } from '../api/feature.ts'
 import { AccessLease, type AccessLeaseDeps } from './access-lease.ts'
 import { Acls } from './acls.ts'
 import { Authorizer, type AuthorizerDeps } from './authorizer.ts'
-import { accessAdminHandlers } from './handlers.ts'
+import { type AccessAdminDeps, aclHandlers, userHandlers } from './handlers.ts'
 import { authOperations } from './operations.ts'
 import { StoredCredentials, type StoredCredentialsDeps } from './stored-credentials.ts'
 import { Users } from './users.ts'
@@ -21,7 +21,7 @@ export const authFeature = defineFeature({
     const authorizer = new Authorizer({ ...deps, accessLease: new AccessLease(deps) })
     return { authorizer, storedCredentials: new StoredCredentials({ ...deps, authorizer }) }
   },
-  handlers: accessAdminHandlers,
+  handlers: (deps: AccessAdminDeps) => ({ ...userHandlers(deps), ...aclHandlers(deps) }),
   budgets: {
     users: {
       size: 1 / 4,

@@ -31,12 +31,9 @@ export interface AccessAdminDeps extends Base {
 const BLANK_PASSWORD =
   'password can not be blank (to copy users, start the source brokers with exposeUserPasswords=true)'
 
-export function accessAdminHandlers(deps: AccessAdminDeps) {
-  const { users, acls, storedCredentials, cluster, proposals, leadership, options } = deps
+export function userHandlers({ users, storedCredentials, cluster, proposals, leadership, options }: AccessAdminDeps) {
   /** The users whom an entry in flight deletes, demotes or disables. */
   const leaving = new Claims<string>(leadership)
-  /** The changes of ACLs, by user. */
-  const underway = new Underway()
   return {
     async createUser(request, context) {
       const { principal } = context
@@ -82,7 +79,44 @@ export function accessAdminHandlers(deps: AccessAdminDeps) {
         .filter(({ username }) => username.includes(filter.trim()))
         .map(visibleTo(context))
     },
+  } satisfies Partial<AuthHandlers>
 
+  /**
+   * Calls `propose` unless that would remove the last enabled super user. Only a super user can create another, so the
+   * last one could not be replaced without a restart.
+   */
+  function unlessLastSuper(username: string, by: Principal, propose: () => Promise<UserOutcome>): Promise<UserOutcome> {
+    if (!options.authenticationEnabled || !isSuper(by)) return propose()
+    if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'leadership changed before the user was changed')
+    const remains = (user: User): boolean => isActive(user) && user.username !== username && !leaving.has(user.username)
+    if (isActive(users.get(username)) && !users.some(remains)) {
+      throw invalid(`User:${username} is the last enabled super user; create another one first.`)
+    }
+    // The user may still be claimed by an earlier attempt whose outcome is unknown. That claim must not be released.
+    return leaving.has(username) ? propose() : whileClaimed(leaving, [username], propose)
+  }
+
+  /** Anonymous clients reach this point only when access control is disabled, so they count as super users. */
+  function isSuper({ username }: Principal): boolean {
+    // ACL 1.0 admits only admin accounts to these operations.
+    if (options.aclEnable && !options.authenticationEnabled) return true
+    return username === '' || users.get(username)?.userType === 'Super'
+  }
+
+  /**
+   * A hidden password is omitted, not masked: the RocketMQ proxy would accept the mask as the password, and a copy
+   * would store it.
+   */
+  function visibleTo(requester: Requester): (user: User) => UserDetails {
+    const seesPasswords = options.exposeUserPasswords && storedCredentials.mayRead(requester)
+    return (user) => ({ ...user, password: seesPasswords ? user.password : undefined })
+  }
+}
+
+export function aclHandlers({ users, acls, cluster, proposals, leadership, options }: AccessAdminDeps) {
+  /** The changes of ACLs, by user. */
+  const underway = new Underway()
+  return {
     async updateAcl({ subject, policies, only, changed }, context) {
       if (policies.length === 0) throw brokerError('BROKER_REJECTED', 'The body of acl is null')
       const username = parseSubject(subject)
@@ -150,7 +184,7 @@ export function accessAdminHandlers(deps: AccessAdminDeps) {
         return selected.length === 0 ? [] : [{ subject, policies: selected }]
       })
     },
-  } satisfies AuthHandlers
+  } satisfies Partial<AuthHandlers>
 
   function edited(username: string, { policyType, entries }: Policy, { only, changed }: Edit): Policy {
     const stored = acls.get(username)?.find((policy) => policy.policyType === policyType)?.entries ?? []
@@ -161,37 +195,6 @@ export function accessAdminHandlers(deps: AccessAdminDeps) {
       return withChanges(present, entry, changed)
     }
     return { policyType, entries: entries.map(edit) }
-  }
-
-  /**
-   * Calls `propose` unless that would remove the last enabled super user. Only a super user can create another, so the
-   * last one could not be replaced without a restart.
-   */
-  function unlessLastSuper(username: string, by: Principal, propose: () => Promise<UserOutcome>): Promise<UserOutcome> {
-    if (!options.authenticationEnabled || !isSuper(by)) return propose()
-    if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'leadership changed before the user was changed')
-    const remains = (user: User): boolean => isActive(user) && user.username !== username && !leaving.has(user.username)
-    if (isActive(users.get(username)) && !users.some(remains)) {
-      throw invalid(`User:${username} is the last enabled super user; create another one first.`)
-    }
-    // The user may still be claimed by an earlier attempt whose outcome is unknown. That claim must not be released.
-    return leaving.has(username) ? propose() : whileClaimed(leaving, [username], propose)
-  }
-
-  /** Anonymous clients reach this point only when access control is disabled, so they count as super users. */
-  function isSuper({ username }: Principal): boolean {
-    // ACL 1.0 admits only admin accounts to these operations.
-    if (options.aclEnable && !options.authenticationEnabled) return true
-    return username === '' || users.get(username)?.userType === 'Super'
-  }
-
-  /**
-   * A hidden password is omitted, not masked: the RocketMQ proxy would accept the mask as the password, and a copy
-   * would store it.
-   */
-  function visibleTo(requester: Requester): (user: User) => UserDetails {
-    const seesPasswords = options.exposeUserPasswords && storedCredentials.mayRead(requester)
-    return (user) => ({ ...user, password: seesPasswords ? user.password : undefined })
   }
 }
 

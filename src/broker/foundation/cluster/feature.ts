@@ -8,7 +8,7 @@ import { defineFeature, type TableDeps } from '../api/feature.ts'
 import type { Handlers } from '../api/operation.ts'
 import { brokerError } from '../common/errors.ts'
 import { canonicalRow } from '../metadata/table-rows.ts'
-import { QueueCopier, type QueueCopierDeps } from '../replication/queue-copier.ts'
+import { QueueCopier } from '../replication/queue-copier.ts'
 import { brokerGroupCommands, BrokerGroups } from './broker-groups.ts'
 import { unavailable } from './cluster-membership.ts'
 import { clusterCommands, ClusterState } from './cluster-state.ts'
@@ -16,7 +16,8 @@ import { Cluster, type ClusterDeps } from './cluster.ts'
 import { importRows, mergeInto } from './merge.ts'
 import { clusterOperations } from './operations.ts'
 
-export type ClusterFeatureDeps = ClusterDeps
+type ClusterHandlerDeps = ClusterDeps & { readonly cluster: Cluster }
+type ClusterHandlers = Partial<Handlers<typeof clusterOperations>>
 
 const DIGEST_ROW_UNITS = 10
 
@@ -27,11 +28,11 @@ export const clusterFeature = defineFeature({
     const brokerGroups = new BrokerGroups()
     return { brokerGroups, clusterState: new ClusterState(deps, brokerGroups) }
   },
-  services: (deps: ClusterFeatureDeps & QueueCopierDeps) => ({
+  services: (deps: ClusterDeps) => ({
     cluster: deps.listen(new Cluster(deps)),
     queueCopier: new QueueCopier(deps),
   }),
-  handlers: (deps) => clusterHandlers(deps),
+  handlers: (deps) => ({ ...adminHandlers(deps), ...groupHandlers(deps) }),
   metrics: [
     {
       name: 'raftmq_metadata_version',
@@ -48,17 +49,11 @@ export const clusterFeature = defineFeature({
   ],
 })
 
-function clusterHandlers(deps: ClusterFeatureDeps & { readonly cluster: Cluster }): Handlers<typeof clusterOperations> {
-  const { cluster, clusterState, brokerGroups, identity, leadership, proposals } = deps
+/** What administrators ask. */
+function adminHandlers(deps: ClusterHandlerDeps) {
+  const { cluster, clusterState, brokerGroups, identity, proposals } = deps
   const { membership } = cluster
-  const { contacts, copier } = membership
   const { shared } = clusterState
-
-  function requireSource(clusterId: string): void {
-    if (!cluster.isMetadataGroup || clusterState.position?.clusterId !== clusterId) {
-      throw unavailable(cluster.problem ?? `${identity.brokerName} is not the metadata group`)
-    }
-  }
 
   async function moveMetadata({ to }: { readonly to: string }, { deadlineMs }: RequestContext): Promise<void> {
     if (to === identity.brokerName) return
@@ -69,7 +64,7 @@ function clusterHandlers(deps: ClusterFeatureDeps & { readonly cluster: Cluster 
         `cannot move the metadata to ${to}, which is ${state}; choose an active broker group`,
       )
     }
-    const status = (await contacts.survey([to])).get(to)
+    const status = (await membership.contacts.survey([to])).get(to)
     if (status === undefined || (await cluster.propagate(deadlineMs)).includes(to)) {
       throw brokerError(
         'BROKER_ILLEGAL_OPERATION',
@@ -125,7 +120,23 @@ function clusterHandlers(deps: ClusterFeatureDeps & { readonly cluster: Cluster 
 
     mergeCluster: (request) => mergeInto(deps, membership, request, false),
     checkMerge: (request) => mergeInto(deps, membership, request, true),
+  } satisfies ClusterHandlers
+}
 
+/** What other broker groups ask. */
+function groupHandlers(deps: ClusterHandlerDeps) {
+  const { cluster, clusterState, brokerGroups, identity, leadership, proposals } = deps
+  const { membership } = cluster
+  const { contacts, copier } = membership
+  const { shared } = clusterState
+
+  function requireSource(clusterId: string): void {
+    if (!cluster.isMetadataGroup || clusterState.position?.clusterId !== clusterId) {
+      throw unavailable(cluster.problem ?? `${identity.brokerName} is not the metadata group`)
+    }
+  }
+
+  return {
     async exchangeMetadataStatus({ from, status, waits }) {
       if (brokerGroups.get(from) !== undefined) contacts.received(from, status)
       if (waits) await copier.catchUp(from, status)
@@ -163,5 +174,5 @@ function clusterHandlers(deps: ClusterFeatureDeps & { readonly cluster: Cluster 
       requireSource(request.clusterId)
       return importRows(deps, request)
     },
-  }
+  } satisfies ClusterHandlers
 }

@@ -28,10 +28,7 @@ import { Fitness, type FitnessDeps } from './fitness.ts'
 
 export interface GroupServicesDeps
   extends Base,
-    Pick<
-      FitnessDeps,
-      'nameServers' | 'probeNameServer' | 'hardStateSaves' | 'canOpenFile' | 'balancerChecks' | 'areProposalsStarved'
-    > {
+    Pick<FitnessDeps, 'probeNameServer' | 'hardStateSaves' | 'canOpenFile' | 'balancerChecks' | 'areProposalsStarved'> {
   readonly state: Pick<LossReportDeps, 'early' | 'lost'> &
     FitnessDeps['state'] & {
       readonly stableStore: StableStore

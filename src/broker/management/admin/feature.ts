@@ -2,19 +2,20 @@
  * What `mqadmin`, the CLI and the console ask about clients, topics, groups, offsets, messages, budgets and this node.
  */
 import { defineFeature } from '../../foundation/api/feature.ts'
-import type { Authorizer } from '../../foundation/auth/authorizer.ts'
-import { retryReaders, type RetryTables } from '../../messaging/consume/retry-topics.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
+import { retryReaders } from '../../messaging/consume/retry-topics.ts'
 import { intercept } from '../../foundation/api/operation.ts'
 import { consumeOperations } from '../../messaging/consume/operations.ts'
 import { type ClientAdminDeps, clientAdminHandlers } from './clients.ts'
+import { groupProgressHandlers } from './group-progress.ts'
 import { type GroupAdminDeps, groupAdminHandlers } from './groups.ts'
 import { listDeletionHandlers } from './list-deletions.ts'
 import { lookupByPull, type MessageAdminDeps, messageAdminHandlers } from './messages.ts'
 import { type NodeAdminDeps, nodeAdminHandlers } from './node.ts'
-import { type OffsetAdminDeps, offsetAdminHandlers } from './offsets.ts'
+import { type OffsetAdminDeps, offsetReportHandlers, offsetResetHandlers } from './offsets.ts'
 import { adminOperations } from './operations.ts'
 import { pendingMessageHandlers, type PendingMessagesDeps } from './pending-messages.ts'
-import { type TopicAdminDeps, topicAdminHandlers } from './topics.ts'
+import { type TopicAdminDeps, topicChangeHandlers, topicReportHandlers } from './topics.ts'
 import { usageAdminHandlers } from './usage.ts'
 
 type AdminDeps = ClientAdminDeps &
@@ -30,16 +31,19 @@ const { commitOffset } = consumeOperations
 export const adminFeature = defineFeature({
   directory: 'management/admin',
   operations: adminOperations,
-  services(deps: RetryTables & { readonly authorizer: Authorizer }) {
+  services(deps: Foundation) {
     deps.authorizer.retryReaders = (topic) => retryReaders(deps, topic)
     return {}
   },
   handlers: (deps: AdminDeps) => ({
     ...clientAdminHandlers(deps),
-    ...topicAdminHandlers(deps),
+    ...topicChangeHandlers(deps),
+    ...topicReportHandlers(deps),
     ...groupAdminHandlers(deps),
+    ...groupProgressHandlers(deps),
     ...listDeletionHandlers(deps),
-    ...offsetAdminHandlers(deps),
+    ...offsetResetHandlers(deps),
+    ...offsetReportHandlers(deps),
     ...messageAdminHandlers(deps),
     ...pendingMessageHandlers(deps),
     ...usageAdminHandlers(deps),

@@ -48,7 +48,7 @@ function partsOf(topics: readonly string[], offsetsOf: (topic: string) => number
   return parts
 }
 
-export function offsetAdminHandlers(deps: OffsetAdminDeps) {
+export function offsetResetHandlers(deps: OffsetAdminDeps) {
   const { topics, groups, offsets, clients, store, leadership, identity, positions, options } = deps
   const reset = (rows: readonly OffsetCommit[], owner: string): Promise<void> =>
     positions.reset(rows, (command) => deps.proposals.command(chargedTo(owner, command)))
@@ -105,7 +105,47 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
         await reset(copyOf(part), owner)
       }
     },
+  } satisfies Partial<AdminHandlers>
 
+  async function targetOffsets(request: Reset, config: TopicConfig): Promise<QueueOffsets> {
+    const { topic, queueId = -1, queueOffset = -1 } = request
+    if (queueId < 0) {
+      const targets = new Map<number, number>()
+      const count = options.useServerSideResetOffset ? config.readQueueNums : config.writeQueueNums
+      for (let id = 0; id < count; id++) {
+        if (!deps.isQueueClosed(topic, id)) targets.set(id, await offsetAtTime(request, id))
+      }
+      return targets
+    }
+    if (queueId >= config.readQueueNums) {
+      throw brokerError('BROKER_REJECTED', `${topic} has no readable queue ${queueId}`)
+    }
+    if (queueOffset === -1) return new Map([[queueId, await offsetAtTime(request, queueId)]])
+    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    if (queueOffset < min || queueOffset > max + 1) {
+      throw brokerError('BROKER_REJECTED', `Target offset ${queueOffset} not in consume queue range [${min}-${max}]`)
+    }
+    return new Map([[queueId, queueOffset]])
+  }
+
+  async function offsetAtTime({ topic, group, timestampMs, force, ticket }: Reset, queueId: number): Promise<number> {
+    let target =
+      timestampMs < 0
+        ? (store.queueBounds(topic, queueId)?.max ?? 0)
+        : await store.queueOffsetByTime(topic, queueId, timestampMs, 'lower')
+    // What was stored after the ticket may have been sent after the caller gave up.
+    const min = store.queueBounds(topic, queueId)?.min ?? 0
+    if (ticket !== undefined) target = await store.queueOffsetAt(topic, queueId, ticket.logEnd, { min, max: target })
+    if (options.useServerSideResetOffset) return target
+    const consumed = deps.commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
+    if (consumed === undefined) throw brokerError('BROKER_REJECTED', `THe consumer group <${group}> not exist`)
+    return force === true ? target : Math.min(target, consumed)
+  }
+}
+
+export function offsetReportHandlers(deps: OffsetAdminDeps) {
+  const { topics, offsets, store, leadership, identity } = deps
+  return {
     listConsumerOffsets: () =>
       admitListing(deps.clock, offsets.size, () =>
         collectPaced(deps.clock, offsets.all(), ([key, byQueue]) => [key, [...byQueue]] as const, 2),
@@ -145,41 +185,6 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       return [...lowest]
     },
   } satisfies Partial<AdminHandlers>
-
-  async function targetOffsets(request: Reset, config: TopicConfig): Promise<QueueOffsets> {
-    const { topic, queueId = -1, queueOffset = -1 } = request
-    if (queueId < 0) {
-      const targets = new Map<number, number>()
-      const count = options.useServerSideResetOffset ? config.readQueueNums : config.writeQueueNums
-      for (let id = 0; id < count; id++) {
-        if (!deps.isQueueClosed(topic, id)) targets.set(id, await offsetAtTime(request, id))
-      }
-      return targets
-    }
-    if (queueId >= config.readQueueNums) {
-      throw brokerError('BROKER_REJECTED', `${topic} has no readable queue ${queueId}`)
-    }
-    if (queueOffset === -1) return new Map([[queueId, await offsetAtTime(request, queueId)]])
-    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
-    if (queueOffset < min || queueOffset > max + 1) {
-      throw brokerError('BROKER_REJECTED', `Target offset ${queueOffset} not in consume queue range [${min}-${max}]`)
-    }
-    return new Map([[queueId, queueOffset]])
-  }
-
-  async function offsetAtTime({ topic, group, timestampMs, force, ticket }: Reset, queueId: number): Promise<number> {
-    let target =
-      timestampMs < 0
-        ? (store.queueBounds(topic, queueId)?.max ?? 0)
-        : await store.queueOffsetByTime(topic, queueId, timestampMs, 'lower')
-    // What was stored after the ticket may have been sent after the caller gave up.
-    const min = store.queueBounds(topic, queueId)?.min ?? 0
-    if (ticket !== undefined) target = await store.queueOffsetAt(topic, queueId, ticket.logEnd, { min, max: target })
-    if (options.useServerSideResetOffset) return target
-    const consumed = deps.commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
-    if (consumed === undefined) throw brokerError('BROKER_REJECTED', `THe consumer group <${group}> not exist`)
-    return force === true ? target : Math.min(target, consumed)
-  }
 
   async function timeSpan(topic: string, group: string, queueId: number) {
     const timeOf = async (queueOffset: number): Promise<number> =>

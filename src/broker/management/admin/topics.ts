@@ -16,19 +16,18 @@ import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import { retriesOfTopic } from '../../messaging/consume/retry-topics.ts'
 import { alterAttributes, checkAttributeChanges, topicAttributes } from '../../foundation/metadata/attributes.ts'
 import { checkQueueCount, consumableTopic, type TopicConfig } from '../../foundation/metadata/topics.ts'
-import { type DependentsDeps, dropExcessDependents } from '../../foundation/limits/dependents.ts'
+import { dropExcessDependents } from '../../foundation/limits/dependents.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
 import type { AdminHandlers } from './operations.ts'
 import { MESSAGE_TYPE } from '../../../domain/topic-flags.ts'
 
-export interface TopicAdminDeps extends Foundation, DependentsDeps {
+export interface TopicAdminDeps extends Foundation {
   readonly commits: OffsetCommits
   readonly positions: ConsumerPositions
 }
 
-export type TopicDeletionDeps = DependentsDeps &
-  Pick<TopicAdminDeps, 'topics' | 'groups' | 'positions' | 'proposals' | 'clock'>
+export type TopicDeletionDeps = Foundation & Pick<TopicAdminDeps, 'positions'>
 
 /** Deletes a topic and its POP retry topics in this group. `check` may throw at the last moment. */
 export async function deleteLocalTopic(
@@ -46,8 +45,8 @@ export async function deleteLocalTopic(
   await Promise.all(retries.map((name) => proposals.command(positions.deletionCommand(name))))
 }
 
-export function topicAdminHandlers(deps: TopicAdminDeps) {
-  const { topics, offsets, clients, proposals, leadership, store, stats, identity, options } = deps
+export function topicChangeHandlers(deps: TopicAdminDeps) {
+  const { topics, proposals, identity, options } = deps
   function requireUnneeded(topic: string, rule: string): void {
     const reason = deps.topicDependents.ask('whyNeeded', topic)
     if (reason !== undefined) throw brokerError('BROKER_ILLEGAL_OPERATION', `topic ${topic} ${rule} ${reason}`)
@@ -88,7 +87,40 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
       rejectSystemTopic(topic)
       requireUnneeded(topic, 'cannot be deleted')
     },
+  } satisfies Partial<AdminHandlers>
 
+  function addsQueues({ topicName, readQueueNums }: TopicConfig): boolean {
+    return readQueueNums > (topics.get(topicName)?.readQueueNums ?? Infinity)
+  }
+
+  function validate({ topicName, readQueueNums, writeQueueNums, attributes: changes }: TopicConfig): void {
+    const problem = topicNameError(topicName) ?? reservedNameError(topicName)
+    if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
+    rejectSystemTopic(topicName)
+    checkQueueCount('readQueueNums', readQueueNums)
+    checkQueueCount('writeQueueNums', writeQueueNums)
+    if (changes[`+${MESSAGE_TYPE}`] === 'MIXED' && !options.enableMixedMessageType) {
+      throw brokerError('BROKER_INVALID_PARAMETER', 'MIXED message type is not supported.')
+    }
+    const previous = topics.get(topicName)
+    checkAttributeChanges(topicAttributes, previous?.attributes, changes)
+    deps.retentionPolicy.check(
+      { topicName, attributes: alterAttributes(previous?.attributes ?? {}, changes) },
+      previous,
+    )
+    if (readQueueNums !== 1 || writeQueueNums !== 1) requireUnneeded(topicName, 'must keep its single queue')
+  }
+
+  function rejectSystemTopic(topic: string): void {
+    if (isBuiltInTopic(topic, identity)) {
+      throw brokerError('BROKER_INVALID_PARAMETER', `The topic[${topic}] is conflict with system topic.`)
+    }
+  }
+}
+
+export function topicReportHandlers(deps: Foundation) {
+  const { topics, offsets, clients, leadership, store, stats, identity } = deps
+  return {
     async getTopic({ topic }) {
       await leadership.reportBarrier()
       const config = topics.get(topic)
@@ -147,32 +179,4 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
     listGroupsOfTopic: ({ topic }) =>
       [...new Set([...clients.consumerGroups(topic), ...offsets.groupsOfTopic(topic)])].sort(),
   } satisfies Partial<AdminHandlers>
-
-  function addsQueues({ topicName, readQueueNums }: TopicConfig): boolean {
-    return readQueueNums > (topics.get(topicName)?.readQueueNums ?? Infinity)
-  }
-
-  function validate({ topicName, readQueueNums, writeQueueNums, attributes: changes }: TopicConfig): void {
-    const problem = topicNameError(topicName) ?? reservedNameError(topicName)
-    if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
-    rejectSystemTopic(topicName)
-    checkQueueCount('readQueueNums', readQueueNums)
-    checkQueueCount('writeQueueNums', writeQueueNums)
-    if (changes[`+${MESSAGE_TYPE}`] === 'MIXED' && !options.enableMixedMessageType) {
-      throw brokerError('BROKER_INVALID_PARAMETER', 'MIXED message type is not supported.')
-    }
-    const previous = topics.get(topicName)
-    checkAttributeChanges(topicAttributes, previous?.attributes, changes)
-    deps.retentionPolicy.check(
-      { topicName, attributes: alterAttributes(previous?.attributes ?? {}, changes) },
-      previous,
-    )
-    if (readQueueNums !== 1 || writeQueueNums !== 1) requireUnneeded(topicName, 'must keep its single queue')
-  }
-
-  function rejectSystemTopic(topic: string): void {
-    if (isBuiltInTopic(topic, identity)) {
-      throw brokerError('BROKER_INVALID_PARAMETER', `The topic[${topic}] is conflict with system topic.`)
-    }
-  }
 }

@@ -3,12 +3,13 @@ import { admitListing, workMeter } from '../../../lib/pacing.ts'
 import { dlqTopic } from '../../../message/topic-name.ts'
 import { defineFeature } from '../../foundation/api/feature.ts'
 import { onGroup, onSubscription, onTopic } from '../../foundation/api/permissions.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { consumedTopics, lagsOf, messagesIn, queueCountOf } from '../admin/group-lags.ts'
 import { QUEUE_UNITS } from '../admin/listing.ts'
 import { trafficOperations } from './operations.ts'
-import { TrafficHistory, type TrafficHistoryDeps } from './traffic-history.ts'
+import { TrafficHistory } from './traffic-history.ts'
 
-export interface TrafficDeps extends TrafficHistoryDeps {
+export interface TrafficDeps extends Foundation {
   readonly trafficHistory: TrafficHistory
 }
 
@@ -23,7 +24,7 @@ const toView = (group: string, names: readonly string[]) =>
 export const trafficFeature = defineFeature({
   directory: 'management/traffic',
   operations: trafficOperations,
-  services: (deps: TrafficHistoryDeps) => ({
+  services: (deps: Foundation) => ({
     trafficHistory: deps.listen(new TrafficHistory(deps)),
   }),
   handlers(deps: TrafficDeps) {

@@ -12,8 +12,6 @@ import { type Backlog, type ConsumerProgress, NO_GROUP } from '../../foundation/
 import { messagesIn, storedIn } from '../admin/group-lags.ts'
 import { oldestMsOf } from '../metrics/consumer-lag.ts'
 
-export type TrafficHistoryDeps = Foundation
-
 const HISTORY_MS = 15 * 60_000
 const PERIOD_MS = 10_000
 /** A large cluster is sampled less often, which bounds both the share of the CPU and the number of samples. */
@@ -85,7 +83,7 @@ class Series {
 const known = (value: number): number | undefined => (Number.isNaN(value) ? undefined : value)
 
 export class TrafficHistory {
-  readonly #deps: TrafficHistoryDeps
+  readonly #deps: Foundation
   /** By topic, then by group. The series of `NO_GROUP` has all retained messages as its lag. */
   readonly #series = new Map<string, Map<string, Series>>()
   /** The completed rounds of sampling, oldest first. */
@@ -94,7 +92,7 @@ export class TrafficHistory {
   #lastId = 0
   #periodMs = PERIOD_MS
 
-  constructor(deps: TrafficHistoryDeps) {
+  constructor(deps: Foundation) {
     this.#deps = deps
     // A node without a leader does not know how far its replica is behind.
     const isDue = (): boolean => deps.leadership.view.leader !== null
