@@ -42,8 +42,6 @@ interface Running {
 
 const KEYS = 8
 const PAUSE_MS = 300
-/** A node of 0.4.0 redirects only the clients that send within 100 ms of its stop (docs/operations/upgrades.md). */
-export const UPGRADE_PAUSE_MS = 50
 /**
  * Longer than a queue lock and the invisible time of a gRPC push consumer, either of which a fault can leave behind.
  */

@@ -5,8 +5,8 @@
 import { join } from 'node:path'
 import { afterAll, expect, onTestFinished, test } from 'vitest'
 import { LATEST_LEVEL, MINIMUM_LEVEL } from '../../src/domain/feature-levels.ts'
-import { blocksOf, commandsOf } from '../docs/pages.ts'
-import { Application, type ApplicationOptions, UPGRADE_PAUSE_MS } from './applications.ts'
+import { commandsOf } from '../docs/pages.ts'
+import { Application, type ApplicationOptions } from './applications.ts'
 import { connect, describeRelease, DOMAIN, podOf, pods, WAIT, waitUntilReady } from './kubernetes.ts'
 import type { Load } from './load.ts'
 import { stopAtFirstFailure } from './steps.ts'
@@ -38,24 +38,15 @@ async function componentsWith(image: 'previous' | 'new'): Promise<string[]> {
 }
 
 /** Follows the guide. `meanwhile` runs when the StatefulSets have begun to update. */
-async function upgrade({
-  meanwhile,
-  beforeResume,
-}: Partial<Record<'meanwhile' | 'beforeResume', () => Promise<void>>> = {}): Promise<void> {
+async function upgrade(meanwhile?: () => Promise<void>): Promise<void> {
   for (const line of commandsOf('containers.md', 'Upgrade the release')) {
     if (line.includes('resume')) {
-      await beforeResume?.()
       expect(await componentsWith('previous')).toEqual(['console', 'proxy'])
       await eventually(() => load.sendThrough(`raftmq-proxy.${DOMAIN}:8080`))
     }
     await shell(line)
     if (line.startsWith('helm')) await meanwhile?.()
   }
-}
-
-async function runForEachGroup(block: string): Promise<void> {
-  const lines = block.replaceAll(/^raftmq /gm, 'node dist/cli/main.js ')
-  for (const group of GROUPS) await shell(lines.replaceAll('broker-a', group), environment)
 }
 
 /** Sends SIGKILL once the group runs both releases. Deleting the pod would let the leader hand over. */
@@ -114,7 +105,7 @@ test('the chart of the previous release installs its image', async () => {
 })
 
 test('an upgrade replaces the proxies last, and keeps the secrets, the values and the feature level', async () => {
-  await upgrade({ meanwhile: killLeaderOfMixedGroup })
+  await upgrade(killLeaderOfMixedGroup)
   await check('upgrade', PREVIOUS_LEVEL, LATEST_LEVEL)
 })
 
@@ -131,14 +122,11 @@ test('the second upgrade fails no send of a stock client, and is finalized', asy
     access,
     grpcEndpoint: '',
     directory: sandbox('LOGS'),
-    pauseMs: UPGRADE_PAUSE_MS,
   })
   onTestFinished(() => java.close())
   await java.start()
   await java.expectNoFailedSends('Helm, previous release')
-  const [hold = '', release = ''] = blocksOf('containers.md', 'Replace a leader of 0.4.0')
-  await runForEachGroup(hold)
-  await upgrade({ beforeResume: () => runForEachGroup(release) })
+  await upgrade()
   await java.expectNoFailedSends('Helm, second upgrade')
   console.log(`Helm, second upgrade: ${await java.verify(access)}`)
   await java.close()

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
 import { commandsOf } from '../docs/pages.ts'
-import { Application, UPGRADE_PAUSE_MS } from './applications.ts'
+import { Application } from './applications.ts'
 import { Load } from './load.ts'
 import { addVirtualIp, administrator, config, deploy, initialize, journals, Machine, VIRTUAL_IP } from './machines.ts'
 import { injectOtherFaults, stopAtFirstFailure, verifyFaults } from './steps.ts'
@@ -46,7 +46,6 @@ beforeAll(async () => {
     access,
     grpcEndpoint: '',
     directory: sandbox('LOGS'),
-    pauseMs: UPGRADE_PAUSE_MS,
   })
 })
 stopAtFirstFailure(() => journals(machines))

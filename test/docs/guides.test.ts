@@ -61,7 +61,6 @@ const NOT_FOLLOWED: Readonly<Record<string, readonly [commands: number, runBy: s
   'containers.md: Compose': [5, 'test/deploy/compose.deploy.ts'],
   'containers.md: Kubernetes': [1, 'test/deploy/helm.deploy.ts'],
   'containers.md: Upgrade the release': [5, 'test/deploy/helm-upgrade.deploy.ts'],
-  'containers.md: Replace a leader of 0.4.0': [5, 'test/deploy/helm-upgrade.deploy.ts'],
   'containers.md: Roll back the release': [1, 'test/deploy/helm-upgrade.deploy.ts'],
   'containers.md: On one node': [1, 'test/deploy/helm.deploy.ts'],
   'containers.md: Replace a lost volume': [1, 'test/deploy/helm.deploy.ts'],

@@ -1,5 +1,5 @@
-# Restarts "server". A leader hands over by itself when it stops, but one of 0.4.0 then fails the sends that wait for its
-# successor. And unless it advertises a stable address, stock clients keep sending to it until their next route refresh.
+# Restarts "server". A leader hands over by itself when it stops, but unless it advertises a stable address,
+# stock clients keep sending to it until their next route refresh.
 
 - name: Move the leadership away first
   when: "'group' in server and server.group.members | length > 1 and not raftmq_allow_degraded | bool"
