@@ -4,7 +4,6 @@
  * `FaultedGroup.round` itself.
  */
 import { AdminConnection } from '../../client/admin/base/connection.ts'
-import { allows } from '../../domain/feature-levels.ts'
 import type { Mode } from '../../http-api/api/schemas.ts'
 import type { BrokerView } from '../../http-api/core/broker-view.ts'
 import { present } from '../../lib/assert.ts'
@@ -97,8 +96,6 @@ export interface ObservedRound {
   readonly lastTerm: number
   /** The group's clock, on which it declares its losses, against the monotonic one. Undefined for stock RocketMQ. */
   readonly clockOffset: ClockOffset | undefined
-  /** See `AllowedLoss`. */
-  readonly reusesOffsets: boolean
   readonly newLeader: string | null
   /** From the last sign that the old leader served until another one led. See `electionWithin`. */
   readonly electionMs: number | null
@@ -358,7 +355,6 @@ export class FaultedGroup {
         struckMs: Math.min(strike.injectedMs, flow?.sendGapStartMs() ?? Infinity),
         lastTerm: view.term ?? 0,
         clockOffset: this.#watcher.clockOffset,
-        reusesOffsets: statuses.some(({ status }) => !allows(status.featureLevel, 'queueGaps')),
         ...progressOf(strike),
         recoveryMs: hasRecovered ? Math.round(endMs - healingMs) : null,
         acknowledged: acknowledged - before.acknowledged,

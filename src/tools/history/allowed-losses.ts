@@ -14,8 +14,6 @@ export interface AllowedLoss extends Period {
   readonly maxMessages: number
   /** Committed entries may be lost too. */
   readonly includesCommitted: boolean
-  /** The group's feature level lets new messages take the positions of lost committed ones. */
-  readonly reusesOffsets?: boolean
 }
 
 /** The fields of `LossStatus` that say what a loss covers. */
@@ -35,16 +33,15 @@ export interface LossTranslation {
   readonly skewMs: number
   /** When the faults before this election can have lost messages, as the caller has observed them. */
   readonly within: Period
-  readonly reusesOffsets?: boolean
 }
 
 /** The part of a declaration that lies `within` the faults. One without an interval excuses nothing. */
 export function allowedLossOf(loss: DeclaredLoss, translation: LossTranslation): AllowedLoss[] {
-  const { bodyBytes, originMs, skewMs, within, reusesOffsets = false } = translation
+  const { bodyBytes, originMs, skewMs, within } = translation
   const fromMs = Math.max(within.fromMs, (loss.acknowledgedFromMs ?? Infinity) - originMs - skewMs)
   const untilMs = Math.min(within.untilMs, (loss.acknowledgedUntilMs ?? -Infinity) - originMs + skewMs)
   const maxMessages = Math.floor(loss.maxBytes / bodyBytes)
-  return fromMs > untilMs ? [] : [{ fromMs, untilMs, maxMessages, includesCommitted: loss.isUnclean, reusesOffsets }]
+  return fromMs > untilMs ? [] : [{ fromMs, untilMs, maxMessages, includesCommitted: loss.isUnclean }]
 }
 
 export const overlap = (a: Period, b: Period): boolean => a.fromMs <= b.untilMs && b.fromMs <= a.untilMs

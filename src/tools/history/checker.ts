@@ -189,9 +189,6 @@ export class HistoryChecker {
     const { isComplete, isDrained = isComplete, allowedLosses = [] } = options
     const findings = new Findings(this.#maxFindings)
     const excused = new Findings(this.#maxFindings)
-    const reusing = allowedLosses.filter(({ reusesOffsets }) => reusesOffsets === true)
-    const judge = ({ kind, text, period, needsReuse = false }: RevocableFinding): void =>
-      (mayBeUndone(needsReuse ? reusing : allowedLosses, period) ? excused : findings).add(kind, text)
     const lost = new Set<Message>()
     for (const reader of this.#readers.values()) this.#checkReader(reader, options, findings, lost)
     // Readers of an empty topic record no events, so check an empty reader, which misses every acknowledged message.
@@ -199,9 +196,12 @@ export class HistoryChecker {
     const lostSends = Array.from(lost, (message) => this.#messages.sendOf(message))
     for (const text of exceededBounds(allowedLosses, lostSends)) findings.add('overBound', text)
     findings.addAll(this.#definite)
-    this.#revocable.forEach(judge)
+    for (const { kind, text, period } of this.#revocable) {
+      const list = mayBeUndone(allowedLosses, period) ? excused : findings
+      list.add(kind, text)
+    }
     const allowedDuplicates = this.#checkQueues(options, findings, lost)
-    for (const group of this.#groups.values()) group.report(findings, judge, { lost, allowedLosses, isDrained })
+    for (const group of this.#groups.values()) group.report(findings, { lost, allowedLosses, isDrained })
     return {
       findings: findings.list,
       counts: findings.counts,
@@ -273,11 +273,8 @@ export class HistoryChecker {
     let conflict: Conflict | undefined
     if (holder !== 0 && holder !== message) {
       conflict = `${positionText(queue, queueOffset)} held ${messages.nameOf(holder)}, then ${messages.nameOf(message)} for ${witness}`
-      if (queue.flags.has(queueOffset, PositionFlag.final)) {
-        this.#definite.add('changed', conflict)
-        return conflict
-      }
-      this.#revocable.push({ kind: 'changed', text: conflict, period: messages.storageOf(holder), needsReuse: true })
+      this.#definite.add('changed', conflict)
+      if (queue.flags.has(queueOffset, PositionFlag.final)) return conflict
       queue.flags.set(queueOffset, 0)
     }
     if (holder !== message && message !== this.#foreign) {

@@ -43,8 +43,6 @@ export interface Finding {
 /** A finding, unless the entry that was written during `period` was undone by a declared loss of committed entries. */
 export interface RevocableFinding extends Finding {
   readonly period: Period
-  /** That loss explains it only if the positions of its messages were used again. */
-  readonly needsReuse?: boolean
 }
 
 /** Counts all findings, and keeps the first ones of each kind. */

@@ -2,7 +2,7 @@
 import { type AllowedLoss, mayBeLost, mayBeUndone } from './allowed-losses.ts'
 import { Column, entryOf } from './column.ts'
 import type { EventOf } from './events.ts'
-import type { Findings, RevocableFinding } from './findings.ts'
+import type { Finding, Findings, RevocableFinding } from './findings.ts'
 import { type Message, MessageFlag, type Messages, PositionFlag, positionText, type Queue } from './messages.ts'
 
 const DELIVERED = 1
@@ -14,8 +14,6 @@ class Progress {
   readonly delivered = new Column(Uint32Array)
   /** The queueOffset after the highest one that was delivered. */
   deliveredTo = 0
-  /** The message that was delivered from the position before `deliveredTo`. */
-  furthest: Message = 0
   /** The highest committed offset that was reported, and the highest one that was not provisional. */
   committedTo = 0
   committedFloor = 0
@@ -28,8 +26,7 @@ class Progress {
   readonly latest = new Map<number, Message>()
 }
 
-/** Its period is that of the message which was delivered too early. */
-interface LateDelivery extends RevocableFinding {
+interface LateDelivery extends Finding {
   readonly message: Message
   readonly queue: Queue
   readonly queueOffset: number
@@ -97,7 +94,6 @@ export class GroupChecker {
       if (message >= this.#first) this.#checkOrder(message, event.producer, place, progress)
     }
     progress.delivered.set(place.queueOffset, message)
-    if (place.queueOffset + 1 >= progress.deliveredTo) progress.furthest = message
     progress.deliveredTo = Math.max(progress.deliveredTo, place.queueOffset + 1)
     return isFirst
   }
@@ -140,13 +136,9 @@ export class GroupChecker {
     }
   }
 
-  /**
-   * Adds the findings that depend on the rest of the history. Those that the loss of committed entries would explain go
-   * to `judge`. `lost` is reported by the rules for the store.
-   */
+  /** Adds the findings that depend on the rest of the history. `lost` is reported by the rules for the store. */
   report(
     findings: Findings,
-    judge: (finding: RevocableFinding) => void,
     context: {
       readonly lost: ReadonlySet<Message>
       readonly allowedLosses: readonly AllowedLoss[]
@@ -158,8 +150,7 @@ export class GroupChecker {
     const messages = this.#messages
     const isUndone = (message: Message, queue: Queue, queueOffset: number): boolean =>
       !queue.flags.has(queueOffset, PositionFlag.final) && mayBeUndone(allowedLosses, messages.storageOf(message))
-    for (const late of this.#late) {
-      const { kind, message, queue, queueOffset, isInQueueOrder } = late
+    for (const { kind, text, message, queue, queueOffset, isInQueueOrder } of this.#late) {
       // The acknowledged copy is gone, so this one is from another attempt, which may be stored at any time.
       if (kind === 'reordered' && lost.has(message)) continue
       if (isInQueueOrder && messages.mayBeReplacement(message) && mayBeLost(allowedLosses, messages.sendOf(message))) {
@@ -167,7 +158,7 @@ export class GroupChecker {
       }
       // A member may still handle a lost message that it has fetched, after another has continued beyond the gap.
       if (isUndone(message, queue, queueOffset)) continue
-      if (queueOffset >= queue.minOffset) judge({ needsReuse: true, ...late })
+      if (queueOffset >= queue.minOffset) findings.add(kind, text)
     }
     if (!isDrained) return
     const miss = (message: Message, queue: Queue, queueOffset: number): void => {
@@ -212,7 +203,7 @@ export class GroupChecker {
     message: Message,
     producer: number,
     { queue, queueOffset }: { readonly queue: Queue; readonly queueOffset: number },
-    { latest, deliveredTo, furthest }: Progress,
+    { latest, deliveredTo }: Progress,
   ): void {
     const { group, order } = this.#subscription
     if (order === 'none') return
@@ -225,8 +216,7 @@ export class GroupChecker {
     if (this.#late.length >= MAX_LATE_DELIVERIES) return
     const before = isReordered ? messages.nameOf(later) : `queueOffset ${deliveredTo - 1}`
     const text = `${group} received ${before} before ${messages.nameOf(message)} at ${positionText(queue, queueOffset)}`
-    const period = messages.storageOf(isReordered ? later : furthest)
     const kind = isReordered ? 'reordered' : 'skipped'
-    this.#late.push({ kind, period, message, queue, queueOffset, isInQueueOrder, text })
+    this.#late.push({ kind, message, queue, queueOffset, isInQueueOrder, text })
   }
 }

@@ -16,8 +16,7 @@ import { excessOf, type LossBound, lossBound, type RoundLoss, roundLosses } from
 import { type Check, resultOf } from './verdict.ts'
 
 /** The counts are null if the topic could not be read back. */
-export interface Round
-  extends Omit<ObservedRound, 'startMs' | 'endMs' | 'struckMs' | 'lastTerm' | 'clockOffset' | 'reusesOffsets'> {
+export interface Round extends Omit<ObservedRound, 'startMs' | 'endMs' | 'struckMs' | 'lastTerm' | 'clockOffset'> {
   /** The times of the fault and of the end of the round, since the start of the load. */
   readonly atMs: number
   readonly untilMs: number
@@ -117,7 +116,7 @@ export function allowedLosses(faults: readonly GroupFaults[], bodyBytes: number)
     const originMs = (offset.minMs + offset.maxMs) / 2
     const within = { fromMs: startMs - bound.ms, untilMs: endMs }
     const skewMs = offset.maxMs - originMs + CLOCK_DRIFT_MS
-    const translation = { bodyBytes, originMs, within, skewMs, reusesOffsets: rounds.some((one) => one.reusesOffsets) }
+    const translation = { bodyBytes, originMs, within, skewMs }
     return declared.flatMap((loss) =>
       allowedLossOf({ ...loss, isUnclean: loss.isUnclean && losesCommitted }, translation),
     )
@@ -177,15 +176,7 @@ export function judgeRounds(
     const excess =
       loss === undefined || loss.lost === 0 ? [] : bound.ms === 0 ? [`${loss.lost}`] : excessOf(bound, loss)
     return episode.rounds.map(
-      ({
-        startMs: _startMs,
-        endMs,
-        struckMs,
-        lastTerm: _lastTerm,
-        clockOffset: _clockOffset,
-        reusesOffsets: _reuses,
-        ...round
-      }): Round => ({
+      ({ startMs: _startMs, endMs, struckMs, lastTerm: _lastTerm, clockOffset: _clockOffset, ...round }): Round => ({
         ...round,
         atMs: Math.round(struckMs - deps.startMs),
         untilMs: Math.round(endMs - deps.startMs),

@@ -45,9 +45,6 @@ const loss = (maxBytes: number, includesCommitted = false) => ({
   allowedLosses: [between(0, 0, Math.floor(maxBytes / 100), includesCommitted)],
 })
 
-const reusing = ({ allowedLosses }: { readonly allowedLosses: readonly AllowedLoss[] }) => ({
-  allowedLosses: allowedLosses.map((one) => ({ reusesOffsets: true, ...one })),
-})
 /** Where the queue continues after a recovery. */
 const BASE = 3e12
 
@@ -138,15 +135,15 @@ describe('a declared loss', () => {
     ['the loss of a consumed message', ['changed', 'skipped'], consumed, loss(200)],
     [
       'a successor that the consumer of a lost committed message misses',
-      ['skipped'],
+      ['changed', 'skipped'],
       consumed,
-      reusing(loss(200, true)),
+      loss(200, true),
     ],
     [
       'the loss of a consumed message if it includes committed entries',
       [],
-      [...failover, deliver(0), deliver(1), deliver(3, 1), read(0), read(3, 1)],
-      reusing(loss(200, true)),
+      [subscribe('queue'), ...stored(1), ack(1), deliver(0), deliver(1)],
+      loss(200, true),
     ],
     [
       'a surviving message that was not delivered',
@@ -190,7 +187,7 @@ const within = (...allowedLosses: AllowedLoss[]) => ({ allowedLosses })
 
 describe('the interval of a declared loss', () => {
   const lostAt = (...timesMs: number[]) => timesMs.map((atMs, n) => at(atMs, ack(n)))
-  const powerLoss = reusing(within(between(100, 200, 9, true)))
+  const powerLoss = within(between(100, 200, 9, true))
   /** A consumer has received a message that is then replaced. */
   const replacedAt = (atMs: number) => [
     subscribe(),
@@ -217,9 +214,9 @@ describe('the interval of a declared loss', () => {
       within(between(100, 200, 2), between(300, 400, 9)),
     ],
     ['two that overlap and are both full', [], lostAt(150, 250), within(between(100, 300, 1), between(100, 200, 1))],
-    ['a consumed message that is replaced in it', [], replacedAt(150), powerLoss],
-    ['a consumed message that is replaced before it', ['changed'], replacedAt(99), powerLoss],
-    ['a consumed message that is replaced after it', ['changed'], replacedAt(201), powerLoss],
+    ['a consumed message that is replaced in it', ['changed'], replacedAt(150), powerLoss],
+    ['a consumed message that disappears in it', [], replacedAt(150).slice(0, 3), powerLoss],
+    ['a consumed message that disappears before it', ['changed'], replacedAt(99).slice(0, 3), powerLoss],
     ['a consumed message that disappears after it', ['changed'], replacedAt(201).slice(0, 3), powerLoss],
     ['an offset that was committed in it and goes back', [], undoneAt(150), powerLoss],
     ['an offset that was committed before it and goes back', ['regressed'], undoneAt(99), powerLoss],
@@ -227,7 +224,7 @@ describe('the interval of a declared loss', () => {
     ['an offset that was reached in it, committed after it and ignored', [], reachedAt(150, undoneAt(202)), powerLoss],
     [
       'a message that a consumer misses at the position of a lost one',
-      ['skipped'],
+      ['changed', 'skipped'],
       [...replacedAt(150).slice(0, 4), at(300, read(1, 0))],
       powerLoss,
     ],
@@ -298,9 +295,9 @@ describe('live consumers', () => {
     ],
     [
       'a message that is missed where a power loss removed one of another run',
-      ['skipped'],
+      ['changed', 'skipped'],
       [subscribe(), passed(0), ...stored(2), deliver(1)],
-      reusing(loss(100, true)),
+      loss(100, true),
     ],
     [
       'a message in the place of one of another run',
@@ -363,15 +360,18 @@ test('tracks verified, lost and duplicated messages while the load runs', () => 
 })
 
 test('counts what a power loss excuses, so that verify reports it', async () => {
-  const events = [subscribe(), passed(0), unflushedCommit(1), commit(0, true), ...stored(2), deliver(0), deliver(1)]
-  const report = await check(events, reusing(loss(100, true)))
-  expect(report).toMatchObject({ findings: [], excused: { changed: 1, skipped: 0, regressed: 1 } })
+  const events = [subscribe(), unflushedCommit(1), commit(0, true), ...stored(2), deliver(0), deliver(1)]
+  const report = await check(events, loss(100, true))
+  expect(report).toMatchObject({ findings: [], excused: { regressed: 1 } })
   const evidence = { silentBrokers: [], nodes: 3, missingNodes: 0, readError: null }
   const { safety } = judge({ ...evidence, report, sends: { acknowledged: 2, unacknowledged: 0 } })
   expect(safety.status).toBe('passed')
-  expect(safety.checks.find(({ name }) => name === 'overwritten')).toMatchObject({ found: '1', result: 'reported' })
+  expect(safety.checks.find(({ name }) => name === 'offset regressions')).toMatchObject({
+    found: '1',
+    result: 'reported',
+  })
   expect(excusedText(report.excused)).toBe(
-    ' Consumers noticed the loss too, as the report explains: 1 overwritten, 1 offset regressions.',
+    ' Consumers noticed the loss too, as the report explains: 1 offset regressions.',
   )
   expect(excusedText((await check(events)).excused)).toBe('')
 })

@@ -19,7 +19,6 @@ export const observedRound = (
   struckMs: startMs,
   lastTerm,
   clockOffset: { minMs: GROUP_AHEAD_MS - 5, maxMs: GROUP_AHEAD_MS + 5 },
-  reusesOffsets: false,
   endMs: startMs + 1_000,
   nodes: ['n0'],
   newLeader: null,
