@@ -4,7 +4,7 @@ import { ForwardedSession } from '../../src/broker/foundation/api/context.ts'
 import { encodeCall } from '../../src/broker/foundation/forwarding/call-codec.ts'
 import { FORWARD_METHOD } from '../../src/broker/foundation/forwarding/forwarder.ts'
 import { encodePeerFrame, PEER_FORMAT_VERSION, PeerFrameKind } from '../../src/broker/foundation/peers/peer-wire.ts'
-import { remotingRequest } from '../../src/gateway/remoting/peer-requests.ts'
+import { checkRemotingRequest } from '../../src/gateway/remoting/peer-requests.ts'
 import type { Random } from '../../src/lib/prng.ts'
 import { chance, edgeNumbers, mutateBytes, mutateValue, pick } from './mutations.ts'
 
@@ -61,7 +61,7 @@ export function peerConversation(random: Random, to: string, members: readonly s
       body: Buffer.alloc(0),
     }
     const context = { principal: { username: 'admin' }, session: new ForwardedSession('127.0.0.1', 1) }
-    return encodeCall(remotingRequest, context, chance(random, 0.6) ? request : mutateValue(random, request), {
+    return encodeCall(checkRemotingRequest, context, chance(random, 0.6) ? request : mutateValue(random, request), {
       timeoutMs: 1_000,
     })
   }

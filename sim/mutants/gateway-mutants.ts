@@ -19,7 +19,7 @@ export const gatewayMutants: readonly Mutant[] = [
     name: 'remoting drops the send id of a retry',
     seed: 1,
     file: 'gateway/remoting/bindings/produce',
-    find: 'sendId: header.sendId ?? sendId',
+    find: 'sendId: header.sendId',
     replace: 'sendId: undefined',
     scope: 'node',
     reference: 'deduplication.md: the retry of a send is stored once',

@@ -19,7 +19,7 @@ import {
   PeerFrameSplitter,
 } from '../../src/broker/foundation/peers/peer-wire.ts'
 import { decodeFixed, encodeFixed } from '../../src/broker/foundation/peers/raft-layout.ts'
-import { remotingRequest, checkRemotingRequest } from '../../src/gateway/remoting/peer-requests.ts'
+import { checkRemotingRequest } from '../../src/gateway/remoting/peer-requests.ts'
 import { present } from '../../src/lib/assert.ts'
 import { describe, type Description, isObject } from '../../src/lib/guards.ts'
 import { isMessage } from '../../src/raft/protocol/message-guards.ts'
@@ -43,7 +43,6 @@ export interface PeerFixtures {
 export const allOperations: ReadonlyMap<string, Operation> = new Map<string, Operation>([
   ...operationsByName,
   [proposeCommand.name, proposeCommand],
-  [remotingRequest.name, remotingRequest],
   [checkRemotingRequest.name, checkRemotingRequest],
 ])
 
@@ -353,10 +352,9 @@ export async function writePeerFixtures(
   }
 }
 
-/** An archive has a sample of all that its release accepts. 0.4.0 accepts these, but never sends them. */
-const NEVER_SENT: Readonly<Record<string, RegExp>> = { mqttUpdate: /"kind":"advance"/, readFencedPending: /"copied":/ }
-const isSent = ({ name, request }: PeerFixtures['calls'][number]): boolean =>
-  NEVER_SENT[name]?.test(JSON.stringify(request)) !== true
+/** An archive has a sample of all that its release accepts. 0.5.0 serves these to its predecessor, but calls neither. */
+const NEVER_CALLED: ReadonlySet<string> = new Set(['remotingRequest', 'getStuckQueues'])
+const isCalled = ({ name }: { readonly name: string }): boolean => !NEVER_CALLED.has(name)
 
 export function verifyPeerFrames({ handshake, raft, calls, outcomes }: PeerFixtures): void {
   const proofs = proofsOf(handshake[0], handshake[1])
@@ -372,13 +370,13 @@ export function verifyPeerFrames({ handshake, raft, calls, outcomes }: PeerFixtu
     expect([isMessage(decoded), decoded]).toEqual([true, message])
     expect(encodeRaft(message), message.type).toEqual(frame)
   }
-  for (const { name, bytes, request } of calls.filter(isSent)) {
+  for (const { name, bytes, request } of calls.filter(isCalled)) {
     expect(
       decodeCall(bytes, (one) => allOperations.get(one)),
       name,
     ).toMatchObject({ operation: { name }, request, principal: context.principal })
   }
-  for (const { name, bytes, result } of outcomes) {
+  for (const { name, bytes, result } of outcomes.filter(isCalled)) {
     // A body of several buffers arrives as one.
     const body: unknown = isObject(result) ? result['body'] : undefined
     const isSplit = Array.isArray(body) && body.every((part) => Buffer.isBuffer(part))
@@ -396,14 +394,7 @@ function outlineOf(frame: Buffer): object {
   return { kind, id, error, type: typeof meta, fields, outcome }
 }
 
-/** The archive of level 4 lacks a field of this request that 0.4.0 always sends. */
-function completed(request: Buffer): Buffer {
-  const { kind, meta: head } = decode(request)
-  if (!isObject(head) || head['method'] !== 'pulls.resetTarget' || !isObject(head['meta'])) return request
-  return encode(kind, { ...head, meta: { from: puller, ...head['meta'] } })
-}
-
 export async function verifyPeerServices(node: Node, { handshake, requests, responses }: PeerFixtures): Promise<void> {
-  const current = await exchange(node, present(handshake[0], 'a hello'), requests.map(completed))
+  const current = await exchange(node, present(handshake[0], 'a hello'), requests)
   expect(current.responses.map(outlineOf)).toMatchObject(responses.map(outlineOf))
 }

@@ -12,7 +12,7 @@ import { Forwarder } from '../../src/broker/foundation/forwarding/forwarder.ts'
 import { Retrier } from '../../src/broker/foundation/forwarding/retrier.ts'
 import { LeaderLocator } from '../../src/broker/foundation/group/leader-locator.ts'
 import type { ServiceHandler } from '../../src/broker/foundation/peers/service-handlers.ts'
-import { remotingRequest, checkRemotingRequest } from '../../src/gateway/remoting/peer-requests.ts'
+import { checkRemotingRequest } from '../../src/gateway/remoting/peer-requests.ts'
 import { RequestDispatcher } from '../../src/gateway/remoting/request-dispatcher.ts'
 import type { Clock } from '../../src/lib/clock.ts'
 import type { WorkLimits } from '../../src/lib/fair-shares.ts'
@@ -81,7 +81,7 @@ export interface ForwardingOptions {
 }
 
 const find = (name: string): Operation | undefined =>
-  [remotingRequest, checkRemotingRequest].find((one) => one.name === name) ?? operationsByName.get(name)
+  name === checkRemotingRequest.name ? checkRemotingRequest : operationsByName.get(name)
 
 export function forwardingNode({
   clock = new ManualClock(),

@@ -5,7 +5,7 @@
 import { busy } from '../../broker/foundation/replication/proposal-outcomes.ts'
 import type { UnknownOutcomes } from '../../broker/messaging/produce/unknown-outcomes.ts'
 import { OVERDUE } from '../../net/input-wait.ts'
-import type { Call } from '../../remoting/route.ts'
+import type { Call, Reply } from '../../remoting/route.ts'
 import { errorReply } from './bindings/response-codes.ts'
 import { bindingOf } from './routes.ts'
 
@@ -19,21 +19,16 @@ export function refuseOverdue(call: Call, outcomes?: UnknownOutcomes): boolean {
   if (inputWait === undefined || !(call.arrival?.hasWaited ? inputWait.isBehind : inputWait.needsTimestamp)) {
     return false
   }
-  const bornMs = sendBornMs(call)
+  // Nobody waits for a one-way send, and a request without a body is a probe or is rejected anyway.
+  const bornMs = call.oneway || call.body.length === 0 ? undefined : bindingOf(call.code)?.bornMs?.(call)
   if (bornMs === undefined || !inputWait.isOverdue(bornMs)) return false
-  const isKnown = outcomes === undefined || outcomes.isEmpty
-  call.respond(isKnown ? overdueReply : errorReply(outcomes.errorFor(...sentMessageOf(call.fields), overdue)))
+  call.respond(outcomes === undefined || outcomes.isEmpty ? overdueReply : replyTo(call, outcomes))
   call.release?.()
   return true
 }
 
-/** The client's timestamp of a send whose response it waits for. Undefined for any other request. */
-export function sendBornMs(request: Pick<Call, 'code' | 'oneway' | 'fields' | 'body'>): number | undefined {
-  // A request without a body is a probe, or is rejected anyway.
-  return request.oneway || request.body.length === 0 ? undefined : bindingOf(request.code)?.bornMs?.(request)
-}
-
 /** `b` and `i` are the names in the short header. */
-export function sentMessageOf(fields: Call['fields']): [topic: string, properties: string] {
-  return [fields.get('b') ?? fields.get('topic') ?? '', fields.get('i') ?? fields.get('properties') ?? '']
+function replyTo({ fields }: Call, outcomes: UnknownOutcomes): Reply {
+  const topic = fields.get('b') ?? fields.get('topic') ?? ''
+  return errorReply(outcomes.errorFor(topic, fields.get('i') ?? fields.get('properties') ?? '', overdue))
 }

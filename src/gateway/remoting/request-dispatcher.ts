@@ -12,11 +12,13 @@ import {
 } from '../../broker/foundation/api/operation.ts'
 import type { Forwarder } from '../../broker/foundation/forwarding/forwarder.ts'
 import type { Retrier } from '../../broker/foundation/forwarding/retrier.ts'
+import { notLeader } from '../../broker/foundation/replication/proposal-outcomes.ts'
 import type { UnknownOutcomes } from '../../broker/messaging/produce/unknown-outcomes.ts'
 import { repeatsAfterGoAway } from '../../domain/client-versions.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { isRelayCode, ResponseCode, RequestCode } from '../../remoting/codes.ts'
+import { Fields } from '../../remoting/fields.ts'
 import { type Reply, Router, type Call, type Route, retainedBytes } from '../../remoting/route.ts'
 import type { ClientTap } from '../routing/client-tap.ts'
 import type { AccessCheck } from './access-check.ts'
@@ -31,11 +33,11 @@ import {
 import type { Leadership } from '../../broker/foundation/replication/leadership.ts'
 import { allowsStale, STALE } from '../../remoting/stale-reads.ts'
 import { errorReplies, errorReply } from './bindings/response-codes.ts'
-import { ForwardedOrigin, sessionOf } from './bindings/session.ts'
+import { sessionOf } from './bindings/session.ts'
 import { withClientFallbacks } from './client-fallbacks.ts'
 import { LiteNotifier } from './lite-notifier.ts'
 import { refuseOverdue } from './overdue-sends.ts'
-import { checkRemotingRequest, remotingRequest, requestOf, serveRequests } from './peer-requests.ts'
+import { checkRemotingRequest, requestOf } from './peer-requests.ts'
 import { brokerRoutes, policyOf } from './routes.ts'
 import { callThrough, tappedCall } from './tapped-call.ts'
 import { unsupportedReason } from './unsupported-requests.ts'
@@ -45,7 +47,7 @@ export interface RequestDispatcherDeps extends Pick<RouteDeps, 'identity' | 'log
   readonly options: RouteDeps['options'] & { readonly stableAddress?: unknown; readonly proposalTimeoutMs: number }
   readonly controlsAccess: boolean
   readonly leadership: LeadershipState & Partial<Pick<Leadership, 'isLeaderless'>>
-  readonly forwarder: Pick<Forwarder, 'call' | 'execute' | 'forward' | 'here' | 'serve'>
+  readonly forwarder: Pick<Forwarder, 'call' | 'execute' | 'forward' | 'serve'>
   readonly retrier: Pick<Retrier, 'run'>
   /** Called for each send that is refused as overdue. */
   readonly onOverdue?: (client: string) => void
@@ -75,7 +77,6 @@ const UNVERIFIED: Reply = {
   code: ResponseCode.SERVICE_NOT_AVAILABLE,
   remark: 'this node is behind its group, and no leader has verified the credentials; use another node',
 }
-const NOT_LEADER: Reply = { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'this node is not the leader' }
 const STOPPING: Reply = { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'this node is stopping' }
 const GO_AWAY: Reply = { ...STOPPING, code: ResponseCode.GO_AWAY }
 
@@ -124,10 +125,10 @@ export class RequestDispatcher {
         return true
       },
     })
-    serveRequests(deps.forwarder, remotingRequest, (call) => this.#dispatch(call))
-    serveRequests(deps.forwarder, checkRemotingRequest, (call) => {
-      const { isReady, isReadOnly } = deps.leadership
-      call.respond(isReady || isReadOnly ? (this.#access?.precheck(call) ?? SUCCESS) : NOT_LEADER)
+    deps.forwarder.serve(checkRemotingRequest, ({ session }, { code, language, version, fields, body }, done) => {
+      if (!deps.leadership.isReady && !deps.leadership.isReadOnly) return done(notLeader('this node is not the leader'))
+      const frame = { code, language, version, fields: Fields.ofRecord(fields), body, connection: session }
+      done(undefined, this.#access?.precheck(frame) ?? SUCCESS)
     })
   }
 
@@ -177,7 +178,6 @@ export class RequestDispatcher {
     done: Callback<Result>,
   ): void {
     const { forwarder } = this.#deps
-    if (context.session.isForwarded) return forwarder.here.call(operation, context, request, done)
     const settle: typeof done = (...outcome) => {
       const [error] = outcome
       if (error === undefined || !this.#mayLeaderServe(operation, error)) done(...outcome)
@@ -250,8 +250,7 @@ export class RequestDispatcher {
   }
 
   #stopping(call: Call): Reply {
-    const canMove = this.#deps.options.stableAddress !== undefined && !(call.connection instanceof ForwardedOrigin)
-    return canMove && repeatsAfterGoAway(call) ? GO_AWAY : STOPPING
+    return this.#deps.options.stableAddress !== undefined && repeatsAfterGoAway(call) ? GO_AWAY : STOPPING
   }
 
   /**
@@ -289,8 +288,7 @@ export class RequestDispatcher {
       this.#dispatch(call)
       this.#checkedCall = undefined
     }
-    if (call.connection instanceof ForwardedOrigin) call.respond(NOT_LEADER)
-    else if (!isKnownUser || !refuseExcessConnection(call)) {
+    if (!isKnownUser || !refuseExcessConnection(call)) {
       call.hold()
       const context = {
         principal: { username: isKnownUser ? usernameOf(call) : '' },

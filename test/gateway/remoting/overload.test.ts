@@ -9,7 +9,6 @@ import { decodeOutcome, encodeCall } from '../../../src/broker/foundation/forwar
 import { outcomeUnknown } from '../../../src/broker/foundation/replication/proposal-outcomes.ts'
 import { produceOperations } from '../../../src/broker/messaging/produce/operations.ts'
 import { UnknownOutcomes } from '../../../src/broker/messaging/produce/unknown-outcomes.ts'
-import { remotingRequest } from '../../../src/gateway/remoting/peer-requests.ts'
 import { RelayServer } from '../../../src/gateway/routing/relay-server.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
 import { InputWait, InputWaits } from '../../../src/net/input-wait.ts'
@@ -107,26 +106,15 @@ test('executes other requests, and one-way sends, however long they have waited'
 })
 
 test('refuses overdue sends that another node has forwarded', async () => {
-  const { clock, node, handled, inputWait, requestOf } = leader()
-  const forward = (code: number) =>
-    node.receive(remotingRequest, { isChecked: true, sendId: undefined, ...requestOf(code, 900) }, inputWait)
-  expect((await forward(SEND_MESSAGE_V2))[0]).toMatchObject({ code: 'BROKER_BUSY' })
-  await forward(PULL_MESSAGE)
-  expect(handled).toEqual(['pull'])
+  const { clock, node, inputWait } = leader()
   const send = { topic: 'T', queueId: 0, body, bornMs: clock.nowMs() - 900 }
   expect((await node.receive(produceOperations.send, send, inputWait))[0]).toMatchObject({ code: 'BROKER_BUSY' })
 })
 
 test('does not say that a forwarded retry of a send with an unknown outcome was not stored', async () => {
-  const { clock, node, inputWait, requestOf } = leader()
-  const properties = withId('unknown')
-  const request = { isChecked: true, sendId: undefined, ...requestOf(SEND_MESSAGE_V2, 900) }
-  const fields = { i: properties, ...request.fields }
-  const send = { topic: 'T', queueId: 0, body, properties, bornMs: clock.nowMs() - 900 }
-  expect([
-    errorCode((await node.receive(remotingRequest, { ...request, fields }, inputWait))[0]),
-    errorCode((await node.receive(produceOperations.send, send, inputWait))[0]),
-  ]).toEqual(['BROKER_OUTCOME_UNKNOWN', 'BROKER_OUTCOME_UNKNOWN'])
+  const { clock, node, inputWait } = leader()
+  const send = { topic: 'T', queueId: 0, body, properties: withId('unknown'), bornMs: clock.nowMs() - 900 }
+  expect(errorCode((await node.receive(produceOperations.send, send, inputWait))[0])).toBe('BROKER_OUTCOME_UNKNOWN')
 })
 
 /** A proxy of that leader. `send` returns the code of the outcome. */

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { remotingRequest } from '../../../src/gateway/remoting/peer-requests.ts'
+import { checkRemotingRequest } from '../../../src/gateway/remoting/peer-requests.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { Fields } from '../../../src/remoting/fields.ts'
 import { brokerError } from '../../../src/broker/foundation/common/errors.ts'
@@ -46,7 +46,7 @@ function createNode({
   }
   const fromPeer = async (isChecked = false): Promise<unknown> => {
     const head = { code: LEADER_REQUEST, language: 0, version: 479, oneway: false, fields: COMMON_FIELDS }
-    return (await receive(remotingRequest, { ...head, body: Buffer.alloc(0), isChecked }))[1]
+    return (await receive(checkRemotingRequest, { ...head, body: Buffer.alloc(0), isChecked }))[1]
   }
   return { clock, state, forwarded, open, dispatch, fromPeer, receive }
 }
@@ -125,14 +125,14 @@ test('a request that waited for recovery is checked afterwards', () => {
   expect(waited).toEqual([rejection])
 })
 
-test('a leader checks a request from the previous release even if the peer did, because the peer may have an old password', async () => {
+test('a leader checks a request even if the peer says that it did, because the peer may have an old password', async () => {
   const { open, fromPeer, state } = createNode({ isLeader: true })
   open()
   expect(await fromPeer()).toMatchObject(rejection)
   expect(state.checks).toBe(1)
   expect(await fromPeer(true)).toMatchObject(rejection)
   state.isKnown = true
-  expect(await fromPeer(true)).toMatchObject(success)
+  expect(await fromPeer(true)).toEqual(allowed)
 })
 
 test.each([LEADER_REQUEST, RequestCode.PULL_MESSAGE, RequestCode.QUERY_MESSAGE])(

@@ -35,7 +35,7 @@ const TRANSACTION_OUTCOMES: ReadonlyMap<number, RequestOf<typeof transactionOper
     [SysFlag.transactionRollback, 'rollback'],
   ] as const)
 
-function decodeSend(header: SendMessageRequestHeader, { body, sendId }: RequestFrame): SendRequest {
+function decodeSend(header: SendMessageRequestHeader, { body }: RequestFrame): SendRequest {
   return {
     topic: header.topic,
     queueId: header.queueId,
@@ -52,7 +52,7 @@ function decodeSend(header: SendMessageRequestHeader, { body, sendId }: RequestF
     producerGroup: header.producerGroup,
     defaultTopic: header.defaultTopic,
     defaultTopicQueueNums: header.defaultTopicQueueNums,
-    sendId: header.sendId ?? sendId,
+    sendId: header.sendId,
   }
 }
 

@@ -7,20 +7,17 @@ import {
   type ClientEvent,
   type ClientQuery,
   type ClientReply,
-  ForwardedSession,
 } from '../../../broker/foundation/api/context.ts'
 import { brokerError } from '../../../broker/foundation/common/errors.ts'
 import { LanguageCode } from '../../../domain/client-versions.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import { GetConsumerStatusBody, ResetOffsetBodyForC, ResetOffsetBody } from '../../../remoting/bodies/queue.ts'
 import { RequestCode } from '../../../remoting/codes.ts'
-import type { OnResponse } from '../../../remoting/invocations.ts'
 import type { Origin, Request } from '../../../remoting/route.ts'
 
 const sessions = new WeakMap<Origin, ClientSession>()
 
 export function sessionOf(connection: Origin): ClientSession {
-  if (connection instanceof ForwardedOrigin) return connection
   let session = sessions.get(connection)
   if (session === undefined) {
     session = new RemotingSession(connection)
@@ -66,23 +63,6 @@ class RemotingSession implements ClientSession {
     const offsets =
       query.kind === 'offsets' && body.length > 0 ? GetConsumerStatusBody.decode(body).messageQueueTable : undefined
     return { status: code, message: remark, fields: fields.toRecord(), body, offsets }
-  }
-}
-
-/** The origin of a request that another node forwarded. It is its own session. */
-export class ForwardedOrigin extends ForwardedSession implements Origin {
-  readonly localAddress = ''
-
-  invoke(): Promise<never> {
-    return this.query()
-  }
-
-  invokeCallback(_request: Request, _timeoutMs: number, done: OnResponse): void {
-    done(brokerError('BROKER_CONSUMER_OFFLINE', 'the client is connected to another node'), undefined)
-  }
-
-  invokeOneway(): boolean {
-    return false
   }
 }
 

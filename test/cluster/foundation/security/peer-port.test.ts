@@ -8,7 +8,7 @@ import { ForwardedSession } from '../../../../src/broker/foundation/api/context.
 import { decodeOutcome, encodeCall } from '../../../../src/broker/foundation/forwarding/call-codec.ts'
 import { proposeCommand } from '../../../../src/broker/foundation/forwarding/forwarded-commands.ts'
 import { FORWARD_METHOD } from '../../../../src/broker/foundation/forwarding/forwarder.ts'
-import { remotingRequest } from '../../../../src/gateway/remoting/peer-requests.ts'
+import { checkRemotingRequest } from '../../../../src/gateway/remoting/peer-requests.ts'
 import { startBroker } from '../../../../src/server/main.ts'
 import { readBrokerOptions } from '../../../../src/broker/foundation/config/options.ts'
 import { helloOf, type LinkKind } from '../../../../src/broker/foundation/peers/peer-handshake.ts'
@@ -127,7 +127,7 @@ test('rejects peers without the secret, bounds their buffers and still admits ne
     oneway: false,
   }
   const forged = encodeCall(
-    remotingRequest,
+    checkRemotingRequest,
     context,
     { ...head, fields: { AccessKey: 'root' }, body: Buffer.alloc(0), isChecked: true },
     { timeoutMs: 1_000 },

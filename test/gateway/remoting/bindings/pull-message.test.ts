@@ -6,7 +6,7 @@ import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.t
 import { FakeOrigin, type Harness, pullHeader, sendHeader, type TestReply } from './harness.ts'
 import { withTopic } from './topic-harness.ts'
 import { LanguageCode } from '../../../../src/domain/client-versions.ts'
-import { ForwardedOrigin } from '../../../../src/gateway/remoting/bindings/session.ts'
+import { sessionOf } from '../../../../src/gateway/remoting/bindings/session.ts'
 
 async function withMessages(
   count: number,
@@ -278,7 +278,8 @@ describe('a pull without available messages', () => {
 
   test('completes before the forwarding timeout if it was forwarded', async () => {
     const harness = await withMessages(1)
-    const origin = new ForwardedOrigin('10.0.0.7', 40_001)
+    const origin = new FakeOrigin()
+    Object.assign(sessionOf(origin), { isForwarded: true })
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }), '', { origin })
     harness.clock.advance(2_000)
     expect(replies[0]?.code).toBe(19)
