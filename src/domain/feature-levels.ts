@@ -21,14 +21,6 @@ export const LEVEL_OF = {
   packedTimers: 4,
   /** Peers exchange checked frames. It depends on the level that both builds support, and not on that of the group. */
   checkedFrames: 5,
-  /** A change of an ordered or lite message's invisible time stores its duration. */
-  invisibleDurations: 5,
-  /** A half message names the user who sent it. */
-  transactionUsers: 5,
-  /** A setting records whether its value is the built-in one. */
-  settingOrigins: 5,
-  /** The positions of the members of broadcasting groups have a table. */
-  broadcastMembers: 5,
   /** A topic or consumer group is claimed by the first namespace that uses it. */
   namespaceClaims: 5,
   /** A queue offset is never used twice: a queue skips ahead after a recovery, and a recreated one continues. */

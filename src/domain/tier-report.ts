@@ -12,7 +12,6 @@ export type StoreAccess = Guarded<typeof StoreAccess>
 export const ACTIVITIES = ['upload', 'read', 'verification', 'cleanup'] as const
 export type Activity = (typeof ACTIVITIES)[number]
 
-/** A failed verification is reported as `upload`, because the tools of 0.4.0 reject a report with that activity. */
 const Failure = shape({ activity: literal(...ACTIVITIES), reason: isString })
 export type Failure = Guarded<typeof Failure>
 

@@ -357,7 +357,6 @@ export class BrokerNode implements RunningBroker {
       tables,
       definesUsers: () => cluster.isMetadataGroup || cluster.metadataGroup === undefined,
       acceptsAnyNode: this.#parts.acceptsAnyNode,
-      isSupported: () => [...replicated.byName.values()].every((table) => table.unsupported?.() === undefined),
       commonLevel: () => Math.min(...membersOf(core.replica.status().members).map(levelOf)),
       proposals: core.proposals,
       leadership,

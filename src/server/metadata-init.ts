@@ -1,8 +1,7 @@
 /**
- * Sets the feature level of a new group, raises that of an old one to the minimum, and creates the system topics and
- * initial users. Every new leader adds whatever is missing or outdated, which also covers configuration changes.
+ * Sets the feature level of a new group, and creates the system topics and initial users. Every new leader adds
+ * whatever is missing or outdated, which also covers configuration changes.
  */
-import { MINIMUM_LEVEL } from '../domain/feature-levels.ts'
 import type { Tables } from '../broker/features.ts'
 import { featureLevelCommands } from '../broker/foundation/metadata/feature-level.ts'
 import type { Clock } from '../lib/clock.ts'
@@ -24,8 +23,6 @@ export interface MetadataInitDeps {
   readonly acceptsAnyNode?: boolean | undefined
   /** The highest feature level that all connected members support. */
   readonly commonLevel: () => number
-  /** False if the tables hold data that only an earlier release can serve (`ReplicatedTable.unsupported`). */
-  readonly isSupported: () => boolean
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly clock: Pick<Clock, 'after'>
@@ -87,7 +84,8 @@ export class MetadataInit {
         ...users.map((user) => userCommands.create({ ...user, userType: 'Super', userStatus: 'enable' }, true)),
       )
     } else if (users.length > 0) log.warn({ users: users.map(({ username }) => username) }, obstacle)
-    missing.unshift(...this.#levelCommands())
+    // A new group has no earlier build to return to, so it starts at the highest level that all members support.
+    if (!tables.featureLevel.isInitialized) missing.unshift(featureLevelCommands.initialize(this.#deps.commonLevel()))
     if (missing.length === 0) return this.#finish()
     const { term } = leadership
     const isStillLeader = (): boolean => leadership.isReady && leadership.term === term
@@ -102,18 +100,6 @@ export class MetadataInit {
         })
       },
     )
-  }
-
-  #levelCommands(): Command[] {
-    const { tables, commonLevel, isSupported, log } = this.#deps
-    // A new group has no earlier build to return to, so it starts at the highest level that all members support.
-    if (!tables.featureLevel.isInitialized) return [featureLevelCommands.initialize(commonLevel())]
-    // No member needs to be asked, because the handshake refuses those that do not support the minimum. A leader with
-    // unsupported data is about to stop, and must leave the group at a level that the earlier release still opens.
-    const { current } = tables.featureLevel
-    if (current >= MINIMUM_LEVEL || !isSupported()) return []
-    log.info({ from: current, to: MINIMUM_LEVEL }, 'raising the feature level to the lowest that this release writes')
-    return [featureLevelCommands.finalize(MINIMUM_LEVEL)]
   }
 
   #finish(): void {

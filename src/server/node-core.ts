@@ -19,6 +19,7 @@ import type { NodeState } from './node-state.ts'
 import { Members } from '../broker/foundation/group/members.ts'
 import { configuredPeerAddresses } from '../broker/foundation/peers/peer-addresses.ts'
 import { configuredMembership, proposalOptionsOf, raftConfigOf, slaveAckOptionsOf } from './core-options.ts'
+import { keepMinimumLevel } from './minimum-level.ts'
 import type { NodeNetwork } from './node-network.ts'
 import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import type { Draft } from '../broker/foundation/replication/proposal-flight.ts'
@@ -112,6 +113,14 @@ export class NodeCore {
       // have proposals in flight.
       if (!leadership.isReady) this.counters.clear()
       this.#local.roleChanged()
+    })
+    keepMinimumLevel({
+      featureLevel: deps.replicated.tables.featureLevel,
+      isSupported: () => deps.replicated.byName.values().every((table) => table.unsupported?.() === undefined),
+      proposals: this.#local,
+      leadership,
+      clock,
+      log,
     })
   }
 

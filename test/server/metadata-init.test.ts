@@ -17,7 +17,6 @@ test('a new leader updates the system topics to match a changed configuration', 
     const deps = { tables, proposals: log, leadership, clock, log: silentLog, options, done() {} }
     const init = new MetadataInit({
       definesUsers: () => true,
-      isSupported: () => true,
       commonLevel: () => LATEST_LEVEL,
       ...deps,
     })

@@ -2,7 +2,6 @@
 import { describe, expect, test } from 'vitest'
 import { Sites, STANDBY } from '../../sim/mirror/sites.ts'
 import { senderTo } from '../../sim/cluster/row-kinds.ts'
-import type { Cluster } from '../../sim/node/cluster.ts'
 import { callAsGateway } from '../../sim/node/features/gateway-call.ts'
 import { addressOf, BROKER } from '../../sim/node/machine.ts'
 import { GAP_STEP } from '../../src/domain/queue-gaps.ts'
@@ -11,21 +10,17 @@ import { RequestCode } from '../../src/remoting/codes.ts'
 import { decodeRecords } from '../../src/message/record.ts'
 import { MQTT_TOPIC } from '../../src/message/topic-name.ts'
 import { from, gappedGroup, NEW, numbered, OLD, topic } from './gapped-group.ts'
-import { atLevel, type Header, sendHeader } from './scripted-requests.ts'
+import { type Header, sendHeader } from './scripted-requests.ts'
 import { topic as staticTopic, twoGroups } from './two-groups.ts'
 
 const LOST = numbered('lost', 3)
 /** Longer than a pass of the mirror, even after the source has failed. */
 const PASS_MS = 6_000
 
-async function mirrored(
-  attributes: Record<string, string> = {},
-  { nodes = 1, configure = (_cluster: Cluster) => {} } = {},
-) {
+async function mirrored(attributes: Record<string, string> = {}) {
   const group = await gappedGroup({ reservedHours: 0 })
   const { cluster, host, run, wait } = group
-  const sites = new Sites(cluster, host, nodes)
-  configure(cluster)
+  const sites = new Sites(cluster, host, 1)
   await sites.standbyNamesrv.start()
   const machines = cluster.machinesOf(STANDBY)
   const standby = () => present(cluster.leaderOf(STANDBY), 'a leader')
@@ -46,10 +41,6 @@ async function mirrored(
       await wait(PASS_MS)
     },
   }
-}
-
-const withOlderStandby = (cluster: Cluster): void => {
-  cluster.moreFeaturesOf = ({ brokerName }) => (brokerName === STANDBY ? [atLevel(4)] : [])
 }
 
 describe('a mirror', () => {
@@ -160,21 +151,6 @@ describe('a mirror', () => {
     await put(NEW)
     expect(await copy()).toEqual(from(OLD.length, NEW))
     expect(await progress()).toMatchObject({ problems: [] })
-  })
-
-  test('waits for its own upgrade before it copies a gap', async () => {
-    const { put, recover, start, copy, progress, ask, standby } = await mirrored(
-      {},
-      { nodes: 3, configure: withOlderStandby },
-    )
-    await put(OLD)
-    await start()
-    await recover()
-    const base = await put(NEW)
-    expect(await copy()).toEqual(from(0, OLD))
-    expect(await progress()).toMatchObject({ problems: [{ message: expect.stringContaining('upgrade finalize') }] })
-    await ask('finalizeUpgrade', {}, standby())
-    expect(await copy()).toEqual([...from(0, OLD), ...from(base, NEW)])
   })
 })
 

@@ -1,9 +1,12 @@
 /** A group that an earlier release created, and whose upgrades were never finalized. */
 import { expect, test } from 'vitest'
 import { BROKER } from '../../sim/node/machine.ts'
+import { defineFeature } from '../../src/broker/foundation/api/feature.ts'
+import type { Command } from '../../src/broker/foundation/common/ports.ts'
 import { LATEST_LEVEL, MINIMUM_LEVEL } from '../../src/domain/feature-levels.ts'
 import { present } from '../../src/lib/assert.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
+import { from, gappedGroup, NEW, OLD } from './gapped-group.ts'
 import { atLevel, idleGroup } from './scripted-requests.ts'
 
 test.each([1, 2, 3, 4, 5])('a new leader raises a group at level %i to the minimum, and no further', async (level) => {
@@ -29,4 +32,26 @@ test.each([1, 2, 3, 4, 5])('a new leader raises a group at level %i to the minim
     previousLevel: MINIMUM_LEVEL,
     level: LATEST_LEVEL,
   })
+})
+
+test('the level rises before the leader of a recovery writes anything, and no offset is used again', async () => {
+  const tables: string[] = []
+  const applied = ({ table, op }: Command): void => void tables.push(`${table}.${op}`)
+  const observer = defineFeature({
+    directory: 'management/observer',
+    services: ({ listen }) => ({ observer: listen({ applied }) }),
+  })
+  const { define, put, recover, read, ask } = await gappedGroup({ nodes: 3 }, (cluster) => {
+    cluster.moreFeaturesOf = ({ id }) => (id === 'n0' ? [atLevel(4), observer] : [atLevel(4)])
+  })
+  await define()
+  await put(OLD)
+  expect(await ask('describeUpgrade', {})).toMatchObject({ level: 4 })
+  await recover(() => put(['lost']))
+  const base = await put(NEW)
+  expect(base).toBeGreaterThan(OLD.length + 1)
+  expect(await read()).toEqual([...from(0, OLD), ...from(base, NEW)])
+  const changes = tables.filter((name) => ['featureLevel.finalize', 'recoveries.record'].includes(name))
+  expect(changes).toEqual(['featureLevel.finalize', 'recoveries.record'])
+  expect(tables).toContain('losses.open')
 })

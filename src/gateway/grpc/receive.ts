@@ -258,7 +258,7 @@ export function receiveHandlers(deps: ReceiveDeps) {
     )
     const bodies =
       converting instanceof Promise ? await converting.then((done) => (context.call.closed ? [] : done)) : converting
-    // Messages remain only if the call has ended meanwhile, or the leader has not decompressed them, as 0.4.0 does not.
+    // Messages remain only if the call has ended meanwhile.
     releaseAll(context, popped.slice(bodies.length))
     for (const [at, message] of popped.entries()) {
       const { stored, handle, deliveries } = message

@@ -159,11 +159,7 @@ export class KeyHomes implements Lifecycle, WriteGuard {
           return state === 'unknown' ? `${brokerName} has outdated metadata` : undefined
         } catch (error) {
           if (errorCode(error) === 'RMQ_ASSERTION') throw error
-          // A group of 0.4.0 at feature level 1 cannot answer. It stores any key without asking, so there is no point
-          // in waiting for it.
-          return errorCode(error) === 'BROKER_UNSUPPORTED'
-            ? undefined
-            : `${brokerName} did not respond (${errorMessage(error)})`
+          return `${brokerName} did not respond (${errorMessage(error)})`
         }
       }
       Promise.all(this.#othersWith(topic).map(ask)).then((doubts) => resolve(doubts.find(Boolean) ?? ownDoubt), reject)

@@ -217,9 +217,8 @@ export class MqttServices implements Lifecycle {
     const { username, isResumed, expirySeconds, cursor } = session
     const subscriptions = [...session.subscriptions.values()]
     const inflight = [...session.inflight.values()]
-    const generation = [placements.holderOf('mqtt').epoch, this.#deps.machine.appliedIndex] as const
     const positions = { cursor, end: this.#queue.end, recoveryTerm: this.#recoveryTerm }
-    return { username, isResumed, expirySeconds, subscriptions, inflight, generation, ...positions }
+    return { username, isResumed, expirySeconds, subscriptions, inflight, ...positions }
   }
 
   #update(

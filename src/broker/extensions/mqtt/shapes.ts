@@ -18,7 +18,6 @@ import {
 } from '../../../lib/guards.ts'
 import { PropertyName } from '../../../message/properties.ts'
 import * as field from '../../foundation/api/fields.ts'
-import { Attempt } from '../protocol-state/shapes.ts'
 
 /** MQTT 5 §1.5.4. */
 export const mqttString = stringOf(65_535)
@@ -129,8 +128,6 @@ export const MqttSessionState = shape({
   /** Matching messages before this queue offset are acknowledged or in `inflight`. */
   cursor: isCount,
   inflight: arrayOf(MqttDelivery),
-  /** The holder's epoch, and an index of its log. Only a gateway of 0.4.0 requires it. */
-  generation: maybe(Attempt),
   /** The end of the queue. */
   end: isCount,
   recoveryTerm,

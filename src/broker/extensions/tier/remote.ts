@@ -86,11 +86,7 @@ export class Remote {
     const sinceMs = this.#deps.clock.monotonicMs() - FAILURE_SHOWN_MS
     return [...this.#lastFailures]
       .filter(([, { atMs }]) => atMs >= sinceMs)
-      .map(([activity, { reason }]) =>
-        activity === 'verification'
-          ? { activity: 'upload', reason: `cannot verify the uploaded objects: ${reason}` }
-          : { activity, reason },
-      )
+      .map(([activity, { reason }]) => ({ activity, reason }))
   }
 
   failed(activity: Activity, error: unknown): void {

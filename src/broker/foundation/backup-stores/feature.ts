@@ -2,7 +2,6 @@
  * Where the group's backups are. A store cannot tell whether it is new or only not mounted, and tiered storage must
  * keep the objects of a backup for as long as its store has it.
  */
-import { LEVEL_OF } from '../../../domain/feature-levels.ts'
 import { defineFeature } from '../api/feature.ts'
 import type { Base } from '../base/base.ts'
 import { brokerError } from '../common/errors.ts'
@@ -15,7 +14,6 @@ export interface BackupStoreDeps extends Base {
 
 export const backupStoreFeature = defineFeature({
   directory: 'foundation/backup-stores',
-  featureLevel: LEVEL_OF.backupStores,
   operations: backupStoreOperations,
   tables: () => ({ backupStores: new BackupStores() }),
   handlers: ({ backupStores, proposals }: BackupStoreDeps) => ({

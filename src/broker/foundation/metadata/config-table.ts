@@ -1,5 +1,4 @@
 /** A replicated table of named configurations, used for topics and subscription groups. */
-import { LEVEL_OF } from '../../../domain/feature-levels.ts'
 import { NAMESPACE } from '../../../domain/topic-flags.ts'
 import { assert } from '../../../lib/assert.ts'
 import { type AttributeChanges, type Attributes, alterAttributes } from './attributes.ts'
@@ -52,9 +51,7 @@ export function configCommands<Row extends Config>(table: string) {
       arrayOf(unchecked<AttributeChanges>),
     ),
     /** Gives the row a namespace unless it has one. Returns its namespace, or null if there is no such row. */
-    claim: command<[name: string, namespace: string], string | null>(isString, isString).since(
-      LEVEL_OF.namespaceClaims,
-    ),
+    claim: command<[name: string, namespace: string], string | null>(isString, isString),
     /** Changes only the version, so that the row is registered again. */
     touch: command<[name: string]>(isString),
     /** Removes the row and, through `deleted`, related rows in other tables. */

@@ -61,6 +61,7 @@ export class Namespaces {
       throw brokerError('BROKER_INVALID_PARAMETER', `the client's namespace ${rule}`)
     }
     const unclaimed = this.#unclaimed(namespace, permissions)
+    // A follower may still have a leader of the previous release, at a level that refuses the claim.
     if (unclaimed.length === 0 || !allows(this.#deps.featureLevel.current, 'namespaceClaims')) return undefined
     return Promise.all(unclaimed.map(async (one) => check(one, await this.#claim(one, namespace), namespace)))
   }

@@ -1,8 +1,7 @@
 /** The values of the options whose scope is `replicated`, by key (docs/concepts/deletion.md). */
-import { LEVEL_OF, MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, isBoolean, isString, maybe, struct } from '../../../lib/guards.ts'
-import { commandHandlers, commandReader, defineCommands, listCommand } from '../common/commands.ts'
+import { commandHandlers, defineCommands, listCommand } from '../common/commands.ts'
 import type { ReplicatedTable } from '../common/ports.ts'
 import { RowTable } from './table-rows.ts'
 
@@ -60,9 +59,6 @@ export function afterSurvey(row: SettingRow | undefined, survey: FileSurvey): Se
 const rowOf = ({ value, isBuiltIn }: SettingRow, files: readonly string[]): SettingRow =>
   isBuiltIn === undefined ? { value, files } : { value, files, isBuiltIn }
 
-const levelOf = (settings: readonly SettingRow[]): number =>
-  settings.some(({ isBuiltIn }) => isBuiltIn !== undefined) ? LEVEL_OF.settingOrigins : MINIMUM_LEVEL
-
 export class SettingsTable extends RowTable<SettingRow> implements ReplicatedTable {
   readonly name = TABLE
   readonly budget = EXEMPTION
@@ -88,8 +84,6 @@ export class SettingsTable extends RowTable<SettingRow> implements ReplicatedTab
       for (const survey of surveys) this.#write(survey.key, afterSurvey(this.get(survey.key), survey))
     },
   })
-
-  readonly featureLevelOf = commandReader(settingCommands, { set: levelOf, survey: levelOf }, MINIMUM_LEVEL)
 
   override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     super.load(rows)

@@ -1,11 +1,10 @@
 /** The replicated tables of all features, and the cascades between them. */
 import { createHash } from 'node:crypto'
-import { LATEST_LEVEL, LEVEL_OF, MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
+import { LATEST_LEVEL, MINIMUM_LEVEL } from '../../../domain/feature-levels.ts'
 import { assert, present } from '../../../lib/assert.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import type { EntryId } from '../../../raft/protocol/types.ts'
-import { FIRST_ORDINAL_MAX } from '../../../store/index.ts'
 import { type AnyFeature, type Cascades, type TableDeps, wired } from '../api/feature.ts'
 import { type BudgetedRows, NO_GROWTH, totalGrowth } from '../common/budgets.ts'
 import { brokerError } from '../common/errors.ts'
@@ -13,7 +12,6 @@ import type { Command, IsQueueClosed, ReplicatedTable, TopicQueueCount } from '.
 import { Ledger, type LedgerDeps } from '../limits/ledger.ts'
 import { RowOwners } from '../limits/row-owners.ts'
 import { canonicalRow } from '../metadata/table-rows.ts'
-import { emptiedQueue } from '../replication/queue-restarts.ts'
 import { FeatureContext, type Provisions } from './feature-context.ts'
 
 export interface ReplicatedStateHooks {
@@ -135,15 +133,12 @@ export class ReplicatedState<Tables = unknown> {
   }
 
   /** The feature level that a group must have reached before `command` enters its log. */
-  featureLevelOf(command: Command): number {
-    const { table: name, op, args } = command
+  featureLevelOf({ table: name, op, args }: Command): number {
     const table = present(this.byName.get(name), 'the table of a command')
     const levels = [
       this.#levels.get(table),
       table.apply.commands.get(op)?.featureLevel,
       table.featureLevelOf?.(op, args),
-      // Only the copy of a queue with a gap starts this high.
-      (emptiedQueue(command)?.queueOffset ?? 0) > FIRST_ORDINAL_MAX ? LEVEL_OF.queueGaps : undefined,
     ]
     return Math.max(...levels.map((level) => level ?? MINIMUM_LEVEL))
   }

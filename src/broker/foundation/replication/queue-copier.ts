@@ -3,7 +3,6 @@
  * times. The feature that moves the queue decides when that is allowed, and carries the pages in its own operation.
  */
 
-import { allows } from '../../../domain/feature-levels.ts'
 import { GAP_STEP } from '../../../domain/queue-gaps.ts'
 import { type Guarded, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
 import { withStockListings } from '../../../message/logical-queues.ts'
@@ -19,7 +18,6 @@ import type { MessageStore } from '../../../store/index.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { Proposals } from '../common/ports.ts'
-import type { FeatureLevel } from '../metadata/feature-level.ts'
 import { busy } from './proposal-outcomes.ts'
 import type { QueueCounters } from './queue-counters.ts'
 
@@ -56,7 +54,6 @@ export type CopyPosition = Guarded<typeof CopyPosition>
 
 export interface QueueCopierDeps {
   readonly store: MessageStore
-  readonly featureLevel: FeatureLevel
   readonly counters: QueueCounters
   readonly proposals: Proposals
   readonly identity: BrokerIdentity
@@ -198,8 +195,7 @@ export class QueueCopier {
 
   /** Whether an ordinary record can have this queue offset in a queue that ends at `end`. Other gaps need a page. */
   canFollow(end: number, queueOffset: number): boolean {
-    const isJump = queueOffset > end && queueOffset % GAP_STEP === 0
-    return queueOffset === end || (isJump && allows(this.#deps.featureLevel.current, 'queueGaps'))
+    return queueOffset === end || (queueOffset > end && queueOffset % GAP_STEP === 0)
   }
 
   /**

@@ -2,7 +2,6 @@
  * Keeps the replicated options of this node at the group's values. Those are in the log, and until a leader has
  * recorded them, every node derives them from the files of the voters. See `choice.ts`.
  */
-import { allows } from '../../../domain/feature-levels.ts'
 import { commandText } from '../../../lib/command-word.ts'
 import type { Lifecycle } from '../api/feature.ts'
 import type { Base } from '../base/base.ts'
@@ -41,7 +40,7 @@ export class GroupSettings implements Lifecycle {
     this.#recorder = deps.tasks.every(
       { name: 'record-settings', periodMs: PERIOD_MS, isLeaderOnly: true },
       async () => {
-        const surveys = this.#surveys.map((survey) => toStored(survey, this.#recordsOrigins))
+        const surveys = this.#surveys.map(toStored)
         if (surveys.length > 0) await deps.proposals.command(settingCommands.survey(...surveys))
       },
     )
@@ -93,16 +92,10 @@ export class GroupSettings implements Lifecycle {
   /** Commits values in file syntax. Rejects like `Proposals.command`. */
   async change(values: Readonly<Record<string, string>>): Promise<void> {
     const files = this.#filesOf(this.#voters())
-    const settings = Object.entries(values).map(([key, value]) => {
-      const setting = { key, value, files: textsOf(files.flatMap((file) => file.get(key) ?? [])) }
-      // A return to the built-in age has no effect unless its origin is recorded, so a lower feature level refuses it.
-      return toStored(setting, this.#recordsOrigins || value === BUILT_IN_AGE)
-    })
+    const settings = Object.entries(values).map(([key, value]) =>
+      toStored({ key, value, files: textsOf(files.flatMap((file) => file.get(key) ?? [])) }),
+    )
     await this.#deps.proposals.command(settingCommands.set(...settings))
-  }
-
-  get #recordsOrigins(): boolean {
-    return allows(this.#deps.featureLevel.current, 'settingOrigins')
   }
 
   /** Called after a change at run time that applies to this node only. */

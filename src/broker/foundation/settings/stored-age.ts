@@ -19,9 +19,8 @@ export function fromRow(key: string, row: SettingRow | undefined): SettingRow | 
   return (row.isBuiltIn ?? !isInFiles) ? { ...row, value: BUILT_IN_AGE } : row
 }
 
-/** `recordsOrigin` is whether the row may have `isBuiltIn`. */
-export function toStored<Stored extends Setting>(setting: Stored, recordsOrigin: boolean): Stored {
+export function toStored<Stored extends Setting>(setting: Stored): Stored {
   const value = inFileSyntax(setting.key, setting.value)
   if (value !== BUILT_IN_NUMBERS.get(setting.key)) return setting
-  return { ...setting, value, ...(recordsOrigin && { isBuiltIn: setting.value === BUILT_IN_AGE }) }
+  return { ...setting, value, isBuiltIn: setting.value === BUILT_IN_AGE }
 }

@@ -1,5 +1,4 @@
 /** The members of broadcasting groups, which count as readers of their topics while they are not connected. */
-import { LEVEL_OF } from '../../../domain/feature-levels.ts'
 import { defineFeature } from '../../foundation/api/feature.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { whileLeading } from '../../foundation/tasks/terms.ts'
@@ -11,7 +10,6 @@ export type BroadcastingDeps = BroadcastMembersDeps & MemberOffsetsDeps
 
 export const broadcastingFeature = defineFeature({
   directory: 'messaging/broadcasting',
-  featureLevel: LEVEL_OF.broadcastMembers,
   tables: ({ topics }: { readonly topics: Topics }) => ({ broadcastTable: new BroadcastTable(topics) }),
   services(deps: BroadcastingDeps) {
     const members = whileLeading(deps, BroadcastMembers)

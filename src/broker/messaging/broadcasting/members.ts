@@ -2,7 +2,6 @@
  * On the leader: records the members of broadcasting groups, so that one which is restarting, or down, still counts as
  * a reader. A connected member holds messages through its group (`ConsumerKind.receivedOf`).
  */
-import { allows } from '../../../domain/feature-levels.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { isSystemGroup } from '../../../message/topic-name.ts'
@@ -62,16 +61,10 @@ export class BroadcastMembers {
 
   constructor(deps: BroadcastMembersDeps) {
     this.#deps = deps
-    const isDue = (): boolean => this.#isTracking
-    deps.tasks.every({ name: 'broadcasting-members', periodMs: TICK_MS, isDue }, () => this.#run())
-  }
-
-  get #isTracking(): boolean {
-    return allows(this.#deps.featureLevel.current, 'broadcastMembers')
+    deps.tasks.every({ name: 'broadcasting-members', periodMs: TICK_MS }, () => this.#run())
   }
 
   groupChanged(group: string): void {
-    if (!this.#isTracking) return
     if (this.#changedGroups.size === 0) this.#deps.clock.endOfTurn(() => this.#trackChanged())
     this.#changedGroups.add(group)
   }

@@ -4,7 +4,6 @@
  * readers may be forgotten, so every limit and every election errs towards redelivery.
  */
 import { LanguageCode } from '../../../domain/client-versions.ts'
-import { allows } from '../../../domain/feature-levels.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { isCount, isNumber, isString, shape } from '../../../lib/guards.ts'
 import { isLiteQueue } from '../../../message/logical-queues.ts'
@@ -257,18 +256,17 @@ export class ConsumerPositions implements Lifecycle {
 
   /** The range is where the topic's successor starts. It is a fence only for a queue that has such offsets anyway. */
   deletingTopic({ topicName: topic }: TopicQueueCount): void {
-    const { topics, commits, pullOffsets, store, ranges, recoveries, featureLevel, leadership } = this.#deps
+    const { topics, commits, pullOffsets, store, ranges, recoveries } = this.#deps
     this.#topicsVersion = topics.version.counter + 1
     commits.forget((name) => name === topic)
     pullOffsets.forget({ topic })
     this.#readers.deleteIn({ topic })
-    const used = store.queueIds(topic).filter((queueId) => this.#boundsOf({ topic, queueId }).max > 0)
     // A consumer may be waiting in a gap that no message has opened yet.
     const start = recoveries.nextOffset(topic, 0)
-    const last = used.reduce((end, queueId) => Math.max(end, this.#boundsOf({ topic, queueId }).max), start)
+    const last = store
+      .queueIds(topic)
+      .reduce((end, queueId) => Math.max(end, this.#boundsOf({ topic, queueId }).max), start)
     if (last > 0) ranges.add(topicKey(topic), { first: 0, last, openUntilMs: 0 })
-    if (used.length === 0 || allows(featureLevel.current, 'queueGaps') || !leadership.isReady) return
-    this.notifier.restarted(topic, new Map(used.map((queueId) => [queueId, 0])))
   }
 
   /** The pulls that a follower holds must learn of a reset without waiting for the next message. */

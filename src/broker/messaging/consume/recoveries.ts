@@ -70,6 +70,7 @@ export class Recoveries implements Lifecycle {
   /** The offset of the next message in a queue that ends at `end`. Hot path. */
   nextOffset(topic: string, end: number): number {
     const { recoveryTable, ranges, featureLevel } = this.#deps
+    // A follower may still have a leader of the previous release, at a level that starts a recreated topic at 0.
     const start = end === 0 && allows(featureLevel.current, 'queueGaps') ? ranges.lastOfTopic(topic) : 0
     const next = Math.max(start, this.#pending?.base ?? recoveryTable.baseOf(topic))
     return next > end && mayJump(topic) ? next : end
@@ -89,8 +90,8 @@ export class Recoveries implements Lifecycle {
 
   /** Makes the topic's queues continue at `base` or later. Rejects like `Proposals.command`. */
   async raise(topic: string, base = 0): Promise<void> {
-    const { recoveryTable, featureLevel, proposals } = this.#deps
-    if (base <= recoveryTable.baseOf(topic) || !allows(featureLevel.current, 'queueGaps')) return
+    const { recoveryTable, proposals } = this.#deps
+    if (base <= recoveryTable.baseOf(topic)) return
     await proposals.command(recoveryCommands.raise(topic, base))
   }
 
@@ -113,13 +114,12 @@ export class Recoveries implements Lifecycle {
   }
 
   #leadershipChanged(): void {
-    const { leadership, replica, deletedQueues, featureLevel, reused, recoveryTable, store, clock } = this.#deps
+    const { leadership, replica, deletedQueues, recoveryTable, store, clock } = this.#deps
     const { term } = leadership
     if (term !== this.#checkedTerm) this.#pending = undefined
     if (!leadership.isReady || term === this.#checkedTerm) return
     this.#checkedTerm = term
     if (!replica.status().electedUncleanly && deletedQueues.get(RESTORED_KEY) === undefined) return
-    if (!allows(featureLevel.current, 'queueGaps')) return reused.recovered(term)
     const recovery = { term, offset: store.endOffset, atMs: Math.floor(clock.nowMs()) }
     this.#pending = { ...recovery, base: this.#baseAfter(recoveryTable.latest?.term ?? 0) }
     this.#task.start()

@@ -2,7 +2,6 @@
  * The group's latest recovery, and where the queues of each topic continue because of it (`recoveries.ts`). A topic
  * has a row only if it differs from the recovery's base, above all because it was created since.
  */
-import { LEVEL_OF } from '../../../domain/feature-levels.ts'
 import { assert } from '../../../lib/assert.ts'
 import { type Guarded, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
 import type { TableDeps } from '../../foundation/api/feature.ts'
@@ -28,9 +27,9 @@ const LATEST = '@'
 
 export const recoveryCommands = defineCommands(TABLE, {
   /** Every present topic continues at `base`. */
-  record: command<[offset: number, atMs: number, base: number]>(isCount, isCount, isCount).since(LEVEL_OF.queueGaps),
+  record: command<[offset: number, atMs: number, base: number]>(isCount, isCount, isCount),
   /** The topic continues at `base` or later, because its queues come from a group that has had a recovery. */
-  raise: command<[topic: string, base: number]>(isString, isCount).since(LEVEL_OF.queueGaps),
+  raise: command<[topic: string, base: number]>(isString, isCount),
 })
 
 export class RecoveryTable extends RowTable<Row> implements ReplicatedTable {

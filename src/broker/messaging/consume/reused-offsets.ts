@@ -1,6 +1,6 @@
 /**
- * The recoveries after which queues have used the offsets of lost messages again, which they do below the feature level
- * of `queueGaps`. Nobody knows how far those reached, so every position beyond a *safe* one is fenced: the group's
+ * The stored recoveries from below the feature level of `queueGaps`, after which queues used the offsets of lost
+ * messages again. Nobody knows how far those reached, so every position beyond a *safe* one is fenced: the group's
  * offset or, for a consumer without one, the end of the queue at the recovery.
  *
  * A recovery is one row of `DeletedQueues`, however many queues there are.
@@ -20,7 +20,6 @@ import {
   type KeyedRange,
   type PositionRange,
   RECOVERY_PREFIX,
-  RESTORED_KEY,
   RETURN_PREFIX,
 } from './stale-range-table.ts'
 
@@ -33,7 +32,6 @@ const HOUR_MS = 3_600_000
 const KEPT_MIN_MS = 30 * 24 * HOUR_MS
 /** How long a consumer that has returned may need to replace its stored position. */
 const RETURN_MS = 600_000
-export const RECOVERIES_MAX = 16
 /** With the ranges of topics and hashes, these rows must stay below `ROWS_KEPT`, because they are never merged. */
 export const RETURNS_MAX = 4_096
 /** Once half of the rows are taken, the rest is for the owners that have added fewer than this. */
@@ -53,7 +51,7 @@ export class ReusedOffsets implements Lifecycle {
   readonly #unrecorded = new Map<string, PositionRange>()
   /** The results of `#findEnd`. */
   readonly #ends = new Map<string, number | Promise<number>>()
-  /** The returns that this node has added since the latest recovery, by owner. */
+  /** The returns that this node has added, by owner. */
   readonly #returnCounts = new Map<string, number>()
   #known: readonly Recovery[] = []
   /** The version of the table from which `#known` was derived. */
@@ -162,30 +160,18 @@ export class ReusedOffsets implements Lifecycle {
 
   /** In an old log, only the declaration of the loss shows a recovery. The next leader gives it a row. */
   applied(command: Command): void {
-    if (allows(this.#deps.featureLevel.current, 'recordedRecoveries')) return
+    const { featureLevel, store, clock } = this.#deps
+    if (allows(featureLevel.current, 'recordedRecoveries')) return
     const [term, , isUnclean] = lossCommands.open.argsOf(command) ?? []
-    if (term !== undefined && isUnclean === true) this.#add(term)
+    const key = `${RECOVERY_PREFIX}${term}`
+    if (isUnclean !== true || this.#row(key) !== undefined) return
+    this.#unrecorded.set(key, { first: store.endOffset, last: Math.floor(clock.nowMs()), openUntilMs: 0 })
+    this.#version = undefined
+    this.#task.start()
   }
 
   topicDeleted(): void {
     this.#ends.clear()
-  }
-
-  /** On the leader of a recovery. */
-  recovered(term: number): void {
-    this.#add(term)
-    // The task repeats a proposal that fails.
-    this.#record().catch(() => undefined)
-  }
-
-  #add(term: number): void {
-    const { store, clock } = this.#deps
-    const key = `${RECOVERY_PREFIX}${term}`
-    if (this.#row(key) !== undefined) return
-    this.#unrecorded.set(key, { first: store.endOffset, last: Math.floor(clock.nowMs()), openUntilMs: 0 })
-    this.#returnCounts.clear()
-    this.#version = undefined
-    this.#task.start()
   }
 
   #row(key: string): PositionRange | undefined {
@@ -202,21 +188,15 @@ export class ReusedOffsets implements Lifecycle {
       .sort(([a], [b]) => Number(b.startsWith(RECOVERY_PREFIX)) - Number(a.startsWith(RECOVERY_PREFIX)))
       .slice(0, KEYS_PER_COMMAND)
       .map(([key, { first, last, openUntilMs }]): KeyedRange => [key, first, last, openUntilMs])
-    await this.#deps.proposals.command(deletedQueueCommands.record([RESTORED_KEY, ...this.#obsoleteKeys()], added))
+    await this.#deps.proposals.command(deletedQueueCommands.record(this.#expiredKeys(), added))
     for (const [key] of added) this.#unrecorded.delete(key)
   }
 
-  /**
-   * The rows of expired recoveries, and of those beyond `RECOVERIES_MAX`. The oldest recovery stays and stands for the
-   * latter. It loses its returns, because a consumer that returned after it may have missed them.
-   */
-  #obsoleteKeys(): string[] {
+  /** The rows of expired recoveries, and of the returns after them. */
+  #expiredKeys(): string[] {
     const { recoveryKeys } = this.#deps.deletedQueues
-    const terms = this.all.map(({ term }) => term)
-    const latest = terms.length > RECOVERIES_MAX ? terms.slice(0, RECOVERIES_MAX - 1) : terms
-    return [
-      ...recoveryKeys.get(RECOVERY_PREFIX).filter((key) => ![...latest, terms.at(-1)].includes(termOf(key))),
-      ...recoveryKeys.get(RETURN_PREFIX).filter((key) => !latest.includes(termOf(key))),
-    ]
+    const terms = new Set(this.all.map(({ term }) => term))
+    const keys = [...recoveryKeys.get(RECOVERY_PREFIX), ...recoveryKeys.get(RETURN_PREFIX)]
+    return keys.filter((key) => !terms.has(termOf(key)))
   }
 }

@@ -6,17 +6,16 @@
  * Each node counts that time itself, from when it applies the pop or the change, which is never before the leader
  * decided it. An election therefore neither shortens the time nor restarts it. A node that loads a row from a snapshot
  * or from another group cannot know how much has passed, and counts all of it again. The wall-clock times in the rows
- * only name deliveries, and let the previous release read them.
+ * only name deliveries.
  */
 import type { Clock } from '../../../lib/clock.ts'
-import { allows } from '../../../domain/feature-levels.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 
 /** A change of one message's invisible time, as the log has it. */
 export interface NewVisibility {
   /** Wall-clock time. It is at least `invisibleMs` after the pop, even if the clock has gone back. */
   readonly visibleMs: number
-  /** Undefined in the entries of a group whose feature level does not store it. */
+  /** Undefined in entries from before feature level 5. */
   readonly invisibleMs?: number | undefined
 }
 
@@ -24,8 +23,7 @@ export type InvisibilityClock = Clock
 
 /** The change that hides a message of the pop at `popTimeMs` for `invisibleMs` from now. */
 export function newVisibility(deps: Foundation, popTimeMs: number, invisibleMs: number): NewVisibility {
-  const visibleMs = Math.max(deps.clock.nowMs(), popTimeMs) + invisibleMs
-  return allows(deps.featureLevel.current, 'invisibleDurations') ? { visibleMs, invisibleMs } : { visibleMs }
+  return { visibleMs: Math.max(deps.clock.nowMs(), popTimeMs) + invisibleMs, invisibleMs }
 }
 
 /**

@@ -21,7 +21,6 @@ import { bornHost } from './born-host.ts'
 import type { WritePath } from './write-path.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { WriteGuards } from './write-guards.ts'
-import { allows } from '../../../domain/feature-levels.ts'
 import { withUser } from '../transaction/half-messages.ts'
 import type { PreparedSend } from './prepared-send.ts'
 import { withAuthorizedOrigin } from './returned-messages.ts'
@@ -161,14 +160,9 @@ export function sendIdOf({ sendId }: Pick<SendRequest, 'sendId'>, requester: Req
 }
 
 /** Records the user of a half message, to whom its transaction then belongs. */
-function withSender(
-  { authorizer, featureLevel }: SendDeps,
-  send: PreparedSend,
-  requester: RequestContext,
-): PreparedSend {
+function withSender({ authorizer }: SendDeps, send: PreparedSend, requester: RequestContext): PreparedSend {
   const { draft } = send
   if (send.ackWhen !== 'applied' || 'batch' in draft) return send
   const username = authorizer.scopeOf(requester)
-  if (username === '' || !allows(featureLevel.current, 'transactionUsers')) return send
-  return { ...send, draft: withUser(draft, username) }
+  return username === '' ? send : { ...send, draft: withUser(draft, username) }
 }

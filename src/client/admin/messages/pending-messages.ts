@@ -41,18 +41,17 @@ export async function pendingMessages(
       const numbers = (name: string): number[] => (fields.get(name) ?? '').split(',').map(Number)
       const times = numbers('atMs')
       const checks = numbers('checks')
-      const positions = fields.get('positions')?.split(',')
+      const positions = (fields.get('positions') ?? '').split(',')
       const rows = receivedMessages(body, group, true).map((message, at) => {
         const item = { message, atMs: times[at] ?? 0, checks: checks[at] ?? 0 }
-        const position = positions?.[at]
-        return { item, position, orderMs: position ? Number.parseInt(position, 10) : item.atMs }
+        const position = positions[at] ?? ''
+        return { item, position, orderMs: Number.parseInt(position, 10) }
       })
       return {
         broker: group.brokerName,
         start,
         rows,
-        // A leader of the previous release gives no positions, even through a newer node.
-        end: rows.every(({ position }) => position) ? fields.get('next') : undefined,
+        end: fields.get('next') ?? '',
         isCut: fields.get('isTruncated') === 'true',
       }
     }),
@@ -60,7 +59,6 @@ export async function pendingMessages(
   const all = lists.flatMap(({ rows }) => rows).sort((a, b) => a.orderMs - b.orderMs)
   const page = new Set(all.slice(0, limit))
   const next = lists.flatMap(({ broker, start, rows, end }): PendingCursor => {
-    if (end === undefined) return []
     const taken = rows.filter((row) => page.has(row))
     if (taken.length < rows.length) return [[broker, taken.at(-1)?.position ?? start]]
     return end === '' ? [] : [[broker, end]]

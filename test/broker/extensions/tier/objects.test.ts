@@ -304,8 +304,8 @@ describe('the page cache', () => {
   })
 })
 
-test('reports a failed verification as an activity that the CLI and the console of 0.4.0 accept', () => {
+test('reports a failed verification as an activity of its own', () => {
   const { remote } = group(new MemoryStore(systemClock))
   remote.failed('verification', new Error('access denied'))
-  expect(remote.problems).toEqual([{ activity: 'upload', reason: 'cannot verify the uploaded objects: access denied' }])
+  expect(remote.problems).toEqual([{ activity: 'verification', reason: 'access denied' }])
 })

@@ -9,10 +9,10 @@ const key = 'fileReservedTime'
 const fileOf = (text: string) => fromFile(key, { value: text || '72', isDefault: text === '' })
 
 /** The age once the leader has recorded what the voters' files say. '' is a file that omits the key. */
-function ageWith(stored: SettingRow | undefined, texts: readonly string[], recordsOrigin = true) {
+function ageWith(stored: SettingRow | undefined, texts: readonly string[]) {
   const files = texts.map(fileOf)
   const { survey } = choose({ key, row: fromRow(key, stored), own: fileOf(texts[0] ?? ''), files, voters: 3 })
-  return fromRow(key, survey === undefined ? stored : afterSurvey(stored, toStored(survey, recordsOrigin)))?.value
+  return fromRow(key, survey === undefined ? stored : afterSurvey(stored, toStored(survey)))?.value
 }
 
 test.each([
@@ -34,7 +34,7 @@ test.each([
   [['48', '48', ''], 'default'],
   [['168', '', ''], '168'],
 ])('a new group with the files %j has the age %s', (texts, age) => {
-  expect([ageWith(undefined, texts), ageWith(undefined, texts, false)]).toEqual([age, age])
+  expect(ageWith(undefined, texts)).toBe(age)
 })
 
 test.each([

@@ -1,8 +1,9 @@
-/** What clients hold from before a loss, at a feature level that uses the offsets of lost messages again. */
+/** What clients hold from before a loss, after which an earlier release used the offsets of lost messages again. */
 import { expect, test } from 'vitest'
 import { featureLevelCommands } from '../../../../src/broker/foundation/metadata/feature-level.ts'
 import { subscriptionGroup } from '../../../../src/broker/foundation/metadata/subscription-groups.ts'
-import { RECOVERIES_MAX, RETURNS_MAX } from '../../../../src/broker/messaging/consume/reused-offsets.ts'
+import { RETURNS_MAX } from '../../../../src/broker/messaging/consume/reused-offsets.ts'
+import { deletedQueueCommands } from '../../../../src/broker/messaging/consume/stale-range-table.ts'
 import { LanguageCode } from '../../../../src/domain/client-versions.ts'
 import { LATEST_LEVEL } from '../../../../src/domain/feature-levels.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
@@ -28,14 +29,22 @@ async function recovered(committed?: number) {
     await harness.turn(5)
     harness.clock.jumpWall(ms)
   }
+  /** Stores a recovery as 0.4.0 did: its term, the end of the log and the time. */
+  async function recover(): Promise<void> {
+    harness.elected()
+    const { leadership, store, clock } = harness
+    const row = [`@@recovery ${leadership.term}`, store.endOffset, Math.floor(clock.nowMs()), 0] as const
+    await Promise.all([harness.proposals.command(deletedQueueCommands.record([], [row])), harness.turn(5)])
+  }
   await send(3)
   if (committed !== undefined) harness.offsets.move(QUEUE, committed)
   await pass(0)
-  await harness.recover()
+  await recover()
   await send(5)
   return {
     harness,
     connect,
+    recover,
     send,
     pass,
     /** Where the pull is redirected to, or the queueOffset of its first message. */
@@ -76,6 +85,14 @@ test('a stored recovery still fences its consumers after the upgrade is finalize
   expect([await pull(6), await commit(6), withoutOffset]).toEqual(['moved to 2', false, 'moved to 3'])
 })
 
+test('a stored recovery still fences its consumers after a later one that leaves a gap', async () => {
+  const { harness, pull, commit, send } = await recovered(2)
+  await harness.recover()
+  await send(1)
+  expect(harness.recoveryTable.latest?.term).toBe(harness.leadership.term)
+  expect([await pull(6), await commit(6)]).toEqual(['moved to 2', false])
+})
+
 test('a group without an offset continues where the queue ended', async () => {
   const { pull, commit } = await recovered()
   expect([await pull(6), await commit(6), await pull(3), await pull(1)]).toEqual(['moved to 3', false, 3, 1])
@@ -91,10 +108,10 @@ test('another member stays guarded for an hour after its group has committed', a
 })
 
 test('a reader cannot pull ahead after the next recovery', async () => {
-  const { harness, pull, connect, send } = await recovered(2)
+  const { recover, pull, connect, send } = await recovered(2)
   const reader = connect()
   expect(await pull(2, reader)).toBe(2)
-  await harness.recover()
+  await recover()
   await send(5)
   expect(await pull(10, reader)).toBe('moved to 2')
 })
@@ -123,14 +140,14 @@ test('asking for the offset of the group does not allow a pull ahead of it', asy
 })
 
 test('a consumer with its own offsets is not redirected once it has returned, even after an election', async () => {
-  const { harness, pull, pass, send } = await recovered()
+  const { harness, recover, pull, pass, send } = await recovered()
   await pull(3)
   await pass(0)
   expect(await pull(6)).toBe('moved to 3')
   await pass(HOUR_MS)
   harness.elected()
   expect([await pull(6), await pull(6, undefined, { consumerGroup: 'Other' })]).toEqual([6, 'moved to 3'])
-  await harness.recover()
+  await recover()
   await send(3)
   expect([await pull(10), await pull(10, undefined, { consumerGroup: 'Other' })]).toEqual(['moved to 8', 'moved to 3'])
 })
@@ -175,17 +192,11 @@ test('one owner cannot keep the others guarded', async () => {
 })
 
 test('the rows are bounded, and a consumer beyond the limits stays guarded', async () => {
-  const { harness, pull, pass, send } = await recovered()
+  const { harness, pull, pass } = await recovered()
   for (let at = 0; at < 100_000; at++) harness.reusedOffsets.returning(`T@G${at}@0`, `user${at}`)
   await pull(3)
   for (let at = 0; at < 6; at++) await pass(HOUR_MS)
   expect([harness.deletedQueues.size, await pull(6)]).toEqual([1 + RETURNS_MAX, 'moved to 3'])
-  for (let at = 0; at < 2 * RECOVERIES_MAX; at++) {
-    await harness.recover()
-    await send(1)
-  }
-  expect(harness.deletedQueues.size).toBe(RECOVERIES_MAX)
-  expect(await pull(20, undefined, { consumerGroup: 'G1' })).toBe('moved to 3')
 })
 
 const POP = { ...FIELDS, maxMsgNums: 1, invisibleTime: 60_000, pollTime: 0, bornTime: 0, initMode: 1 }
