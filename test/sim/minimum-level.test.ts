@@ -53,5 +53,5 @@ test('the level rises before the leader of a recovery writes anything, and no of
   expect(await read()).toEqual([...from(0, OLD), ...from(base, NEW)])
   const changes = tables.filter((name) => ['featureLevel.finalize', 'recoveries.record'].includes(name))
   expect(changes).toEqual(['featureLevel.finalize', 'recoveries.record'])
-  expect(tables).toContain('losses.open')
+  expect(tables.slice(tables.indexOf('recoveries.record'))).toContain('losses.declare')
 })

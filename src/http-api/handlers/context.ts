@@ -61,7 +61,7 @@ export function requireConfirmation(warnings: readonly string[], isConfirmed: bo
 
 /**
  * Limits a request that stores a value, such as a quota, to creating it or to changing it. RaftMQ's leader checks that
- * again, because this read can be outdated. RocketMQ and the previous release do not.
+ * again, because this read can be outdated. RocketMQ does not.
  */
 export async function requireOnly(
   only: 'create' | 'update' | undefined,

@@ -404,9 +404,6 @@ test('finds a dead letter in another broker group, and shows a tenant only its o
     queueOffset: 0,
   })
   expect(await diagnosed('root', 'mine')).toMatchObject([{ findings: [{ topic: 'secret', cause: 'unsubscribed' }] }])
-  const stuck = async (user: string) =>
-    (await groups.call(A, 'getStuckQueues', { group: 'mine', minMs: 0 }, user)).queues
-  expect([await stuck('root'), await stuck('tenant')]).toMatchObject([[{ group: 'mine', topic: 'secret' }], []])
   expect(await diagnosed('tenant', 'mine')).toMatchObject([{ state: 'keepingUp', findings: [] }])
 
   await groups.stop(B)

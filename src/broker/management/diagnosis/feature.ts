@@ -37,18 +37,6 @@ export const diagnosisFeature = defineFeature({
       const units = (groups?.length ?? DIAGNOSED_GROUPS_MAX) * QUEUE_UNITS * 20
       return admitListing(clock, units, () => diagnoser.report(request, context))
     },
-    async getStuckQueues({ group: only, minMs }, context) {
-      await leadership.readBarrier()
-      const request = { groups: only === undefined ? undefined : [only], limitMs: minMs, isDetailed: true }
-      const units = (only === undefined ? DIAGNOSED_GROUPS_MAX : 1) * QUEUE_UNITS * 20
-      const { groups, ...rest } = await admitListing(clock, units, () => diagnoser.report(request, context))
-      const queues = groups.flatMap(({ group, findings }) =>
-        findings
-          .filter((finding) => finding.code === 'stuck')
-          .map(({ code: _code, waitedMs, ...queue }) => ({ group, sinceMs: clock.nowMs() - waitedMs, ...queue })),
-      )
-      return { ...rest, queues, omitted: groups.reduce((sum, { omitted }) => sum + omitted, rest.omitted) }
-    },
   }),
   metrics: [
     {

@@ -3,11 +3,10 @@ import { canonicalResource } from '../../../domain/acl-resource.ts'
 import { isObject } from '../../../lib/guards.ts'
 import { AclInfo, AclInfoList, UserInfo, UserInfoList } from '../../../remoting/bodies/auth.ts'
 import { RequestCode } from '../../../remoting/codes.ts'
-import type { HeaderRecord } from '../../../remoting/fields.ts'
 import { clientErrors, isClientError } from '../../core/errors.ts'
 import { decodeResponse } from '../../core/responses.ts'
 import { checkString } from '../../core/validation.ts'
-import { orWithoutField, sendToClusters, withLeaders } from '../base/change-clusters.ts'
+import { sendToClusters, withLeaders } from '../base/change-clusters.ts'
 import type { AdminConnection, BrokerSelector } from '../base/connection.ts'
 
 /** The attributes of a user. */
@@ -142,9 +141,8 @@ export class Access {
   ): Promise<void> {
     const subject = subjectOf(username)
     const body = AclInfo.encode({ subject, policies: [{ policyType: edit.policyType ?? 'Custom', entries: rules }] })
-    const send = (fields: HeaderRecord) =>
-      this.#sendToAll(selector, { code: RequestCode.AUTH_UPDATE_ACL, header: { subject, ...fields }, body })
-    await orWithoutField(send({ raftmqOnly: edit.only, raftmqChanged: edit.changed?.join() }), () => send({}))
+    const header = { subject, raftmqOnly: edit.only, raftmqChanged: edit.changed?.join() }
+    await this.#sendToAll(selector, { code: RequestCode.AUTH_UPDATE_ACL, header, body })
   }
 
   /** Deletes the user's rule for `resource`, or the whole ACL if `resource` is undefined. */

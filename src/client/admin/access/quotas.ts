@@ -12,12 +12,11 @@ import {
 import { oneOf, string } from '../../../lib/value-types.ts'
 import { QuotaList } from '../../../remoting/bodies/quota.ts'
 import { RaftmqCode } from '../../../remoting/codes.ts'
-import type { HeaderRecord } from '../../../remoting/fields.ts'
 import { clientErrors } from '../../core/errors.ts'
 import { compareText } from '../../core/message-queue.ts'
 import { decodeResponse } from '../../core/responses.ts'
 import type { BrokerGroup } from '../../core/topic-route.ts'
-import { orWithoutField, sendToClusters, withLeaders } from '../base/change-clusters.ts'
+import { sendToClusters, withLeaders } from '../base/change-clusters.ts'
 import { parseOptions } from '../../core/validation.ts'
 import { type AdminConnection, type BrokerSelector, checkSelector, selectorFields } from '../base/connection.ts'
 
@@ -62,11 +61,9 @@ export async function setQuota(
   only?: 'create' | 'update',
 ): Promise<string[]> {
   const { type, name, messagesPerSecond, bytesPerSecond, connections } = parseOptions(changeSchema, change, 'setQuota')
-  const header = { type, name, messagesPerSecond, bytesPerSecond, connections }
+  const header = { type, name, messagesPerSecond, bytesPerSecond, connections, only }
   const groups = await connection.brokersOf(change)
-  const send = (fields: HeaderRecord) =>
-    sendToClusters(connection, groups, { code: RaftmqCode.SET_QUOTA, header: { ...header, ...fields } })
-  return [...(await orWithoutField(send({ only }), () => send({}))).applied]
+  return [...(await sendToClusters(connection, groups, { code: RaftmqCode.SET_QUOTA, header })).applied]
 }
 
 export async function deleteQuota(connection: AdminConnection, target: QuotaTarget): Promise<string[]> {

@@ -1,7 +1,7 @@
 /** Applies a change once to each cluster of RaftMQ groups, and to every other broker group on its own. */
 import type { Contract } from '../../../domain/contracts/contract.ts'
 import type { DefinitionResult } from '../../../domain/contracts/definitions.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import { errorCode } from '../../../lib/errors.ts'
 import { ResponseCode } from '../../../remoting/codes.ts'
 import type { RemotingCommand } from '../../../remoting/command.ts'
 import type { InvokeOptions, Request } from '../../core/broker-client.ts'
@@ -19,15 +19,6 @@ const TIMEOUT_MS = 10_000
 
 export const isUnsupported = (error: unknown): boolean =>
   responseCodeOf(error) === ResponseCode.REQUEST_CODE_NOT_SUPPORTED
-
-/** During a rolling upgrade, a leader of the previous release refuses a request that has a newer field. */
-export function orWithoutField<Result>(attempt: Promise<Result>, repeat: () => Promise<Result>): Promise<Result> {
-  return attempt.catch((error: unknown) => {
-    const isUnknown =
-      responseCodeOf(error) === ResponseCode.INVALID_PARAMETER && errorMessage(error).includes(' has no field "')
-    return isUnknown ? repeat() : Promise.reject(error)
-  })
-}
 
 /**
  * Without a registered group, nothing is known about the cluster, so an answer must not look like an empty one.

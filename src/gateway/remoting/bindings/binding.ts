@@ -30,10 +30,6 @@ import { sessionOf } from './session.ts'
 export type RequestFrame = Pick<Call, 'code' | 'fields' | 'body' | 'version'> &
   Partial<Pick<Call, 'language' | 'oneway'>> & {
     readonly connection: Pick<Origin, 'remoteHost'> & Partial<Pick<Origin, 'remoteAddress' | 'authenticated'>>
-    /**
-     * The id that a follower of the previous release gave to a send without one (`remotingRequest`).
-     */
-    readonly sendId?: string | undefined
   }
 
 export interface BindingSpec<Request, Result, Header> {

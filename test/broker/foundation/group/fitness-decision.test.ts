@@ -210,7 +210,7 @@ describe('a handover', () => {
     expect(successorOf(member('n1', {}, { match: 0 }))).toBeUndefined()
   })
 
-  test('goes to a healthy member of an earlier release, which does not report its latency', () => {
+  test('goes to a healthy member that has not reported its latency', () => {
     const members = [member('n1', { flushMs: undefined }, { isHealthy: false }), { ...member('n2'), report: undefined }]
     expect(attemptsOf(lasting(2_000, { ...slowDisk(800), members }))).toMatchObject([{ to: 'n2' }])
   })
