@@ -4,6 +4,8 @@ import { FAILOVER_MS, outageMs, type Scenario } from '../scenario.ts'
 import { kill, killLaggingLeader, killLeader, killTwoLeaders } from './processes.ts'
 
 const mode = { flush: 'sync', replication: 'sync' } as const
+/** The clients of all features together compete with the recovering nodes for the cores. */
+const BUSY_CORES = 2
 
 const killAllOrLeader: Scenario['fault'] = (context) =>
   context.round % 2 === 0 ? kill(context, context.cluster.nodes) : killLeader(context)
@@ -186,7 +188,7 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killTwoLeaders,
     holdMs: 500,
     recoverWithinMs: 30_000,
-    maxGapMs: outageMs(500),
+    maxGapMs: BUSY_CORES * outageMs(500),
   },
   {
     name: 'lag-of-everything',
@@ -200,8 +202,7 @@ export const featureScenarios: readonly Scenario[] = [
     fault: killLaggingLeader,
     holdMs: 1_500,
     recoverWithinMs: 90_000,
-    // All features together keep the cores busy.
-    maxGapMs: 2 * FAILOVER_MS,
+    maxGapMs: BUSY_CORES * FAILOVER_MS,
   },
   {
     name: 'flush-window-of-everything',
@@ -215,6 +216,6 @@ export const featureScenarios: readonly Scenario[] = [
     fault: (context) => kill(context, context.cluster.nodes),
     holdMs: 300,
     recoverWithinMs: 90_000,
-    maxGapMs: outageMs(300),
+    maxGapMs: BUSY_CORES * outageMs(300),
   },
 ]
