@@ -24,7 +24,6 @@ interface Response {
   isReceived: boolean
 }
 
-/** A leader of the previous release releases a response that is not reported for a second. */
 const REPORT_PERIOD_MS = 200
 /** A report that asks for renewals makes the leader visit everything that its consumers hold. */
 const REPORTS_PER_RENEWAL = 5

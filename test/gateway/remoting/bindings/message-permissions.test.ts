@@ -15,10 +15,10 @@ function createFixture() {
   const allowed = { actions: ['Pub', 'Sub', 'Get'], sourceIps: [], decision: 'Allow' }
   const entries = ['Topic:mine', 'Group:G'].map((resource) => ({ resource, ...allowed }))
   acls.apply('update', ['app', [{ policyType: 'Custom', entries }]])
-  const send = async (topic: string, properties = ''): Promise<number> => {
+  const send = async (topic: string, properties = '', user = 'root'): Promise<number> => {
     const { fields } = await sendRequest(
       RequestCode.SEND_MESSAGE,
-      { ...sendHeader(topic, { properties }), AccessKey: 'root' },
+      { ...sendHeader(topic, { properties }), AccessKey: user },
       'x',
     )
     return decodeOffsetMessageId(String(fields['msgId'])).offset
@@ -81,7 +81,7 @@ test('ending a transaction requires permission on its actual topic', async () =>
     const header = { ...asApp, producerGroup: 'P', tranStateTableOffset, commitLogOffset, commitOrRollback: 8 }
     return sendRequest(RequestCode.END_TRANSACTION, header)
   }
-  const mine = await send('mine', half)
+  const mine = await send('mine', half, 'app')
   const other = await send('theirs', half)
   expect(await end(mine, 0)).toMatchObject({ code: 0 })
   expect(await end(other, 1)).toMatchObject({ code: 16, remark: theirs })

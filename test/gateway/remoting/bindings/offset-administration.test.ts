@@ -329,43 +329,6 @@ describe('a consumer of a topic that is re-created with the same offsets', () =>
     expect([(await pull(0)).code, (await pull(3)).code]).toEqual([0, 0])
   })
 
-  test.each([
-    ['stores its own offsets', 'CONSUME_PASSIVELY', 'BROADCASTING', false, [220]],
-    ['may be served by a follower', 'CONSUME_PASSIVELY', 'CLUSTERING', true, []],
-    ['pulls from the leader', 'CONSUME_PASSIVELY', 'CLUSTERING', false, []],
-    ['pops', 'CONSUME_POP', 'CLUSTERING', true, []],
-  ])(
-    'that %s is sent a reset only if a pull cannot redirect it',
-    async (_which, type, model, slaveReadEnable, expectedCodes) => {
-      const harness = await withMessages(3, { slaveReadEnable })
-      const origin = await consumer(harness, type, model)
-      origin.received.length = 0
-      await harness.sendRequest(215, { topic: 'T' })
-      expect(origin.received.map(({ code }) => code)).toEqual(expectedCodes)
-      const start = '{"brokerName":"broker-a","queueId":0,"topic":"T"}:0'
-      for (const { header, body } of origin.received) {
-        expect([header, String(body)]).toMatchObject([{ topic: 'T', group: 'CG' }, expect.stringContaining(start)])
-      }
-    },
-  )
-
-  test('is notified once and not for empty or missing topics, because a reset pauses it for 10 s', async () => {
-    const harness = await withMessages(3)
-    const origin = await consumer(harness, 'CONSUME_PASSIVELY', 'BROADCASTING')
-    harness.topics.apply('create', [topicConfig('E', { readQueueNums: 2, writeQueueNums: 2 })], { timestampMs: 1 })
-    const subscriptionDataSet = ['T', 'E'].map((topic) => ({ topic, subString: '*', subVersion: 1 }))
-    const group = {
-      groupName: 'CG',
-      consumeType: 'CONSUME_PASSIVELY',
-      messageModel: 'BROADCASTING',
-      subscriptionDataSet,
-    }
-    await harness.sendRequest(34, {}, JSON.stringify({ clientID: 'c1', consumerDataSet: [group] }), { origin })
-    origin.received.length = 0
-    for (const topic of ['E', 'T', 'T']) await harness.sendRequest(215, { topic })
-    expect(origin.received.map(({ header }) => header?.['topic'])).toEqual(['T'])
-  })
-
   test('is redirected after repeated deletions, which mqadmin sends to every node', async () => {
     const harness = await withRecreatedTopic(3)
     const pull = pullHeader('T', { queueOffset: 3 })

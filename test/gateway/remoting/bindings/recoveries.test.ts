@@ -89,7 +89,7 @@ test('a stored recovery still fences its consumers after a later one that leaves
   const { harness, pull, commit, send } = await recovered(2)
   await harness.recover()
   await send(1)
-  expect(harness.recoveryTable.latest?.term).toBe(harness.leadership.term)
+  expect(harness.recoveryTable.baseOf('T')).toBeGreaterThan(8)
   expect([await pull(6), await commit(6)]).toEqual(['moved to 2', false])
 })
 
