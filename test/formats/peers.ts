@@ -352,7 +352,7 @@ export async function writePeerFixtures(
   }
 }
 
-/** An archive has a sample of all that its release accepts. 0.5.0 serves these to its predecessor, but calls neither. */
+/** An archive has a sample of all that its release accepts. 0.5.0 serves these, but calls neither. */
 const NEVER_CALLED: ReadonlySet<string> = new Set(['remotingRequest', 'getStuckQueues'])
 const isCalled = ({ name }: { readonly name: string }): boolean => !NEVER_CALLED.has(name)
 
