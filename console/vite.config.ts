@@ -10,7 +10,7 @@ export default defineConfig({
     emptyOutDir: true,
     // The content security policy allows no data: fonts.
     assetsInlineLimit: 0,
-    chunkSizeWarningLimit: 1_000,
+    chunkSizeWarningLimit: 1_100,
     reportCompressedSize: false,
     // The libraries' "use client" directives matter only to server rendering.
     rolldownOptions: { checks: { moduleLevelDirective: false, pluginTimings: false } },

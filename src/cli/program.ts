@@ -160,6 +160,8 @@ export async function buildProgram(argv: readonly string[], version: string): Pr
     .configureOutput({
       writeOut: (text) => process.stdout.write(runnableHints(text)),
       writeErr: (text) => process.stderr.write(runnableHints(text)),
+      // A surplus argument may be a password, and standard error often ends up in a log.
+      outputError: (text, write) => write(text.replace(/^(error: too many arguments.*? but got \d+): .*/s, '$1.\n')),
     })
     .enablePositionalOptions()
     .addHelpText(

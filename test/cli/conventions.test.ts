@@ -1,5 +1,5 @@
 /** The rules of "Command line" in CONTRIBUTING.md, for every command. */
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import type { Command, Option } from 'commander'
 import { describe, expect, test } from 'vitest'
 import { buildProgram } from '../../src/cli/program.ts'
@@ -138,6 +138,11 @@ test('only cluster drain offers to stop the writes of a broker group', () => {
 const raftmq = (...args: string[]): string =>
   execFileSync(process.execPath, ['dist/cli/main.js', ...args], { encoding: 'utf8' })
 const suggestions = (...words: string[]): string[] => raftmq('complete', '--', ...words).match(/^[^:\t\n]+/gm) ?? []
+
+test('a surplus argument is not repeated, because it may be a password', () => {
+  const { stderr } = spawnSync(process.execPath, ['dist/cli/main.js', 'user', 'create', 'bob', 'secret'])
+  expect(String(stderr)).toMatch(/^error: too many arguments .* but got 2\.\n\(run raftmq user create --help/)
+})
 
 describe('completion', () => {
   test('completes a command in bash', () => {
