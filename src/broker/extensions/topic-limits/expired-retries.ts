@@ -16,13 +16,14 @@ import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import { firstStoreMs, type Read, type RetryFilter } from '../../messaging/delivery/retry-ages.ts'
+import type { Leading } from '../../foundation/tasks/terms.ts'
 import type { Floors } from './floors.ts'
 import { COUNTED_RETRIES_MAX, topicLimitOperations } from './operations.ts'
 import { type Remover, unsettledStep } from './remover.ts'
 
 export interface ExpiredRetriesDeps extends Foundation {
   readonly floors: Floors
-  readonly remover: Remover
+  readonly remover: Leading<Remover>
   readonly retention: RetentionService
 }
 
@@ -99,7 +100,7 @@ export class ExpiredRetries implements RetryFilter {
     if (all.length === 0) this.#task.stop()
     while (all.length > 0) {
       const counts = all.splice(0, COUNTED_RETRIES_MAX)
-      if (leadership.isReady) await remover.count('age', counts)
+      if (leadership.isReady) await remover.require().count('age', counts)
       else await callAsync(forwarder, topicLimitOperations.countExpiredRetries, this.#own, { counts })
     }
   }

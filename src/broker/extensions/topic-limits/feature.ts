@@ -9,6 +9,7 @@ import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { RetryExpiry } from '../../messaging/delivery/retry-ages.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import type { QueueFloors } from '../../foundation/metadata/queue-floors.ts'
+import { whileLeading } from '../../foundation/tasks/terms.ts'
 import { Contents, type ContentsDeps } from './contents.ts'
 import { DeletionAudit } from './deletion-audit.ts'
 import { DeletionLog } from './deletion-log.ts'
@@ -71,7 +72,7 @@ export const topicLimitFeature = defineFeature({
     deps.logHolds.addSource(logGuard)
     const gates = listen(new Gates({ ...deps, ...parts }))
     deps.writeGuards.room = gates
-    const remover = listen(new Remover({ ...deps, ...parts }))
+    const remover = whileLeading({ ...deps, ...parts }, Remover)
     deps.retryExpiry.filter = new ExpiredRetries({ ...deps, remover })
     return { ...parts, logGuard, gates, remover, reports: new Reports({ ...deps, ...parts, gates, logGuard }) }
   },

@@ -25,6 +25,7 @@ import { largestCounts } from './deletions.ts'
 import type { LogGuard } from './log-guard.ts'
 import type { topicLimitOperations } from './operations.ts'
 import { READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
+import type { Leading } from '../../foundation/tasks/terms.ts'
 import { countUnconsumed } from './unconsumed.ts'
 import type { Remover } from './remover.ts'
 import type { Reports } from './reports.ts'
@@ -32,7 +33,7 @@ import type { Reports } from './reports.ts'
 export interface TopicLimitHandlersDeps extends Foundation {
   readonly staticTopics: StaticTopics
   readonly contents: Contents
-  readonly remover: Remover
+  readonly remover: Leading<Remover>
   readonly logGuard: LogGuard
   readonly reports: Reports
 }
@@ -84,7 +85,7 @@ export function topicLimitHandlers(deps: TopicLimitHandlersDeps): Handlers<typeo
       return found
     },
 
-    countExpiredRetries: ({ counts }) => remover.count('age', counts),
+    countExpiredRetries: ({ counts }) => remover.require().count('age', counts),
 
     getRetentionReport: () => reports.report(),
   }
@@ -95,7 +96,7 @@ export function topicLimitHandlers(deps: TopicLimitHandlersDeps): Handlers<typeo
       const spans = await select(request)
       return { messages: contents.messagesIn(topic, spans), unconsumed: await countUnconsumed(deps, topic, spans) }
     }
-    const { spans, raise } = await remover.purge(topic, () => select(request))
+    const { spans, raise } = await remover.require().purge(topic, () => select(request))
     return {
       messages: contents.messagesIn(topic, spans),
       unconsumed: raise?.counts.flatMap(([, counts]) => counts) ?? [],
@@ -127,7 +128,7 @@ export function topicLimitHandlers(deps: TopicLimitHandlersDeps): Handlers<typeo
       if (span.min < max) spans.push({ ...span, max })
       await pace(clock, READ_UNITS)
     }
-    if (beforeMs !== undefined) return remover.before(topic, spans, beforeMs)
+    if (beforeMs !== undefined) return remover.require().before(topic, spans, beforeMs)
     return spans.flatMap((span) =>
       span.min < (queueOffset ?? span.max) ? { ...span, max: Math.min(queueOffset ?? span.max, span.max) } : [],
     )

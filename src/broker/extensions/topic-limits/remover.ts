@@ -1,9 +1,8 @@
 /** Raises floors on the leader: for the limits that discard messages, and for purges. */
 import type { Cause } from '../../../domain/contracts/retention.ts'
-import { Alarm } from '../../../lib/alarm.ts'
+import type { Alarm } from '../../../lib/alarm.ts'
 import { collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { CLOCK_SKEW_MS, type MessageStore } from '../../../store/index.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
@@ -17,6 +16,7 @@ import { floorCommands, type Floors, type Raise } from './floors.ts'
 import { READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import { countUnconsumed, protectedGroups } from './unconsumed.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 
 export interface RemoverDeps extends Foundation {
   readonly floors: Floors
@@ -53,9 +53,9 @@ const PAUSE_PER_QUEUE_MS = 0.5
 const ROWS_PER_ENTRY = 2_000
 const PURGE_ATTEMPTS = 5
 
-export class Remover implements Lifecycle {
+export class Remover {
   readonly arrivalScope: Scope
-  readonly #deps: RemoverDeps
+  readonly #deps: InTerm<RemoverDeps>
   readonly #task: Task
   readonly #alarm: Alarm
   #schedules = new Map<string, Schedule>()
@@ -66,20 +66,11 @@ export class Remover implements Lifecycle {
   #listed = { version: -1, untilMs: 0 }
   #nextPassMs = 0
 
-  constructor(deps: RemoverDeps) {
+  constructor(deps: InTerm<RemoverDeps>) {
     this.#deps = deps
     this.arrivalScope = deps.floors.scopeOf('discards')
-    this.#task = deps.tasks.define({ name: 'topic-limits', isLeaderOnly: true })
-    this.#alarm = new Alarm(deps.clock, () => void this.#run())
-  }
-
-  start(): void {
-    this.#arm()
-  }
-
-  roleChanged(): void {
-    this.#schedules = new Map()
-    this.#listed = { version: -1, untilMs: 0 }
+    this.#task = deps.tasks.define({ name: 'topic-limits' })
+    this.#alarm = deps.term.alarm(() => void this.#run())
     this.#arm()
   }
 
@@ -91,12 +82,7 @@ export class Remover implements Lifecycle {
     const schedule = this.#schedules.get(topic)
     if (schedule === undefined || schedule.isGrown || discardedAbove(schedule.topic) === undefined) return
     schedule.isGrown = true
-    if (this.#task.isActive && !this.#task.isRunning()) this.#alarm.fireBy(this.#nextPassMs)
-  }
-
-  close(): void {
-    this.#task.close()
-    this.#alarm.cancel()
+    if (!this.#task.isRunning()) this.#alarm.fireBy(this.#nextPassMs)
   }
 
   /**
@@ -155,7 +141,6 @@ export class Remover implements Lifecycle {
   /** A group without such limits has no timer. */
   #arm(): void {
     const { floors, topics, retentionPolicy } = this.#deps
-    if (!this.#task.isActive) return this.#alarm.cancel()
     if (this.#task.isRunning() || (!floors.anyTopic('discards') && !retentionPolicy.hasDefaultAges)) return
     let dueMs = topics.version.counter === this.#listed.version ? this.#listed.untilMs : 0
     if (dueMs > 0) for (const one of this.#schedules.values()) dueMs = Math.min(dueMs, one.isGrown ? 0 : one.dueMs)
