@@ -8,6 +8,7 @@
 import { createHash } from 'node:crypto'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { DEFAULT_RETENTION_OPTIONS } from '../../../store/index.ts'
+import type { Term } from '../tasks/term.ts'
 import type { Base } from '../base/base.ts'
 import { RETENTION_OWNER } from '../common/ports.ts'
 import { type Silence, silenceCommands } from '../leases/silences.ts'
@@ -41,7 +42,7 @@ function idOf({ topic, group, name = '', mark }: Absentee): string {
 export class Absences {
   readonly #deps: Base
   /** The last survey of this node, with the absentees that had no record. */
-  #last = { term: -1, atMs: 0, unrecorded: new Set<string>() }
+  #last: { readonly term: Term; readonly atMs: number; readonly unrecorded: ReadonlySet<string> } | undefined
   #nextMs = 0
 
   constructor(deps: Base, absentees: () => AsyncIterable<Absentee>) {
@@ -63,10 +64,10 @@ export class Absences {
   }
 
   async #survey(absentees: AsyncIterable<Absentee>): Promise<void> {
-    const { leaseSilences, leadership, proposals, clock } = this.#deps
-    const { term } = leadership
+    const { leaseSilences, terms, clock } = this.#deps
+    const term = terms.require()
     const atMs = clock.monotonicMs()
-    const last = this.#last.term === term ? this.#last : { atMs, unrecorded: new Set<string>() }
+    const last = this.#last?.term === term ? this.#last : { atMs, unrecorded: new Set<string>() }
     const elapsedMs = Math.floor(Math.min(GAP_MAX_MS, atMs - last.atMs))
     const continuing = new Set<string>()
     const unrecorded = new Set<string>()
@@ -81,10 +82,8 @@ export class Absences {
     this.#last = { term, atMs, unrecorded }
     this.#nextMs = atMs + Math.max(PERIOD_MS, PAUSE_FACTOR * (clock.monotonicMs() - atMs))
 
-    const record = async (...change: readonly [ended: string[], elapsedMs: number, begun: Silence[]]) => {
-      if (leadership.term !== term) return
-      await proposals.commandWithRecords(silenceCommands.record(KIND, ...change), [], undefined, RETENTION_OWNER)
-    }
+    const record = (...change: readonly [ended: string[], elapsedMs: number, begun: Silence[]]) =>
+      term.proposals.commandWithRecords(silenceCommands.record(KIND, ...change), [], undefined, RETENTION_OWNER)
     // The order matters, because one command lengthens every record.
     while (ended.length > 0) await record(ended.splice(-IDS_PER_COMMAND), 0, [])
     if (continuing.size > 0 && elapsedMs > 0) await record([], elapsedMs, [])

@@ -6,7 +6,7 @@ import { realDestination } from '../../../message/real-destination.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import { isRetryTopic, SystemTopic } from '../../../message/topic-name.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
-import { brokerError, busy } from '../../foundation/common/errors.ts'
+import { busy } from '../../foundation/common/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type Envelope, envelopesOf, isAfter } from './envelope.ts'
@@ -15,6 +15,7 @@ import { OneProposalEach } from './one-proposal-each.ts'
 import type { outboxOperations } from './operations.ts'
 import { outboxCommands, type OutboxTable } from './table.ts'
 import { popOriginOf } from '../../../message/pop-retries.ts'
+import type { Leading } from '../../foundation/tasks/terms.ts'
 
 export interface InboxDeps extends Foundation {
   readonly outboxTable: OutboxTable
@@ -25,24 +26,24 @@ export class Inbox {
   /** The messages that this node has stored or passed on since it started. */
   receivedCount = 0
   readonly #deps: InboxDeps
-  readonly #proposals: OneProposalEach
+  readonly #proposals: Leading<OneProposalEach>
 
   constructor(deps: InboxDeps) {
     this.#deps = deps
-    this.#proposals = new OneProposalEach(deps.leadership)
+    this.#proposals = deps.terms.local(() => new OneProposalEach())
   }
 
   async receive(
     request: RequestOf<typeof outboxOperations.receiveHandOver>,
   ): Promise<{ accepted: number; missingFrom?: number }> {
-    const { outboxTable, messageHomes, leadership, proposals, stats, identity } = this.#deps
+    const { outboxTable, messageHomes, proposals, stats, identity } = this.#deps
     const source = `${request.brokerName} ${request.logId}`
     const envelopes = envelopesOf(request.body)
     const isNew = ({ position }: Envelope): boolean => isAfter(position, outboxTable.received(source))
     await this.#createRetryTopics(envelopes.filter(isNew))
 
-    if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
-    if (this.#proposals.isPending(source)) {
+    const inFlight = this.#proposals.require()
+    if (inFlight.isPending(source)) {
       throw busy(`earlier messages of ${request.brokerName} are waiting for the log`, 'pendingRequests')
     }
     const expected = outboxTable.expected(request.brokerName, source)
@@ -63,7 +64,7 @@ export class Inbox {
       const drafts = added.flatMap(({ message }) => messageHomes.place({ ...message, ...own }) ?? [])
       const store = (): Promise<unknown> =>
         proposals.commandWithRecords(outboxCommands.received(source, last.position), drafts)
-      await this.#proposals.run(source, () => !isNew(last), store)
+      await inFlight.run(source, () => !isNew(last), store)
       stats.delivered(drafts)
       this.receivedCount += added.length
     }

@@ -1,31 +1,26 @@
 import { errorCode } from '../../../lib/errors.ts'
-import type { Leadership } from '../../foundation/replication/leadership.ts'
 
 /**
  * Allows a leader at most one proposal in flight for each key. A proposal with an unknown outcome blocks its key until
- * it is applied or the term ends, because a second one would store the same messages again.
+ * it is applied, because a second one would store the same messages again. Each term needs its own instance.
  */
 export class OneProposalEach {
-  readonly #leadership: Leadership
-  readonly #pending = new Map<string, { readonly term: number; readonly isApplied: () => boolean }>()
-
-  constructor(leadership: Leadership) {
-    this.#leadership = leadership
-  }
+  /** Whether the last proposal of each key has been applied. */
+  readonly #pending = new Map<string, () => boolean>()
 
   isPending(key: string): boolean {
-    const pending = this.#pending.get(key)
-    return pending?.term === this.#leadership.term && !pending.isApplied()
+    return this.#pending.get(key)?.() === false
   }
 
   /** Calls `propose` synchronously. */
   async run(key: string, isApplied: () => boolean, propose: () => Promise<unknown>): Promise<void> {
-    const pending = { term: this.#leadership.term, isApplied }
-    this.#pending.set(key, pending)
+    this.#pending.set(key, isApplied)
     try {
       await propose()
     } catch (error) {
-      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN' && this.#pending.get(key) === pending) this.#pending.delete(key)
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN' && this.#pending.get(key) === isApplied) {
+        this.#pending.delete(key)
+      }
       throw error
     }
   }

@@ -14,6 +14,7 @@ import { outboxOperations } from './operations.ts'
 import { outboxCommands, type OutboxTable } from './table.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { Hold } from '../../foundation/progress/queue-holds.ts'
+import type { Leading } from '../../foundation/tasks/terms.ts'
 
 export interface OutboxDeps extends Foundation {
   readonly outboxTable: OutboxTable
@@ -48,12 +49,12 @@ export class Outbox {
   readonly #deps: OutboxDeps
   /** By target. Complete while this node is a ready leader. */
   readonly #lanes = new Map<string, Lane>()
-  readonly #takeBacks: OneProposalEach
+  readonly #takeBacks: Leading<OneProposalEach>
   readonly #task: PeriodicTask
 
   constructor(deps: OutboxDeps) {
     this.#deps = deps
-    this.#takeBacks = new OneProposalEach(deps.leadership)
+    this.#takeBacks = deps.terms.local(() => new OneProposalEach())
     this.#task = deps.tasks.every({ name: 'outbox', periodMs: RETRY_MS, isLeaderOnly: true, startsStopped: true }, () =>
       this.#lanes.forEach((lane, target) => this.#wake(target, lane)),
     )
@@ -190,17 +191,18 @@ export class Outbox {
 
   /** Empties the outbox of a group that was removed, by storing each message wherever it belongs now. */
   async #takeBack(target: string, envelopes: readonly Envelope[]): Promise<string | undefined> {
-    const { messageHomes, proposals, outboxTable, leadership } = this.#deps
+    const { messageHomes, proposals, outboxTable } = this.#deps
     const pending = envelopes.filter(({ position }) => position[1] >= outboxTable.shipped(target))
     const homeless = pending.findIndex(({ message }) => messageHomes.homeOf(message) === target)
     const taken = homeless < 0 ? pending : pending.slice(0, homeless)
     const last = taken.at(-1)
     if (last === undefined) return `${target} was removed, and one of its queues has no new home`
-    if (!leadership.isReady || this.#takeBacks.isPending(target)) return 'earlier messages are waiting for the log'
+    const takeBacks = this.#takeBacks.require()
+    if (takeBacks.isPending(target)) return 'earlier messages are waiting for the log'
     const next = last.position[1] + 1
     const drafts = taken.flatMap(({ message }) => messageHomes.place(message) ?? [])
     const store = (): Promise<unknown> => proposals.commandWithRecords(outboxCommands.shipped(target, next), drafts)
-    await this.#takeBacks.run(target, () => outboxTable.shipped(target) >= next, store)
+    await takeBacks.run(target, () => outboxTable.shipped(target) >= next, store)
     return undefined
   }
 }

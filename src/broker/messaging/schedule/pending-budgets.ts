@@ -15,6 +15,7 @@ import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Budget } from '../../foundation/limits/ledger.ts'
 import { ownerOfTopic, type TopicOwnerDeps } from '../../foundation/limits/topic-charges.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
+import type { Term } from '../../foundation/tasks/term.ts'
 import { pendingMessages, type PendingRecordsDeps } from './pending-records.ts'
 
 export interface PendingBudgetsDeps extends TopicOwnerDeps, PendingRecordsDeps {}
@@ -70,7 +71,7 @@ export class PendingBudgets implements Lifecycle {
   #admitted: Charges | undefined
   /** The admitted writes that the store does not have yet, and that a measurement would therefore miss. */
   readonly #inFlight = new Set<Charges>()
-  #measured = { term: -1, endMs: 0, tookMs: 0 }
+  #measured: { readonly term: Term; readonly endMs: number; readonly tookMs: number } | undefined
   #isNearLimit = false
   #diskBytes = 0
 
@@ -124,18 +125,17 @@ export class PendingBudgets implements Lifecycle {
   }
 
   #isDue(): boolean {
-    const { leadership, clock } = this.#deps
-    const { term, endMs, tookMs } = this.#measured
-    if (term !== leadership.term) return true
+    if (this.#measured?.term.isCurrent !== true) return true
+    const { clock } = this.#deps
+    const { endMs, tookMs } = this.#measured
     const { ms, factor } = PAUSES[this.#isNearLimit ? 'nearLimit' : 'idle']
     return (this.#isNearLimit || this.#charges.size > 0) && clock.monotonicMs() >= endMs + Math.max(ms, factor * tookMs)
   }
 
   async #measure(): Promise<void> {
-    const { store, state, leadership, clock } = this.#deps
-    const { term } = leadership
+    const { store, state, terms, clock } = this.#deps
+    const term = terms.require()
     const startMs = clock.monotonicMs()
-    const isCurrent = (): boolean => this.#task.isActive && leadership.isReady && leadership.term === term
     const found: Charges = new Map()
     const { endOffset } = store
     for (const charges of this.#inFlight) merge(found, charges)
@@ -144,13 +144,13 @@ export class PendingBudgets implements Lifecycle {
     try {
       this.#diskBytes = (await state.directory.space()).log.totalBytes
       for await (const message of pendingMessages(this.#deps, endOffset)) {
-        if (!isCurrent()) return
+        term.check()
         this.#count(found, message, message.size)
       }
     } finally {
       this.#admitted = undefined
     }
-    if (!isCurrent()) return
+    term.check()
     this.#releaseAll()
     this.#charge(found)
     this.#measured = { term, endMs: clock.monotonicMs(), tookMs: clock.monotonicMs() - startMs }
@@ -176,7 +176,7 @@ export class PendingBudgets implements Lifecycle {
   #releaseAll(): void {
     for (const { kind, owner, bytes, rows } of this.#charges.values()) this.#budgets?.[kind].release(owner, bytes, rows)
     this.#charges = new Map()
-    this.#measured.term = -1
+    this.#measured = undefined
   }
 }
 
