@@ -14,6 +14,7 @@ import {
   SegmentAgeTracker,
   timesOf,
 } from '../../../store/index.ts'
+import type { Term } from '../tasks/term.ts'
 import type { Auditor } from '../audit/auditor.ts'
 import { busy } from '../common/errors.ts'
 import { logStartCommands } from '../metadata/log-start-table.ts'
@@ -251,7 +252,7 @@ export class RetentionService {
       return this.admission.checkOwn()
     }
     try {
-      const { term } = leadership
+      const term = this.#deps.terms.require()
       const pass = await this.#observe(isManual)
       await this.#act(pass, planRetention(pass), term)
       this.#isOutOfSpace = false
@@ -494,8 +495,8 @@ export class RetentionService {
   }
 
   /** Clears the segments that are due, and moves the log start past those that nothing keeps. */
-  async #act(pass: Pass, plan: RetentionPlan, term: number): Promise<void> {
-    const { logStart, heldMessages, logHolds, leadership, proposals } = this.#deps
+  async #act(pass: Pass, plan: RetentionPlan, term: Term): Promise<void> {
+    const { logStart, heldMessages, logHolds } = this.#deps
     const { log, options, freeBytes } = pass
     const { due, rules } = plan
     this.#isFull = rules.isFull
@@ -544,10 +545,9 @@ export class RetentionService {
     }
     const deleted = this.guard && (await this.guard.count(deletion))
     // Another leader may have changed what is held or carried since it was checked.
-    if (leadership.term !== term) return
-    await proposals.command(logStartCommands.move(offset, deleted))
-    if (isEarly)
+    await term.proposals.command(logStartCommands.move(offset, deleted))
+    if (isEarly) {
       this.#deps.log.warn({ offset }, options.deletesUnconsumed ? FORCED_DELETION_WARNING : EARLY_DELETION_WARNING)
-    else this.#deps.log.info({ offset }, 'deleting old segments')
+    } else this.#deps.log.info({ offset }, 'deleting old segments')
   }
 }

@@ -1,7 +1,7 @@
 import { RetentionService } from '../../../../src/broker/foundation/maintenance/retention-service.ts'
 import { LeaseSilences } from '../../../../src/broker/foundation/leases/silences.ts'
 import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
-import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
+import type { Command, Proposals } from '../../../../src/broker/foundation/common/ports.ts'
 import type { SegmentInfo } from '../../../../src/store/commitlog/commit-log.ts'
 import type { DiskSpace } from '../../../../src/store/fs/file-system.ts'
 import { DEFAULT_RETENTION_OPTIONS } from '../../../../src/store/commitlog/retention.ts'
@@ -9,7 +9,7 @@ import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 import { LogHolds } from '../../../../src/broker/foundation/maintenance/log-holds.ts'
-import { testTasks } from '../../../support/tasks.ts'
+import { testTasks, testTerms } from '../../../support/tasks.ts'
 
 const PERIOD_MS = 10_000
 const position = (offset: number) => ({ offset, index: offset / 10, term: 1, crc: 0, timestampMs: 0 })
@@ -114,6 +114,16 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
       return state.rewrittenBytes
     },
   })
+  const proposals: Proposals = fakeDeps({
+    commandWithRecords({ op, args }) {
+      leaseSilences.apply(op, args)
+      return Promise.resolve([])
+    },
+    command(command: Command) {
+      proposed.push(command)
+      return Promise.resolve(trusted(undefined))
+    },
+  })
   const service = new RetentionService(
     fakeDeps({
       tasks: testTasks({ clock }),
@@ -180,16 +190,8 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
       isInstallingSnapshot: () => state.isInstallingSnapshot,
       logStart: table,
       leaseSilences,
-      proposals: {
-        commandWithRecords({ op, args }) {
-          leaseSilences.apply(op, args)
-          return Promise.resolve([])
-        },
-        command(command: Command) {
-          proposed.push(command)
-          return Promise.resolve(trusted(undefined))
-        },
-      },
+      proposals,
+      terms: testTerms({ clock, leadership: fakeDeps(leadership) }, proposals).terms,
       leadership,
       peers: {
         handle: () => undefined,
