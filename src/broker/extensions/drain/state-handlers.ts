@@ -49,8 +49,7 @@ export function stateHandlers(deps: StateHandlersDeps) {
   } satisfies Partial<DrainHandlers>
 }
 
-function stateOf(deps: StateHandlersDeps, name: string): BrokerGroupState {
-  const { brokerGroups } = deps
+function stateOf({ brokerGroups }: StateHandlersDeps, name: string): BrokerGroupState {
   const state = brokerGroups.get(name)?.state
   if (state !== undefined) return state
   const known = listed(brokerGroups.namesIn('joining', 'active', 'draining'))
@@ -82,8 +81,7 @@ async function inspect<Request, Result>(
 }
 
 /** Errors are ignored, because the group also reopens by itself once it is active again. */
-async function reopen(deps: StateHandlersDeps, name: string): Promise<void> {
-  const { otherGroups } = deps
+async function reopen({ otherGroups }: StateHandlersDeps, name: string): Promise<void> {
   await otherGroups.call(name, drainOperations.reopenGroup, {}).catch(() => undefined)
 }
 
@@ -179,8 +177,7 @@ async function close(deps: StateHandlersDeps, name: string, isDryRun: boolean): 
  * sender then stores its unconfirmed messages elsewhere, which would duplicate those that `target` had already
  * stored.
  */
-function handOversTo(deps: StateHandlersDeps, target: string): Promise<Remainder[]> {
-  const { brokerGroups, otherGroups } = deps
+function handOversTo({ brokerGroups, otherGroups }: StateHandlersDeps, target: string): Promise<Remainder[]> {
   const count = async (name: string): Promise<Remainder[]> => {
     const messages = await otherGroups.call(name, drainOperations.countHandOvers, { target })
     return messages === 0 ? [] : [{ kind: 'hand-overs', name: `from ${name}`, count: messages }]

@@ -61,8 +61,7 @@ export function commitHandler(deps: DestinationHandlersDeps) {
   } satisfies Partial<JmsHandlers>
 }
 
-async function repeatedCommit(deps: DestinationHandlersDeps, { sends }: TransactionRequest) {
-  const { writePath } = deps
+async function repeatedCommit({ writePath }: DestinationHandlersDeps, { sends }: TransactionRequest) {
   return { status: sends.length === 0 ? 'stored' : await writePath.confirmApplied() } as const
 }
 
@@ -77,8 +76,7 @@ function isCommitted(deps: DestinationHandlersDeps, { lease, slot, sequence }: T
  * the slot gets the same key, and so cannot start while the commit is in flight or its outcome is unknown. Applying
  * the commit changes the key.
  */
-function claimOf(deps: DestinationHandlersDeps, { lease, slot }: TransactionRequest): string {
-  const { jmsTable: table } = deps
+function claimOf({ jmsTable: table }: DestinationHandlersDeps, { lease, slot }: TransactionRequest): string {
   return `${lease}/${slot}/${table.leases.get(lease)?.commits[slot] ?? 0}`
 }
 

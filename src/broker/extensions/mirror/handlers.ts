@@ -259,8 +259,7 @@ async function dropRemains(deps: MirrorHandlerDeps, name: string): Promise<void>
   }
 }
 
-async function existing(deps: MirrorHandlerDeps, name: string): Promise<Mirror> {
-  const { mirrors, leadership } = deps
+async function existing({ mirrors, leadership }: MirrorHandlerDeps, name: string): Promise<Mirror> {
   await leadership.readBarrier()
   const mirror = mirrors.get(name)
   if (mirror === undefined) {
@@ -269,8 +268,7 @@ async function existing(deps: MirrorHandlerDeps, name: string): Promise<Mirror> 
   return mirror
 }
 
-function runningOf(deps: MirrorHandlerDeps, { id, name }: Mirror): RunningMirror {
-  const { mirrorRunner } = deps
+function runningOf({ mirrorRunner }: MirrorHandlerDeps, { id, name }: Mirror): RunningMirror {
   const running = mirrorRunner.current?.running.get(id)
   if (running === undefined) throw busy(`mirror ${name} is not running; see raftmq mirror status`)
   return running

@@ -267,8 +267,7 @@ async function requireLimitsAccepted(
   }
 }
 
-function requireActive(deps: DefinitionsDeps, name: string): void {
-  const { brokerGroups } = deps
+function requireActive({ brokerGroups }: DefinitionsDeps, name: string): void {
   const state = brokerGroups.get(name)?.state ?? 'not a member of this cluster'
   if (state !== 'active') {
     throw invalid(`broker group ${name} cannot take queues, because it is ${state}; choose an active group`)

@@ -17,6 +17,7 @@ import { oldestOffset, TICK_MS, type TierServiceDeps, TierWorker, untrackedTopic
  * collection takes longer.
  */
 const CLAIM_FRESH_MS = 3 * 3_600_000
+
 export class TierService implements Lifecycle {
   readonly worker: Leading<TierWorker>
   readonly #deps: TierServiceDeps

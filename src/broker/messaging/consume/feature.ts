@@ -15,7 +15,7 @@ import { failedDeliveryHandlers } from './failed-deliveries.ts'
 import { LockLeases, type QueueLockDeps, queueLockHandlers } from './locks.ts'
 import { offsetCommits, type OffsetCommitsDeps } from './offset-commits.ts'
 import { offsetInheritance, type OffsetInheritanceDeps } from './offset-inheritance.ts'
-import { offsetHandlers, type OffsetHandlersDeps } from './offsets.ts'
+import { offsetHandlers, type OffsetHandlersDeps, queuePositionHandlers } from './offsets.ts'
 import { consumeOperations } from './operations.ts'
 import { PullOffsets, type PullOffsetsDeps } from './pull-offsets.ts'
 import { pullHandlers, SUBSCRIPTIONS } from './pull.ts'
@@ -85,6 +85,7 @@ export const consumeFeature = defineFeature({
   handlers: (deps: PullDeps & OffsetHandlersDeps & QueueLockDeps & AssignmentDeps) => ({
     ...pullHandlers(deps),
     ...offsetHandlers(deps),
+    ...queuePositionHandlers(deps),
     ...queueLockHandlers(deps),
     ...assignmentHandlers(deps),
     ...failedDeliveryHandlers(deps),

@@ -34,7 +34,6 @@ export interface OffsetHandlersDeps extends Foundation {
 
 export function offsetHandlers(deps: OffsetHandlersDeps) {
   const { topics, groups, offsets, commits, leadership, store } = deps
-  const boundsOf = (topic: string, queueId: number) => store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
 
   return {
     async getConsumerOffset({ group, topic, queueId, committedOnly }, context) {
@@ -50,7 +49,7 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       }
       deps.deliveryHistory.interrupt({ topic, group, queueId })
       // After "not found", stock clients ask for the end of the queue and would skip messages that arrive in between.
-      const { min, max } = boundsOf(topic, queueId)
+      const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
       if (min === max) return max
       // A recently created queue is consumed from its start.
       if (await store.isRecentQueue(topic, queueId)) return min
@@ -123,16 +122,20 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       }
       return DEFERRED
     },
+  } satisfies Partial<ConsumeHandlers>
+}
 
+export function queuePositionHandlers({ leadership, store, clock }: Foundation) {
+  return {
     async searchOffset({ topic, queueId, timestampMs, ageMs, boundary }) {
-      const atMs = ageMs === undefined ? timestampMs : deps.clock.nowMs() - ageMs
+      const atMs = ageMs === undefined ? timestampMs : clock.nowMs() - ageMs
       await leadership.readBarrier()
       return store.queueOffsetByTime(topic, queueId, atMs, boundary)
     },
 
     async getQueueBounds({ topic, queueId }) {
       await leadership.readBarrier()
-      return boundsOf(topic, queueId)
+      return store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
     },
 
     async getEarliestStoreTime({ topic, queueId }) {

@@ -297,8 +297,7 @@ class Pulls {
 }
 
 /** Whether the pull may wait and relies on a subscription that its client's heartbeat has not delivered yet. */
-function needsHeartbeat(deps: PullDeps, { waitMs, filter, group, topic }: PullRequest): boolean {
-  const { topics, clients } = deps
+function needsHeartbeat({ topics, clients }: PullDeps, { waitMs, filter, group, topic }: PullRequest): boolean {
   if (waitMs === undefined || filter !== undefined) return false
   return consumableTopic(topics, topic) !== undefined && clients.subscription(group, topic) === undefined
 }
