@@ -4,7 +4,6 @@
  */
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { entryOf } from '../../src/tools/history/column.ts'
 import { median } from '../../src/tools/report/statistics.ts'
 
 /**
@@ -39,7 +38,7 @@ export class Usage {
   readonly #fills = new Map<string, number>()
 
   add(subject: string, unit: Unit, value: number): void {
-    entryOf(this.#series, `${subject}, ${unit}`, () => ({ unit, values: [] })).values.push(value)
+    this.#series.getOrInsertComputed(`${subject}, ${unit}`, () => ({ unit, values: [] })).values.push(value)
   }
 
   /** Records the largest of the processes. Does nothing without `/proc`. */
@@ -56,7 +55,7 @@ export class Usage {
 
   /** Records the rows of each table. They are not judged, because some tables only approach a fixed limit. */
   addRows(subject: string, rows: ReadonlyMap<string, number>): void {
-    entryOf(this.#rows, subject, () => []).push(rows)
+    this.#rows.getOrInsertComputed(subject, () => []).push(rows)
   }
 
   /** Records which fraction of a budget is used. */

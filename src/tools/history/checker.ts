@@ -6,9 +6,9 @@
 import { GAP_STEP } from '../../domain/queue-gaps.ts'
 import { present } from '../../lib/assert.ts'
 import { type AllowedLoss, exceededBounds, mayBeLost, mayBeUndone, periodText } from './allowed-losses.ts'
-import { Column, entryOf } from './column.ts'
+import { Column } from './column.ts'
 import { type EventOf, FOREIGN, type HistoryEvent, type MessageId, type Position } from './events.ts'
-import { type Finding, type FindingKind, Findings, type RevocableFinding } from './findings.ts'
+import { type Finding, type FindingKind, Findings } from './findings.ts'
 import { GroupChecker } from './group-checker.ts'
 import { type Message, MessageFlag, Messages, PositionFlag, positionText, type Queue } from './messages.ts'
 
@@ -88,7 +88,6 @@ export class HistoryChecker {
   readonly #groups = new Map<string, GroupChecker>()
   /** Findings that no later event can explain. */
   readonly #definite: Findings
-  readonly #revocable: RevocableFinding[] = []
   /** Acknowledged messages that no reader or consumer has seen. */
   readonly #unseen = new Set<Message>()
   /** Messages that were seen at more than one position. */
@@ -159,7 +158,7 @@ export class HistoryChecker {
       case 'delivered':
         return this.#delivered(event)
       case 'subscribed':
-        entryOf(this.#groups, event.group, () => new GroupChecker(event, messages, this.#definite, this.#revocable))
+        this.#groups.getOrInsertComputed(event.group, () => new GroupChecker(event, messages, this.#definite))
         break
       case 'committed':
         this.#group(event.group).committed(event)
@@ -196,12 +195,8 @@ export class HistoryChecker {
     const lostSends = Array.from(lost, (message) => this.#messages.sendOf(message))
     for (const text of exceededBounds(allowedLosses, lostSends)) findings.add('overBound', text)
     findings.addAll(this.#definite)
-    for (const { kind, text, period } of this.#revocable) {
-      const list = mayBeUndone(allowedLosses, period) ? excused : findings
-      list.add(kind, text)
-    }
     const allowedDuplicates = this.#checkQueues(options, findings, lost)
-    for (const group of this.#groups.values()) group.report(findings, { lost, allowedLosses, isDrained })
+    for (const group of this.#groups.values()) group.report(findings, { excused, lost, allowedLosses, isDrained })
     return {
       findings: findings.list,
       counts: findings.counts,
@@ -246,9 +241,12 @@ export class HistoryChecker {
     const message = this.#see(event)
     const conflict = this.#place(message, event, PositionFlag.final, name)
     if (event.isPartial === true) return conflict
-    const reader = entryOf(this.#readers, name, () => newReader(name))
+    const reader = this.#readers.getOrInsertComputed(name, () => newReader(name))
     const queue = this.#messages.queue(event.queue)
-    const read = entryOf(reader.queues, queue, () => ({ positions: new Column(Uint8Array), firstOffset: queueOffset }))
+    const read = reader.queues.getOrInsertComputed(queue, () => ({
+      positions: new Column(Uint8Array),
+      firstOffset: queueOffset,
+    }))
     this.#totals.received += 1
     if (read.positions.get(queueOffset) === SAME && conflict === undefined) this.#totals.redelivered += 1
     read.positions.mark(queueOffset, queue.messages.get(queueOffset) === message ? SAME : DIFFERENT)
@@ -359,7 +357,7 @@ export class HistoryChecker {
           findings.add('resurrected', `${messages.nameOf(message)} was reported as not stored and is at ${at()}`)
         }
         if (this.#repeated.has(message) && queueOffset >= queue.minOffset) {
-          const first = entryOf(firstCopies, message, at)
+          const first = firstCopies.getOrInsertComputed(message, at)
           const isAllowed = (flags & MessageFlag.mayBeDuplicate) !== 0 && isIdempotent !== true
           if (first !== at() && isAllowed) allowed.add(message)
           else if (first !== at()) {

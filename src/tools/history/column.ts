@@ -48,13 +48,3 @@ export class Column {
     }
   }
 }
-
-/** Returns the value of `key`, which is created on first use. */
-export function entryOf<Key, Value>(map: Map<Key, Value>, key: Key, create: () => Value): Value {
-  let value = map.get(key)
-  if (value === undefined) {
-    value = create()
-    map.set(key, value)
-  }
-  return value
-}

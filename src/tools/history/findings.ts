@@ -1,6 +1,4 @@
 /** The rules of the history checker, and the violations that it finds. */
-import type { Period } from './allowed-losses.ts'
-
 export const NO_FINDINGS = {
   /** Acknowledged, but missed by a reader that read everything, and not covered by a declared loss. */
   lost: 0,
@@ -38,11 +36,6 @@ export interface Finding {
   readonly kind: FindingKind
   /** Identifies the message and position. */
   readonly text: string
-}
-
-/** A finding, unless the entry that was written during `period` was undone by a declared loss of committed entries. */
-export interface RevocableFinding extends Finding {
-  readonly period: Period
 }
 
 /** Counts all findings, and keeps the first ones of each kind. */

@@ -1,8 +1,8 @@
 /** The rules for one live consumer group. Delivery is at least once, so only first deliveries count. */
-import { type AllowedLoss, mayBeLost, mayBeUndone } from './allowed-losses.ts'
-import { Column, entryOf } from './column.ts'
+import { type AllowedLoss, mayBeLost, mayBeUndone, type Period } from './allowed-losses.ts'
+import { Column } from './column.ts'
 import type { EventOf } from './events.ts'
-import type { Finding, Findings, RevocableFinding } from './findings.ts'
+import type { Finding, Findings } from './findings.ts'
 import { type Message, MessageFlag, type Messages, PositionFlag, positionText, type Queue } from './messages.ts'
 
 const DELIVERED = 1
@@ -44,7 +44,8 @@ export class GroupChecker {
   readonly #subscription: EventOf<'subscribed'>
   readonly #messages: Messages
   readonly #findings: Findings
-  readonly #revocable: RevocableFinding[]
+  /** Offsets that went back, which the loss of the entries that were committed during `period` would explain. */
+  readonly #regressions: { readonly text: string; readonly period: Period }[] = []
   /** The first message that the group must receive. */
   readonly #first: Message
   /** By message. */
@@ -57,16 +58,10 @@ export class GroupChecker {
   /** The queues that have not resumed since the faults ended. */
   readonly #waiting = new Map<Queue, EventOf<'healed'>>()
 
-  constructor(
-    subscription: EventOf<'subscribed'>,
-    messages: Messages,
-    findings: Findings,
-    revocable: RevocableFinding[],
-  ) {
+  constructor(subscription: EventOf<'subscribed'>, messages: Messages, findings: Findings) {
     this.#subscription = subscription
     this.#messages = messages
     this.#findings = findings
-    this.#revocable = revocable
     this.#first = subscription.from === 'first' ? 1 : messages.last + 1
     for (let message = this.#first; message <= messages.last; message++) {
       if (messages.flags.has(message, MessageFlag.acknowledged)) this.acknowledged(message)
@@ -105,7 +100,7 @@ export class GroupChecker {
     if (queueOffset < before) {
       const text = `the offset of ${group} in ${queue} went back from ${before} to ${queueOffset}`
       if (queueOffset < progress.flushedFloor) this.#findings.add('regressed', text)
-      else this.#revocable.push({ kind: 'regressed', text, period: progress.floorPeriod })
+      else this.#regressions.push({ text, period: progress.floorPeriod })
     }
     progress.committedTo = Math.max(progress.committedTo, queueOffset)
     // Lower the floors after a regression, so that each regression is reported only once.
@@ -140,12 +135,17 @@ export class GroupChecker {
   report(
     findings: Findings,
     context: {
+      readonly excused: Findings
       readonly lost: ReadonlySet<Message>
       readonly allowedLosses: readonly AllowedLoss[]
       readonly isDrained: boolean
     },
   ): void {
-    const { lost, allowedLosses, isDrained } = context
+    const { excused, lost, allowedLosses, isDrained } = context
+    for (const { text, period } of this.#regressions) {
+      const list = mayBeUndone(allowedLosses, period) ? excused : findings
+      list.add('regressed', text)
+    }
     const { group } = this.#subscription
     const messages = this.#messages
     const isUndone = (message: Message, queue: Queue, queueOffset: number): boolean =>
@@ -185,7 +185,7 @@ export class GroupChecker {
   }
 
   #progressOf(queue: Queue): Progress {
-    return entryOf(this.#progress, queue, () => new Progress())
+    return this.#progress.getOrInsertComputed(queue, () => new Progress())
   }
 
   #resume(queue: Queue, atMs: number): void {

@@ -2,7 +2,7 @@
 import { GAP_STEP } from '../../domain/queue-gaps.ts'
 import { present } from '../../lib/assert.ts'
 import type { Period } from './allowed-losses.ts'
-import { Column, entryOf } from './column.ts'
+import { Column } from './column.ts'
 import type { MessageId, Position } from './events.ts'
 
 /** Messages are numbered from 1, in the order in which their sends started. */
@@ -81,7 +81,7 @@ export class Messages {
   }
 
   numberOf({ producer, sequence }: MessageId): Message {
-    const numbers = entryOf(this.#numbers, producer, () => new Column(Uint32Array))
+    const numbers = this.#numbers.getOrInsertComputed(producer, () => new Column(Uint32Array))
     const known = numbers.get(sequence)
     if (known !== 0) return known
     numbers.set(sequence, ++this.#last)
@@ -100,7 +100,7 @@ export class Messages {
   }
 
   queue(name: string): Queue {
-    return entryOf(this.#queuesByName, name, () => {
+    return this.#queuesByName.getOrInsertComputed(name, () => {
       const queue = new Queue(name, this.queues.length)
       this.queues.push(queue)
       return queue

@@ -4,7 +4,6 @@
  */
 import type { RecordedDelivery } from '../../local-cluster/recording/events.ts'
 import type { Recorded } from '../../local-cluster/recording/files.ts'
-import { entryOf } from '../history/column.ts'
 
 interface Response {
   readonly process: string
@@ -29,7 +28,7 @@ export class AbandonedPulls {
     const [, , , group, topic, deliveries, pull] = event
     if (pull === null) return deliveries
     const [queue, waitedMs] = pull
-    const recent = entryOf(this.#recent, `${client} ${group} ${topic} ${queue}`, () => [])
+    const recent = this.#recent.getOrInsertComputed(`${client} ${group} ${topic} ${queue}`, () => [])
     const concurrent = recent.filter((one) => one.atMs + (one.process === process ? 0 : CROSSING_MS) > atMs - waitedMs)
     if (recent.push({ process, atMs, deliveries }) > RESPONSES_PER_QUEUE) recent.shift()
     if (concurrent.length === 0) return deliveries

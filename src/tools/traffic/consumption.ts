@@ -2,7 +2,7 @@
 import { type Selector, selectorOf } from '../../filter/subscribed-messages.ts'
 import type { Subscription } from '../../local-cluster/recording/events.ts'
 import type { Recorded } from '../../local-cluster/recording/files.ts'
-import { Column, entryOf } from '../history/column.ts'
+import { Column } from '../history/column.ts'
 import { AbandonedPulls } from './abandoned-pulls.ts'
 import type { Findings } from './findings.ts'
 import type { Message } from './messages.ts'
@@ -43,7 +43,10 @@ class Subscriber {
     if (filter === undefined) return
     const [expressionType, subString] = filter
     if (expressionType !== 'TAG' && expressionType !== 'SQL92') this.isOpaque = true
-    else entryOf(this.selectors, filter.join(' '), () => selectorOf({ topic: this.topic, expressionType, subString }))
+    else {
+      const create = (): Selector => selectorOf({ topic: this.topic, expressionType, subString })
+      this.selectors.getOrInsertComputed(filter.join(' '), create)
+    }
   }
 }
 
@@ -74,7 +77,7 @@ export class Consumption {
   }
 
   postponed(atMs: number, group: string, position: string, isPostponed: boolean): void {
-    entryOf(this.#postponements, `${group} ${position}`, () => []).push([atMs, isPostponed])
+    this.#postponements.getOrInsertComputed(`${group} ${position}`, () => []).push([atMs, isPostponed])
   }
 
   /** Call it after the last `subscribed`, because a connection may pull before it says whose it is. */
@@ -186,8 +189,8 @@ export class Consumption {
 
   #subscriberOf(connection: string, group: string, topic: string): Subscriber {
     const member = this.#broadcasting.has(group) ? this.#clientOf(connection) : ''
-    const ofTopic = entryOf(this.#subscribers, topic, () => new Map<string, Subscriber>())
-    return entryOf(ofTopic, `${group} ${member}`, () => new Subscriber(group, topic))
+    const ofTopic = this.#subscribers.getOrInsertComputed(topic, () => new Map<string, Subscriber>())
+    return ofTopic.getOrInsertComputed(`${group} ${member}`, () => new Subscriber(group, topic))
   }
 
   #all(): readonly Subscriber[] {

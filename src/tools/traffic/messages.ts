@@ -1,5 +1,4 @@
 /** The messages of an application, and what is known about each. */
-import { entryOf } from '../history/column.ts'
 
 /** A million take about 300 MB. */
 export const MESSAGES_MAX = 2_500_000
@@ -70,7 +69,9 @@ export class Messages {
     if (this.isFull) return undefined
     const message = new Message(this.all.length, topic, id, checksum)
     this.all.push(message)
-    entryOf(this.#topics, topic, () => new Map()).set(known === undefined ? id : `${id} ${checksum}`, message)
+    this.#topics
+      .getOrInsertComputed(topic, () => new Map())
+      .set(known === undefined ? id : `${id} ${checksum}`, message)
     return message
   }
 
@@ -85,7 +86,7 @@ export class Messages {
     const equals = new Map<string, Message[]>()
     for (const message of this.all) {
       const { topic, checksum, keys } = message
-      if (checksums.has(checksum)) entryOf(equals, `${topic} ${checksum} ${keys}`, () => []).push(message)
+      if (checksums.has(checksum)) equals.getOrInsertComputed(`${topic} ${checksum} ${keys}`, () => []).push(message)
     }
     for (const same of equals.values()) {
       if (same.filter(hasSucceeded).length > 1) continue

@@ -1,6 +1,5 @@
 /** Counts events in total, by name and for each round. */
 import type { ObservedRound } from '../faults/rounds.ts'
-import { entryOf } from '../history/column.ts'
 
 export type RoundSpan = Pick<ObservedRound, 'startMs' | 'endMs' | 'lastTerm'>
 
@@ -60,6 +59,6 @@ export class Tally<Field extends string> {
   }
 
   #entryOf(name: string): { readonly counts: Record<Field, number>; lastMs?: number } {
-    return entryOf(this.#named, name, () => ({ counts: { ...this.#zero } }))
+    return this.#named.getOrInsertComputed(name, () => ({ counts: { ...this.#zero } }))
   }
 }
