@@ -106,6 +106,19 @@ export const positionMutants: readonly Mutant[] = [
     reference: 'positions.md: a consumer does not skip the messages that replace lost ones',
   },
   {
+    name: 'a leader raises an old group to the minimum level only after its services have begun',
+    file: 'server/minimum-level',
+    find: 'leadership.onChange(raise)',
+    replace: 'leadership.onChange(() => clock.after(0, raise))',
+    scope: 'test',
+    test: {
+      file: 'test/sim/minimum-level.test.ts',
+      title: 'the level rises before the leader of a recovery',
+      failure: "expected [ 'recoveries.record'",
+    },
+    reference: 'minimum-level.ts: some tables apply an entry by the level that precedes it',
+  },
+  {
     name: 'the readers from before a recovery stay readers',
     file: 'broker/messaging/consume/consumer-positions',
     find: 'this.#readers.takeAll()',
