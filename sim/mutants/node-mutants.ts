@@ -384,6 +384,15 @@ export const nodeMutants: readonly Mutant[] = [
     reference: 'A FIFO key has two consumers after the loss of a gateway',
   },
   {
+    name: 'the messages of a queue are counted by subtracting offsets',
+    seed: 1,
+    file: 'store/consumequeue/queue-view',
+    find: 'return this.numbering.count(from, to)',
+    replace: 'return Math.max(0, to - from)',
+    scope: 'node',
+    reference: 'positions.md: a gap holds no messages',
+  },
+  {
     name: 'a pull skips the message after a batch record',
     seed: 7,
     file: 'store/consumequeue/consume-queue-pull',

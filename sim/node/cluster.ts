@@ -24,6 +24,7 @@ import type { DeclaredLoss } from './declared-loss.ts'
 import { Disk } from './disk.ts'
 import { simulatedSandbox } from './simulated-sandbox.ts'
 import { DiskView } from './disk-view.ts'
+import { earlyGapsFeature } from './early-gaps.ts'
 import { ExpiredMessages } from './expired-messages.ts'
 import { reportEntries } from './written-entries.ts'
 import { BROKER, type Machine, nameOf, type NodeProcess, type NodeAddress } from './machine.ts'
@@ -54,6 +55,8 @@ export interface ClusterDeps {
   readonly reservedHours?: number
   /** Lowers the memory limits so that the overload workload reaches them. */
   readonly hasLowLimits?: boolean
+  /** Queues skip offsets after their first message (`early-gaps.ts`). */
+  readonly hasEarlyGaps?: boolean
   /** Lowers the size of the tier's objects, so that a run has many. */
   readonly tierPackBytes?: number
   /** Adds the logs of the nodes to the trace. */
@@ -117,6 +120,7 @@ export class Cluster {
   #nextPid = 100
   #formerTerms = 0
   #steps = 0
+  readonly #ownFeatures: readonly AnyFeature[]
   #violation: unknown
 
   constructor(deps: ClusterDeps) {
@@ -127,6 +131,7 @@ export class Cluster {
       memory: this.memory,
       tierPackBytes: deps.tierPackBytes,
     }
+    this.#ownFeatures = deps.hasEarlyGaps === true ? [earlyGapsFeature] : []
     this.expired = new ExpiredMessages(this.counts, this.scheduler, this.#settings.reservedHours * 3_600_000)
     this.modes = new ModeTracker(deps.modes, this.scheduler)
     this.random = seededRandom(deps.seed)
@@ -273,7 +278,7 @@ export class Cluster {
         clock,
         random: seededRandom(this.random.integer(0, 0xffffffff)),
         pid,
-        moreFeatures: this.moreFeaturesOf(machine),
+        moreFeatures: [...this.#ownFeatures, ...this.moreFeaturesOf(machine)],
         bootId: () => `${id}-${machine.boots}`,
         fileSystem: view,
         openDatabase: view.openDatabase,

@@ -41,8 +41,8 @@ export class ExpiredMessages {
   /** Judges the minimum queueOffsets of queues whose topics have no limits, by queue name. */
   checkMinimums(minimums: ReadonlyMap<string, number>): void {
     for (const [queue, minimum] of minimums) {
-      // A queue that was empty at a recovery starts after the gap.
-      if (minimum % GAP_STEP === 0 || this.#isJustified) continue
+      // A queue that was empty at a recovery starts after the gap. The early gap follows a message.
+      if ((minimum % GAP_STEP === 0 && minimum !== GAP_STEP) || this.#isJustified) continue
       throw new Violation('removal', `${queue} starts at ${minimum}, but nothing has expired and no disk was full`)
     }
   }

@@ -115,8 +115,8 @@ export const limits: Workload = {
     /** What keeps the topic from having settled, if anything. */
     async function unsettled(topic: string): Promise<Violation | undefined> {
       const [storage] = await admin.topicStorage(topic)
-      const minimums = (await admin.topicStats(topic)).map(({ minOffset }) => minOffset)
-      // A minimum beyond a gap shows only how many messages were removed after that gap.
+      const minimums = (await admin.topicStats(topic)).map(({ minOffset }) => withoutEarlyGap(minOffset))
+      // A minimum beyond the gap of a recovery shows only how many messages were removed after that gap.
       const removed = minimums.reduce((sum, minimum) => sum + (minimum % GAP_STEP), 0)
       const { bytes = 0, deleted = [] } = storage ?? {}
       const { messages, causes } = deleted[0] ?? { messages: 0, causes: [] as string[] }
@@ -168,3 +168,7 @@ export const limits: Workload = {
     }
   },
 }
+
+/** The simulator lets a queue skip from 1 to `GAP_STEP`. The gap of a recovery ends much later. */
+const withoutEarlyGap = (queueOffset: number): number =>
+  Math.floor(queueOffset / GAP_STEP) === 1 ? queueOffset - GAP_STEP + 1 : queueOffset

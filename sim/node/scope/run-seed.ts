@@ -3,6 +3,8 @@ import { seededRandom, type Random } from '../../../src/lib/prng.ts'
 import { violationOf, type SeedReport, type SeedRequest } from '../../seed-run.ts'
 import type { Steps } from '../../runtime/steps.ts'
 import { expectRecovery, runWithTimeout } from '../recovery-phase.ts'
+import { TOPIC } from '../base-workload.ts'
+import { expectNoGapCounted } from '../reported-counts.ts'
 import { drawFeatures, drawReservedHours, hasOverloadWorkload } from '../features/index.ts'
 import type { Modes } from '../node-options.ts'
 import { pollMemoryUsage } from '../memory-bounds.ts'
@@ -13,6 +15,7 @@ import type { FaultName } from '../faults.ts'
 
 const BOOTSTRAP_MS = 20_000
 const WRITES_MS = 3_000
+const COUNTS_MS = 30_000
 
 /** What another scope chooses instead of drawing it from the seed. */
 interface Variant extends Pick<HarnessDeps, 'features' | 'reservedHours' | 'hasLowLimits'> {
@@ -38,6 +41,7 @@ export async function runNodeSeed(request: SeedRequest, variant?: Variant): Prom
     modes,
     reservedHours,
     hasLowLimits: hasOverloadWorkload(seed),
+    hasEarlyGaps: true,
     trace,
     victim,
     features,
@@ -65,6 +69,7 @@ export async function runNodeSeed(request: SeedRequest, variant?: Variant): Prom
       loseMachine(harness, random)
     }
     await expectRecovery(harness, variant?.delivered)
+    await runWithTimeout(cluster, COUNTS_MS, 'the counts are reported', expectNoGapCounted(harness, TOPIC))
   } catch (error) {
     violation = error
   }
