@@ -37,6 +37,13 @@ export class SetMap {
     if (isEmpty) this.#values.delete(key)
   }
 
+  /** Moves a value from one key to another. Undefined stands for no key. */
+  move(value: string, from: string | undefined, to: string | undefined): void {
+    if (from === to) return
+    if (from !== undefined) this.delete(from, value)
+    if (to !== undefined) this.add(to, value)
+  }
+
   clear(): void {
     this.#values.clear()
   }

@@ -292,22 +292,22 @@ function access(log: Log): void {
   )
 }
 
-const holder = { response: 'response', consumer: 'consumer' }
+const recipient = ['response', 'consumer'] as const
 const popped = { popTimeMs: NOW_MS, invisibleMs: 60_000 }
 
 function pops(log: Log): void {
   const queue = { topic: 'T', group: 'g', queueId: 0 }
   const key = poppedBatchKey(queue, 0, NOW_MS)
   const ordered = { ...queue, group: 'ordered' }
-  const held = { ...ordered, popTimeMs: NOW_MS, holder }
+  const held = { ...ordered, popTimeMs: NOW_MS }
   const changes = [
-    popChanges.pop(queue, { ...popped, from: undefined, next: 3, offsets: [0, 1, 2] }),
-    popChanges.ack(key, [0]),
-    popChanges.move(key, 1, NOW_MS + 1, 1_000, true),
-    orderChanges.pop(ordered, { ...popped, from: undefined, offsets: [0, 1], attemptId: 'attempt', holder }),
-    orderChanges.confirm(held),
-    orderChanges.release({ ...held, holder: { ...holder, response: '' } }, NOW_MS + 1),
-    orderChanges.ack(ordered, NOW_MS, 0),
+    popChanges.pop({ ...queue, ...popped, from: -1, next: 3, offsets: [0, 1, 2] }),
+    popChanges.ack({ key, offsets: [0] }),
+    popChanges.move({ key, offset: 1, popTimeMs: NOW_MS + 1, invisibleMs: 1_000, uncounted: 1 }),
+    orderChanges.pop({ ...ordered, ...popped, from: -1, offsets: [0, 1], attemptId: 'attempt', recipient }),
+    orderChanges.confirm({ ...held, recipientId: 'response' }),
+    orderChanges.release({ ...held, recipientId: 'consumer', nowMs: NOW_MS + 1 }),
+    orderChanges.ack({ ...held, offset: 0 }),
     orderChanges.move(ordered, NOW_MS, { offset: 1, visibleMs: NOW_MS + 5, isUncounted: true }),
     orderChanges.move(ordered, NOW_MS, { offset: 1, visibleMs: NOW_MS + 7, invisibleMs: 6, isUncounted: false }),
     orderChanges.drop('~order@T@ordered@0'),
@@ -317,28 +317,37 @@ function pops(log: Log): void {
 
 function lite(log: Log): void {
   const binding = { topic: 'L', group: 'g' }
-  const generation = log.add(liteCommands.apply([liteChanges.open(binding, 1)]))
-  const receipt = (queueOffset: number) => ({ liteTopic: 'a', queueOffset, popTimeMs: NOW_MS })
+  const generation = log.add(liteCommands.apply([liteChanges.open({ ...binding, queues: 1 })]))
+  const receipt = (queueOffset: number) => ({ ...binding, liteTopic: 'a', queueOffset, popTimeMs: NOW_MS })
+  const hidden = { ...receipt(2), includesLater: false, isRenewal: false }
   const changes = [
-    liteChanges.scan(binding, { generation, next: [0] }, [4], [{ key: 'a', first: 0, end: 4 }]),
-    liteChanges.pop(binding, { ...popped, attemptId: 'attempt', isWildcard: true, holder }, [
-      { key: 'a', from: 0, end: 3, offsets: [0, 1, 2] },
-    ]),
-    liteChanges.repeat(binding, ['a'], NOW_MS, holder),
-    liteChanges.confirm(holder),
-    liteChanges.release({ ...holder, response: '' }, NOW_MS + 1),
-    liteChanges.ack(binding, [receipt(0)]),
-    liteChanges.bury(binding, receipt(1)),
-    liteChanges.hide({ ...binding, ...receipt(2) }, { visibleMs: NOW_MS + 5 }, { isUncounted: true }),
-    liteChanges.hide({ ...binding, ...receipt(2) }, { visibleMs: NOW_MS + 7, invisibleMs: 6 }, {}),
-    liteChanges.pass({ ...binding, queueId: 0 }, generation, 0, 2),
+    liteChanges.scan({ ...binding, generation, from: [0], to: [4], keys: ['a'], firsts: [0], ends: [4] }),
+    liteChanges.pop({
+      ...binding,
+      ...popped,
+      attemptId: 'attempt',
+      isWildcard: true,
+      taken: [['a', 0, 3, 0, 1, 2]],
+      recipient,
+    }),
+    liteChanges.repeat({ ...binding, keys: ['a'], popTimeMs: NOW_MS, recipient }),
+    liteChanges.confirm('response'),
+    liteChanges.release('consumer', NOW_MS + 1),
+    liteChanges.ack({ ...binding, keys: ['a'], queueOffsets: [0], popTimesMs: [NOW_MS] }),
+    liteChanges.bury(receipt(1)),
+    liteChanges.hide({ ...hidden, visibleMs: NOW_MS + 5, isUncounted: true }),
+    liteChanges.hide({ ...hidden, visibleMs: NOW_MS + 7, invisibleMs: 6, isUncounted: false }),
+    liteChanges.pass({ ...binding, generation, queueId: 0, from: 0, to: 2 }),
     liteChanges.drop('L@g@a'),
   ]
   log.add(...changes.map((change) => liteCommands.apply([change])))
   const client = { ...binding, clientId: 'client' }
   const rules = { queues: 1, isExclusive: true, resetsWhenDisplaced: false, resetsWhenUnsubscribed: false, quota: 10 }
   log.add(subscriptionCommands.change({ ...client, ...rules, added: ['b'], removed: [], starts: [['b', 1]] }))
-  log.add(subscriptionCommands.delete(subscriberId(client)), liteCommands.apply([liteChanges.forget(binding, 'b', 1)]))
+  log.add(
+    subscriptionCommands.delete(subscriberId(client)),
+    liteCommands.apply([liteChanges.forget({ ...binding, key: 'b', queueOffset: 1 })]),
+  )
   log.add(liteCommands.removeLogicalQueues([['%LMQ%$L$b', 1]]))
 }
 

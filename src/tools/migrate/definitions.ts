@@ -116,10 +116,11 @@ function popChangesOf(poppedBatch: StockPoppedBatch, committed: ReadonlyMap<stri
   const { topic, group, queueId, start, popTimeMs, invisibleMs, isUncounted, offsets: pending } = poppedBatch
   const from = committed.get(`${topic}@${group}`)?.get(queueId) ?? 0
   const offsets = [...new Set([start, ...pending])]
-  const popped = popChanges.pop(poppedBatch, { popTimeMs, invisibleMs, isUncounted, from, next: from, offsets })
+  const uncounted = isUncounted ? 1 : undefined
+  const popped = popChanges.pop({ topic, group, queueId, popTimeMs, invisibleMs, from, next: from, offsets, uncounted })
   return pending.includes(start)
     ? [popped]
-    : [popped, popChanges.ack(poppedBatchKey(poppedBatch, start, popTimeMs), [start])]
+    : [popped, popChanges.ack({ key: poppedBatchKey(poppedBatch, start, popTimeMs), offsets: [start] })]
 }
 
 function* pages<Row>(rows: readonly Row[]): Generator<Row[]> {

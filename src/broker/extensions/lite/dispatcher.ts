@@ -12,8 +12,8 @@ import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import type { PopProposer } from '../../messaging/pop/pop-proposer.ts'
 import type { LiteCursors } from './cursors.ts'
 import type { Binding } from './groups.ts'
-import { type LiteKeys, liteChanges, prefixOf, remainingMsOf, UNSCANNED } from './keys.ts'
-import type { KeyRow } from './key-row.ts'
+import { remainingMsOf } from '../../messaging/pop/flight.ts'
+import { type KeyRow, type LiteKeys, liteChanges, prefixOf, UNSCANNED } from './keys.ts'
 import { hasUnscanned, type LiteMessage, type ScanDeps, scan } from './scan.ts'
 import type { LiteSubscriptions, Subscriber } from './subscriptions.ts'
 
@@ -288,13 +288,11 @@ export class Dispatcher implements Binding {
 
   async #scan(owner: string): Promise<void> {
     const { liteCursors, liteKeys, liteProposer, topics, store, clock } = this.#deps
+    const { topic, group } = this
     const cursor = liteCursors.get(this)
     if (cursor === undefined) {
-      const queues = Math.max(
-        topics.get(this.topic)?.readQueueNums ?? 0,
-        ...store.queueIds(this.topic).map((id) => id + 1),
-      )
-      await liteProposer.propose(liteChanges.open(this, queues), owner)
+      const queues = Math.max(topics.get(topic)?.readQueueNums ?? 0, ...store.queueIds(topic).map((id) => id + 1))
+      await liteProposer.propose(liteChanges.open({ topic, group, queues }), owner)
       if (liteCursors.get(this) === undefined) this.#scanAfterMs = clock.monotonicMs() + PAUSE_MS
       return
     }
@@ -307,9 +305,17 @@ export class Dispatcher implements Binding {
       this.#scanAfterMs = clock.monotonicMs() + PAUSE_MS
       return
     }
-    if (this.#isClosed || (await liteProposer.propose(liteChanges.scan(this, cursor, to, found), owner)) !== true) {
-      return
-    }
+    const change = liteChanges.scan({
+      topic,
+      group,
+      generation: cursor.generation,
+      from: cursor.next,
+      to,
+      keys: found.map(({ key }) => key),
+      firsts: found.map(({ first }) => first),
+      ends: found.map(({ end }) => end),
+    })
+    if (this.#isClosed || (await liteProposer.propose(change, owner)) !== true) return
     this.#scanKeys = Math.min(UNSERVED_KEYS, 2 * this.#scanKeys)
     for (const { key, first, messages } of this.#isClosed ? [] : found) {
       const row = liteKeys.get(this.prefix + key)
@@ -329,7 +335,7 @@ export class Dispatcher implements Binding {
   #isReady(id: string): boolean {
     if (this.#taken.has(id)) return false
     const row = this.#deps.liteKeys.get(id)
-    const remainingMs = remainingMsOf(row)
+    const remainingMs = remainingMsOf(row?.flight)
     if (remainingMs > 0) {
       this.#block(id, remainingMs)
       return false

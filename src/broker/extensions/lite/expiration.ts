@@ -100,7 +100,7 @@ export class Expiration implements Lifecycle {
         const key = parseLiteQueueName(name)?.key
         const queueOffset = offsets.get(name, group, 0)
         if (key === undefined || queueOffset === undefined || store.logical.state(name) !== undefined) return undefined
-        return liteChanges.forget({ topic, group }, key, queueOffset)
+        return liteChanges.forget({ topic, group, key, queueOffset })
       },
       2,
     )

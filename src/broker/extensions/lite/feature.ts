@@ -71,20 +71,19 @@ export const liteFeature = defineFeature({
     })
     // A key with messages in flight is held by the consumer that received them. Like an ordered pop of a queue, it
     // stays invisible to others for as long as a gateway reports that consumer as connected.
-    const { byRecipient } = deps.liteKeys
+    const { liteKeys } = deps
     deps.popKeepers.push(
       keeperOf({
-        heldBy: (id) => byRecipient.get(id),
-        invisibilityOf: ({ flight }) => flight?.holder && flight.invisibility,
+        heldBy: (id) => liteKeys.heldBy(id),
+        flightOf: ({ flight }) => flight,
         async confirm(id) {
-          const holder = byRecipient.get(id)[0]?.flight?.holder
-          if (holder !== undefined) await liteProposer.propose(liteChanges.confirm(holder))
+          if (liteKeys.heldBy(id).length > 0) await liteProposer.propose(liteChanges.confirm(id))
         },
         renew({ topic, group, id, next, flight }, invisibleMs) {
           const popTimeMs = flight?.popTimeMs ?? 0
           const first = { topic, group, liteTopic: keyOfId(id), queueOffset: next, popTimeMs }
-          const flags = { isRenewal: true, includesLater: true }
-          const hide = liteChanges.hide(first, newVisibility(deps, popTimeMs, invisibleMs), flags)
+          const flags = { isUncounted: false, includesLater: true, isRenewal: true }
+          const hide = liteChanges.hide({ ...first, ...newVisibility(deps, popTimeMs, invisibleMs), ...flags })
           return liteProposer.proposeFor(deps.owners.ownerOf('liteKeys', id), hide)
         },
       }),

@@ -13,12 +13,13 @@ import type { SubscriptionGroup } from '../../foundation/metadata/subscription-g
 import { checkPopAccess } from '../../messaging/pop/access.ts'
 import { checkInvisibleTime } from '../../messaging/pop/ack.ts'
 import { LatestAttempts } from '../../messaging/pop/attempts.ts'
+import { remainingMsOf } from '../../messaging/pop/flight.ts'
 import { newVisibility } from '../../messaging/pop/invisibility.ts'
 import type { PopProposer } from '../../messaging/pop/pop-proposer.ts'
 import type { LiteClients } from './clients.ts'
 import type { Dispatcher } from './dispatcher.ts'
 import { checkedGroup, checkedParent, isWildcard } from './groups.ts'
-import { liteChanges, type LiteKeys, PER_KEY_MAX, positionInFlight, prefixOf, remainingMsOf } from './keys.ts'
+import { flightWith, liteChanges, type LiteKeys, PER_KEY_MAX, prefixOf } from './keys.ts'
 import type { LiteHandlers, liteOperations, LitePopResult } from './operations.ts'
 import type { LitePops, Popped } from './pops.ts'
 import type { LiteProgress } from './progress.ts'
@@ -119,22 +120,30 @@ export function liteHandlers(deps: LiteHandlersDeps) {
 
     async ackLite(request, context) {
       const acks = request.acks.filter(({ liteTopic }) => liteKeyError(liteTopic) === undefined)
-      await liteProposer.proposeFor(ownerOf(context), liteChanges.ack(request, acks))
+      const ack = liteChanges.ack({
+        topic: request.topic,
+        group: request.group,
+        keys: acks.map(({ liteTopic }) => liteTopic),
+        queueOffsets: acks.map(({ queueOffset }) => queueOffset),
+        popTimesMs: acks.map(({ popTimeMs }) => popTimeMs),
+      })
+      await liteProposer.proposeFor(ownerOf(context), ack)
       consumed(request.topic)
     },
 
     async changeLiteInvisibility(request, context) {
       const { liteTopic, queueOffset, popTimeMs, invisibleMs } = request
+      const { topic, group, isUncounted = false, includesLater = false, isRenewal = false } = request
       checkInvisibleTime(invisibleMs, 0)
-      const isQuestion = request.isRenewal === true && invisibleMs === 0
+      const isQuestion = isRenewal && invisibleMs === 0
       if (isQuestion) await deps.leadership.readBarrier()
-      const row = deps.liteKeys.get(prefixOf(request) + liteTopic)
-      const at = positionInFlight(row, queueOffset, popTimeMs)
+      const flight = flightWith(deps.liteKeys.get(prefixOf(request) + liteTopic), queueOffset, popTimeMs)
       const visibility = newVisibility(deps, popTimeMs, invisibleMs)
       const result = { invisibleMs: visibility.visibleMs - popTimeMs }
-      if (isQuestion) return { isInFlight: at >= 0 && remainingMsOf(row) > 0, ...result }
-      row?.flight?.invisibility.extend(at, invisibleMs)
-      const hide = liteChanges.hide(request, visibility, request)
+      if (isQuestion) return { isInFlight: remainingMsOf(flight) > 0, ...result }
+      flight?.extend(queueOffset, invisibleMs)
+      const receipt = { topic, group, liteTopic, queueOffset, popTimeMs }
+      const hide = liteChanges.hide({ ...receipt, ...visibility, isUncounted, includesLater, isRenewal })
       return { isInFlight: (await liteProposer.proposeFor(ownerOf(context), hide)) === true, ...result }
     },
 

@@ -9,7 +9,6 @@ import { liteQueueName, parseLiteQueueName } from '../../../message/logical-queu
 import { NO_GROWTH, sumOf, type TableBudget, totalGrowth } from '../../foundation/common/budgets.ts'
 import {
   type ArgsOf,
-  type Change,
   command,
   commandGrowth,
   commandHandlers,
@@ -25,20 +24,12 @@ import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
 import { RowTable, TableRows } from '../../foundation/metadata/table-rows.ts'
 import { isNumbers, listOf, numbersOf } from '../../messaging/pop/lists.ts'
-import { Invisibility, type InvisibilityClock, type NewVisibility } from '../../messaging/pop/invisibility.ts'
-import {
-  decodeRecipient,
-  encodeHold,
-  type EncodedRecipient,
-  idOf,
-  isRecipient,
-} from '../../messaging/pop/ordered-pops.ts'
+import { decodeRecipient, Flight, isRecipient } from '../../messaging/pop/flight.ts'
+import type { InvisibilityClock } from '../../messaging/pop/invisibility.ts'
 import type { PopRecipient } from '../../foundation/api/shapes.ts'
-import { KeysByRecipient } from './keys-by-recipient.ts'
-import type { Cursor, LiteCursors } from './cursors.ts'
+import type { LiteCursors } from './cursors.ts'
 import type { Binding } from './groups.ts'
 import type { TableDeps } from '../../foundation/api/feature.ts'
-import type { Flight, KeyRow } from './key-row.ts'
 
 export interface LiteKeysDeps {
   readonly cursors: LiteCursors
@@ -47,6 +38,21 @@ export interface LiteKeysDeps {
   readonly isFenced: TableDeps['isFenced']
   readonly applying: () => { readonly index: number }
   readonly clock: InvisibilityClock
+}
+
+/** The state of one key for one group. */
+export interface KeyRow extends Binding {
+  readonly id: string
+  /** The first unconsumed queue offset. */
+  next: number
+  /**
+   * For a wildcard group, the queue offset after the last message of the key that it has scanned. For other groups,
+   * `UNSCANNED`.
+   */
+  end: number
+  /** The failed deliveries of the message at `next`, not counting a delivery that is in flight. */
+  failures: number
+  flight: Flight | undefined
 }
 
 /** A read of one key. `from` is the position that it was based on, and `end` the position after it. */
@@ -58,8 +64,9 @@ export interface Taken {
 }
 
 export const UNSCANNED = -1
-export const ACKED = -1
-/** The most messages of one key in a flight, because each needs one of the 32 bits of `Flight.uncounted`. */
+/** In a stored row, it replaces the time at which a message becomes visible. */
+const ACKED = -1
+/** The most messages of one key in a flight, because a stored row has 32 bits for `Flight.uncounted`. */
 export const PER_KEY_MAX = 32
 /** A pop's result for a key whose state has changed since it was read. */
 export const REJECTED = -1
@@ -75,255 +82,99 @@ export const prefixOf = ({ topic, group }: Binding): string => `${topic}@${group
 
 export const keyOfId = (id: string): string => id.slice(id.lastIndexOf('@') + 1)
 
-/** How much longer the key is blocked without further acknowledgements. Zero or less if it is not blocked. */
-export const remainingMsOf = (row: KeyRow | undefined): number => row?.flight?.invisibility.remainingMs ?? 0
-
-/** Like `OrderedPops.earliestPopTimeMs`. */
-export function earliestPopTimeMs(row: KeyRow | undefined): number {
-  const flight = row?.flight
-  let lastMs = -Infinity
-  if (flight !== undefined) for (const visibleMs of flight.visibleMs) lastMs = Math.max(lastMs, visibleMs)
-  return Math.min(lastMs, flight?.releasedMs ?? Infinity)
-}
-
 /**
  * The number of failed deliveries that the first unconsumed message will have if its flight ends without an
  * acknowledgement. The later messages of the flight count no failure, because they were only waiting for the first.
  */
 export function failuresOf({ failures, flight, next }: KeyRow): number {
   // A response that was lost never reached the application, so it does not count as a failure.
-  if (flight === undefined || (flight.releasedMs !== undefined && flight.holder?.response !== '')) return failures
-  return failures + 1 - ((flight.uncounted >>> flight.offsets.indexOf(next)) & 1)
+  if (flight === undefined || (flight.isReleased && flight.unconfirmedId !== undefined)) return failures
+  return failures + Number(flight.uncounted[flight.offsets.indexOf(next)] !== true)
 }
 
-/** The position of an unacknowledged message in its flight, or -1. */
-export function positionInFlight(
-  row: KeyRow | undefined,
-  queueOffset: number | undefined,
-  popTimeMs: number | undefined,
-): number {
-  const flight = row?.flight
-  if (flight === undefined || flight.popTimeMs !== popTimeMs) return -1
-  const at = flight.offsets.indexOf(Number(queueOffset))
-  return flight.visibleMs[at] === ACKED ? -1 : at
+/** The flight of the row, if it is that of the pop at `popTimeMs` and the message is unacknowledged in it. */
+export function flightWith(row: KeyRow | undefined, queueOffset = NaN, popTimeMs = NaN): Flight | undefined {
+  return row?.flight?.popTimeMs === popTimeMs && row.flight.isPending(queueOffset) ? row.flight : undefined
 }
 
 export const liteCommands = defineCommands(TABLE, {
   /** Takes `liteChanges`, and returns their results. */
-  apply: command<[changes: readonly Change[]], readonly unknown[]>(arrayOf(isChange)),
+  apply: command({ changes: arrayOf(isChange) }).returns<readonly unknown[]>(),
   /** The store removes expired lite topics. None of them has a row, and `Expiration` deletes their offsets. */
   removeLogicalQueues,
 })
 
-interface LiteReceipt {
-  readonly liteTopic: string
-  readonly queueOffset: number
-  readonly popTimeMs: number
-}
-
-interface LitePop {
-  readonly popTimeMs: number
-  readonly invisibleMs: number
-  readonly attemptId: string
-  readonly isWildcard: boolean
-  readonly holder?: PopRecipient | undefined
-}
-
 /** Every change begins with these arguments. */
-type Names = [topic: string, group: string]
-const names = [isString, isString] as const
+const names = { topic: isString, group: isString }
+const ANY_BINDING = { topic: '', group: '' }
+const receipt = { ...names, liteTopic: isString, queueOffset: isAnyNumber, popTimeMs: isAnyNumber }
 const isKeys = arrayOf(isString)
 
 type EncodedTaken = readonly [key: string, from: number, end: number, ...offsets: number[]]
 const isTaken = (value: unknown): value is EncodedTaken =>
   Array.isArray(value) && value.every((item, at) => (at === 0 ? isString(item) : isAnyNumber(item)))
+export const encodeTaken = ({ key, from, end, offsets }: Taken): EncodedTaken => [key, from, end, ...offsets]
 
 export const liteChanges = defineChanges({
   /** Creates the cursor of a wildcard group at its committed offsets. */
-  open: command<[...Names, queues: number]>(...names, isAnyNumber).from(({ topic, group }: Binding, queues: number) => [
-    topic,
-    group,
-    queues,
-  ]),
+  open: command({ ...names, queues: isAnyNumber }),
   /** Moves the cursor, and adds or extends rows. Returns whether the cursor was still at `from`. */
-  scan: command<
-    [
-      ...Names,
-      generation: number,
-      from: readonly number[],
-      to: readonly number[],
-      keys: readonly string[],
-      firsts: readonly number[],
-      ends: readonly number[],
-    ],
-    boolean
-  >(...names, isAnyNumber, unchecked, isNumbers, isKeys, isNumbers, isNumbers).from(
-    (
-      { topic, group }: Binding,
-      { generation, next }: Cursor,
-      to: readonly number[],
-      found: readonly { readonly key: string; readonly first: number; readonly end: number }[],
-    ) => [
-      topic,
-      group,
-      generation,
-      next,
-      to,
-      found.map(({ key }) => key),
-      found.map(({ first }) => first),
-      found.map(({ end }) => end),
-    ],
-  ),
+  scan: command({
+    ...names,
+    generation: isAnyNumber,
+    from: unchecked<readonly number[]>,
+    to: isNumbers,
+    keys: isKeys,
+    firsts: isNumbers,
+    ends: isNumbers,
+  }).returns<boolean>(),
   /** Puts messages in flight. Returns, for each key, the failed deliveries of its first message, or `REJECTED`. */
-  pop: command<
-    [
-      ...Names,
-      popTimeMs: number,
-      invisibleMs: number,
-      attemptId: string,
-      isWildcard: boolean,
-      taken: readonly EncodedTaken[],
-      recipient?: EncodedRecipient,
-    ],
-    number[]
-  >(...names, isAnyNumber, isAnyNumber, isString, isBoolean, arrayOf(isTaken), maybe(isRecipient)).from(
-    (
-      { topic, group }: Binding,
-      { popTimeMs, invisibleMs, attemptId, isWildcard, holder }: LitePop,
-      taken: readonly Taken[],
-    ) => {
-      const encoded = taken.map(({ key, from, end, offsets }): EncodedTaken => [key, from, end, ...offsets])
-      const args = [topic, group, popTimeMs, invisibleMs, attemptId, isWildcard, encoded] as const
-      return holder === undefined ? [...args] : [...args, [holder.response, holder.consumer]]
-    },
-  ),
+  pop: command({
+    ...names,
+    popTimeMs: isAnyNumber,
+    invisibleMs: isAnyNumber,
+    attemptId: isString,
+    isWildcard: isBoolean,
+    taken: arrayOf(isTaken),
+    recipient: maybe(isRecipient),
+  }).returns<number[]>(),
   /**
    * Makes the response of a repeated pop the recipient of the keys' messages. Returns, for each key, whether those
    * messages are still in flight.
    */
-  repeat: command<[...Names, keys: readonly string[], popTimeMs: number, recipient: EncodedRecipient], boolean[]>(
-    ...names,
-    isKeys,
-    isAnyNumber,
-    isRecipient,
-  ).from(
-    ({ topic, group }: Binding, keys: readonly string[], popTimeMs: number, { response, consumer }: PopRecipient) => [
-      topic,
-      group,
-      keys,
-      popTimeMs,
-      [response, consumer],
-    ],
-  ),
+  repeat: command({ ...names, keys: isKeys, popTimeMs: isAnyNumber, recipient: isRecipient }).returns<boolean[]>(),
   /** Records that the recipient has received its messages, in any topic and group. */
-  confirm: command<[...Names, recipientId: string]>(...names, isString).from((recipient: PopRecipient) => [
-    '',
-    '',
-    idOf(recipient),
-  ]),
+  confirm: command({ ...names, recipientId: isString }).from((recipientId: string) => ({
+    recipientId,
+    ...ANY_BINDING,
+  })),
   /**
    * Ends the flights of the recipient, in any topic and group, and returns whether there were any. The leader proposes
    * it with the next pop after a response that was never confirmed, which then counts as no failure.
    */
-  release: command<[...Names, recipientId: string, nowMs: number], boolean>(...names, isString, isAnyNumber).from(
-    (recipient: PopRecipient, nowMs: number) => ['', '', idOf(recipient), nowMs],
-  ),
-  ack: command<[...Names, keys: readonly string[], queueOffsets: readonly number[], popTimesMs: readonly number[]]>(
-    ...names,
-    isKeys,
-    isNumbers,
-    isNumbers,
-  ).from(({ topic, group }: Binding, acks: readonly LiteReceipt[]) => [
-    topic,
-    group,
-    acks.map(({ liteTopic }) => liteTopic),
-    acks.map(({ queueOffset }) => queueOffset),
-    acks.map(({ popTimeMs }) => popTimeMs),
-  ]),
+  release: command({ ...names, recipientId: isString, nowMs: isAnyNumber })
+    .returns<boolean>()
+    .from((recipientId: string, nowMs: number) => ({ recipientId, nowMs, ...ANY_BINDING })),
+  ack: command({ ...names, keys: isKeys, queueOffsets: isNumbers, popTimesMs: isNumbers }),
   /** Acknowledges a message whose dead letter is in the same entry. */
-  bury: command<[...Names, key: string, queueOffset: number, popTimeMs: number]>(
-    ...names,
-    isString,
-    isAnyNumber,
-    isAnyNumber,
-  ).from(({ topic, group }: Binding, { liteTopic, queueOffset, popTimeMs }: LiteReceipt) => [
-    topic,
-    group,
-    liteTopic,
-    queueOffset,
-    popTimeMs,
-  ]),
+  bury: command(receipt),
   /** Changes when messages become visible. Returns whether the first was in flight. */
-  hide: command<
-    [
-      ...Names,
-      key: string,
-      queueOffset: number,
-      popTimeMs: number,
-      visibleMs: number,
-      isUncounted: boolean,
-      includesLater: boolean,
-      isRenewal: boolean,
-      invisibleMs?: number,
-    ],
-    boolean
-  >(
-    ...names,
-    isString,
-    isAnyNumber,
-    isAnyNumber,
-    isAnyNumber,
-    isBoolean,
-    isBoolean,
-    isBoolean,
-    maybe(isAnyNumber),
-  ).from(
-    (
-      { topic, group, liteTopic, queueOffset, popTimeMs }: Binding & LiteReceipt,
-      { visibleMs, invisibleMs }: NewVisibility,
-      {
-        isUncounted = false,
-        includesLater = false,
-        isRenewal = false,
-      }: Partial<Record<'isUncounted' | 'includesLater' | 'isRenewal', boolean | undefined>>,
-    ) => {
-      const args = [
-        topic,
-        group,
-        liteTopic,
-        queueOffset,
-        popTimeMs,
-        visibleMs,
-        isUncounted,
-        includesLater,
-        isRenewal,
-      ] as const
-      return invisibleMs === undefined ? [...args] : [...args, invisibleMs]
-    },
-  ),
+  hide: command({
+    ...receipt,
+    visibleMs: isAnyNumber,
+    isUncounted: isBoolean,
+    includesLater: isBoolean,
+    isRenewal: isBoolean,
+    invisibleMs: maybe(isAnyNumber),
+  }).returns<boolean>(),
   /** Advances the group's offset in the parent topic. */
-  pass: command<[...Names, generation: number, queueId: number, from: number, to: number]>(
-    ...names,
-    isAnyNumber,
-    isAnyNumber,
-    isAnyNumber,
-    isAnyNumber,
-  ).from(({ topic, group, queueId }: GroupQueue, generation: number, from: number, to: number) => [
-    topic,
-    group,
-    generation,
-    queueId,
-    from,
-    to,
-  ]),
+  pass: command({ ...names, generation: isAnyNumber, queueId: isAnyNumber, from: isAnyNumber, to: isAnyNumber }),
   /** Deletes the offset in a key that has no messages, unless it has changed. */
-  forget: command<[...Names, key: string, queueOffset: number]>(...names, isString, isAnyNumber).from(
-    ({ topic, group }: Binding, key: string, queueOffset: number) => [topic, group, key, queueOffset],
-  ),
+  forget: command({ ...names, key: isString, queueOffset: isAnyNumber }),
   /** Deletes the row of this table or the cursor that has this id. Unconsumed messages are delivered again. */
-  drop: command<[...Names, key: string]>(...names, isString).from((id: string) => {
+  drop: command({ ...names, key: isString }).from((id: string) => {
     const [topic = '', group = '', key = ''] = id.split('@')
-    return [topic, group, key]
+    return { topic, group, key }
   }),
 })
 
@@ -332,26 +183,21 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
   readonly budget: TableBudget = {
     parts: [this.stored],
     growth: commandGrowth(liteCommands, {
-      apply: ([changes]) => totalGrowth(changes.map(([kind, ...args]) => this.#growth(kind, args))),
+      apply: ({ changes }) => totalGrowth(changes.map((change) => this.#growth(change[0], change.slice(1)))),
     }),
   }
   /** Called during apply when the row or the offset of a key has changed. */
   onChange: (binding: Binding, id: string) => void = () => {}
-  readonly byRecipient = new KeysByRecipient()
   readonly #deps: LiteKeysDeps
   readonly #byTopic = this.stored.indexBy(({ topic }) => topic, 'topic')
   readonly #byGroup = this.stored.indexBy(({ group }) => group, 'group')
+  readonly #byRecipient = this.stored.indexBy(({ flight }) => flight?.recipientId)
 
   constructor(deps: LiteKeysDeps) {
     super({ name: TABLE, bytes: () => ROW_BYTES }, { encode, decode: (value, id) => decode(value, id, deps.clock) })
     this.#deps = deps
     this.stored.isShortLived = true
     this.stored.drop = (id) => this.#drop(id)
-  }
-
-  override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
-    super.load(rows)
-    this.byRecipient.replaceAll(this.stored.values())
   }
 
   get(id: string): KeyRow | undefined {
@@ -368,6 +214,11 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
       const row = this.stored.get(id)
       if (row?.topic === topic) yield row
     }
+  }
+
+  /** The rows in flight whose recipient currently has this id. */
+  heldBy(recipientId: string): KeyRow[] {
+    return this.stored.rowsOf(this.#byRecipient, recipientId)
   }
 
   countOf(group: string): number {
@@ -396,7 +247,7 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(liteCommands, {
-    apply: ([changes]) => changes.map(([kind, ...args]) => this.#change(kind, args)),
+    apply: ({ changes }) => changes.map((change) => this.#change(change[0], change.slice(1))),
     removeLogicalQueues() {},
   })
 
@@ -422,15 +273,15 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
   }
 
   readonly #growth = commandGrowth(liteChanges, {
-    open: ([topic, group, queues]) => ({
+    open: ({ topic, group, queues }) => ({
       liteCursors: this.#deps.cursors.growth({ topic, group }, queues),
       offsets: this.#deps.offsets.growth(topic, group, [...Array<void>(queues).keys()]),
     }),
-    scan: ([topic, group, , , to, keys]) => ({
+    scan: ({ topic, group, to, keys }) => ({
       liteKeys: this.#rowGrowth({ topic, group }, keys),
       liteCursors: this.#deps.cursors.growth({ topic, group }, to.length),
     }),
-    pop: ([topic, group, , , , isWildcard, taken]) => {
+    pop: ({ topic, group, isWildcard, taken }) => {
       if (isWildcard) return NO_GROWTH
       const binding = { topic, group }
       const keys = taken.map(([key]) => key)
@@ -444,34 +295,35 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
   }
 
   readonly #change = commandHandlers(liteChanges, {
-    open: ([topic, group, queues]) => this.#open({ topic, group }, queues),
+    open: (args) => this.#open(args, args.queues),
     scan: (args) => this.#scan(args),
     pop: (args) => this.#pop(args),
-    repeat: ([topic, group, keys, popTimeMs, recipient]) =>
-      keys.map((key) => this.#repeat(this.#rowOf(topic, group, key), popTimeMs, decodeRecipient(recipient))),
-    confirm: ([, , id]) => this.#confirm(this.byRecipient.get(id)),
-    release: ([, , id, nowMs]) => {
-      const rows = this.byRecipient.get(id).filter(({ flight }) => flight?.releasedMs === undefined)
-      for (const row of rows) this.#setRecipient(row, row.flight?.holder, nowMs)
+    repeat: (args) =>
+      args.keys.map((key) => this.#repeat(this.#rowOf(args, key), args.popTimeMs, decodeRecipient(args.recipient))),
+    confirm: ({ recipientId }) => this.#confirm(this.heldBy(recipientId)),
+    release: ({ recipientId, nowMs }) => {
+      const rows = this.heldBy(recipientId).filter(({ flight }) => flight?.isReleased === false)
+      for (const row of rows) this.#update(row, () => row.flight?.release(nowMs))
       return rows.length > 0
     },
-    ack: ([topic, group, keys, offsets, popTimes]) =>
-      keys.forEach((key, at) => this.#ack(this.#rowOf(topic, group, key), offsets[at], popTimes[at], false)),
-    bury: ([topic, group, key, queueOffset, popTimeMs]) =>
-      this.#ack(this.#rowOf(topic, group, key), queueOffset, popTimeMs, true),
+    ack: (args) =>
+      args.keys.forEach((key, at) =>
+        this.#ack(this.#rowOf(args, key), args.queueOffsets[at], args.popTimesMs[at], false),
+      ),
+    bury: (args) => this.#ack(this.#rowOf(args, args.liteTopic), args.queueOffset, args.popTimeMs, true),
     hide: (args) => this.#hide(args),
     pass: (args) => this.#pass(args),
-    forget: ([topic, group, key, queueOffset]) => {
-      if (this.#rowOf(topic, group, key) === undefined && this.offsetOf({ topic, group }, key) === queueOffset) {
-        this.#deps.offsets.remove(liteQueueName(topic, key), group)
+    forget: ({ key, queueOffset, ...binding }) => {
+      if (this.#rowOf(binding, key) === undefined && this.offsetOf(binding, key) === queueOffset) {
+        this.#deps.offsets.remove(liteQueueName(binding.topic, key), binding.group)
       }
     },
-    drop: ([topic, group, key]) =>
-      key === '' ? this.#deps.cursors.set({ topic, group }, undefined) : this.#drop(prefixOf({ topic, group }) + key),
+    drop: ({ key, ...binding }) =>
+      key === '' ? this.#deps.cursors.set(binding, undefined) : this.#drop(prefixOf(binding) + key),
   })
 
-  #rowOf(topic: string, group: string, key: string): KeyRow | undefined {
-    return this.stored.get(prefixOf({ topic, group }) + key)
+  #rowOf(binding: Binding, key: string): KeyRow | undefined {
+    return this.stored.get(prefixOf(binding) + key)
   }
 
   #isOpen(binding: Binding): boolean {
@@ -487,7 +339,7 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     cursors.set(binding, { generation: applying().index, next })
   }
 
-  #scan([topic, group, generation, from, to, keys, firsts, ends]: ArgsOf<typeof liteChanges.scan>): boolean {
+  #scan({ topic, group, generation, from, to, keys, firsts, ends }: ArgsOf<typeof liteChanges.scan>): boolean {
     const binding = { topic, group }
     const { cursors } = this.#deps
     const cursor = cursors.get(binding)
@@ -507,118 +359,78 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     return true
   }
 
-  #pop(args: ArgsOf<typeof liteChanges.pop>): number[] {
-    const [topic, group, popTimeMs, invisibleMs, attemptId, isWildcard, taken, encodedRecipient] = args
-    const binding = { topic, group }
-    const holder = decodeRecipient(encodedRecipient)
-    const prefix = prefixOf(binding)
-    const isOpen = this.#isOpen(binding)
-    return taken.map(([key, from, end, ...offsets]) => {
-      const id = prefix + key
-      let row = this.stored.get(id)
-      // The leader has decided by its monotonic clock, which replicas do not share. They check what the log has.
-      if (!isOpen || (row !== undefined && (row.next !== from || earliestPopTimeMs(row) > popTimeMs))) return REJECTED
-      if (row === undefined) {
-        if (isWildcard || (this.offsetOf(binding, key) ?? 0) !== from) return REJECTED
-        row = this.#add(binding, id, from, UNSCANNED)
-        this.#commit(binding, key, row.next)
-      }
+  #pop(pop: ArgsOf<typeof liteChanges.pop>): number[] {
+    const holder = decodeRecipient(pop.recipient)
+    const prefix = prefixOf(pop)
+    const isOpen = this.#isOpen(pop)
+    return pop.taken.map(([key, from, end, ...offsets]) => {
+      const row = isOpen ? (this.stored.get(prefix + key) ?? this.#begin(pop, key, from)) : undefined
+      if (row?.next !== from || (row.flight?.earliestPopTimeMs ?? -Infinity) > pop.popTimeMs) return REJECTED
       row.failures = failuresOf(row)
-      const visibleMs = offsets.map(() => popTimeMs + invisibleMs)
-      this.byRecipient.delete(row)
-      row.flight = {
-        popTimeMs,
-        attemptId,
-        offsets,
-        visibleMs,
-        invisibility: new Invisibility(this.#deps.clock, popTimeMs, visibleMs),
-        uncounted: 0,
-        end,
-        holder,
-        releasedMs: undefined,
-      }
-      this.byRecipient.add(row)
-      this.#advance(row, row.flight)
+      const flight = Flight.start(this.#deps.clock, pop, { offsets, end }, holder)
+      this.#setFlight(row, flight)
+      this.#advance(row, flight)
       return row.failures
     })
   }
 
-  #ack(
-    row: KeyRow | undefined,
-    queueOffset: number | undefined,
-    popTimeMs: number | undefined,
-    isBuried: boolean,
-  ): void {
-    const at = positionInFlight(row, queueOffset, popTimeMs)
-    if (row?.flight === undefined || at < 0) return
-    row.flight.visibleMs[at] = ACKED
-    row.flight.invisibility.settle(at)
-    const response = row.flight.holder?.response ?? ''
-    if (isBuried) row.flight.uncounted |= -2 << at
+  /** Adds the row for a pop of a group that is not a wildcard group, if its offset is `from`. */
+  #begin(pop: ArgsOf<typeof liteChanges.pop>, key: string, from: number): KeyRow | undefined {
+    if (pop.isWildcard || (this.offsetOf(pop, key) ?? 0) !== from) return undefined
+    const row = this.#add(pop, prefixOf(pop) + key, from, UNSCANNED)
+    this.#commit(pop, key, from)
+    return row
+  }
+
+  #ack(row: KeyRow | undefined, queueOffset = NaN, popTimeMs: number | undefined, isBuried: boolean): void {
+    const flight = flightWith(row, queueOffset, popTimeMs)
+    if (row === undefined || flight === undefined) return
+    const at = flight.offsets.indexOf(queueOffset)
+    flight.acknowledge(at)
+    if (isBuried) for (let later = at + 1; later < PER_KEY_MAX; later++) flight.uncounted[later] = true
     // An acknowledgement proves that the whole response has arrived, so it confirms all of its keys. A dead letter
     // proves nothing, because the broker may have made it without the consumer.
-    else if (response !== '') this.#confirm(this.byRecipient.get(response))
-    else if (row.flight.releasedMs !== undefined) this.#confirm([row])
-    this.#advance(row, row.flight)
+    else if (flight.unconfirmedId !== undefined) this.#confirm(this.heldBy(flight.unconfirmedId))
+    else if (flight.isReleased) this.#confirm([row])
+    this.#advance(row, flight)
   }
 
   #confirm(rows: readonly KeyRow[]): void {
-    for (const row of rows) this.#setRecipient(row, { response: '', consumer: row.flight?.holder?.consumer ?? '' })
+    for (const row of rows) this.#update(row, () => row.flight?.confirm())
   }
 
   #repeat(row: KeyRow | undefined, popTimeMs: number, holder: PopRecipient | undefined): boolean {
-    if (row?.flight === undefined || row.flight.popTimeMs !== popTimeMs) return false
-    if (row.flight.holder !== undefined) this.#setRecipient(row, holder)
+    if (row?.flight?.popTimeMs !== popTimeMs) return false
+    if (row.flight.holder !== undefined) this.#update(row, () => row.flight?.handTo(holder))
     return true
   }
 
-  #setRecipient(row: KeyRow, holder: PopRecipient | undefined, releasedMs?: number): void {
-    if (row.flight === undefined) return
-    this.byRecipient.delete(row)
-    row.flight.holder = holder
-    row.flight.releasedMs = releasedMs
-    this.byRecipient.add(row)
-    this.#touch(row)
-  }
-
   /** Moves `next` to the first unacknowledged message of the flight, or past it. */
-  #advance(row: KeyRow, { offsets, visibleMs, end }: Flight): void {
-    const first = offsets[visibleMs.findIndex((one) => one !== ACKED)]
-    const next = first ?? end
+  #advance(row: KeyRow, { next, isFinished }: Flight): void {
     if (next !== row.next) {
       row.next = next
       row.failures = 0
       if (row.end === UNSCANNED) this.#commit(row, keyOfId(row.id), next)
     }
-    if (first === undefined) {
-      this.byRecipient.delete(row)
-      row.flight = undefined
-    }
-    if (first === undefined && next >= row.end) this.#delete(row)
+    if (isFinished) this.#setFlight(row, undefined)
+    if (isFinished && next >= row.end) this.#delete(row)
     else this.#touch(row)
   }
 
-  #hide(args: ArgsOf<typeof liteChanges.hide>): boolean {
-    const [topic, group, key, offset, popTimeMs, visibleMs, isUncounted, includesLater, isRenewal, invisibleMs] = args
-    const row = this.#rowOf(topic, group, key)
-    const first = positionInFlight(row, offset, popTimeMs)
-    if (row?.flight === undefined || first < 0) return false
-    const { flight } = row
-    for (let at = first; at < (includesLater ? flight.offsets.length : first + 1); at++) {
-      if (flight.visibleMs[at] === ACKED) continue
-      flight.visibleMs[at] = visibleMs
-      flight.invisibility.change(at, { visibleMs, invisibleMs }, isRenewal)
-      if (isUncounted || at > first) flight.uncounted |= 1 << at
-      else flight.uncounted &= ~(1 << at)
-    }
-    // Unless this is a renewal, the consumer has chosen when the message reappears. The recipient is cleared, so that
-    // the flight is no longer renewed for it.
-    if (isRenewal) this.#touch(row)
-    else this.#setRecipient(row, undefined)
+  #hide(hide: ArgsOf<typeof liteChanges.hide>): boolean {
+    const row = this.#rowOf(hide, hide.liteTopic)
+    const flight = flightWith(row, hide.queueOffset, hide.popTimeMs)
+    if (row === undefined || flight === undefined) return false
+    const first = flight.offsets.indexOf(hide.queueOffset)
+    this.#update(row, () => {
+      for (let at = first; at < (hide.includesLater ? flight.offsets.length : first + 1); at++) {
+        if (flight.acked[at] === false) flight.hide(at, hide, hide.isUncounted || at > first, hide.isRenewal)
+      }
+    })
     return true
   }
 
-  #pass([topic, group, generation, queueId, from, to]: ArgsOf<typeof liteChanges.pass>): void {
+  #pass({ topic, group, generation, queueId, from, to }: ArgsOf<typeof liteChanges.pass>): void {
     const binding = { topic, group }
     const { cursors, offsets } = this.#deps
     if ((cursors.get(binding)?.generation ?? 0) !== generation || !this.#isOpen(binding)) return
@@ -636,13 +448,24 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
     return row
   }
 
+  #setFlight(row: KeyRow, flight: Flight | undefined): void {
+    this.#byRecipient.move(row.id, row.flight?.recipientId, flight?.recipientId)
+    row.flight = flight
+  }
+
+  #update(row: KeyRow, changeFlight: () => void): void {
+    const before = row.flight?.recipientId
+    changeFlight()
+    this.#byRecipient.move(row.id, before, row.flight?.recipientId)
+    this.#touch(row)
+  }
+
   #touch(row: KeyRow): void {
     this.stored.touch(row.id)
     this.onChange(row, row.id)
   }
 
   #delete(row: KeyRow): void {
-    this.byRecipient.delete(row)
     this.stored.delete(row.id)
     this.onChange(row, row.id)
   }
@@ -661,33 +484,33 @@ export class LiteKeys extends RowTable<KeyRow> implements ReplicatedTable {
 
 function encode({ next, end, failures, flight }: KeyRow): unknown {
   if (flight === undefined) return [[next, end, failures]]
-  const { popTimeMs, attemptId, offsets, visibleMs, uncounted, holder, releasedMs } = flight
-  const encoded = [[next, end, failures, popTimeMs, uncounted, flight.end], attemptId, offsets, [...visibleMs]]
-  return [...encoded, ...encodeHold(holder, releasedMs, flight.invisibility)]
+  const { popTimeMs, attemptId, offsets } = flight
+  const visibleMs = flight.acked.map((isAcked, at) => (isAcked ? ACKED : flight.visibleAt(at)))
+  const uncounted = flight.uncounted.reduce((bits, isUncounted, at) => bits | (Number(isUncounted) << at), 0)
+  return [
+    [next, end, failures, popTimeMs, uncounted, flight.end],
+    attemptId,
+    offsets,
+    visibleMs,
+    ...flight.encodeHold(),
+  ]
 }
 
 function decode(value: unknown, id: string, clock: InvisibilityClock): KeyRow {
   const [topic = '', group = ''] = id.split('@')
-  const [numbers, attemptId, offsets, visibleMs, holder, releasedMs, stored] = listOf(value)
-  const [next = 0, end = 0, failures = 0, popTimeMs, uncounted = 0, flightEnd = 0] = numbersOf(numbers)
-  const flight =
-    popTimeMs === undefined
-      ? undefined
-      : {
-          popTimeMs,
-          attemptId: String(attemptId),
-          offsets: numbersOf(offsets),
-          visibleMs: [...numbersOf(visibleMs)],
-          invisibility: new Invisibility(
-            clock,
-            popTimeMs,
-            numbersOf(visibleMs).map((one) => (one === ACKED ? -Infinity : one)),
-            stored === undefined ? undefined : numbersOf(stored),
-          ),
-          uncounted,
-          end: flightEnd,
-          holder: decodeRecipient(holder),
-          releasedMs: Number(releasedMs) || undefined,
-        }
-  return { topic, group, id, next, end, failures, flight }
+  const [numbers, attemptId, offsets, visibleMs, ...hold] = listOf(value)
+  const [next = 0, end = 0, failures = 0, popTimeMs, bits = 0, flightEnd = 0] = numbersOf(numbers)
+  if (popTimeMs === undefined) return { topic, group, id, next, end, failures, flight: undefined }
+  const state = {
+    popTimeMs,
+    // The row has the time of every message instead.
+    invisibleMs: 0,
+    attemptId: String(attemptId),
+    offsets: numbersOf(offsets),
+    end: flightEnd,
+    visibleMs: [...numbersOf(visibleMs)],
+    acked: numbersOf(visibleMs).map((one) => one === ACKED),
+    uncounted: Array.from({ length: PER_KEY_MAX - Math.clz32(bits) }, (_, at) => ((bits >>> at) & 1) === 1),
+  }
+  return { topic, group, id, next, end, failures, flight: new Flight(clock, state, hold) }
 }

@@ -13,6 +13,7 @@ import { deadLetterOf } from '../../messaging/delivery/dead-letters.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
 import type { MessageHomes } from '../../messaging/outbox/homes.ts'
+import { encodeRecipient, remainingMsOf } from '../../messaging/pop/flight.ts'
 import { listOf, numbersOf } from '../../messaging/pop/lists.ts'
 import { hasCompressedRecord, plainResponse } from '../../messaging/pop/plain-response.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
@@ -20,19 +21,17 @@ import type { GroupReader } from '../../messaging/script-filters/group-reader.ts
 import { Dispatcher, type DispatcherDeps, type SharedLimits } from './dispatcher.ts'
 import { type Binding, isWildcard } from './groups.ts'
 import {
-  ACKED,
-  earliestPopTimeMs,
+  encodeTaken,
   failuresOf,
+  flightWith,
   keyOfId,
+  type KeyRow,
   liteChanges,
   liteCommands,
-  positionInFlight,
   prefixOf,
   REJECTED,
-  remainingMsOf,
   type Taken,
 } from './keys.ts'
-import type { KeyRow } from './key-row.ts'
 import type { LiteDelivery } from './operations.ts'
 import type { LiteMessage } from './scan.ts'
 import { rethrowBug } from '../../foundation/leases/lease-watcher.ts'
@@ -216,15 +215,26 @@ export class LitePops implements Lifecycle {
       const fitted = fitting instanceof Promise ? await fitting : fitting
       if (typeof fitted === 'number') return { neededBytes: fitted, ...poppedOf(clock.nowMs(), []) }
       // A consumer may have renewed its messages during the reads.
-      const taken = fitted.filter(({ id }) => remainingMsOf(liteKeys.get(id)) <= 0)
-      const rows = taken.map(({ id }) => liteKeys.get(id))
-      const popTimeMs = Math.max(clock.nowMs(), ...rows.map(earliestPopTimeMs))
+      const taken = fitted.filter(({ id }) => remainingMsOf(liteKeys.get(id)?.flight) <= 0)
+      const expired = taken.flatMap(({ id }) => liteKeys.get(id)?.flight ?? [])
+      const popTimeMs = Math.max(clock.nowMs(), ...expired.map((flight) => flight.earliestPopTimeMs))
       if (taken.length === 0 || dispatcher.isClosed) return poppedOf(popTimeMs, [])
-      for (const lost of new Set(rows.map(unconfirmedOf))) {
+      for (const lost of new Set(expired.map((flight) => flight.unconfirmedId))) {
         if (lost !== undefined) liteProposer.propose(liteChanges.release(lost, popTimeMs), owner).catch(rethrowBug)
       }
-      const pop = { popTimeMs, invisibleMs, attemptId, holder, isWildcard: dispatcher.isWildcard }
-      const failures = numbersOf(await liteProposer.propose(liteChanges.pop(dispatcher, pop, taken), owner))
+      const { topic, group, isWildcard } = dispatcher
+      const recipient = encodeRecipient(holder)
+      const pop = {
+        topic,
+        group,
+        popTimeMs,
+        invisibleMs,
+        attemptId,
+        isWildcard,
+        taken: taken.map(encodeTaken),
+        recipient,
+      }
+      const failures = numbersOf(await liteProposer.propose(liteChanges.pop(pop), owner))
       const delivered = taken.flatMap(({ id, key, messages }, at) => {
         if (failures[at] === REJECTED || messages.length === 0) return []
         this.#served(dispatcher.group, attemptId, id, owner)
@@ -248,7 +258,7 @@ export class LitePops implements Lifecycle {
     const { liteKeys, leadership, autoCreate, messageHomes, proposals, stats } = this.#deps
     const inFlight = (): KeyRow | undefined => {
       const row = liteKeys.get(id)
-      return positionInFlight(row, queueOffset, popTimeMs) < 0 ? undefined : row
+      return flightWith(row, queueOffset, popTimeMs) && row
     }
     // A deposed leader does not know the messages that its successor delivered.
     if (inFlight() === undefined) await leadership.readBarrier()
@@ -270,7 +280,7 @@ export class LitePops implements Lifecycle {
       )
     }
     const drafts = draft === undefined ? [] : [draft]
-    const command = liteCommands.apply([liteChanges.bury(row, { liteTopic, queueOffset, popTimeMs })])
+    const command = liteCommands.apply([liteChanges.bury({ topic, group, liteTopic, queueOffset, popTimeMs })])
     await whileClaimed(this.#burials, [claim], () => proposals.commandWithRecords(command, drafts))
     stats.delivered(drafts)
     this.deadLetters += drafts.length
@@ -298,7 +308,8 @@ export class LitePops implements Lifecycle {
     const { liteKeys, reader, store } = this.#deps
     const row = liteKeys.get(id)
     const key = id.slice(dispatcher.prefix.length)
-    const failures = row === undefined || unconfirmedOf(row) !== undefined ? (row?.failures ?? 0) : failuresOf(row)
+    const failures =
+      row === undefined || row.flight?.unconfirmedId !== undefined ? (row?.failures ?? 0) : failuresOf(row)
     if (row?.flight !== undefined && failures > Math.max(0, retryMaxTimes)) {
       return this.bury(id, row.next, row.flight.popTimeMs, owner).then(() => undefined)
     }
@@ -352,7 +363,7 @@ export class LitePops implements Lifecycle {
   }
 
   async #repeat(binding: Binding, attemptId: string, ids: readonly string[], holder?: PopRecipient): Promise<Popped> {
-    const { topic } = binding
+    const { topic, group } = binding
     const { liteKeys, liteProposer, leadership, clock } = this.#deps
     await leadership.readBarrier()
     const delivered = []
@@ -361,18 +372,17 @@ export class LitePops implements Lifecycle {
       const row = liteKeys.get(id)
       const flight = row?.flight
       if (row?.topic !== topic || flight?.attemptId !== attemptId) continue
-      if (remainingMsOf(row) <= 0) continue
+      if (flight.remainingMs <= 0) continue
       if ((popTimeMs ??= flight.popTimeMs) !== flight.popTimeMs) continue
-      const { offsets, visibleMs, end } = flight
+      const { end } = flight
       const read = await this.#messages(topic, keyOfId(id), row.next, end, end - row.next, RESPONSE_BYTES_MAX)
-      const messages = read.messages.filter(
-        ({ queueOffset }) => (visibleMs[offsets.indexOf(queueOffset)] ?? ACKED) !== ACKED,
-      )
+      const messages = read.messages.filter(({ queueOffset }) => flight.isPending(queueOffset))
       delivered.push({ key: keyOfId(id), messages, failures: row.failures })
     }
-    if (holder === undefined || popTimeMs === undefined) return poppedOf(popTimeMs ?? clock.nowMs(), delivered)
+    const recipient = encodeRecipient(holder)
+    if (recipient === undefined || popTimeMs === undefined) return poppedOf(popTimeMs ?? clock.nowMs(), delivered)
     const keys = delivered.map(({ key }) => key)
-    const kept = listOf(await liteProposer.propose(liteChanges.repeat(binding, keys, popTimeMs, holder)))
+    const kept = listOf(await liteProposer.propose(liteChanges.repeat({ topic, group, keys, popTimeMs, recipient })))
     return poppedOf(
       popTimeMs,
       delivered.filter((_key, at) => kept[at] === true),
@@ -410,12 +420,6 @@ function withRecords(read: Read, records: readonly Buffer[]): Read | [] {
   })
   const end = read.messages[records.length]?.queueOffset ?? read.end
   return { ...read, end, offsets: read.offsets.slice(0, records.length), messages }
-}
-
-/** The response of the key's flight, if it is not known to have arrived. */
-function unconfirmedOf(row: KeyRow | undefined): PopRecipient | undefined {
-  const holder = row?.flight?.holder
-  return holder?.response === '' ? undefined : holder
 }
 
 function poppedOf(

@@ -14,7 +14,7 @@ import { isLiteTopic } from '../../foundation/metadata/topics.ts'
 import type { PopProposer } from '../../messaging/pop/pop-proposer.ts'
 import type { LiteCursors } from './cursors.ts'
 import { type Binding, boundTopicOf, isWildcard } from './groups.ts'
-import { ACKED, failuresOf, keyOfId, type LiteKeys, liteChanges, prefixOf, remainingMsOf } from './keys.ts'
+import { failuresOf, keyOfId, type LiteKeys, liteChanges, prefixOf } from './keys.ts'
 import { keyIn, type ScanDeps } from './scan.ts'
 import type { LiteSubscriptions } from './subscriptions.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
@@ -172,11 +172,11 @@ export class LiteProgress {
     const key = listing.name.slice(prefix.length)
     const { queueOffset } = listing
     const row = liteKeys.get(prefixOf(queue) + key)
-    const visibleMs = row?.flight?.visibleMs[row.flight.offsets.indexOf(queueOffset)]
-    if (visibleMs === ACKED) return { state: 'consumed' }
+    const flight = row?.flight
+    if (flight?.acked[flight.offsets.indexOf(queueOffset)] === true) return { state: 'consumed' }
     const isFirst = row?.next === queueOffset
-    if (row !== undefined && visibleMs !== undefined && remainingMsOf(row) > 0) {
-      const nextAtMs = clock.nowMs() + Math.ceil(remainingMsOf(row))
+    if (flight?.isPending(queueOffset) === true && flight.remainingMs > 0) {
+      const nextAtMs = clock.nowMs() + Math.ceil(flight.remainingMs)
       return { state: 'inFlight', attempt: isFirst ? row.failures + 1 : undefined, nextAtMs }
     }
     if (isFirst && failuresOf(row) > 0) return { state: 'retrying', attempt: failuresOf(row) + 1 }
@@ -279,7 +279,9 @@ export class LiteProgress {
       await spend(5 + 2 * read.count)
     }
     if (to > from) {
-      await liteProposer.propose(liteChanges.pass({ topic, group, queueId }, cursor?.generation ?? 0, from, to))
+      await liteProposer.propose(
+        liteChanges.pass({ topic, group, generation: cursor?.generation ?? 0, queueId, from, to }),
+      )
     }
   }
 }

@@ -6,7 +6,8 @@ import { isLiteTopic } from '../../foundation/metadata/topics.ts'
 import type { LiteClients } from './clients.ts'
 import { boundGroups, type ExpirationDeps } from './expiration.ts'
 import { type Binding, checkedGroup, checkedParent, expirationMinutesOf, isWildcard } from './groups.ts'
-import { failuresOf, prefixOf, remainingMsOf } from './keys.ts'
+import { remainingMsOf } from '../../messaging/pop/flight.ts'
+import { failuresOf, prefixOf } from './keys.ts'
 import type { LiteHandlers, LiteLag } from './operations.ts'
 import type { LitePops } from './pops.ts'
 import type { Behind } from './progress.ts'
@@ -154,7 +155,7 @@ export function liteReports(deps: LiteReportsDeps) {
       liteTopic: key,
       lag,
       inFlight: row?.flight?.invisibility.hiddenCount ?? 0,
-      reconsumeTimes: row === undefined ? 0 : remainingMsOf(row) > 0 ? row.failures : failuresOf(row),
+      reconsumeTimes: row === undefined ? 0 : remainingMsOf(row.flight) > 0 ? row.failures : failuresOf(row),
       earliestUnconsumedMs: (lag > 0 ? await timeOf(liteQueueName(binding.topic, key), next) : undefined) ?? -1,
     }
   }

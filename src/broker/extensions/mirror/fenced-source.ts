@@ -184,7 +184,7 @@ export class FencedSource {
         .flatMap((queueId) => [
           ...poppedBatches
             .ofQueue({ topic, queueId })
-            .flatMap((row) => (isCarried(row) ? [popChanges.ack(row.key, [...row.pending])] : [])),
+            .flatMap((row) => (isCarried(row) ? [popChanges.ack({ key: row.key, offsets: [...row.pending] })] : [])),
           ...poppedBatches.ordered
             .ofQueue({ topic, queueId })
             .flatMap(([key, row]) => (isCarried(row) ? [orderChanges.drop(key)] : [])),

@@ -11,12 +11,13 @@ import {
   type RowBudget,
   textBytes,
 } from '../common/budgets.ts'
+import { present } from '../../../lib/assert.ts'
 import { SetMap } from '../../../lib/set-map.ts'
 import { SortedKeys } from '../../../lib/sorted-keys.ts'
 import type { ReplicatedTable, SharedRows } from '../common/ports.ts'
 
 /** The keys of a table's rows by some other value. Their order differs between replicas. */
-export type RowIndex = Pick<SetMap, 'count' | 'get' | 'has' | 'values'>
+export type RowIndex = Pick<SetMap, 'count' | 'get' | 'has' | 'move' | 'values'>
 
 /** The memory that a row's entries take in the map of its table and in `RowOwners`. */
 const ROW_BYTES = 120
@@ -46,8 +47,8 @@ export class TableRows<Row> implements BudgetedRows {
 
   /**
    * Adds a secondary index to an empty table. Rows for which `valueOf` returns undefined are left out. The value of a
-   * row may change only through `set`. With `parent`, the value is the name of a topic or group whose deletion deletes
-   * the row.
+   * row may change only through `set`, unless the table calls `move` of the index. With `parent`, the value is the name
+   * of a topic or group whose deletion deletes the row.
    */
   indexBy(valueOf: (row: Row, key: string) => string | undefined, parent?: Parent): RowIndex {
     const keys = new SetMap()
@@ -111,6 +112,11 @@ export class TableRows<Row> implements BudgetedRows {
 
   has(key: string): boolean {
     return this.#rows.has(key)
+  }
+
+  /** The rows that have this value in an index. */
+  rowsOf(index: RowIndex, value: string): Row[] {
+    return index.get(value).map((key) => present(this.#rows.get(key), 'an indexed row'))
   }
 
   keys(): Iterable<string> {
@@ -206,10 +212,7 @@ export class TableRows<Row> implements BudgetedRows {
     for (const index of this.#indexes) {
       const previous = this.#rows.get(key)
       const from = previous === undefined ? undefined : index.valueOf(previous, key)
-      const to = row === undefined ? undefined : index.valueOf(row, key)
-      if (from === to) continue
-      if (from !== undefined) index.keys.delete(from, key)
-      if (to !== undefined) index.keys.add(to, key)
+      index.keys.move(key, from, row === undefined ? undefined : index.valueOf(row, key))
     }
   }
 

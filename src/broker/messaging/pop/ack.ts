@@ -133,8 +133,7 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
         const { isRenewal } = request
         const visibility = newVisibility(deps, popTimeMs, invisibleMs)
         const moved = orderChanges.move(queue, popTimeMs, { offset, isUncounted, isRenewal, ...visibility })
-        const at = poppedBatches.ordered.offsetsOf(queue, popTimeMs).indexOf(offset)
-        poppedBatches.ordered.invisibilityOf(queue, popTimeMs)?.extend(at, invisibleMs)
+        poppedBatches.ordered.flightOf(queue, popTimeMs)?.extend(offset, invisibleMs)
         await proposer.proposeFor(ownerOf(context), moved)
         // The queue may be unblocked sooner than its waiters expect.
         deps.polls.wake(queue.topic, queue.group)
@@ -163,7 +162,7 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
       for (let attempt = 0; attempt < 2 && !isMoved; attempt++) {
         const key = find()?.key
         if (key === undefined) break
-        const change = popChanges.move(key, offset, movedMs, invisibleMs, isUncounted)
+        const change = popChanges.move({ key, offset, popTimeMs: movedMs, invisibleMs, uncounted: Number(isUncounted) })
         isMoved = (await deps.acks.during(key, [offset], () => proposer.propose(change, ownerOf(context)))) === true
       }
       const created = isMoved ? poppedBatches.get(poppedBatchKey(queue, offset, movedMs)) : undefined
@@ -192,7 +191,8 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
   ): Promise<void> {
     const key = poppedBatchKey(queue, start, popTimeMs)
     const inFlight = (): readonly number[] => {
-      if (ordered) return poppedBatches.ordered.offsetsOf(queue, popTimeMs).filter((offset) => offsets.includes(offset))
+      if (ordered)
+        return (poppedBatches.ordered.flightOf(queue, popTimeMs)?.offsets ?? []).filter((one) => offsets.includes(one))
       const pending = poppedBatches.get(key)?.pending
       return pending === undefined ? [] : offsets.filter((offset) => pending.has(offset))
     }
@@ -207,8 +207,13 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
       // All receipts of a batch that have waited for the barrier continue in the same turn, so their work is paced
       // here.
       if (left.length < offsets.length) await pace(clock, left.length * ORDERED_ACK_UNITS, owner)
+      const { topic, group, queueId } = queue
       const acknowledged = deps.acks.during(orderedAckKey(queue, popTimeMs), left, () =>
-        Promise.all(left.map((offset) => proposer.proposeFor(owner, orderChanges.ack(queue, popTimeMs, offset)))),
+        Promise.all(
+          left.map((offset) =>
+            proposer.proposeFor(owner, orderChanges.ack({ topic, group, queueId, popTimeMs, offset })),
+          ),
+        ),
       )
       // The next pop then follows the last acknowledgement in the same round of replication.
       if (deps.popPositions.isUnblocking(queue)) deps.polls.wake(queue.topic, queue.group)
@@ -229,7 +234,7 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
     const keyOfQueue = queueKey(queue)
     countAcknowledging(keyOfQueue, left.length)
     try {
-      await deps.acks.during(key, left, () => proposer.proposeFor(owner, popChanges.ack(key, left)))
+      await deps.acks.during(key, left, () => proposer.proposeFor(owner, popChanges.ack({ key, offsets: left })))
       // Waiting pops were blocked by the in-flight limit, so no new message would wake them.
       if (hasLeftLimit(queue)) deps.polls.wake(queue.topic, queue.group)
     } finally {

@@ -70,7 +70,7 @@ export const popFeature = defineFeature({
     const popKeepers = [
       keeperOf({
         heldBy: (id) => ordered.heldBy(id),
-        invisibilityOf: (pop) => ordered.invisibilityOf(pop, pop.popTimeMs),
+        flightOf: (pop) => ordered.flightOf(pop, pop.popTimeMs),
         confirm: (id) => Promise.all(ordered.heldBy(id).map((pop) => proposer.propose(orderChanges.confirm(pop)))),
         renew: (pop, invisibleMs) =>
           popRenewals.renewOrdered(pop, pop.popTimeMs, {
@@ -107,7 +107,7 @@ export const popFeature = defineFeature({
       size: 3 / 4,
       remedy: 'acknowledge popped messages',
       deleteRow: (key, { proposer, poppedBatches }) =>
-        proposer.propose(popChanges.ack(key, [...(poppedBatches.get(key)?.pending ?? [])])),
+        proposer.propose(popChanges.ack({ key, offsets: [...(poppedBatches.get(key)?.pending ?? [])] })),
     },
     orderedPops: {
       size: 3 / 4,

@@ -3,10 +3,9 @@
  * the messages that one pop took from one queue. A group's pop position is its committed offset
  * (`consumer-offsets.ts`), which advances in the same entry.
  */
-import { assert, present } from '../../../lib/assert.ts'
+import { assert } from '../../../lib/assert.ts'
 import {
   type ArgsOf,
-  type Change,
   command,
   commandGrowth,
   commandHandlers,
@@ -51,15 +50,6 @@ export interface PoppedBatchesDeps {
   readonly clock: InvisibilityClock
 }
 
-interface Taken {
-  readonly popTimeMs: number
-  readonly invisibleMs: number
-  readonly from: number | undefined
-  readonly next: number
-  readonly offsets: readonly number[]
-  readonly isUncounted?: boolean | undefined
-}
-
 /** The stored name, after RocketMQ's PopCheckPoint. */
 const TABLE = 'popCheckpoints'
 /** A loaded popped batch that expired this long ago comes from a backup or a long outage, and waits no longer. */
@@ -89,62 +79,41 @@ interface InFlight {
   pending: number
 }
 
+const noneInFlight = (): InFlight => ({ rows: new Set(), popTimes: new Map(), pending: 0 })
+
 export const popCommands = defineCommands(TABLE, {
   /** Takes `popChanges` and `orderChanges`, and returns their results. */
-  apply: command<[changes: readonly Change[]], readonly unknown[]>(arrayOf(isChange)),
+  apply: command({ changes: arrayOf(isChange) }).returns<readonly unknown[]>(),
   /** Acknowledges messages. The same entry carries their redelivered records. */
-  revive: command<[ends: readonly (readonly [key: string, offsets: readonly number[]])[]]>(
-    arrayOf(tupleOf(isString, isNumbers)),
-  ),
+  revive: command({ ends: arrayOf(tupleOf<[key: string, offsets: readonly number[]]>(isString, isNumbers)) }),
 })
 
+/** `uncounted` is 1 for true. */
 export const popChanges = defineChanges({
   /**
    * If the group's offset is `from` (-1 for none), sets it to `next` and adds a popped batch. Returns whether it did.
    */
-  pop: command<
-    [
-      topic: string,
-      group: string,
-      queueId: number,
-      popTimeMs: number,
-      invisibleMs: number,
-      from: number,
-      next: number,
-      offsets: readonly number[],
-      uncounted?: number,
-    ],
-    boolean
-  >(
-    isString,
-    isString,
-    isAnyNumber,
-    isAnyNumber,
-    isAnyNumber,
-    isAnyNumber,
-    isAnyNumber,
-    isNumbers,
-    maybe(isAnyNumber),
-  ).from(({ topic, group, queueId }: PopQueue, { popTimeMs, invisibleMs, from, next, offsets, isUncounted }: Taken) => {
-    const args = [topic, group, queueId, popTimeMs, invisibleMs, from ?? -1, next, offsets] as const
-    return isUncounted === true ? [...args, 1] : [...args]
-  }),
+  pop: command({
+    topic: isString,
+    group: isString,
+    queueId: isAnyNumber,
+    popTimeMs: isAnyNumber,
+    invisibleMs: isAnyNumber,
+    from: isAnyNumber,
+    next: isAnyNumber,
+    offsets: isNumbers,
+    uncounted: maybe(isAnyNumber),
+  }).returns<boolean>(),
   /** Removes the messages from the popped batch. */
-  ack: command<[key: string, offsets: readonly number[]], true>(isString, isNumbers),
+  ack: command({ key: isString, offsets: isNumbers }).returns<true>(),
   /** Moves the message to a new popped batch. Returns whether it was pending. */
-  move: command<[key: string, offset: number, popTimeMs: number, invisibleMs: number, uncounted: number], boolean>(
-    isString,
-    isAnyNumber,
-    isAnyNumber,
-    isAnyNumber,
-    isAnyNumber,
-  ).from((key: string, offset: number, popTimeMs: number, invisibleMs: number, isUncounted: boolean) => [
-    key,
-    offset,
-    popTimeMs,
-    invisibleMs,
-    Number(isUncounted),
-  ]),
+  move: command({
+    key: isString,
+    offset: isAnyNumber,
+    popTimeMs: isAnyNumber,
+    invisibleMs: isAnyNumber,
+    uncounted: isAnyNumber,
+  }).returns<boolean>(),
 })
 
 export class PoppedBatches implements ReplicatedTable {
@@ -172,7 +141,7 @@ export class PoppedBatches implements ReplicatedTable {
     this.budget = {
       parts: [this.#rows, this.ordered.part],
       growth: commandGrowth(popCommands, {
-        apply: ([changes]) => totalGrowth(changes.map(([kind, ...args]) => this.#growth(kind, args))),
+        apply: ({ changes }) => totalGrowth(changes.map((change) => this.#growth(change[0], change.slice(1)))),
       }),
     }
   }
@@ -203,7 +172,8 @@ export class PoppedBatches implements ReplicatedTable {
 
   /** When the message was popped, in order or not, if it is unacknowledged. Scans the queue's popped batches. */
   popTimeOf(queue: PopQueue, offset: number): number | undefined {
-    return this.holding(queue, offset)?.popTimeMs ?? this.ordered.popTimeOf(queue, offset)
+    const flight = this.ordered.flightOf(queue)
+    return this.holding(queue, offset)?.popTimeMs ?? (flight?.isPending(offset) === true ? flight.popTimeMs : undefined)
   }
 
   /** The popped batch in which the message is unacknowledged. Scans the queue's popped batches. */
@@ -240,11 +210,11 @@ export class PoppedBatches implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(popCommands, {
-    apply: ([changes]) =>
-      changes.map(([kind, ...args]) =>
-        (this.#change.commands.has(kind) ? this.#change : this.ordered.change)(kind, args),
+    apply: ({ changes }) =>
+      changes.map((change) =>
+        (this.#change.commands.has(change[0]) ? this.#change : this.ordered.change)(change[0], change.slice(1)),
       ),
-    revive: ([ends]) => {
+    revive: ({ ends }) => {
       for (const [key, offsets] of ends) this.#acknowledge(key, offsets)
     },
   })
@@ -285,8 +255,7 @@ export class PoppedBatches implements ReplicatedTable {
   }
 
   #rowsOf(topic: string, queueId: number): Row[] {
-    const rows = this.#indexes.topic.get(topic).flatMap((key) => this.#rows.get(key) ?? [])
-    return rows.filter((row) => row.queueId === queueId)
+    return this.#rows.rowsOf(this.#indexes.topic, topic).filter((row) => row.queueId === queueId)
   }
 
   offsetReset(queue: PopQueue): void {
@@ -294,9 +263,7 @@ export class PoppedBatches implements ReplicatedTable {
   }
 
   #forget(kind: 'topic' | 'group', name: string): void {
-    for (const key of this.#indexes[kind].get(name)) {
-      this.#delete(present(this.#rows.get(key), 'an indexed popped batch'))
-    }
+    for (const row of this.#rows.rowsOf(this.#indexes[kind], name)) this.#delete(row)
     this.ordered.forget(kind, name)
   }
 
@@ -324,33 +291,30 @@ export class PoppedBatches implements ReplicatedTable {
   readonly #growth = commandGrowth(
     { pop: popChanges.pop, move: popChanges.move, orderPop: orderChanges.pop },
     {
-      pop: ([topic, group, queueId, popTimeMs, , , , taken]) => {
-        const queue = { topic, group, queueId }
-        const key = poppedBatchKey(queue, taken[0] ?? 0, popTimeMs)
+      pop: (pop) => {
+        const { length } = pop.offsets
+        const key = poppedBatchKey(pop, pop.offsets[0] ?? 0, pop.popTimeMs)
         return {
-          offsets: this.#deps.offsetGrowth(queue),
-          popCheckpoints: taken.length === 0 ? 0 : TableRows.bytesOfNew(key, poppedBatchBytes(key, taken.length)),
+          offsets: this.#deps.offsetGrowth(pop),
+          popCheckpoints: length === 0 ? 0 : TableRows.bytesOfNew(key, poppedBatchBytes(key, length)),
         }
       },
-      move: ([key]) => {
+      move: ({ key }) => {
         // Moving the last message replaces the popped batch, so a consumer can always renew a single message.
         const row = this.#rows.get(key)
         if (row === undefined || row.pending.size === 1) return NO_GROWTH
         return { popCheckpoints: TableRows.bytesOfNew(key, poppedBatchBytes(key, 1)) }
       },
-      orderPop: ([topic, group, queueId, , , , taken, attemptId, recipient]) => {
-        const queue = { topic, group, queueId }
-        return {
-          offsets: this.#deps.offsetGrowth(queue),
-          orderedPops: this.ordered.growth(queue, taken.length, attemptId, recipient !== undefined),
-        }
-      },
+      orderPop: (pop) => ({
+        offsets: this.#deps.offsetGrowth(pop),
+        orderedPops: this.ordered.growth(pop, pop.offsets.length, pop.attemptId, pop.recipient !== undefined),
+      }),
     },
   )
 
   readonly #change = commandHandlers(popChanges, {
     pop: (args) => this.#pop(args),
-    ack: ([key, offsets]) => {
+    ack: ({ key, offsets }) => {
       this.#acknowledge(key, offsets)
       return true
     },
@@ -358,7 +322,7 @@ export class PoppedBatches implements ReplicatedTable {
   })
 
   #pop(args: ArgsOf<typeof popChanges.pop>): boolean {
-    const [topic, group, queueId, popTimeMs, invisibleMs, from, next, offsets, uncounted] = args
+    const { topic, group, queueId, popTimeMs, invisibleMs, from, next, offsets, uncounted } = args
     const queue = { topic, group, queueId }
     if (this.#deps.isPopClosed(queue)) return false
     if ((this.#deps.offsetOf(queue) ?? -1) !== from) return false
@@ -373,7 +337,7 @@ export class PoppedBatches implements ReplicatedTable {
     return true
   }
 
-  #move([key, offset, popTimeMs, invisibleMs, uncounted]: ArgsOf<typeof popChanges.move>): boolean {
+  #move({ key, offset, popTimeMs, invisibleMs, uncounted }: ArgsOf<typeof popChanges.move>): boolean {
     const row = this.#rows.get(key)
     if (row?.pending.has(offset) !== true) return false
     this.#acknowledge(row.key, [offset])
@@ -402,12 +366,7 @@ export class PoppedBatches implements ReplicatedTable {
   }
 
   #index(row: Row): void {
-    const key = row.queueKey
-    let inFlight = this.#queues.get(key)
-    if (inFlight === undefined) {
-      inFlight = { rows: new Set(), popTimes: new Map(), pending: 0 }
-      this.#queues.set(key, inFlight)
-    }
+    const inFlight = this.#queues.getOrInsertComputed(row.queueKey, noneInFlight)
     inFlight.rows.add(row)
     inFlight.popTimes.set(row.popTimeMs, (inFlight.popTimes.get(row.popTimeMs) ?? 0) + 1)
     inFlight.pending += row.pending.size

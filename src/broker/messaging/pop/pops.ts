@@ -26,6 +26,7 @@ import { consumableTopic } from '../../foundation/metadata/topics.ts'
 import type { Claims } from '../../foundation/replication/claims.ts'
 import type { PopProposer } from './pop-proposer.ts'
 import { poppedBatchKey, type PoppedBatches, popChanges } from './popped-batches.ts'
+import { encodeRecipient, remainingMsOf } from './flight.ts'
 import type { MemberPop } from './member-pop.ts'
 import { orderChanges } from './ordered-pops.ts'
 import { hasCompressedRecord, plainResponse } from './plain-response.ts'
@@ -238,7 +239,7 @@ export class Pops {
     const unfiltered = { attemptId: undefined, tagsCodes: undefined, accept: undefined, initMode: 'min' } as const
     const request = { ...queue, ...unfiltered, owner: BROKER_OWNER, ordered: false, isUncounted: true, invisibleMs: 0 }
     let total = 0
-    while (poppedBatches.inFlight(queue) < EXPIRED_MAX && poppedBatches.ordered.remainingMs(queue) <= 0) {
+    while (poppedBatches.inFlight(queue) < EXPIRED_MAX && remainingMsOf(poppedBatches.ordered.flightOf(queue)) <= 0) {
       const { count, loan } = await this.pop({ ...request, maxCount: POPPED_BATCH_MESSAGES_MAX })
       loan.end()
       if (count === 0) break
@@ -279,9 +280,8 @@ export class Pops {
   unblockedQueues(request: PopRequest): number {
     const { attemptId = '' } = request
     const queues = this.#allQueues(request)
-    if (attemptId !== '' && queues.some((queue) => this.#deps.poppedBatches.ordered.attemptOf(queue) === attemptId)) {
-      return Infinity
-    }
+    const { ordered } = this.#deps.poppedBatches
+    if (attemptId !== '' && queues.some((queue) => ordered.flightOf(queue)?.attemptId === attemptId)) return Infinity
     return queues.filter((queue) => !this.#isBlocked(queue, request) && this.#remaining(queue) > 0).length
   }
 
@@ -298,7 +298,7 @@ export class Pops {
     if (!request.ordered) return undefined
     let first: number | undefined
     for (const queue of this.#allQueues(request)) {
-      const inMs = this.#deps.poppedBatches.ordered.remainingMs(queue)
+      const inMs = remainingMsOf(this.#deps.poppedBatches.ordered.flightOf(queue))
       if (inMs > 0 && inMs < (first ?? Infinity)) first = inMs
     }
     return first
@@ -397,8 +397,8 @@ export class Pops {
     if (!ordered) return false
     const { poppedBatches, positions } = this.#deps
     if (positions.isUnblocking(queue)) return this.isServed(request)
-    if (this.isServed(request)) return poppedBatches.ordered.attemptOf(queue) !== attemptId
-    return poppedBatches.ordered.isBlocked(queue, attemptId)
+    if (this.isServed(request)) return poppedBatches.ordered.flightOf(queue)?.attemptId !== attemptId
+    return remainingMsOf(poppedBatches.ordered.flightBefore(queue, attemptId)) > 0
   }
 
   #popTimeMs(taken: readonly ClaimedBatch[], request: PopRequest): number {
@@ -406,7 +406,8 @@ export class Pops {
     let popTimeMs = clock.nowMs()
     for (const { queue } of request.ordered ? taken : []) {
       if (this.#isBlocked(queue, request) || positions.isUnblocking(queue)) continue
-      popTimeMs = Math.max(popTimeMs, poppedBatches.ordered.earliestPopTimeMs(queue, request.attemptId))
+      const expired = poppedBatches.ordered.flightBefore(queue, request.attemptId)
+      popTimeMs = Math.max(popTimeMs, expired?.earliestPopTimeMs ?? 0)
     }
     return popTimeMs
   }
@@ -523,22 +524,29 @@ export class Pops {
     request: PopRequest,
   ): Promise<{ popped: PoppedQueue; slices: readonly Buffer[]; bytes: number } | Error | undefined> {
     const { queue, from, next, offsets, slices, bytes } = taken
-    const { ordered, invisibleMs, attemptId, holder, owner, isUncounted, reader } = request
+    const { ordered, invisibleMs, attemptId = '', holder, owner, isUncounted, reader } = request
     const { proposer, deliveryHistory, poppedBatches, positions } = this.#deps
     // The consumer may have renewed or acknowledged its messages during the read.
     if (this.#isBlocked(queue, request) || positions.offsetOf(queue) !== from) return undefined
-    const isOrdered = ordered && offsets.length > 0
-    const expired =
-      isOrdered && !positions.isUnblocking(queue) ? poppedBatches.ordered.takenOverBy(queue, attemptId) : undefined
-    if (expired !== undefined) proposer.propose(orderChanges.release(expired, popTimeMs), owner).catch(rethrowBug)
+    const { topic, group, queueId } = queue
     let result: unknown
     try {
-      result = await proposer.propose(
-        isOrdered
-          ? orderChanges.pop(queue, { popTimeMs, invisibleMs, from, offsets, attemptId, holder })
-          : popChanges.pop(queue, { popTimeMs, invisibleMs, from, next, offsets, isUncounted }),
-        owner,
-      )
+      const isOrdered = ordered && offsets.length > 0
+      if (isOrdered) this.#releaseExpired(queue, request, popTimeMs)
+      const pop = {
+        topic,
+        group,
+        queueId,
+        popTimeMs,
+        invisibleMs,
+        from: from ?? -1,
+        next,
+        offsets,
+        attemptId,
+        recipient: encodeRecipient(holder),
+        uncounted: isUncounted === true ? 1 : undefined,
+      }
+      result = await proposer.propose(isOrdered ? orderChanges.pop(pop) : popChanges.pop(pop), owner)
     } catch (error) {
       if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED') throw error
       return toError(error)
@@ -552,8 +560,16 @@ export class Pops {
       }
     }
     const counts = Array.isArray(result) ? result.map(Number) : undefined
-    const { topic, queueId } = queue
     return { popped: { topic, queueId, start: offsets[0] ?? 0, offsets, counts }, slices, bytes }
+  }
+
+  /** Ends the ordered pop that the request takes from its recipient, if any. */
+  #releaseExpired(queue: PopQueue, { attemptId, owner }: PopRequest, nowMs: number): void {
+    const { proposer, poppedBatches, positions } = this.#deps
+    const expired = poppedBatches.ordered.flightBefore(queue, attemptId)
+    if (expired?.recipientId === undefined || positions.isUnblocking(queue)) return
+    const { popTimeMs, recipientId } = expired
+    proposer.propose(orderChanges.release({ ...queue, popTimeMs, recipientId, nowMs }), owner).catch(rethrowBug)
   }
 }
 

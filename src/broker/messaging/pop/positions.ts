@@ -77,8 +77,11 @@ export class PopPositions {
 
   #afterAcks(queue: PopQueue): number | undefined {
     const { poppedBatches, acks } = this.#deps
-    return poppedBatches.ordered.offsetAfter(queue, (popTimeMs, offset) =>
-      acks.has(orderedAckKey(queue, popTimeMs), offset),
-    )
+    const flight = poppedBatches.ordered.flightOf(queue)
+    if (flight === undefined) return undefined
+    const key = orderedAckKey(queue, flight.popTimeMs)
+    return flight.offsets.every((offset, at) => flight.acked[at] === true || acks.has(key, offset))
+      ? flight.end
+      : undefined
   }
 }

@@ -5,14 +5,14 @@
  */
 import { rethrowBug } from '../../foundation/leases/lease-watcher.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
-import type { Invisibility } from './invisibility.ts'
+import type { Flight } from './flight.ts'
 import type { popOperations } from './operations.ts'
 
 /** What recipients block: the queues of ordered pops, or lite topics. */
 export interface Holds<Row> {
-  /** The rows whose recipient currently has this id (`idOf`). */
+  /** The rows whose recipient currently has this id. */
   readonly heldBy: (id: string) => Iterable<Row>
-  readonly invisibilityOf: (row: Row) => Invisibility | undefined
+  readonly flightOf: (row: Row) => Flight | undefined
   /** Records that the response `id` has arrived. */
   readonly confirm: (id: string) => Promise<unknown>
   readonly renew: (row: Row, invisibleMs: number) => Promise<unknown>
@@ -30,7 +30,7 @@ export type Keeper = (report: Report) => Promise<unknown>
 export const RENEWALS_PER_INVISIBLE_TIME = 6
 const ROWS_AT_A_TIME = 128
 
-export const isRenewalDue = ({ remainingMs }: Invisibility, invisibleMs: number): boolean =>
+export const isRenewalDue = ({ remainingMs }: Flight, invisibleMs: number): boolean =>
   remainingMs <= invisibleMs - invisibleMs / RENEWALS_PER_INVISIBLE_TIME
 
 export function keeperOf<Row>(holds: Holds<Row>): Keeper {
@@ -38,9 +38,9 @@ export function keeperOf<Row>(holds: Holds<Row>): Keeper {
     const renewing: Promise<unknown>[] = []
     for (const id of alive) {
       for (const row of holds.heldBy(id)) {
-        const invisibility = holds.invisibilityOf(row)
-        if (invisibility === undefined || !isRenewalDue(invisibility, invisibleMs)) continue
-        if (invisibility.ageMs < maxAgeMs) renewing.push(holds.renew(row, invisibleMs))
+        const flight = holds.flightOf(row)
+        if (flight?.holder === undefined || !isRenewalDue(flight, invisibleMs)) continue
+        if (flight.invisibility.ageMs < maxAgeMs) renewing.push(holds.renew(row, invisibleMs))
         if (renewing.length === ROWS_AT_A_TIME) await Promise.all(renewing.splice(0))
       }
     }

@@ -15,6 +15,7 @@ import type { AcksInFlight } from './acks-in-flight.ts'
 import type { PopProposer } from './pop-proposer.ts'
 import { type PoppedBatch, poppedBatchKey, type PoppedBatches, popChanges } from './popped-batches.ts'
 import { newVisibility } from './invisibility.ts'
+import { remainingMsOf } from './flight.ts'
 import { orderChanges } from './ordered-pops.ts'
 import type { PopQueue } from './pop-queue.ts'
 import { isRenewalDue, RENEWALS_PER_INVISIBLE_TIME } from './recipients.ts'
@@ -66,7 +67,7 @@ export class PopRenewals {
     // The invisible time must grow even if the clock went back, because `PopExpiryTracker` recognizes a renewal by a
     // changed `invisibleMs`.
     const totalMs = Math.max(clock.nowMs() + invisibleMs - popTimeMs, poppedBatch.invisibleMs + 1)
-    const change = popChanges.move(key, offset, popTimeMs, totalMs, isUncounted)
+    const change = popChanges.move({ key, offset, popTimeMs, invisibleMs: totalMs, uncounted: Number(isUncounted) })
     await acks.during(key, [offset], () => proposer.propose(change, owner))
     const renewed = poppedBatches.get(renewedKey)
     const holder = deliveryHistory.holders.get(poppedBatch)
@@ -82,12 +83,10 @@ export class PopRenewals {
     const { ordered, popTimeMs } = receipt
     const { poppedBatches, clock } = this.#deps
     const poppedBatch = ordered ? undefined : this.find(queue, receipt, offset)
-    const isInFlight = ordered
-      ? poppedBatches.ordered.popTimeOf(queue, offset) === popTimeMs
-      : poppedBatch !== undefined
-    if (!isInFlight) return false
+    const flight = ordered ? poppedBatches.ordered.flightOf(queue, popTimeMs) : undefined
+    if (poppedBatch === undefined && flight?.isPending(offset) !== true) return false
     if (renewal.invisibleMs === 0) {
-      if (poppedBatch === undefined) return poppedBatches.ordered.remainingMs(queue) > 0
+      if (poppedBatch === undefined) return remainingMsOf(flight) > 0
       return clock.monotonicMs() - poppedBatch.seenMs < poppedBatch.heldMs
     }
     const round = ordered ? this.renewOrdered(queue, popTimeMs, renewal) : this.#renewSince(queue, popTimeMs, renewal)
@@ -99,10 +98,10 @@ export class PopRenewals {
   /** Renews the unsettled messages of an ordered pop, if that is due. Rejects like `Proposals.command`. */
   async renewOrdered(queue: PopQueue, popTimeMs: number, { invisibleMs, owner }: Renewal): Promise<void> {
     const { poppedBatches, proposer } = this.#deps
-    const invisibility = poppedBatches.ordered.invisibilityOf(queue, popTimeMs)
-    if (invisibility === undefined || !isRenewalDue(invisibility, invisibleMs)) return
+    const flight = poppedBatches.ordered.flightOf(queue, popTimeMs)
+    if (flight === undefined || !isRenewalDue(flight, invisibleMs)) return
     const visibility = newVisibility(this.#deps, popTimeMs, invisibleMs)
-    const changes = poppedBatches.ordered.offsetsOf(queue, popTimeMs).flatMap((offset) => {
+    const changes = flight.offsets.flatMap((offset) => {
       const delivery = poppedBatches.ordered.deliveryOf(queue, offset)
       if (delivery === undefined || delivery.isAcknowledged || delivery.isPostponed) return []
       const isUncounted = delivery.nextAttempt === delivery.attempt

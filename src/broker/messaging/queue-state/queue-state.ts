@@ -166,8 +166,8 @@ export class QueueState {
       const owner = owners.ownerOf('popCheckpoints', key)
       yield { kind: 'pop', owner, group, start, popTimeMs, invisibleMs, isUncounted, offsets: [...pending] }
     }
-    for (const [key, row] of poppedBatches.ordered.ofQueue({ topic, queueId })) {
-      const { group, popTimeMs, invisibleMs, attemptId, offsets, counts, visibleMs, acked, uncounted } = row
+    for (const [key, { group, counts, flight }] of poppedBatches.ordered.ofQueue({ topic, queueId })) {
+      const { popTimeMs, invisibleMs, attemptId, offsets, visibleMs, acked, uncounted } = flight
       const pop = { group, popTimeMs, invisibleMs, attemptId, offsets, counts, visibleMs, acked, uncounted }
       yield { kind: 'orderedPop', owner: owners.ownerOf('orderedPops', key), ...pop }
     }

@@ -43,8 +43,8 @@ test.each([true, false])(
   'deleting a group removes its popped batches only together with its offsets: %s',
   (withOffsets) => {
     const { groups, poppedBatches } = nodeTables().tables
-    const popped = { popTimeMs: 1, invisibleMs: 1, from: undefined, next: 1, offsets: [0] }
-    poppedBatches.apply('apply', [[popChanges.pop({ topic: 'T', group: 'CG', queueId: 0 }, popped)]])
+    const popped = { popTimeMs: 1, invisibleMs: 1, from: -1, next: 1, offsets: [0] }
+    poppedBatches.apply('apply', [[popChanges.pop({ topic: 'T', group: 'CG', queueId: 0, ...popped })]])
     const { op, args } = groups.commands.delete('CG', withOffsets)
     groups.apply(op, args, { timestampMs: 0 })
     expect([...poppedBatches.all()]).toHaveLength(withOffsets ? 0 : 1)

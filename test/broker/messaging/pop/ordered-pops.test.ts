@@ -11,9 +11,9 @@ test("rejects a deposed leader's ordered pop while the next leader's pop blocks 
     commit: () => undefined,
   })
   const queue = { topic: 'T', group: 'G', queueId: 0 }
-  const apply = (popTimeMs: number, attemptId?: string): unknown => {
+  const apply = (popTimeMs: number, attemptId = ''): unknown => {
     const taken = { popTimeMs, invisibleMs: 1_500, from: 6, offsets: [6, 7], attemptId }
-    const [kind, ...rest] = orderChanges.pop(queue, taken)
+    const [kind, ...rest] = orderChanges.pop({ ...queue, ...taken })
     return ordered.change(kind, rest)
   }
   expect(apply(1_000)).toEqual([0, 0])

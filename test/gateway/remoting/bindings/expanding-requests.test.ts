@@ -64,10 +64,7 @@ test("one user's pending POP changes leave room for another's, and count by thei
   )
   const refused: string[] = []
   const ack = (user: string, messages: number): void => {
-    const change = popChanges.ack(
-      'key',
-      Array.from({ length: messages }, (_, at) => at),
-    )
+    const change = popChanges.ack({ key: 'key', offsets: Array.from({ length: messages }, (_, at) => at) })
     proposer.proposeFor(user, change).catch((error: unknown) => refused.push(`${user} ${errorCode(error)}`))
   }
   for (let n = 0; n < 7; n++) ack('mallory', 4_096)
