@@ -99,9 +99,8 @@ export const checkKeyResets = ({ topics, groups }: LiteHandlersDeps) =>
   })
 
 export function liteHandlers(deps: LiteHandlersDeps) {
-  const { litePops, liteClients, liteProgress, liteProposer, polls, deliveryThrottle, clock } = deps
-  /** By group and attempt id: the pops that are taking keys. They never reject. */
-  const taking = new Map<string, Promise<unknown>>()
+  const { litePops, liteClients, liteProposer, clock } = deps
+  const start = popAttempts(deps)
   const attempts = new LatestAttempts()
 
   return {
@@ -128,7 +127,7 @@ export function liteHandlers(deps: LiteHandlersDeps) {
         popTimesMs: acks.map(({ popTimeMs }) => popTimeMs),
       })
       await liteProposer.proposeFor(ownerOf(context), ack)
-      consumed(request.topic)
+      consumed(deps, request.topic)
     },
 
     async changeLiteInvisibility(request, context) {
@@ -154,13 +153,21 @@ export function liteHandlers(deps: LiteHandlersDeps) {
         request.popTimeMs,
         ownerOf(context),
       )
-      consumed(request.topic)
+      consumed(deps, request.topic)
     },
   } satisfies Partial<LiteHandlers>
+}
 
-  function consumed(topic: string): void {
-    if (deps.topics.get(topic) !== undefined) liteProgress.changed(topic)
-  }
+function consumed({ topics, liteProgress }: LiteHandlersDeps, topic: string): void {
+  if (topics.get(topic) !== undefined) liteProgress.changed(topic)
+}
+
+/** Returns the function that starts a pop. It takes keys or waits for them, and responds. */
+function popAttempts(deps: LiteHandlersDeps) {
+  const { litePops, liteClients, polls, deliveryThrottle, clock } = deps
+  /** By group and attempt id: the pops that are taking keys. They never reject. */
+  const taking = new Map<string, Promise<unknown>>()
+  return start
 
   function start(pop: PendingPop, mayWait: boolean): void {
     attempt(pop, mayWait).catch((error: unknown) => fail(pop.done, error))
@@ -191,7 +198,7 @@ export function liteHandlers(deps: LiteHandlersDeps) {
         return completeEmpty(pop, 'tooManyWaiters', [])
       }
       liteClients.heardFrom(id)
-      consumed(topic)
+      consumed(deps, topic)
       // The client may receive the response to only one of two requests with the same attempt id. The second therefore
       // waits for the first, and returns the same messages.
       const name = attemptId === '' ? undefined : `${group} ${attemptId}`

@@ -138,7 +138,7 @@ export class LitePops implements Lifecycle {
         this.#served(group, flight?.attemptId ?? '', id, this.#deps.owners.ownerOf('liteKeys', id))
       dispatcher = new Dispatcher(this.#deps, this.#shared, binding, isWildcard(config), onRow)
       this.#dispatchers.set(group, dispatcher)
-      if (!dispatcher.isWildcard) this.#listeners.set(topic, (this.#listeners.get(topic) ?? new Set()).add(dispatcher))
+      if (!dispatcher.isWildcard) this.#listeners.getOrInsertComputed(topic, () => new Set()).add(dispatcher)
     }
     dispatcher.usedMs = this.#deps.clock.monotonicMs()
     return dispatcher
@@ -392,7 +392,7 @@ export class LitePops implements Lifecycle {
   #served(group: string, attemptId: string, id: string, owner: string): void {
     if (attemptId === '') return
     const name = `${group} ${attemptId}`
-    if (this.#attempts.get(name)?.ids.push(id) === undefined) this.#attempts.set(name, { ids: [id], owner })
+    this.#attempts.getOrInsertComputed(name, () => ({ ids: [], owner })).ids.push(id)
     if (++this.#attemptKeys <= ATTEMPT_KEYS_MAX) return
     const evicted = evictFairly(this.#attempts, ATTEMPT_KEYS_MAX, ({ ids }) => ids.length)
     this.#attemptKeys -= sumOf(evicted, ({ ids }) => ids.length)

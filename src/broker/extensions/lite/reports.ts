@@ -44,11 +44,9 @@ class Top<Item> {
 }
 
 export function liteReports(deps: LiteReportsDeps) {
-  const { liteKeys, liteSubscriptions, liteProgress, litePops, topics, groups, offsets, store, leadership, clock } =
-    deps
+  const { liteKeys, liteSubscriptions, litePops, topics, groups, offsets, store, leadership, clock } = deps
+  const { groupInfo, keyInfo } = lagReports(deps)
   const groupsOf = async (topic: string): Promise<string[]> => ((await boundGroups(deps)).get(topic) ?? []).sort()
-  const timeOf = async (name: string, queueOffset: number): Promise<number | undefined> =>
-    store.timeOfQueueOffset(name, 0, queueOffset)
 
   return {
     async getBrokerLiteInfo() {
@@ -124,6 +122,13 @@ export function liteReports(deps: LiteReportsDeps) {
       await litePops.find({ topic: checkedGroup(groups, group).topic, group })?.load()
     },
   } satisfies Partial<LiteHandlers>
+}
+
+/** How far a group is behind, in all keys or in one. */
+function lagReports({ liteKeys, liteProgress, groups, store }: LiteReportsDeps) {
+  const timeOf = async (name: string, queueOffset: number): Promise<number | undefined> =>
+    store.timeOfQueueOffset(name, 0, queueOffset)
+  return { groupInfo, keyInfo }
 
   async function groupInfo(binding: Binding, count: number) {
     const { topic, group } = binding

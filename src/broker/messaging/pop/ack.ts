@@ -68,8 +68,8 @@ export function checkInvisibleTime(invisibleMs: number, minMs: number): void {
   )
 }
 
-export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch' | 'changeInvisibility'> {
-  const { topics, poppedBatches, proposer, leadership, store, clock, popRenewals: renewals } = deps
+export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'> {
+  const { poppedBatches, proposer, leadership, clock } = deps
   /** The number of messages in unfinished acknowledgements, by queue key. */
   const acknowledging = new Map<string, number>()
   /** Stock clients acknowledge messages one by one. Those of a popped batch that arrive together share one change. */
@@ -77,7 +77,7 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
 
   return {
     ack(request, context) {
-      const queue = checkedQueue(request)
+      const queue = checkedQueue(deps, request)
       const { receipt, queueOffset } = request
       const owner = ownerOf(context)
       if (receipt.ordered) return acknowledge(queue, receipt, [queueOffset], owner)
@@ -100,7 +100,7 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
       const outcomes: Promise<unknown>[] = []
       for (const { topic, group, queueId, receipt, queueOffsets } of acks) {
         const queue = { topic, group, queueId }
-        noteDelivered(queue, queueOffsets.at(-1) ?? 0)
+        noteDelivered(deps, queue, queueOffsets.at(-1) ?? 0)
         const outcome = acknowledge(queue, receipt, queueOffsets, owner)
         // Prevents an unhandled rejection: the promise may fail before it is awaited below.
         outcome.catch(() => undefined)
@@ -110,72 +110,6 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
         if (turn !== undefined) await turn
       }
       await Promise.all(outcomes)
-    },
-
-    async changeInvisibility(request, context) {
-      const queue = checkedQueue(request)
-      const { queueOffset: offset, invisibleMs, receipt, isUncounted = false } = request
-      // `checkedQueue` accepts the end of the queue, as RocketMQ does for an acknowledgement.
-      if (offset === boundsOf(queue).max) {
-        throw brokerError('BROKER_NO_MESSAGE', `there is no message at ${offset}, which is the end of the queue`)
-      }
-      checkInvisibleTime(invisibleMs, 0)
-      const { popTimeMs } = receipt
-      const nowMs = clock.nowMs()
-      const renewal = { invisibleMs, owner: ownerOf(context) }
-      const unchanged = { receipt, invisibleMs: Math.max(0, nowMs - popTimeMs) + invisibleMs }
-      if (request.isTakeover === true) {
-        await leadership.readBarrier()
-        if (renewals.takeOver(queue, receipt, offset, renewal)) return unchanged
-        throw brokerError('BROKER_NO_MESSAGE', `the message at ${offset} is no longer in flight with this receipt`)
-      }
-      if (receipt.ordered) {
-        const { isRenewal } = request
-        const visibility = newVisibility(deps, popTimeMs, invisibleMs)
-        const moved = orderChanges.move(queue, popTimeMs, { offset, isUncounted, isRenewal, ...visibility })
-        poppedBatches.ordered.flightOf(queue, popTimeMs)?.extend(offset, invisibleMs)
-        await proposer.proposeFor(ownerOf(context), moved)
-        // The queue may be unblocked sooner than its waiters expect.
-        deps.polls.wake(queue.topic, queue.group)
-        return unchanged
-      }
-      const find = () => renewals.find(queue, receipt, offset)
-      if (find() === undefined) await leadership.readBarrier()
-      if (request.isRenewal === true) {
-        const poppedBatch = find()
-        if (poppedBatch !== undefined) await renewals.renew(poppedBatch, offset, renewal)
-        const renewed = find()
-        if (renewed === undefined) return unchanged
-        return {
-          receipt: { start: renewed.start, popTimeMs: renewed.popTimeMs, ordered: false },
-          invisibleMs: renewed.invisibleMs,
-        }
-      }
-      // A popped batch's key contains its time. The new key must differ from that of the old popped batch and, if the
-      // message was renewed, from that of the original pop.
-      let movedMs = Math.max(nowMs, popTimeMs + 1)
-      if (poppedBatches.get(poppedBatchKey(queue, offset, movedMs)) !== undefined) movedMs++
-      let isMoved = false
-      deps.prefetch.settled(find(), 1)
-      // A renewal that precedes this change in the log can move the message to another popped batch, so that the change
-      // misses it. A message moves that way only once, so two attempts are enough.
-      for (let attempt = 0; attempt < 2 && !isMoved; attempt++) {
-        const key = find()?.key
-        if (key === undefined) break
-        const change = popChanges.move({ key, offset, popTimeMs: movedMs, invisibleMs, uncounted: Number(isUncounted) })
-        isMoved = (await deps.acks.during(key, [offset], () => proposer.propose(change, ownerOf(context)))) === true
-      }
-      const created = isMoved ? poppedBatches.get(poppedBatchKey(queue, offset, movedMs)) : undefined
-      const holder = { address: context.session.remoteAddress, isPostponed: true }
-      if (created !== undefined) deps.deliveryHistory.holders.set(created, holder)
-      // A repeated request must return the receipt that the first one produced. After a recovery, the popped batch at
-      // that queueOffset may hold another message, which the client would then acknowledge.
-      const mayBeRepeated = !isMoved && popTimeMs >= (deps.recoveries.latest?.atMs ?? 0)
-      const moved = (mayBeRepeated ? poppedBatches.movedTo(queue, offset, popTimeMs) : undefined) ?? {
-        popTimeMs: movedMs,
-        invisibleMs,
-      }
-      return { receipt: { start: offset, popTimeMs: moved.popTimeMs, ordered: false }, invisibleMs: moved.invisibleMs }
     },
   }
 
@@ -191,8 +125,9 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
   ): Promise<void> {
     const key = poppedBatchKey(queue, start, popTimeMs)
     const inFlight = (): readonly number[] => {
-      if (ordered)
+      if (ordered) {
         return (poppedBatches.ordered.flightOf(queue, popTimeMs)?.offsets ?? []).filter((one) => offsets.includes(one))
+      }
       const pending = poppedBatches.get(key)?.pending
       return pending === undefined ? [] : offsets.filter((offset) => pending.has(offset))
     }
@@ -256,38 +191,109 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
     const room = deps.options.popInflightMessageThreshold - poppedBatches.inFlight(queue)
     return room > 0 && room <= (acknowledging.get(queueKey(queue)) ?? 0)
   }
+}
 
-  function boundsOf({ topic, queueId }: PopQueue) {
-    return store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+export function invisibilityHandler(deps: AckDeps): Pick<PopHandlers, 'changeInvisibility'> {
+  const { poppedBatches, proposer, leadership, store, clock, popRenewals: renewals } = deps
+  return {
+    async changeInvisibility(request, context) {
+      const queue = checkedQueue(deps, request)
+      const { queueOffset: offset, invisibleMs, receipt, isUncounted = false } = request
+      // `checkedQueue` accepts the end of the queue, as RocketMQ does for an acknowledgement.
+      if (offset === store.queue(queue.topic, queue.queueId).max) {
+        throw brokerError('BROKER_NO_MESSAGE', `there is no message at ${offset}, which is the end of the queue`)
+      }
+      checkInvisibleTime(invisibleMs, 0)
+      const { popTimeMs } = receipt
+      const nowMs = clock.nowMs()
+      const renewal = { invisibleMs, owner: ownerOf(context) }
+      const unchanged = { receipt, invisibleMs: Math.max(0, nowMs - popTimeMs) + invisibleMs }
+      if (request.isTakeover === true) {
+        await leadership.readBarrier()
+        if (renewals.takeOver(queue, receipt, offset, renewal)) return unchanged
+        throw brokerError('BROKER_NO_MESSAGE', `the message at ${offset} is no longer in flight with this receipt`)
+      }
+      if (receipt.ordered) {
+        const { isRenewal } = request
+        const visibility = newVisibility(deps, popTimeMs, invisibleMs)
+        const moved = orderChanges.move(queue, popTimeMs, { offset, isUncounted, isRenewal, ...visibility })
+        poppedBatches.ordered.flightOf(queue, popTimeMs)?.extend(offset, invisibleMs)
+        await proposer.proposeFor(ownerOf(context), moved)
+        // The queue may be unblocked sooner than its waiters expect.
+        deps.polls.wake(queue.topic, queue.group)
+        return unchanged
+      }
+      const find = () => renewals.find(queue, receipt, offset)
+      if (find() === undefined) await leadership.readBarrier()
+      if (request.isRenewal === true) {
+        const poppedBatch = find()
+        if (poppedBatch !== undefined) await renewals.renew(poppedBatch, offset, renewal)
+        const renewed = find()
+        if (renewed === undefined) return unchanged
+        return {
+          receipt: { start: renewed.start, popTimeMs: renewed.popTimeMs, ordered: false },
+          invisibleMs: renewed.invisibleMs,
+        }
+      }
+      // A popped batch's key contains its time. The new key must differ from that of the old popped batch and, if the
+      // message was renewed, from that of the original pop.
+      let movedMs = Math.max(nowMs, popTimeMs + 1)
+      if (poppedBatches.get(poppedBatchKey(queue, offset, movedMs)) !== undefined) movedMs++
+      let isMoved = false
+      deps.prefetch.settled(find(), 1)
+      // A renewal that precedes this change in the log can move the message to another popped batch, so that the change
+      // misses it. A message moves that way only once, so two attempts are enough.
+      for (let attempt = 0; attempt < 2 && !isMoved; attempt++) {
+        const key = find()?.key
+        if (key === undefined) break
+        const change = popChanges.move({ key, offset, popTimeMs: movedMs, invisibleMs, uncounted: Number(isUncounted) })
+        isMoved = (await deps.acks.during(key, [offset], () => proposer.propose(change, ownerOf(context)))) === true
+      }
+      const created = isMoved ? poppedBatches.get(poppedBatchKey(queue, offset, movedMs)) : undefined
+      const holder = { address: context.session.remoteAddress, isPostponed: true }
+      if (created !== undefined) deps.deliveryHistory.holders.set(created, holder)
+      // A repeated request must return the receipt that the first one produced. After a recovery, the popped batch at
+      // that queueOffset may hold another message, which the client would then acknowledge.
+      const mayBeRepeated = !isMoved && popTimeMs >= (deps.recoveries.latest?.atMs ?? 0)
+      const moved = (mayBeRepeated ? poppedBatches.movedTo(queue, offset, popTimeMs) : undefined) ?? {
+        popTimeMs: movedMs,
+        invisibleMs,
+      }
+      return { receipt: { start: offset, popTimeMs: moved.popTimeMs, ordered: false }, invisibleMs: moved.invisibleMs }
+    },
   }
+}
 
-  /** Detects a queue that has become shorter than what a consumer has seen. */
-  function noteDelivered(queue: PopQueue, queueOffset: number): void {
-    deps.truncatedQueues.observe({ topic: queue.topic, queueId: queue.queueId, queueOffset: queueOffset + 1 })
-  }
+/** Detects a queue that has become shorter than what a consumer has seen. */
+function noteDelivered({ truncatedQueues }: AckDeps, queue: PopQueue, queueOffset: number): void {
+  truncatedQueues.observe({ topic: queue.topic, queueId: queue.queueId, queueOffset: queueOffset + 1 })
+}
 
-  function checkedQueue({ topic, group, queueId, queueOffset }: RequestOf<typeof popOperations.ack>): PopQueue {
-    const config = consumableTopic(topics, topic)
-    if (config === undefined) {
-      throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist, apply first please! `)
-    }
-    if (queueId < 0 || queueId >= config.readQueueNums) {
-      throw brokerError(
-        'BROKER_MESSAGE_ILLEGAL',
-        `queueId[${queueId}] is illegal, topic:[${topic}] topicConfig.readQueueNums:[${config.readQueueNums}]`,
-      )
-    }
-    const queue = { topic, group, queueId }
-    noteDelivered(queue, queueOffset)
-    const { min, max } = boundsOf(queue)
-    // An offset below the minimum is accepted while its message is in flight. The message may have been removed while a
-    // consumer processed it, and an ordered queue stays blocked until it is acknowledged.
-    if ((queueOffset < min && poppedBatches.popTimeOf(queue, queueOffset) === undefined) || queueOffset > max) {
-      throw brokerError(
-        'BROKER_NO_MESSAGE',
-        `offset is illegal, key:${topic}@${queueId}, commit:${queueOffset}, store:${min}~${max}`,
-      )
-    }
-    return queue
+function checkedQueue(
+  deps: AckDeps,
+  { topic, group, queueId, queueOffset }: RequestOf<typeof popOperations.ack>,
+): PopQueue {
+  const { topics, store, poppedBatches } = deps
+  const config = consumableTopic(topics, topic)
+  if (config === undefined) {
+    throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist, apply first please! `)
   }
+  if (queueId < 0 || queueId >= config.readQueueNums) {
+    throw brokerError(
+      'BROKER_MESSAGE_ILLEGAL',
+      `queueId[${queueId}] is illegal, topic:[${topic}] topicConfig.readQueueNums:[${config.readQueueNums}]`,
+    )
+  }
+  const queue = { topic, group, queueId }
+  noteDelivered(deps, queue, queueOffset)
+  const { min, max } = store.queue(topic, queueId)
+  // An offset below the minimum is accepted while its message is in flight. The message may have been removed while a
+  // consumer processed it, and an ordered queue stays blocked until it is acknowledged.
+  if ((queueOffset < min && poppedBatches.popTimeOf(queue, queueOffset) === undefined) || queueOffset > max) {
+    throw brokerError(
+      'BROKER_NO_MESSAGE',
+      `offset is illegal, key:${topic}@${queueId}, commit:${queueOffset}, store:${min}~${max}`,
+    )
+  }
+  return queue
 }

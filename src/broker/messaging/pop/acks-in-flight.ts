@@ -13,8 +13,7 @@ export class AcksInFlight {
   /** Marks the messages as being acknowledged while `change` runs. Calls for the same message may overlap. */
   async during<T>(poppedBatchKey: string, queueOffsets: readonly number[], change: () => Promise<T>): Promise<T> {
     const offsets = new Set(queueOffsets)
-    const changes = this.#changes.get(poppedBatchKey) ?? new Set()
-    this.#changes.set(poppedBatchKey, changes.add(offsets))
+    const changes = this.#changes.getOrInsertComputed(poppedBatchKey, () => new Set()).add(offsets)
     try {
       return await change()
     } finally {

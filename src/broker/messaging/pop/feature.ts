@@ -2,7 +2,7 @@
 import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { Claims } from '../../foundation/replication/claims.ts'
-import { type AckDeps, ackHandlers } from './ack.ts'
+import { type AckDeps, ackHandlers, invisibilityHandler } from './ack.ts'
 import { AcksInFlight } from './acks-in-flight.ts'
 import { PopProposer } from './pop-proposer.ts'
 import { popChanges, popCommands, PoppedBatches } from './popped-batches.ts'
@@ -85,6 +85,7 @@ export const popFeature = defineFeature({
   handlers: (deps: PopHandlersDeps & AckDeps & { readonly popKeepers: readonly Keeper[] }) => ({
     ...popHandlers(deps),
     ...ackHandlers(deps),
+    ...invisibilityHandler(deps),
     async keepOrderedPops(report) {
       await Promise.all(deps.popKeepers.map((keep) => keep(report)))
     },

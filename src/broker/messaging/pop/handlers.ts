@@ -9,7 +9,7 @@ import {
 import { popRetryTopics } from '../../../message/pop-retries.ts'
 import { fail } from '../../foundation/api/broker-api.ts'
 import { type RequestContext, pollDeadline } from '../../foundation/api/context.ts'
-import { type Callback, DEFERRED } from '../../foundation/api/operation.ts'
+import { type Callback, DEFERRED, type RequestOf, type ResultOf } from '../../foundation/api/operation.ts'
 import type { PopResult, PopRequest } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
@@ -25,7 +25,7 @@ import { checkInvisibleTime } from './ack.ts'
 import { LatestAttempts } from './attempts.ts'
 import { poppedBatchKey, type PoppedBatches } from './popped-batches.ts'
 import { MemberPop, STOPPED_WAIT_MS } from './member-pop.ts'
-import type { PopHandlers } from './operations.ts'
+import type { PopHandlers, popOperations } from './operations.ts'
 import type { PopQueue } from './pop-queue.ts'
 import { type PopRequest as Selection, type PopResult as Popped, type Pops, retryTopicsOf } from './pops.ts'
 import { CONSUMER_EVENT, EXTRA_POP_EVENT, NEXT_POP_MS, type Prefetch, type PrefetchingConsumer } from './prefetch.ts'
@@ -66,9 +66,10 @@ interface PendingPop {
 }
 
 export function popHandlers(deps: PopHandlersDeps) {
-  const { topics, offsets, pops, prefetch, polls, deliveryThrottle, store, identity, clock, options } = deps
+  const { prefetch, polls, identity, clock } = deps
   const filters = new FilterCache()
   const consumers = new WaitingConsumers()
+  const attempt = popAttempts(deps, consumers)
   const attempts = new LatestAttempts()
 
   return {
@@ -128,38 +129,7 @@ export function popHandlers(deps: PopHandlersDeps) {
       checkPopAccess(deps, request)
       parseFilter(request)
       createGroup(request.group, context)
-      const selection = unfiltered(request, context)
-      const deadlineMs = pollDeadline(context, request.waitMs, clock.monotonicMs())
-      const poll = (mayWait: boolean): void => {
-        const turn = turnFor(selection)
-        if (turn === undefined) look(mayWait)
-        else turn.then(() => look(mayWait)).catch((error: unknown) => fail(done, error))
-      }
-      const look = (mayWait: boolean): void => {
-        if (!deps.leadership.isReady) return done(brokerError('BROKER_NOT_LEADER', 'this node stepped down'))
-        const isAvailable = pops.hasAvailable(selection)
-        const delayMs = isAvailable ? deliveryThrottle.delay(selection.group) : 0
-        const hasMessages = isAvailable && delayMs === 0
-        const shouldWait = !hasMessages && mayWait && deadlineMs > clock.monotonicMs()
-        if (
-          shouldWait &&
-          hold(
-            {
-              deadlineMs,
-              ...awaitedQueues(selection),
-              retryAtMs: delayMs > 0 ? clock.monotonicMs() + delayMs : unblockedMs(selection),
-              isNotification: true,
-              resume: poll,
-            },
-            context,
-            request.filter,
-          )
-        ) {
-          return
-        }
-        done(undefined, { hasMessages, tooManyWaiters: shouldWait, unread: hasMessages ? pops.unread(selection) : 0 })
-      }
-      poll(request.waitMs > 0)
+      notify(deps, request, context, done)
       return DEFERRED
     },
 
@@ -168,41 +138,28 @@ export function popHandlers(deps: PopHandlersDeps) {
       return polls.count(request.topic, request.group, request.queueId)
     },
 
-    async peek(request, context) {
-      checkPopAccess(deps, request)
-      await turnFor({ ...request, owner: ownerOf(context) })
-      const { topic, group } = request
-      const own = queuesOf(topic).filter(({ queueId }) => request.queueId < 0 || request.queueId === queueId)
-      const slices: Buffer[] = []
-      let left = Math.min(request.maxCount, STOCK_POP_MESSAGES_MAX)
-      let maxBytes = options.maxTransferBytesOnMessageInMemory
-      let remaining = 0
-      for (const queue of [...own, ...popRetryTopics(topic, group).flatMap(queuesOf)]) {
-        const { min, max } = store.queueBounds(queue.topic, queue.queueId) ?? { min: 0, max: 0 }
-        const from = Math.max(min, offsets.get(queue.topic, group, queue.queueId) ?? min)
-        remaining += store.countIn(queue.topic, queue.queueId, from, max)
-        if (left <= 0) continue
-        const accept = ownRetries(deps.groups, { topic: queue.topic, group })
-        const result = await deps.reader.pull(group, { queueOffset: from, maxCount: left, maxBytes, accept, ...queue })
-        // As with a pop, the first message is returned whatever its size.
-        const fits = result.bytes <= maxBytes || slices.length === 0
-        if (fits) slices.push(...result.slices)
-        left = fits ? left - result.count : 0
-        maxBytes -= result.bytes
-      }
-      return { slices, remaining, timestampMs: clock.nowMs() }
-    },
+    peek: (request, context) => peek(deps, request, context),
   } satisfies Partial<PopHandlers>
 
-  function turnFor({ topic, group, owner }: Pick<Selection, 'topic' | 'group' | 'owner'>): Promise<void> | undefined {
-    let queues = topics.get(topic)?.readQueueNums ?? 0
-    for (const retry of popRetryTopics(topic, group)) queues += topics.get(retry)?.readQueueNums ?? 0
-    return queues > FREE_QUEUES_MAX ? pace(clock, UNITS_PER_QUEUE * queues, owner) : undefined
+  function parseFilter({ topic, filter }: Pick<PopRequest, 'topic' | 'filter'>): Subscription {
+    return parseSubscription({ topic, expression: filter?.expression, type: filter?.type, version: 0 }, filters.compile)
   }
+
+  /** Creates the group in the background. The request uses the default settings meanwhile. */
+  function createGroup(name: string, context: OwnerSource): void {
+    const group = deps.autoCreate.group(name, ownerOf(context))
+    if (group instanceof Promise) group.catch(() => undefined)
+  }
+}
+
+/** Returns the function that starts a pop. It takes messages, waits for them or for its consumer, and responds. */
+function popAttempts(deps: PopHandlersDeps, consumers: WaitingConsumers) {
+  const { pops, prefetch, polls, deliveryThrottle, clock } = deps
+  return attempt
 
   function attempt(pop: PendingPop, mayWait: boolean, round: number): void {
     const { selection, context } = pop
-    const turn = turnFor(selection)
+    const turn = turnFor(deps, selection)
     if (turn === undefined) return take(pop, mayWait, round)
     turn
       .then(() => (context.session.closed ? leave(pop) : take(pop, mayWait, round)))
@@ -320,7 +277,7 @@ export function popHandlers(deps: PopHandlersDeps) {
         else complete(resumed, 'empty')
       },
     }
-    if (!hold(poll, context, request.filter)) return complete(pop, 'tooManyWaiters')
+    if (!hold(deps, poll, context, request.filter)) return complete(pop, 'tooManyWaiters')
     consumer.isDeferred ||= yields || consumer.isOverThreshold(clock.monotonicMs(), true)
     pop.waiting.end(0, 0)
   }
@@ -373,11 +330,14 @@ export function popHandlers(deps: PopHandlersDeps) {
     const isParked =
       shouldWait &&
       hold(
+        deps,
         {
           deadlineMs,
           ...awaitedQueues(selection),
           // A match may lie further ahead, so continue after yielding to other requests.
-          retryAtMs: hasMore ? clock.monotonicMs() + deliveryThrottle.delay(selection.group) : unblockedMs(selection),
+          retryAtMs: hasMore
+            ? clock.monotonicMs() + deliveryThrottle.delay(selection.group)
+            : unblockedMs(deps, selection),
           resume: (mayWaitAgain) => (pop.context.session.closed ? leave(pop) : attempt(pop, mayWaitAgain, 0)),
         },
         pop.context,
@@ -391,38 +351,110 @@ export function popHandlers(deps: PopHandlersDeps) {
     deps.stats.getMissed()
     done(undefined, { outcome, popTimeMs: clock.nowMs(), queues: [], slices: [], remaining: 0, neededBytes })
   }
+}
 
-  function hold(
-    poll: LongPoll & { readonly group: string },
-    context: RequestContext,
-    filter: PopRequest['filter'],
-  ): boolean {
-    return polls.count(poll.topics[0] ?? '', poll.group) < GROUP_POLLS_MAX && polls.hold(poll, context, filter)
+/** Responds once a pop would find messages, or at the request's deadline. */
+function notify(
+  deps: PopHandlersDeps,
+  request: RequestOf<typeof popOperations.waitForMessages>,
+  context: RequestContext,
+  done: Callback<ResultOf<typeof popOperations.waitForMessages>>,
+): void {
+  const { pops, deliveryThrottle, clock } = deps
+  const selection = unfiltered(request, context)
+  const deadlineMs = pollDeadline(context, request.waitMs, clock.monotonicMs())
+  const poll = (mayWait: boolean): void => {
+    const turn = turnFor(deps, selection)
+    if (turn === undefined) look(mayWait)
+    else turn.then(() => look(mayWait)).catch((error: unknown) => fail(done, error))
   }
+  const look = (mayWait: boolean): void => {
+    if (!deps.leadership.isReady) return done(brokerError('BROKER_NOT_LEADER', 'this node stepped down'))
+    const isAvailable = pops.hasAvailable(selection)
+    const delayMs = isAvailable ? deliveryThrottle.delay(selection.group) : 0
+    const hasMessages = isAvailable && delayMs === 0
+    const shouldWait = !hasMessages && mayWait && deadlineMs > clock.monotonicMs()
+    if (
+      shouldWait &&
+      hold(
+        deps,
+        {
+          deadlineMs,
+          ...awaitedQueues(selection),
+          retryAtMs: delayMs > 0 ? clock.monotonicMs() + delayMs : unblockedMs(deps, selection),
+          isNotification: true,
+          resume: poll,
+        },
+        context,
+        request.filter,
+      )
+    ) {
+      return
+    }
+    done(undefined, { hasMessages, tooManyWaiters: shouldWait, unread: hasMessages ? pops.unread(selection) : 0 })
+  }
+  poll(request.waitMs > 0)
+}
 
-  /** When a queue that an ordered pop blocks becomes available (RocketMQ enableNotifyAfterPopOrderLockRelease). */
-  function unblockedMs(selection: Selection): number | undefined {
-    const inMs = pops.unblocksInMs(selection)
-    return inMs === undefined ? undefined : clock.monotonicMs() + inMs
+async function peek(deps: PopHandlersDeps, request: RequestOf<typeof popOperations.peek>, context: RequestContext) {
+  const { offsets, store, clock, options } = deps
+  checkPopAccess(deps, request)
+  await turnFor(deps, { ...request, owner: ownerOf(context) })
+  const { topic, group } = request
+  const own = queuesOf(deps, topic).filter(({ queueId }) => request.queueId < 0 || request.queueId === queueId)
+  const slices: Buffer[] = []
+  let left = Math.min(request.maxCount, STOCK_POP_MESSAGES_MAX)
+  let maxBytes = options.maxTransferBytesOnMessageInMemory
+  let remaining = 0
+  for (const queue of [...own, ...popRetryTopics(topic, group).flatMap((retry) => queuesOf(deps, retry))]) {
+    const { min, max } = store.queueBounds(queue.topic, queue.queueId) ?? { min: 0, max: 0 }
+    const from = Math.max(min, offsets.get(queue.topic, group, queue.queueId) ?? min)
+    remaining += store.countIn(queue.topic, queue.queueId, from, max)
+    if (left <= 0) continue
+    const accept = ownRetries(deps.groups, { topic: queue.topic, group })
+    const result = await deps.reader.pull(group, { queueOffset: from, maxCount: left, maxBytes, accept, ...queue })
+    // As with a pop, the first message is returned whatever its size.
+    const fits = result.bytes <= maxBytes || slices.length === 0
+    if (fits) slices.push(...result.slices)
+    left = fits ? left - result.count : 0
+    maxBytes -= result.bytes
   }
+  return { slices, remaining, timestampMs: clock.nowMs() }
+}
 
-  function queuesOf(topic: string): { readonly topic: string; readonly queueId: number }[] {
-    const all = Array.from({ length: consumableTopic(topics, topic)?.readQueueNums ?? 0 }, (_, queueId) => ({
-      topic,
-      queueId,
-    }))
-    return all.filter(({ queueId }) => !deps.isQueueClosed(topic, queueId))
-  }
+function turnFor(
+  { topics, clock }: Foundation,
+  { topic, group, owner }: Pick<Selection, 'topic' | 'group' | 'owner'>,
+): Promise<void> | undefined {
+  let queues = topics.get(topic)?.readQueueNums ?? 0
+  for (const retry of popRetryTopics(topic, group)) queues += topics.get(retry)?.readQueueNums ?? 0
+  return queues > FREE_QUEUES_MAX ? pace(clock, UNITS_PER_QUEUE * queues, owner) : undefined
+}
 
-  function parseFilter({ topic, filter }: Pick<PopRequest, 'topic' | 'filter'>): Subscription {
-    return parseSubscription({ topic, expression: filter?.expression, type: filter?.type, version: 0 }, filters.compile)
-  }
+function hold(
+  { polls }: PopHandlersDeps,
+  poll: LongPoll & { readonly group: string },
+  context: RequestContext,
+  filter: PopRequest['filter'],
+): boolean {
+  return polls.count(poll.topics[0] ?? '', poll.group) < GROUP_POLLS_MAX && polls.hold(poll, context, filter)
+}
 
-  /** Creates the group in the background. The request uses the default settings meanwhile. */
-  function createGroup(name: string, context: OwnerSource): void {
-    const group = deps.autoCreate.group(name, ownerOf(context))
-    if (group instanceof Promise) group.catch(() => undefined)
-  }
+/** When a queue that an ordered pop blocks becomes available (RocketMQ enableNotifyAfterPopOrderLockRelease). */
+function unblockedMs({ pops, clock }: PopHandlersDeps, selection: Selection): number | undefined {
+  const inMs = pops.unblocksInMs(selection)
+  return inMs === undefined ? undefined : clock.monotonicMs() + inMs
+}
+
+function queuesOf(
+  { topics, isQueueClosed }: Foundation,
+  topic: string,
+): { readonly topic: string; readonly queueId: number }[] {
+  const all = Array.from({ length: consumableTopic(topics, topic)?.readQueueNums ?? 0 }, (_, queueId) => ({
+    topic,
+    queueId,
+  }))
+  return all.filter(({ queueId }) => !isQueueClosed(topic, queueId))
 }
 
 const isExtra = ({ request, consumer }: PendingPop): boolean =>

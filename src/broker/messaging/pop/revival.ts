@@ -102,14 +102,10 @@ export class PopRevival {
     })
     if (left.length === 0 || !leadership.isReady) return
     const keys = left.map(({ poppedBatch, offset }) => messageKey(poppedBatch.key, offset))
-    const offsetsByPoppedBatch = new Map<string, number[]>()
-    for (const { poppedBatch, offset } of left) {
-      offsetsByPoppedBatch.set(poppedBatch.key, [...(offsetsByPoppedBatch.get(poppedBatch.key) ?? []), offset])
-    }
+    const byPoppedBatch = Map.groupBy(left, ({ poppedBatch }) => poppedBatch.key)
+    const ends = Array.from(byPoppedBatch, ([key, messages]) => [key, messages.map(({ offset }) => offset)] as const)
     const drafts = left.flatMap(({ draft }) => (draft && messageHomes.place(draft)) ?? [])
-    await whileClaimed(claims, keys, () =>
-      proposals.commandWithRecords(popCommands.revive([...offsetsByPoppedBatch]), drafts),
-    )
+    await whileClaimed(claims, keys, () => proposals.commandWithRecords(popCommands.revive(ends), drafts))
     stats.delivered(drafts)
     for (const { poppedBatch, draft } of left) {
       if (draft !== undefined && !poppedBatch.isUncounted) stats.failed(poppedBatch.group)

@@ -33,20 +33,16 @@ interface Competition {
 /** Bounds the consumers that are kept without a pop. */
 const ABSENT_MAX = 1_024
 
+const noCompetition = (): Competition => ({ rotation: new Rotation(), consumers: new Map(), pops: 0 })
+
 export class WaitingConsumers {
   readonly #competitions = new Map<string, Competition>()
 
   add({ topic, group, queueId }: PopRequest, session: ClientSession, maxCount: number): WaitingPop {
     const key = `${topic}@${group}@${Math.max(-1, queueId)}`
-    const competition: Competition = this.#competitions.get(key) ?? {
-      rotation: new Rotation(),
-      consumers: new Map(),
-      pops: 0,
-    }
+    const competition = this.#competitions.getOrInsertComputed(key, noCompetition)
     const { rotation, consumers } = competition
-    const consumer = consumers.get(session.remoteAddress) ?? { served: 0, capacity: 0, session }
-    this.#competitions.set(key, competition)
-    consumers.set(session.remoteAddress, consumer)
+    const consumer = consumers.getOrInsert(session.remoteAddress, { served: 0, capacity: 0, session })
     competition.pops++
     consumer.capacity += maxCount
     consumer.session = session
