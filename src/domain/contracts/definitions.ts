@@ -28,13 +28,12 @@ export const isTopicConfig = shape({
   attributes: field.attributes,
 })
 
-export interface GroupSubscription {
-  readonly topic: string
-  readonly expressionType: string
-  readonly expression: string | undefined
-  readonly version: number
-}
-
+const GroupSubscription = shape({
+  topic: field.name,
+  expressionType: field.keyword,
+  expression: maybe(field.longText),
+  version: isInteger,
+})
 const retryPolicy = jsonOf(4_096)
 
 /** RocketMQ SubscriptionGroupConfig. */
@@ -58,18 +57,7 @@ export const isSubscriptionGroup = shape({
   groupSysFlag: isInteger,
   consumeTimeoutMinute: isInteger,
   /** Stored and returned unchanged (RocketMQ SimpleSubscriptionData). */
-  subscriptionDataSet: either(
-    literal(null),
-    arrayOf(
-      struct<GroupSubscription>({
-        topic: field.name,
-        expressionType: field.keyword,
-        expression: maybe(field.longText),
-        version: isInteger,
-      }),
-      field.LIST_LENGTH_MAX,
-    ),
-  ),
+  subscriptionDataSet: either(literal(null), arrayOf(GroupSubscription, field.LIST_LENGTH_MAX)),
   attributes: field.attributes,
 })
 

@@ -99,7 +99,7 @@ function groupBody(group: SubscriptionGroup): SubscriptionGroupConfig {
   return {
     ...group,
     attributes: new Map(Object.entries(group.attributes)),
-    subscriptionDataSet: group.subscriptionDataSet ?? undefined,
+    subscriptionDataSet: group.subscriptionDataSet?.map((one) => ({ expression: undefined, ...one })),
   }
 }
 
