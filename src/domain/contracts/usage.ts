@@ -4,22 +4,29 @@ import { defineContracts } from './contract.ts'
 import * as field from './fields.ts'
 
 const amounts = { bytes: isCount, rows: isCount, maxBytes: isCount }
-/** The broker's own rows have an empty owner. */
-export const BudgetOwner = shape({ owner: isString, ...amounts })
 
-export const Budget = shape({
+/**
+ * The broker's own rows have an empty owner. `maxBytes` is how much the owner may hold while the usage of the others
+ * stays as it is.
+ */
+export const OwnerUsage = shape({ owner: isString, ...amounts })
+export type OwnerUsage = Guarded<typeof OwnerUsage>
+
+export const BudgetUsage = shape({
   name: isString,
   ...amounts,
   isCache: isBoolean,
   ownerCount: isCount,
+  /** Requests that this node has refused since it started. */
   refusals: isCount,
-  owners: arrayOf(BudgetOwner),
+  /** The largest owners, in descending order. */
+  owners: arrayOf(OwnerUsage),
 })
-export type Budget = Guarded<typeof Budget>
+export type BudgetUsage = Guarded<typeof BudgetUsage>
 
 export const usageContracts = defineContracts({
   /** The leader's budgets with their largest owners (`broker/foundation/limits/ledger.ts`). */
-  getUsage: { request: shape({ maxOwners: between(0, 100) }), result: arrayOf(Budget) },
+  getUsage: { request: shape({ maxOwners: between(0, 100) }), result: arrayOf(BudgetUsage) },
   /**
    * A page of the rows that are charged to a budget, in key order. Needs `Update`, because the keys include the secret
    * ids of JMS leases.

@@ -3,7 +3,7 @@
  * imports this directory too, so it must not depend on Node.js.
  */
 import * as z from 'zod'
-import { AUDIT_OUTCOMES } from '../../domain/contracts/audit.ts'
+import * as audit from '../../domain/contracts/audit.ts'
 import * as drains from '../../domain/contracts/drains.ts'
 import { MIRROR_PHASES } from '../../domain/contracts/mirrors.ts'
 import { ListedSession } from '../../domain/contracts/mqtt.ts'
@@ -247,10 +247,10 @@ export const Members = z.object({
 })
 export type Members = z.infer<typeof Members>
 
-export const Budget = objectOf(usage.Budget, {
+export const Budget = objectOf(usage.BudgetUsage, {
   isCache: 'Old rows make room for new ones, so nothing is refused.',
   refusals: 'Since the leader started.',
-  owners: z.array(objectOf(usage.BudgetOwner, { owner: 'Empty for the broker.' })).describe('The largest.'),
+  owners: z.array(objectOf(usage.OwnerUsage, { owner: 'Empty for the broker.' })).describe('The largest.'),
 }).omit({ ownerCount: true })
 
 export const ConfigEntry = z.object({
@@ -690,19 +690,15 @@ export type AclRule = z.infer<typeof AclRule>
 export const User = z.object({ username: text, type: UserType, enabled: flag, rules: z.array(AclRule) })
 export type User = z.infer<typeof User>
 
-export const AuditEntry = z.object({
-  id: text,
-  atMs: number,
-  broker: text,
-  node: text,
-  user: text.nullable(),
-  userVerified: flag.describe('False if no signature was checked, so that the client could claim any name.'),
-  address: text.describe("The client of the broker. For a change made through a console, the console's address."),
-  action: text.describe('The name of the broker operation.'),
-  summary: text,
-  input: text.describe('The request as JSON, without secrets. It ends with an ellipsis if it was truncated.'),
-  outcome: z.enum(AUDIT_OUTCOMES),
-  error: text.nullable().describe('An error code.'),
-  droppedBefore: number.describe('How many older entries with this user, action and outcome were evicted.'),
-})
+export const AuditEntry = z.object({ id: text, atMs: number, broker: text }).extend(
+  objectOf(audit.AuditEntry, {
+    user: text.nullable(),
+    userVerified: 'False if no signature was checked, so that the client could claim any name.',
+    address: "The client of the broker. For a change made through a console, the console's address.",
+    action: 'The name of the broker operation.',
+    input: 'The request as JSON, without secrets. It ends with an ellipsis if it was truncated.',
+    error: text.nullable().describe('An error code.'),
+    droppedBefore: 'How many older entries with this user, action and outcome were evicted.',
+  }).shape,
+)
 export type AuditEntry = z.infer<typeof AuditEntry>

@@ -1,6 +1,6 @@
 /** What a producer stores may not take the room of other producers. */
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import type { Budget } from '../../../src/domain/contracts/usage.ts'
+import type { BudgetUsage } from '../../../src/domain/contracts/usage.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import { parseJson } from '../../../testkit/json.ts'
@@ -46,7 +46,7 @@ test('a new leader finds the timers, delayed messages and open transactions of i
     'the leader has measured',
     async () => {
       const { body } = await sendRaw(node().address, RaftmqCode.GET_USAGE, {}, '{"maxOwners":0}')
-      const { budgets } = parseJson<{ budgets: Budget[] }>(body.toString())
+      const { budgets } = parseJson<{ budgets: BudgetUsage[] }>(body.toString())
       const rows = new Map(budgets.map((budget) => [budget.name, budget.rows]))
       return rows.get('scheduledMessages') === timers.stored + 1 && rows.get('openTransactions') === halves.stored
     },

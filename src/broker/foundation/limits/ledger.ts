@@ -5,6 +5,7 @@
  * and Hahne, 1998). With the default of 66%, the first owner may take 66 MB of 100 MB, and the second then 22 MB of the
  * remaining 34 MB. A sole owner therefore gets most of a budget, and yet each owner leaves room for the next one.
  */
+import type { BudgetUsage, OwnerUsage } from '../../../domain/contracts/usage.ts'
 import { assert } from '../../../lib/assert.ts'
 import { brokerError } from '../common/errors.ts'
 import { BROKER_OWNER } from './owner.ts'
@@ -26,27 +27,6 @@ export interface BudgetSpec {
   readonly isCache?: boolean | undefined
   /** A budget that is charged together with this one. */
   readonly parent?: Budget | undefined
-}
-
-export interface OwnerUsage {
-  readonly owner: string
-  readonly bytes: number
-  readonly rows: number
-  /** How much the owner may hold while the usage of the others stays as it is. */
-  readonly maxBytes: number
-}
-
-export interface BudgetUsage {
-  readonly name: string
-  readonly bytes: number
-  readonly rows: number
-  readonly maxBytes: number
-  readonly isCache: boolean
-  readonly ownerCount: number
-  /** Requests that this node has refused since it started. */
-  readonly refusals: number
-  /** The largest owners, in descending order. */
-  readonly owners: readonly OwnerUsage[]
 }
 
 interface Account {

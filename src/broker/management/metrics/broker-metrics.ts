@@ -4,6 +4,7 @@
  * deliveries and lag, and each node its own connections.
  */
 import { languageName } from '../../../domain/client-versions.ts'
+import type { BudgetUsage } from '../../../domain/contracts/usage.ts'
 import { nextTurn } from '../../../lib/clock.ts'
 import { isDlqTopic, isRetryTopic, isSystemGroup, isSystemTopic } from '../../../message/topic-name.ts'
 import type { AuthRejection } from '../../../net/auth-throttle.ts'
@@ -15,7 +16,6 @@ import type { Member } from '../../foundation/sessions/member.ts'
 import type { BrokerStats, StatName } from '../../foundation/stats/broker-stats.ts'
 import { type ConsumerLag, type ConsumerLagDeps, consumerLags } from './consumer-lag.ts'
 import type { NodeRuntime } from './runtime-table.ts'
-import type { BudgetUsage } from '../../foundation/limits/ledger.ts'
 
 export interface BrokerMetricsDeps extends ConsumerLagDeps {
   readonly authFailures: Readonly<Record<AuthRejection, number>>

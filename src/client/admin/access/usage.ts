@@ -3,7 +3,7 @@
  * extensions).
  */
 import type { Contract, ResultOf } from '../../../domain/contracts/contract.ts'
-import { type Budget, usageContracts } from '../../../domain/contracts/usage.ts'
+import { type BudgetUsage, usageContracts } from '../../../domain/contracts/usage.ts'
 import { mapInChunks } from '../../../lib/chunks.ts'
 import { shape } from '../../../lib/guards.ts'
 import { topicNameError } from '../../../message/topic-name.ts'
@@ -19,7 +19,7 @@ const usageReport = { ...getUsage, result: shape({ budgets: getUsage.result }) }
 
 const bodyOf = <Input>(_contract: Contract<Input>, request: NoInfer<Input>) => Buffer.from(JSON.stringify(request))
 
-export type BudgetReport = Budget & { readonly broker: string }
+export type BudgetReport = BudgetUsage & { readonly broker: string }
 export type TableRow = ResultOf<typeof listRows>['rows'][number]
 export type Deletions = ResultOf<typeof deleteRows>
 
