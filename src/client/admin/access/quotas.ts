@@ -95,10 +95,8 @@ async function readAll(connection: AdminConnection, group: BrokerGroup): Promise
   const all: Omit<Quota, 'missingOn'>[] = []
   let after: string | undefined
   do {
-    const page = decodeResponse(
-      QuotaList,
-      (await connection.leader(group, { code: RaftmqCode.LIST_QUOTAS, header: { after } })).body,
-    )
+    const { body } = await connection.leader(group, { code: RaftmqCode.LIST_QUOTAS, header: { after } })
+    const page = decodeResponse(QuotaList, body)
     for (const row of page.quotas) {
       const type = QUOTA_TYPES.find((one) => one === row.type)
       if (type === undefined) throw clientErrors.create('CLIENT_PROTOCOL', `unknown quota type ${row.type}`)
