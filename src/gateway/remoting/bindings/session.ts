@@ -16,14 +16,10 @@ import { RequestCode } from '../../../remoting/codes.ts'
 import type { Origin, Request } from '../../../remoting/route.ts'
 
 const sessions = new WeakMap<Origin, ClientSession>()
+const newSession = (connection: Origin): ClientSession => new RemotingSession(connection)
 
 export function sessionOf(connection: Origin): ClientSession {
-  let session = sessions.get(connection)
-  if (session === undefined) {
-    session = new RemotingSession(connection)
-    sessions.set(connection, session)
-  }
-  return session
+  return sessions.getOrInsertComputed(connection, newSession)
 }
 
 class RemotingSession implements ClientSession {
