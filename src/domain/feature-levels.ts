@@ -27,10 +27,10 @@ export const LEVEL_OF = {
   queueGaps: 5,
   /** The object stores that hold a group's backups have a table. */
   backupStores: 5,
-  /** On a slow disk, the newest entries may be durable only in the journal of their segment. */
-  journal: 5,
   /** The timer index has rows that hold several timers. */
   timerBuckets: 5,
+  /** A data directory has a manifest, which reveals a missing journal or an older file. A journal has a header. */
+  manifest: LATEST_LEVEL,
 } as const
 
 export const allows = (level: number, format: keyof typeof LEVEL_OF): boolean => level >= LEVEL_OF[format]

@@ -23,9 +23,9 @@ export class LogTrust {
    * were never acknowledged. If the machine did not reboot, however, the damage is corruption and the entries may have
    * been acknowledged.
    */
-  async onCorruptTail(damage: TailCorruption): Promise<void> {
-    if (damage === 'unwritten' && !this.#deps.trust.isSameBoot) return
-    await this.#markUntrusted('the end of the log is corrupt')
+  async onCorruptTail(corruption: TailCorruption, damage: string): Promise<void> {
+    if (corruption === 'unwritten' && !this.#deps.trust.isSameBoot) return
+    await this.#markUntrusted(damage)
   }
 
   /** Called once the log is open and durable. The trust file is cleared only after the hard state is saved. */

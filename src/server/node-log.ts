@@ -59,7 +59,7 @@ function openLog(deps: NodeLogDeps, logTrust: LogTrust): Promise<CommitLog> {
         }
         await lost.archive(to.offset, frames, early.value)
       },
-      onCorruptTail: (corruption) => logTrust.onCorruptTail(corruption),
+      onCorruptTail: (corruption, damage) => logTrust.onCorruptTail(corruption, damage),
       installSnapshot: deps.installSnapshot,
     },
   })

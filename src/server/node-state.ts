@@ -10,7 +10,7 @@ import { errorCode } from '../lib/errors.ts'
 import {
   type CommitLog,
   DataDirectory,
-  discardCorruptSlots,
+  discardDamagedSlots,
   EarlyAckFile,
   type FileSystem,
   type HardStateFields,
@@ -26,6 +26,7 @@ import {
   repairLevelDatabase,
   timerPartitionOf,
   recoverableDatabase,
+  type SequenceFloor,
   SpaceReserve,
   storeErrors,
   TableStore,
@@ -346,9 +347,12 @@ async function openFiles(
   }
   // Both files can be discarded safely. Without `trust`, the log is untrusted after a crash. Without `early`, a loss is
   // reported by its upper bound instead of being counted.
-  for (const file of [`${path}/trust`, `${path}/early`]) {
-    if (await discardCorruptSlots(fileSystem, file)) parts.log.warn({ path: file }, 'discarded a corrupt file')
+  const discard = async (file: string, floor?: SequenceFloor): Promise<void> => {
+    if (await discardDamagedSlots(fileSystem, file, floor)) parts.log.warn({ path: file }, 'discarded a damaged file')
   }
+  const trustFloor = directory.manifest.floorOf('trust')
+  await discard(`${path}/trust`, trustFloor)
+  await discard(`${path}/early`)
   const recoverable = (open: OpenDatabase, repair?: typeof repairLevelDatabase): OpenDatabase =>
     parts.openDatabase ?? recoverableDatabase({ open, repair, fileSystem, log: parts.log })
   const onFailed = (cause: unknown): void => fatal(corruptTimerIndex(`${path}/timers`, cause))
@@ -370,7 +374,7 @@ async function openFiles(
     lost: new LostMessages(fileSystem, `${path}/lost`),
     unrecoverable: await UnrecoverableEntries.open(fileSystem, `${path}/unrecoverable`),
     hardState: opened(await HardStateFile.open(directory, { ...emptyHardState }, retry)),
-    trust: opened(await TrustFile.open(fileSystem, `${path}/trust`, (parts.bootId ?? readBootId)(), retry)),
+    trust: opened(await TrustFile.open(fileSystem, `${path}/trust`, (parts.bootId ?? readBootId)(), retry, trustFloor)),
   }
 }
 

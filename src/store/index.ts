@@ -40,7 +40,7 @@ export {
 export { nodeFileSystem } from './fs/node-file-system.ts'
 export { rejectRocketMqStore } from './fs/rocketmq-store.ts'
 export { EXHAUSTION_CODES, RESOURCE_RETRY_MS, ResourceRetry, type WriteRetry } from './fs/resource-retry.ts'
-export { discardCorruptSlots } from './fs/slot-file.ts'
+export { discardDamagedSlots, type SequenceFloor } from './fs/slot-file.ts'
 export { SpaceReserve } from './fs/space-reserve.ts'
 export { corruptTimerIndex, RemovalWatch, TimerIndex } from './indexes/timer-index.ts'
 export { type KeyCursor, type KeyPage, type KeyQuery, keyMatchUnits, matchesKey } from './indexes/key-query.ts'

@@ -40,7 +40,7 @@ test.each([
 ] as const)('a log tail that is %s (same boot: %s) results in the steps %j', async (...row) => {
   const [corruption, isSameBoot, saved] = row
   const { logTrust, steps } = createLogTrust({ isSameBoot, isUntrusted: false })
-  await logTrust.onCorruptTail(corruption)
+  await logTrust.onCorruptTail(corruption, 'the end of the log is corrupt')
   expect(steps).toEqual(saved)
 })
 

@@ -13,6 +13,8 @@ export interface CommitTarget {
   writeDurable(buffers: readonly Buffer[], offset: number): Promise<void>
   /** Makes all earlier writes durable. May run concurrently with `write`. */
   sync(): Promise<void>
+  /** A call that takes a thread as a flush does, but does not wait for the disk. */
+  probe(): Promise<unknown>
   /** Whether `writeOverlapping` takes this many bytes now. Asking makes the target get ready for it. */
   canOverlap(bytes: number): boolean
   /** Like `write`, and starts a flush of these bytes. Those from `durableOffset` on must be in such flushes already. */
@@ -46,6 +48,7 @@ export function observedTarget(target: CommitTarget, observer: SyncObserver): Co
   return {
     write: (buffers, offset) => target.write(buffers, offset),
     writeDurable: (buffers, offset) => observed('logWrite', () => target.writeDurable(buffers, offset)),
+    probe: () => target.probe(),
     canOverlap: (bytes) => target.canOverlap(bytes),
     async writeOverlapping(buffers, offset, durableOffset) {
       const writing = target.writeOverlapping(buffers, offset, durableOffset)

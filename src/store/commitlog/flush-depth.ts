@@ -2,18 +2,18 @@
  * Chooses how many flushes may be in flight, from what the disk shows. Overlapping saves a write the wait for the flush
  * before its own. That is worth its CPU time only if flushes are slow, and only if the disk really overlaps them.
  *
- *     one at a time --- many slow flushes in a row ---> overlapping
- *           ^                                                |
- *           '---- a fast flush, or overlapped ones that -----'
- *                 end no sooner than if they had waited
+ *     one at a time --- many slow flushes in a row, on a slow disk (`DiskSpeed`) ---> overlapping
+ *           ^                                                                              |
+ *           '--- a fast flush or disk, or overlapped flushes that end no sooner -----------'
+ *                than if they had waited
  */
 import type { Clock } from '../../lib/clock.ts'
 import { MAX_FLUSHES } from '../journal/journal.ts'
+import { DiskSpeed, type DiskSpeedDeps, SLOW_FLUSH_MS } from './disk-speed.ts'
 
-const SLOW_MS = 1
 /** A larger flush is slow on any disk. */
 const SMALL_BYTES = 256 * 1024
-/** A busy machine also makes flushes look slow, but seldom all of them for this long. A failed trial extends it. */
+/** A short stall is not worth a journal. A failed trial extends the time. */
 const STREAK = { flushes: 16, minMs: 500, factor: 4, maxMs: 60_000 }
 const UNSPACED = 2
 const TRIAL_FLUSHES = 32
@@ -27,7 +27,8 @@ interface Flush {
 }
 
 export class FlushDepth {
-  readonly #clock: Pick<Clock, 'monotonicMs'>
+  readonly #clock: Clock
+  readonly #speed: DiskSpeed
   /** Oldest first. */
   readonly #inFlight: Flush[] = []
   #requiredMs = STREAK.minMs
@@ -39,8 +40,9 @@ export class FlushDepth {
   #gains = 0
   #credit = 0
 
-  constructor(clock: Pick<Clock, 'monotonicMs'>) {
-    this.#clock = clock
+  constructor(deps: DiskSpeedDeps) {
+    this.#clock = deps.clock
+    this.#speed = new DiskSpeed(deps)
   }
 
   get limit(): number {
@@ -60,21 +62,24 @@ export class FlushDepth {
     const previous = this.#inFlight.at(-1)
     const flush = { endMs: Infinity }
     this.#inFlight.push(flush)
+    if (this.#streak > 0 && bytes <= SMALL_BYTES) this.#speed.observe(() => flush.endMs < Infinity)
     try {
       await work
     } finally {
       flush.endMs = this.#clock.monotonicMs()
       this.#inFlight.splice(this.#inFlight.indexOf(flush), 1)
     }
+    if (this.#isOverlapping && !this.#speed.isSlow) this.#measureAgain()
     if (previous !== undefined) this.#endedOverlapped(flush.endMs - previous.endMs)
     else if (bytes <= SMALL_BYTES) this.#endedAlone(startMs, flush.endMs)
   }
 
   #endedAlone(startMs: number, endMs: number): void {
-    if (endMs - startMs < SLOW_MS) return this.#measureAgain()
+    if (endMs - startMs < SLOW_FLUSH_MS) return this.#measureAgain()
     if (this.#streak++ === 0) this.#streakStartMs = startMs
     this.#fastestMs = Math.min(this.#fastestMs, endMs - startMs)
-    this.#isOverlapping ||= this.#streak >= STREAK.flushes && endMs - this.#streakStartMs >= this.#requiredMs
+    const isLasting = this.#streak >= STREAK.flushes && endMs - this.#streakStartMs >= this.#requiredMs
+    this.#isOverlapping ||= isLasting && this.#speed.isSlow
   }
 
   /** On a disk that does not overlap, a flush ends together with the previous one, or a whole flush after it. */

@@ -90,7 +90,7 @@ export class GroupCommit {
     this.#mode = deps.options.mode
     const { clock, options, onDiskFull } = deps
     this.#retry = new ResourceRetry({ clock, retryMs: options.retryMs, onDiskFull, signal: this.#retryAbort.signal })
-    this.#depth = new FlushDepth(clock)
+    this.#depth = new FlushDepth({ clock, probe: () => deps.target.probe() })
     this.#written = end
     this.#flushed = end
   }

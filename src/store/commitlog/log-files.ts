@@ -1,6 +1,7 @@
 /** The segment files as a `CommitTarget`. Operations are idempotent, because they are retried on a full disk. */
 import { present } from '../../lib/assert.ts'
 import { errorCode } from '../../lib/errors.ts'
+import type { Manifest } from '../directory/manifest.ts'
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { syncOrFail } from '../common/errors.ts'
 import type { FileSystem, OpenFile } from '../fs/file-system.ts'
@@ -20,7 +21,8 @@ export interface LogFilesDeps {
   readonly descriptors: DescriptorPool
   readonly padding: Padding
   readonly segmentBytes: number
-  /** An older build would not replay a journal. */
+  readonly manifest: Manifest
+  /** Without a manifest, nothing would show that a journal is missing. */
   readonly allowsJournal: () => boolean
   /**
    * Called before a truncation with the segments that extend beyond `to`. Once it resolves, no metadata on disk may
@@ -73,15 +75,20 @@ export class LogFiles implements CommitTarget {
     await syncFile(this.#file)
   }
 
+  probe(): Promise<unknown> {
+    // Not the segment, whose attributes a network file system returns only after its writes.
+    return this.#deps.fileSystem.stat(this.#deps.directory)
+  }
+
   canOverlap(bytes: number): boolean {
-    const { fileSystem, directory, segmentBytes, allowsJournal } = this.#deps
+    const { fileSystem, directory, manifest, segmentBytes, allowsJournal } = this.#deps
     if (this.#journal === undefined && allowsJournal()) {
       const segment = {
         path: `${directory}/${segmentName(this.#current)}`,
         start: this.#current,
         maxBytes: segmentBytes,
       }
-      this.#journal = new Journal({ fileSystem, directory, segment })
+      this.#journal = new Journal({ fileSystem, directory, manifest, segment })
     }
     return this.#journal?.takes(bytes) === true
   }
@@ -91,7 +98,7 @@ export class LogFiles implements CommitTarget {
   }
 
   async roll(start: LogPosition): Promise<void> {
-    await this.#removeJournal()
+    await this.removeJournal()
     await sealSegment(this.#file, start.offset - this.#current)
     const next = await createSegment(this.#deps, start.offset)
     const full = this.#file
@@ -103,7 +110,7 @@ export class LogFiles implements CommitTarget {
 
   async truncate(to: LogPosition): Promise<void> {
     const { fileSystem, directory, descriptors, beforeTruncate } = this.#deps
-    await this.#removeJournal()
+    await this.removeJournal()
     if (this.#preparedTruncation !== to) {
       const affected = this.#starts.filter((_, at) => (this.#starts[at + 1] ?? Infinity) > to.offset)
       await beforeTruncate(to, affected)
@@ -126,9 +133,8 @@ export class LogFiles implements CommitTarget {
     this.#preparedTruncation = undefined
   }
 
-  /** Switches to a single empty segment at `start`. */
+  /** Switches to a single empty segment at `start`. The journal must have been removed. */
   async reset(start: number, file: OpenFile): Promise<void> {
-    await this.#removeJournal()
     await this.#file.close()
     this.#starts = [start]
     this.#file = file
@@ -140,11 +146,11 @@ export class LogFiles implements CommitTarget {
     this.#starts = this.#starts.filter((start) => start >= offset)
   }
 
-  /** `end` is defined if the whole log is written. Leftover padding is truncated at the next start. */
+  /** `end` is defined if the whole log is written. The next start removes leftover padding or a journal. */
   async close(end: LogPosition | undefined): Promise<void> {
     const length = (end?.offset ?? Infinity) - this.#current
     try {
-      if (end !== undefined) await this.#removeJournal()
+      if (end !== undefined) await this.removeJournal().catch(throwUnlessExhausted)
       if (this.#deps.padding.extendsBeyond(length)) await this.#file.truncate(length).catch(throwUnlessExhausted)
     } finally {
       await this.#journal?.close()
@@ -152,7 +158,8 @@ export class LogFiles implements CommitTarget {
     }
   }
 
-  async #removeJournal(): Promise<void> {
+  /** No flush may be in flight. */
+  async removeJournal(): Promise<void> {
     await this.#journal?.remove()
     this.#journal = undefined
   }

@@ -53,6 +53,7 @@ export class LogSnapshotInstaller {
       throw storeErrors.create('RAFT_BAD_ENTRIES', `the snapshot at entry ${start.index} is older than the log start`)
     }
     if (outline.termAt(start.index) === start.term) return maintenance.dropBefore(start.offset, install)
+    await files.removeJournal()
     await setup.startFile.save({ position: start, membership, replacing: true })
     await install()
     const file = await createLog(setup, { position: start, membership, replacing: false })

@@ -10,7 +10,7 @@
 import type { FileSystem } from '../fs/file-system.ts'
 import type { MembershipBytes } from '../segment/log-outline.ts'
 import { type LogPosition, asPosition, positionFields } from '../common/log-position.ts'
-import { openSlots, type SlotFile } from '../fs/slot-file.ts'
+import { openSlots, type SequenceFloor, type SlotFile } from '../fs/slot-file.ts'
 
 export interface LogStart {
   readonly position: LogPosition
@@ -30,8 +30,8 @@ export class LogStartFile {
     this.#value = value
   }
 
-  static async open(fileSystem: FileSystem, path: string): Promise<LogStartFile> {
-    const { slots, value } = await openSlots(fileSystem, path, decode)
+  static async open(fileSystem: FileSystem, path: string, floor?: SequenceFloor): Promise<LogStartFile> {
+    const { slots, value } = await openSlots(fileSystem, path, decode, floor)
     return new LogStartFile(slots, value)
   }
 

@@ -13,7 +13,7 @@ import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
 import type { LogOutline, MembershipBytes, TermRun } from '../segment/log-outline.ts'
 import { type LogPosition, asPosition, positionFields } from '../common/log-position.ts'
 import { asOutline, outlineFields } from '../segment/segment-index.ts'
-import { openSlots, SLOT_VALUE_BYTES_MAX, type SlotFile } from '../fs/slot-file.ts'
+import { openSlots, type SequenceFloor, SLOT_VALUE_BYTES_MAX, type SlotFile } from '../fs/slot-file.ts'
 
 /** Maximum term runs stored with the mark. */
 const RUNS_MAX = 32
@@ -47,8 +47,8 @@ export class SyncMarkFile {
     this.#content = content
   }
 
-  static async open(fileSystem: FileSystem, path: string): Promise<SyncMarkFile> {
-    const { slots, value } = await openSlots(fileSystem, path, decode)
+  static async open(fileSystem: FileSystem, path: string, floor: SequenceFloor): Promise<SyncMarkFile> {
+    const { slots, value } = await openSlots(fileSystem, path, decode, floor)
     return new SyncMarkFile(slots, () => fileSystem.stat(path), value)
   }
 

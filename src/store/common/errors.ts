@@ -38,6 +38,10 @@ export const storeErrors = defineErrors({
     doc: 'A required file is missing from the data directory. The node needs a resync.',
     retriable: false,
   },
+  STORE_FILE_OUTDATED: {
+    doc: 'A file is older than the rest of the data directory: it was restored alone, or the disk has lost a synced write. The node needs a resync.',
+    retriable: false,
+  },
   STORE_TABLES_LOST: {
     doc: 'Topics, groups and offsets are corrupt or missing, and the log has been compacted too far to rebuild them. Start the node while its group has a leader, and it will resync from that leader. Restore a single broker from a backup, or keep its messages with `raftmq recover --force-single-node`.',
     retriable: false,
@@ -102,6 +106,7 @@ const DAMAGE_CODES: ReadonlySet<unknown> = new Set([
   'STORE_IDENTITY_MISSING',
   'STORE_SLOTS_CORRUPT',
   'STORE_FILE_MISSING',
+  'STORE_FILE_OUTDATED',
   'STORE_TABLES_LOST',
   'STORE_SEGMENT_MISSING',
   'STORE_SEGMENT_LENGTH',

@@ -3,18 +3,20 @@
  *
  *     lock         the operating-system lock (`directory-lock.ts`)
  *     identity     the owner (slot file): JSON {"format":2,"nodeId":…,"group":…,"clusterId":…|null,"featureLevel":…}
- *     clean        clean-shutdown marker: JSON {"end":[offset,index,term,crc,timestampMs],"crc":…};
+ *     manifest     what the other files must be (`manifest.ts`)
+ *     clean        clean-shutdown marker: JSON {"end":[offset,index,term,crc,timestampMs],"crc":…,"trust":sequence};
  *                  removed before the first write
  *     migration-incomplete  `raftmq migrate` has not finished, so only it may open the directory
  *     archive-pending  archive the data at the next start (`archived-data.ts`)
  */
 import { crc32 } from 'node:zlib'
-import { MINIMUM_LEVEL } from '../../domain/feature-levels.ts'
+import { allows, MINIMUM_LEVEL } from '../../domain/feature-levels.ts'
 import { assert } from '../../lib/assert.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { storeErrors, withRemedy } from '../common/errors.ts'
 import { type DiskSpace, type FileSystem, type DirectoryLock, readFile } from '../fs/file-system.ts'
 import { isMarkedForArchiving, markForArchiving, archiveIfMarked } from './archived-data.ts'
+import { Manifest } from './manifest.ts'
 import { rejectRocketMqStore } from '../fs/rocketmq-store.ts'
 import { tolerantReader } from '../fs/tolerant-read.ts'
 import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
@@ -56,6 +58,7 @@ interface Identity {
 export class DataDirectory {
   readonly fileSystem: FileSystem
   readonly path: string
+  readonly manifest: Manifest
   readonly #deps: DataDirectoryDeps
   readonly #slots: SlotFile
   readonly #lock: DirectoryLock
@@ -67,6 +70,7 @@ export class DataDirectory {
   private constructor(deps: DataDirectoryDeps, lock: DirectoryLock, slots: SlotFile, identity: Identity | undefined) {
     this.fileSystem = deps.fileSystem
     this.path = deps.path
+    this.manifest = new Manifest(deps.fileSystem, `${deps.path}/manifest`)
     this.#deps = deps
     this.#lock = lock
     this.#slots = slots
@@ -90,7 +94,9 @@ export class DataDirectory {
       const slots = await SlotFile.open(deps.fileSystem, `${deps.path}/identity`)
       try {
         const identity = slots.value === undefined ? undefined : decodeIdentity(slots.value, deps)
-        return new DataDirectory(deps, lock, slots, identity)
+        const directory = new DataDirectory(deps, lock, slots, identity)
+        if (allows(directory.featureLevel, 'manifest')) await directory.manifest.load()
+        return directory
       } catch (error) {
         await slots.close()
         throw error
@@ -155,13 +161,18 @@ export class DataDirectory {
 
   /** Permanently makes builds that do not support `featureLevel` refuse the directory. */
   raiseFeatureLevel(featureLevel: number): Promise<void> {
-    return this.#update((identity) => (featureLevel > identity.featureLevel ? { ...identity, featureLevel } : identity))
+    return this.#update(async (identity) => {
+      if (featureLevel <= identity.featureLevel) return identity
+      // From that level on, a missing manifest is damage.
+      if (allows(featureLevel, 'manifest')) await this.manifest.create()
+      return { ...identity, featureLevel }
+    })
   }
 
-  #update(change: (identity: Identity) => Identity): Promise<void> {
+  #update(change: (identity: Identity) => Identity | Promise<Identity>): Promise<void> {
     const updated = this.#saving.then(async () => {
       assert(this.#identity !== undefined, 'the directory must be initialized before its identity changes')
-      const identity = change(this.#identity)
+      const identity = await change(this.#identity)
       if (identity !== this.#identity) await this.#save(identity)
     })
     this.#saving = updated.catch(() => undefined)
@@ -180,7 +191,7 @@ export class DataDirectory {
     if (bytes === undefined) return undefined
     await this.fileSystem.unlink(path)
     await this.fileSystem.fsyncDirectory(this.path)
-    const marker = decodeMarker(bytes)
+    const marker = decodeMarker(bytes, this.manifest.floorOf('trust').sequence)
     this.#wasShutDownCleanly = marker !== undefined
     return marker
   }
@@ -205,16 +216,18 @@ export class DataDirectory {
   /** Releases the lock. */
   async close(): Promise<void> {
     await this.#saving
+    await this.manifest.close()
     await this.#slots.close()
     await this.#lock.release()
   }
 
   async #writeCleanMarker(end: LogPosition): Promise<void> {
-    const fields = JSON.stringify(positionFields(end))
+    const fields = positionFields(end)
+    const trust = allows(this.featureLevel, 'manifest') ? this.manifest.floorOf('trust').sequence : undefined
     const file = await this.fileSystem.open(`${this.path}/clean`, 'create')
     try {
       await file.truncate(0)
-      await file.writev([Buffer.from(JSON.stringify({ end: positionFields(end), crc: crc32(Buffer.from(fields)) }))], 0)
+      await file.writev([Buffer.from(JSON.stringify({ end: fields, crc: crc32(JSON.stringify(fields)), trust }))], 0)
       await file.fdatasync()
     } finally {
       await file.close()
@@ -349,12 +362,13 @@ function wrongOwnerError(path: string, kind: string, actual: string, expected: s
   return storeErrors.create('STORE_WRONG_OWNER', `${path} belongs to ${kind} ${actual}, not to ${expected}`)
 }
 
-function decodeMarker(bytes: Buffer): LogPosition | undefined {
+/** A marker from before the last save of `trust` is that of an earlier shutdown, and must not excuse a power loss. */
+function decodeMarker(bytes: Buffer, trustSequence: number): LogPosition | undefined {
   try {
     const fields: unknown = JSON.parse(bytes.toString())
     if (typeof fields !== 'object' || fields === null || !('end' in fields) || !('crc' in fields)) return undefined
     if (crc32(Buffer.from(JSON.stringify(fields.end))) !== fields.crc) return undefined
-    return asPosition(fields.end)
+    return Number(field(fields, 'trust') ?? 0) >= trustSequence ? asPosition(fields.end) : undefined
   } catch {
     // A torn marker counts as missing.
     return undefined

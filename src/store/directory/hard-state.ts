@@ -28,7 +28,7 @@ export class HardStateFile {
    */
   static async open(directory: DataDirectory, initial: HardStateFields, retry = withoutRetry): Promise<HardStateFile> {
     const path = `${directory.path}/hard-state`
-    const slots = await SlotFile.open(directory.fileSystem, path)
+    const slots = await SlotFile.open(directory.fileSystem, path, directory.manifest.floorOf('hard-state'))
     try {
       if (slots.value !== undefined && !directory.isNew) {
         return new HardStateFile(slots, decode(slots.value, path), retry)

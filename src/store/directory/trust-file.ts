@@ -9,7 +9,7 @@
  */
 import type { FileSystem } from '../fs/file-system.ts'
 import { withoutRetry, type WriteRetry } from '../fs/resource-retry.ts'
-import { openSlots, type SlotFile } from '../fs/slot-file.ts'
+import { openSlots, type SequenceFloor, type SlotFile } from '../fs/slot-file.ts'
 
 interface Trust {
   readonly bootId: string | null
@@ -41,8 +41,9 @@ export class TrustFile {
     path: string,
     bootId: string | null,
     retry = withoutRetry,
+    floor?: SequenceFloor,
   ): Promise<TrustFile> {
-    const { slots, value } = await openSlots(fileSystem, path, decode)
+    const { slots, value } = await openSlots(fileSystem, path, decode, floor)
     // A lost file may have recorded unsynced bytes.
     return new TrustFile(slots, bootId, value ?? { bootId: null, unsynced: true }, retry)
   }

@@ -18,7 +18,7 @@ import { crc32 } from 'node:zlib'
 import { assert } from '../../lib/assert.ts'
 import { readInt64, writeInt32, writeInt64 } from '../../message/int64.ts'
 import { errorCode } from '../../lib/errors.ts'
-import { storeErrors, syncOrFail } from '../common/errors.ts'
+import { isDamage, storeErrors, syncOrFail } from '../common/errors.ts'
 import { type FileSystem, type OpenFile, readFile } from './file-system.ts'
 import { tolerantReader } from './tolerant-read.ts'
 import { EXHAUSTION_CODES } from './resource-retry.ts'
@@ -31,7 +31,15 @@ const BLANK = Buffer.alloc(SLOT_BYTES)
 
 type Slot = { readonly sequence: number; readonly value: Buffer } | 'blank' | 'bad'
 
+/** The lowest sequence number that a file can have. It is stored elsewhere, so it reveals an older copy of the file. */
+export interface SequenceFloor {
+  /** When the file is opened. */
+  readonly sequence: number
+  raise(sequence: number): Promise<void>
+}
+
 export class SlotFile {
+  readonly #floor: SequenceFloor | undefined
   readonly #file: OpenFile
   readonly #path: string
   #value: Buffer | undefined
@@ -42,30 +50,32 @@ export class SlotFile {
   /** Any failure other than resource exhaustion blocks further writes. */
   #failure: { readonly error: unknown } | undefined
 
-  private constructor(file: OpenFile, path: string, slots: readonly Slot[]) {
+  private constructor(file: OpenFile, path: string, slots: readonly Slot[], floor: SequenceFloor | undefined) {
     this.#path = path
+    this.#floor = floor
     this.#file = file
     const newest = newestOf(slots)
     this.#value = newest?.value
-    this.#sequence = newest?.sequence ?? 0
+    this.#sequence = newest?.sequence ?? floor?.sequence ?? 0
     this.#next = newest === undefined ? 0 : 1 - newest.at
   }
 
-  /** Opens or creates the file. Throws `STORE_SLOTS_CORRUPT` if both slots are corrupt. */
-  static async open(fileSystem: FileSystem, path: string): Promise<SlotFile> {
+  /** Opens or creates the file. Throws `STORE_SLOTS_CORRUPT` if both slots are corrupt, or `STORE_FILE_OUTDATED`. */
+  static async open(fileSystem: FileSystem, path: string, floor?: SequenceFloor): Promise<SlotFile> {
     const file = await fileSystem.open(path, 'create')
     try {
       const content = Buffer.alloc(2 * SLOT_BYTES)
       const length = await tolerantReader(file).pread(content, 0)
-      const slots = readSlots(content, path)
+      const slots = readSlots(content, path, floor)
       if (length < content.length) {
         await file.writev([Buffer.alloc(content.length - length)], length)
         await file.fdatasync()
       }
-      const slotFile = new SlotFile(file, path, slots)
+      const slotFile = new SlotFile(file, path, slots, floor)
       // The value may have been read from unsynced page cache left by a killed process, so make it durable before use.
       // This also repairs a corrupt copy.
-      if (slotFile.value !== undefined) await slotFile.save(slotFile.value)
+      const { value } = slotFile
+      if (value !== undefined) await slotFile.advance(value).then(() => slotFile.advance(value))
       return slotFile
     } catch (error) {
       await file.close()
@@ -74,11 +84,11 @@ export class SlotFile {
   }
 
   /** Reads the last saved value without modifying the file. Throws like `open`. */
-  static async peek(fileSystem: FileSystem, path: string): Promise<Buffer | undefined> {
+  static async peek(fileSystem: FileSystem, path: string, floor?: SequenceFloor): Promise<Buffer | undefined> {
     const content = Buffer.alloc(2 * SLOT_BYTES)
     const found = await readFile(fileSystem, path, tolerantReader)
     found?.copy(content)
-    return newestOf(readSlots(content, path))?.value
+    return newestOf(readSlots(content, path, floor))?.value
   }
 
   /** The last saved value, if any. */
@@ -89,7 +99,11 @@ export class SlotFile {
   /** Resolves when both copies are durable. Calls must not overlap. Failures are sticky, except `EXHAUSTION_CODES`. */
   async save(value: Buffer): Promise<void> {
     await this.advance(value)
-    await this.advance(value)
+    // The first copy is durable, so the floor can follow it while the second is written, and a vote takes no longer.
+    const raised = this.#floor?.raise(this.#sequence)
+    for (const result of await Promise.allSettled([this.advance(value), raised])) {
+      if (result.status === 'rejected') throw result.reason
+    }
   }
 
   /** Writes one copy only, so losing it may restore an earlier value. Calls must not overlap. */
@@ -124,11 +138,14 @@ export class SlotFile {
   }
 }
 
-function readSlots(content: Buffer, path: string): readonly Slot[] {
+function readSlots(content: Buffer, path: string, floor: SequenceFloor | undefined): readonly Slot[] {
   const slots = [readSlot(content.subarray(0, SLOT_BYTES)), readSlot(content.subarray(SLOT_BYTES))]
   // A blank slot next to a corrupt one is a torn first save, which nothing depends on.
   const isLost = slots.every((slot) => slot === 'bad')
   if (isLost) throw storeErrors.create('STORE_SLOTS_CORRUPT', `both copies in ${path} are corrupt`)
+  if ((newestOf(slots)?.sequence ?? Infinity) < (floor?.sequence ?? 0)) {
+    throw storeErrors.create('STORE_FILE_OUTDATED', `${path} is older than the other files of the data directory`)
+  }
   return slots
 }
 
@@ -148,13 +165,17 @@ function readSlot(slot: Buffer): Slot {
   return { sequence: readInt64(slot, 16), value: Buffer.from(slot.subarray(HEADER_BYTES, HEADER_BYTES + length)) }
 }
 
-/** Deletes a slot file whose copies are both corrupt, for values that a node can do without. Returns whether it did. */
-export async function discardCorruptSlots(fileSystem: FileSystem, path: string): Promise<boolean> {
+/** Deletes a slot file that is corrupt or outdated, for values that a node can do without. Returns whether it did. */
+export async function discardDamagedSlots(
+  fileSystem: FileSystem,
+  path: string,
+  floor?: SequenceFloor,
+): Promise<boolean> {
   try {
-    await SlotFile.peek(fileSystem, path)
+    await SlotFile.peek(fileSystem, path, floor)
     return false
   } catch (error) {
-    if (errorCode(error) !== 'STORE_SLOTS_CORRUPT') throw error
+    if (!isDamage(error)) throw error
     await fileSystem.unlink(path)
     return true
   }
@@ -165,8 +186,9 @@ export async function openSlots<T>(
   fileSystem: FileSystem,
   path: string,
   decode: (value: Buffer) => T | undefined,
+  floor?: SequenceFloor,
 ): Promise<{ readonly slots: SlotFile; readonly value: T | undefined }> {
-  const slots = await SlotFile.open(fileSystem, path)
+  const slots = await SlotFile.open(fileSystem, path, floor)
   if (slots.value === undefined) return { slots, value: undefined }
   const value = decode(slots.value)
   if (value !== undefined) return { slots, value }

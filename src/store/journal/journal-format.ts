@@ -5,6 +5,11 @@
  *     0  CRC-32 of the rest, starting from the sector's number     16  offset below which the log was durable
  *     4  length of the record                                      24  position of this part in the record
  *     8  offset of the record in the log                           28  the part
+ *
+ * The first page is a header, except in a journal of feature level 5. Its first sector has:
+ *
+ *     0  CRC-32 of the rest       4  magic 'RMQJ', which is no record's length
+ *     8  generation              16  length of the file
  */
 import { crc32 } from 'node:zlib'
 import { SECTOR_BYTES } from '../fs/file-system.ts'
@@ -12,6 +17,7 @@ import { PADDING_BYTE } from '../segment/padding.ts'
 
 /** The unit in which the kernel writes a file back. Two writes to one page cannot be in flight together. */
 export const PAGE_BYTES = 4096
+const MAGIC = 0x524d514a
 const HEADER_BYTES = 28
 const PART_BYTES = SECTOR_BYTES - HEADER_BYTES
 const BLANK = Buffer.alloc(SECTOR_BYTES, PADDING_BYTE)
@@ -24,6 +30,15 @@ export interface JournalRecord {
 
 export const encodedBytes = (length: number): number =>
   Math.ceil((Math.ceil(length / PART_BYTES) * SECTOR_BYTES) / PAGE_BYTES) * PAGE_BYTES
+
+export function encodeHeader(generation: number, fileBytes: number): Buffer {
+  const page = Buffer.alloc(PAGE_BYTES, PADDING_BYTE)
+  page.writeUInt32BE(MAGIC, 4)
+  page.writeBigUInt64BE(BigInt(generation), 8)
+  page.writeBigUInt64BE(BigInt(fileBytes), 16)
+  page.writeUInt32BE(checksumOf(page.subarray(0, SECTOR_BYTES), 0), 0)
+  return page
+}
 
 /** Whole pages, for `position` in the journal. */
 export function encodeRecord({ offset, bytes }: JournalRecord, durableOffset: number, position: number): Buffer {
@@ -43,11 +58,12 @@ export function encodeRecord({ offset, bytes }: JournalRecord, durableOffset: nu
 const checksumOf = (sector: Buffer, position: number): number => crc32(sector.subarray(4), position / SECTOR_BYTES)
 
 export interface JournalContent {
-  /**
-   * In the order of the log. A record beyond a torn one is left out: it was never acknowledged, and the hole before it
-   * would look like corruption.
-   */
+  /** Undefined without a header. */
+  readonly generation: number | undefined
+  /** The complete ones, in the order of the log. */
   readonly records: readonly JournalRecord[]
+  /** The log was durable up to here. */
+  readonly durableOffset: number
   /** An acknowledged record may be missing. */
   readonly isCorrupt: boolean
 }
@@ -55,24 +71,25 @@ export interface JournalContent {
 export function decodeJournal(content: Buffer): JournalContent {
   const parts = new Map<number, { readonly length: number; readonly found: Map<number, Buffer> }>()
   let isCorrupt = content.length === 0 || content.length % PAGE_BYTES !== 0
-  let end = 0
+  let generation: number | undefined
+  let durableOffset = 0
   for (let at = 0; at + SECTOR_BYTES <= content.length; at += SECTOR_BYTES) {
     const sector = content.subarray(at, at + SECTOR_BYTES)
+    const length = sector.readUInt32BE(4)
     if (sector.readUInt32BE(0) !== checksumOf(sector, at)) {
       isCorrupt ||= !sector.equals(BLANK)
-      continue
+    } else if (length === MAGIC) {
+      generation = Number(sector.readBigUInt64BE(8))
+      isCorrupt ||= Number(sector.readBigUInt64BE(16)) !== content.length
+    } else {
+      const { found } = parts.getOrInsert(Number(sector.readBigUInt64BE(8)), { length, found: new Map() })
+      found.set(sector.readUInt32BE(24), sector.subarray(HEADER_BYTES))
+      durableOffset = Math.max(durableOffset, Number(sector.readBigUInt64BE(16)))
     }
-    const offset = Number(sector.readBigUInt64BE(8))
-    const record = parts.get(offset) ?? { length: sector.readUInt32BE(4), found: new Map<number, Buffer>() }
-    parts.set(offset, record)
-    record.found.set(sector.readUInt32BE(24), sector.subarray(HEADER_BYTES))
-    end = Math.max(end, Number(sector.readBigUInt64BE(16)))
   }
-  const records: JournalRecord[] = []
-  for (const [offset, { length, found }] of [...parts].sort(([a], [b]) => a - b)) {
-    if (offset > end || found.size * PART_BYTES < length) continue
-    records.push({ offset, bytes: Buffer.concat([...found.values()], length) })
-    end = Math.max(end, offset + length)
-  }
-  return { records, isCorrupt }
+  const records = [...parts]
+    .filter(([, { length, found }]) => found.size * PART_BYTES >= length)
+    .map(([offset, { length, found }]) => ({ offset, bytes: Buffer.concat([...found.values()], length) }))
+    .sort((a, b) => a.offset - b.offset)
+  return { generation, records, durableOffset, isCorrupt }
 }

@@ -7,16 +7,18 @@
  *               '------- half -------''----- half ----'
  *
  * A half is overwritten only when the segment has its records. A journal belongs to one segment, and is removed before
- * that is truncated or sealed, so every record in it is part of the log. `replay-journal.ts` restores them.
+ * that is truncated or sealed, so every record in it is part of the log. `replay-journal.ts` restores them. The
+ * manifest lists the journal while it is in use, because no other file would show that it is missing.
  */
 import { present } from '../../lib/assert.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { syncOrFail } from '../common/errors.ts'
+import type { Manifest } from '../directory/manifest.ts'
 import type { FileSystem, OpenFile } from '../fs/file-system.ts'
 import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
 import { PADDING_BYTE } from '../segment/padding.ts'
 import { JOURNAL_SUFFIX, NEW_JOURNAL_SUFFIX } from '../segment/segment.ts'
-import { encodedBytes, encodeRecord, PAGE_BYTES } from './journal-format.ts'
+import { encodedBytes, encodeHeader, encodeRecord, PAGE_BYTES } from './journal-format.ts'
 
 /** Each takes one of the pool's eight threads. */
 export const MAX_FLUSHES = 6
@@ -27,9 +29,14 @@ const SEGMENT_SHARE = 1 / 8
 /** On a full disk, the space that was just released from the reserve is needed for other things. */
 const FREE_SPACE_FACTOR = 32
 
-export interface JournalDeps {
+export interface JournalPlace {
   readonly fileSystem: FileSystem
   readonly directory: string
+  readonly manifest: Manifest
+  readonly segment: { readonly path: string; readonly start: number }
+}
+
+export interface JournalDeps extends JournalPlace {
   readonly segment: { readonly path: string; readonly start: number; readonly maxBytes: number }
 }
 
@@ -41,6 +48,7 @@ export interface Flush {
 
 export class Journal {
   readonly #deps: JournalDeps
+  readonly #generation: number
   readonly #maxRecordBytes: number
   readonly #halfBytes: number
   /**
@@ -61,6 +69,7 @@ export class Journal {
   /** Creates the file in the background. If that fails, the journal takes nothing. */
   constructor(deps: JournalDeps) {
     this.#deps = deps
+    this.#generation = deps.manifest.journal.generation
     const pages = Math.floor((deps.segment.maxBytes * SEGMENT_SHARE) / (2 * RECORDS_PER_HALF * PAGE_BYTES))
     this.#maxRecordBytes = Math.max(1, Math.min(pages, MAX_RECORD_PAGES)) * PAGE_BYTES
     this.#halfBytes = RECORDS_PER_HALF * this.#maxRecordBytes
@@ -82,7 +91,7 @@ export class Journal {
       this.#syncSegment().catch(() => undefined)
     }
     await present(this.#segment, 'the segment').writev([bytes], offset - this.#deps.segment.start)
-    const position = this.#half * this.#halfBytes + this.#usedBytes
+    const position = PAGE_BYTES + this.#half * this.#halfBytes + this.#usedBytes
     const pages = encodeRecord({ offset, bytes }, durableOffset, position)
     this.#usedBytes += pages.length
     return { durable: this.#writeDurable(pages, position) }
@@ -90,12 +99,10 @@ export class Journal {
 
   /** Makes the segment durable by itself, and durably removes the journal. No flush may be in flight. Idempotent. */
   async remove(): Promise<void> {
-    const { fileSystem, directory, segment } = this.#deps
     await this.#creation
     if (this.#segment !== undefined) await this.#syncSegment()
     await this.close()
-    for (const suffix of [JOURNAL_SUFFIX, NEW_JOURNAL_SUFFIX]) await fileSystem.unlink(segment.path + suffix)
-    await fileSystem.fsyncDirectory(directory)
+    await retireJournal(this.#deps, this.#generation)
   }
 
   async close(): Promise<void> {
@@ -125,20 +132,22 @@ export class Journal {
 
   /** The file gets its name when it is complete, so that an invalid sector in it is always corrupt. */
   async #create(): Promise<void> {
-    const { fileSystem, directory, segment } = this.#deps
-    const bytes = 2 * this.#halfBytes
+    const { fileSystem, directory, manifest, segment } = this.#deps
+    const bytes = PAGE_BYTES + 2 * this.#halfBytes
     if ((await fileSystem.space(directory)).freeBytes < FREE_SPACE_FACTOR * bytes) return
     const file = await this.#open(segment.path + NEW_JOURNAL_SUFFIX, 'create')
     await file.truncate(0)
+    await file.writev([encodeHeader(this.#generation, bytes)], 0)
     // A larger write would get larger units of the page cache (folios), which neighboring records would then share.
     const page = Buffer.alloc(PAGE_BYTES, PADDING_BYTE)
-    for (let position = 0; position < bytes && !this.#isClosed; position += PAGE_BYTES) {
+    for (let position = PAGE_BYTES; position < bytes && !this.#isClosed; position += PAGE_BYTES) {
       await file.writev([page], position)
     }
     if (this.#isClosed) return
     await file.fdatasync()
     await fileSystem.rename(segment.path + NEW_JOURNAL_SUFFIX, segment.path + JOURNAL_SUFFIX)
     await fileSystem.fsyncDirectory(directory)
+    await manifest.setJournal({ generation: this.#generation, segment: segment.start })
     while (this.#idle.length < MAX_FLUSHES) this.#idle.push(await this.#open(segment.path + JOURNAL_SUFFIX, 'write'))
     this.#segment = await this.#open(segment.path, 'write')
   }
@@ -150,4 +159,12 @@ export class Journal {
     await this.close()
     throw new Error('the journal is closed')
   }
+}
+
+/** Durably removes a journal whose records are all durable in its segment. Idempotent. */
+export async function retireJournal(place: JournalPlace, generation: number): Promise<void> {
+  const { fileSystem, directory, manifest, segment } = place
+  await manifest.setJournal({ generation: generation + 1 })
+  for (const suffix of [JOURNAL_SUFFIX, NEW_JOURNAL_SUFFIX]) await fileSystem.unlink(segment.path + suffix)
+  await fileSystem.fsyncDirectory(directory)
 }

@@ -76,8 +76,8 @@ export interface CommitLogHooks {
   readonly syncObserver?: SyncObserver
   /** Called with the frames that a truncation to `to` will remove. The truncation waits for it. */
   readonly beforeTruncate?: (to: LogPosition, tail: TailFrames) => Promise<void>
-  /** Called during recovery before truncating a tail that a process crash alone cannot explain. */
-  readonly onCorruptTail?: (corruption: TailCorruption) => Promise<void>
+  /** Called during recovery for damage to the tail that a process crash alone cannot explain, before it is removed. */
+  readonly onCorruptTail?: (corruption: TailCorruption, damage: string) => Promise<void>
   /** Installs the staged snapshot (`log-snapshot-installer.ts`). Rerun after a crash. */
   readonly installSnapshot: () => Promise<void>
 }
@@ -112,7 +112,7 @@ export async function openCommitLog(deps: OpenLogDeps): Promise<CommitLog> {
 }
 
 async function openLogDirectory({ directory, clock, options, ...deps }: OpenLogDeps): Promise<LogDirectory> {
-  const { fileSystem } = directory
+  const { fileSystem, manifest } = directory
   const segmentDirectory = deps.segmentDirectory ?? `${directory.path}/commitlog`
   await fileSystem.mkdir(segmentDirectory)
   const pathOf = (offset: number): string => `${segmentDirectory}/${segmentName(offset)}`
@@ -123,8 +123,12 @@ async function openLogDirectory({ directory, clock, options, ...deps }: OpenLogD
     descriptors,
     maxLoaded: options.maxOpenSegments,
   })
-  const startFile = await LogStartFile.open(fileSystem, `${directory.path}/log-start`)
-  const markFile = await SyncMarkFile.open(fileSystem, `${directory.path}/sync-mark`).catch(async (error: unknown) => {
+  const startFile = await LogStartFile.open(fileSystem, `${directory.path}/log-start`, manifest.floorOf('log-start'))
+  const markFile = await SyncMarkFile.open(
+    fileSystem,
+    `${directory.path}/sync-mark`,
+    manifest.floorOf('sync-mark'),
+  ).catch(async (error: unknown) => {
     await startFile.close()
     throw error
   })
@@ -138,9 +142,15 @@ async function openLogDirectory({ directory, clock, options, ...deps }: OpenLogD
 
 /** Recovers the segments and makes their contents durable. */
 async function recover(deps: OpenLogDeps, opened: LogDirectory): Promise<RecoveredLog> {
-  const offsets = await prepare(deps, opened)
-  const { hooks } = deps
+  const { manifest } = deps.directory
   const { startFile, markFile, cleanEnd } = opened
+  const { onCorruptTail = () => Promise.resolve() } = deps.hooks
+  if (manifest.isLost) {
+    // It may have required a journal.
+    if (cleanEnd === undefined) await onCorruptTail('corrupt', `${manifest.path} is missing or corrupt`)
+    await manifest.save()
+  }
+  const offsets = await prepare(deps, opened)
   const start = startFile.value
   const mark = markFile.content
   if (start === undefined || mark === undefined) {
@@ -148,16 +158,7 @@ async function recover(deps: OpenLogDeps, opened: LogDirectory): Promise<Recover
   }
   const { position } = mark
   const isClean = cleanEnd !== undefined && cleanEnd.offset === position.offset && cleanEnd.crc === position.crc
-  const recovered = await recoverLog(
-    {
-      ...opened,
-      start,
-      mark,
-      isClean,
-      onCorruptTail: (corruption) => hooks.onCorruptTail?.(corruption) ?? Promise.resolve(),
-    },
-    offsets,
-  )
+  const recovered = await recoverLog({ ...opened, manifest, start, mark, isClean, onCorruptTail }, offsets)
   const { outline } = recovered
   if (position.offset !== outline.end.offset) await markFile.set(markContent(outline, outline.end))
   return recovered
@@ -189,7 +190,8 @@ function assemble(deps: OpenLogDeps, opened: LogDirectory, recovered: RecoveredL
       descriptors,
       padding: new Padding(clock, options.segmentBytes),
       segmentBytes: options.segmentBytes,
-      allowsJournal: () => allows(deps.directory.featureLevel, 'journal'),
+      manifest: deps.directory.manifest,
+      allowsJournal: () => allows(deps.directory.featureLevel, 'manifest'),
       async beforeTruncate(to, affected) {
         await repair.idle()
         if (hooks.beforeTruncate !== undefined) {

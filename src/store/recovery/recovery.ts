@@ -14,6 +14,7 @@ import {
   headError,
 } from '../../message/entry-frame.ts'
 import { type CorruptRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
+import type { Manifest } from '../directory/manifest.ts'
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { storeErrors } from '../common/errors.ts'
 import { type FileSystem, type OpenFile, type ReadableFile, readExactly } from '../fs/file-system.ts'
@@ -28,7 +29,7 @@ import { decide, FRAME_CASES, SEGMENT_CASES } from './recovery-table.ts'
 import type { SegmentIndex } from '../segment/segment-index.ts'
 import type { SegmentIndexes } from '../segment/segment-indexes.ts'
 import { SegmentList } from '../segment/segment-list.ts'
-import { Segment, segmentName } from '../segment/segment.ts'
+import { JOURNAL_SUFFIX, Segment, segmentName } from '../segment/segment.ts'
 import type { MarkContent } from '../commitlog/sync-mark.ts'
 import { classifyTail, type TailCorruption } from './tail-corruption.ts'
 import { membershipOf } from '../segment/frame-parser.ts'
@@ -40,12 +41,13 @@ export interface RecoveryDeps {
   readonly directory: string
   readonly descriptors: DescriptorPool
   readonly indexes: SegmentIndexes
+  readonly manifest: Manifest
   readonly start: LogStart
   readonly mark: MarkContent
   /** The last shutdown was clean, so there is no unsynced data beyond the sync mark. */
   readonly isClean: boolean
   /** Called before truncating a tail that a process crash alone cannot explain. */
-  readonly onCorruptTail: (corruption: TailCorruption) => Promise<void>
+  readonly onCorruptTail: (corruption: TailCorruption, damage: string) => Promise<void>
 }
 
 export interface RecoveredLog {
@@ -89,7 +91,7 @@ class Recovery {
   }
 
   async run(): Promise<RecoveredLog> {
-    const { fileSystem, directory } = this.#deps
+    const { fileSystem, directory, manifest, onCorruptTail } = this.#deps
     assert(this.#offsets[0] === this.#outline.start.offset, 'the first segment must begin at the log start')
     for (const [at, offset] of this.#offsets.entries()) {
       const next = this.#offsets[at + 1]
@@ -97,10 +99,12 @@ class Recovery {
     }
     const lastOffset = present(this.#offsets.at(-1), 'last segment')
     const last = { path: `${directory}/${segmentName(lastOffset)}`, start: lastOffset }
-    await replayJournal({ fileSystem, directory, segment: last, onCorrupt: () => this.#deps.onCorruptTail('corrupt') })
+    const replay = await replayJournal({ fileSystem, directory, manifest, segment: last })
+    if (replay.damage !== undefined) await onCorruptTail('corrupt', replay.damage)
     let file = await fileSystem.open(last.path, 'write')
     try {
-      const segment = await this.#recoverLast(lastOffset, file)
+      const segment = await this.#recoverLast(lastOffset, file, replay.damage)
+      await replay.finish()
       if (segment.isFull) {
         // The crash came before the roll. The truncation of the padding may not be durable, so repeat it.
         await sealSegment(file, segment.end.offset - lastOffset)
@@ -134,23 +138,24 @@ class Recovery {
     const size = (await fileSystem.stat(path))?.size ?? 0
     const index = await this.#indexOf(offset)
     const segment = this.#addSegment(offset)
+    const length = { path, expected: next - offset, by: segmentName(next) }
     const action = decide(SEGMENT_CASES, {
       position: 'inner',
       length: size < next - offset ? 'shorter' : size > next - offset ? 'longer' : 'right',
       index: index === undefined || index.end.offset > next ? 'none' : index.end.offset === next ? 'all' : 'part',
     })
-    if (action === 'rejectLength') throw lengthError(path, size, next - offset, index)
+    if (action === 'rejectLength') throw lengthError({ ...length, size, index })
     if (index !== undefined && action !== 'scan') this.#loadIndex(segment, index)
     if (action !== 'trustIndex') {
       this.#indexedOffset ??= offset
       await descriptors.use(offset, (file) => this.#scan(segment, tolerantReader(file), next, next))
-      if (this.#outline.end.offset !== next) throw lengthError(path, this.#outline.end.offset - offset, next - offset)
+      if (this.#outline.end.offset !== next) throw lengthError({ ...length, size: this.#outline.end.offset - offset })
     }
     // Indexes loaded from disk may be evicted. Scanned ones stay in memory until they are saved.
     if (action === 'trustIndex') indexes.markUsed(segment)
   }
 
-  async #recoverLast(offset: number, file: OpenFile): Promise<Segment> {
+  async #recoverLast(offset: number, file: OpenFile, journalDamage: string | undefined): Promise<Segment> {
     const { mark, isClean, directory, onCorruptTail } = this.#deps
     const size = await file.size()
     // This segment's existence proves that the previous one is durable, even if the sync mark lags.
@@ -168,20 +173,38 @@ class Recovery {
             ? 'all'
             : 'part',
     })
-    if (action === 'rejectLength') throw lengthError(path, size, durableEnd - offset, index)
+    if (action === 'rejectLength') {
+      const { segment: journaled } = this.#deps.manifest.journal
+      const cause = journaled === offset ? `it or ${path}${JOURNAL_SUFFIX} has lost synced writes` : undefined
+      throw lengthError({ path, size, expected: durableEnd - offset, by: 'sync-mark', index }, journalDamage ?? cause)
+    }
     if (index !== undefined && action !== 'scan') this.#loadIndex(segment, index)
     const reader = tolerantReader(file)
     if (action !== 'trustIndex') await this.#scan(segment, reader, offset + size, durableEnd)
+    this.#checkMark()
     const end = segment.end.offset
     if (end < offset + size) {
       this.#truncatedBytes = offset + size - end
       const corruption = await classifyTail({ file: reader, base: offset, from: end, until: offset + size })
-      if (corruption !== undefined) await onCorruptTail(corruption)
+      if (corruption !== undefined) await onCorruptTail(corruption, `the end of ${path} is corrupt`)
+    }
+    // After a crash, the page cache may show a truncation whose fsync failed.
+    if (end < offset + size || !isClean) {
       await file.truncate(end - offset)
       await syncFile(file)
     }
     if (!isClean && end > durableEnd) await this.#rewrite(file, offset, durableEnd, end)
     return segment
+  }
+
+  /** A segment from before a truncation has valid frames, but not those that were acknowledged since. */
+  #checkMark(): void {
+    const { mark, directory } = this.#deps
+    const { index, term, offset } = mark.position
+    if (index <= this.#outline.start.index || this.#outline.termAt(index) === term) return
+    const path = `${directory}/${segmentName(this.#offsets.findLast((start) => start < offset) ?? 0)}`
+    const problem = `${path} does not have entry ${index} of term ${term}, which sync-mark records`
+    throw storeErrors.create('STORE_FILE_OUTDATED', `${problem}: one of the two is an older copy`)
   }
 
   #addSegment(offset: number): Segment {
@@ -285,8 +308,7 @@ class Recovery {
   async #rewrite(file: OpenFile, base: number, from: number, to: number): Promise<void> {
     for (let at = from; at < to; at += SCAN_CHUNK_BYTES) {
       const length = Math.min(SCAN_CHUNK_BYTES, to - at)
-      const bytes = await readExactly(file, at - base, length)
-      if (bytes === undefined) throw lengthError(segmentName(base), at - base, to - base)
+      const bytes = present(await readExactly(file, at - base, length), 'the frames that were scanned')
       await file.writev([bytes], at - base)
     }
     await syncFile(file)
@@ -303,13 +325,22 @@ class Recovery {
   }
 }
 
-function lengthError(path: string, size: number, expected: number, index?: SegmentIndex): Error {
+interface WrongLength {
+  readonly path: string
+  readonly size: number
+  readonly expected: number
+  /** The file from which `expected` follows. */
+  readonly by: string
+  readonly index?: SegmentIndex | undefined
+}
+
+function lengthError({ path, size, expected, by, index }: WrongLength, cause?: string): Error {
   const next = `${dirname(path)}/${segmentName(Number(basename(path)) + size)}`
-  if (index?.isFull === true && index.end.offset - index.start.offset === size) {
-    return storeErrors.create('STORE_SEGMENT_MISSING', `${next} is missing`)
+  if (index?.isFull === true && index.end.offset - index.start.offset === size && size < expected) {
+    return storeErrors.create('STORE_SEGMENT_MISSING', `${next} is missing, although ${by} shows that the log goes on`)
   }
-  const hint = size < expected ? `: it was truncated, or ${next} is missing` : ''
-  return storeErrors.create('STORE_SEGMENT_LENGTH', `${path} has ${size} bytes, expected ${expected}${hint}`)
+  const hint = size < expected ? `: ${cause ?? `it was truncated, or ${next} is missing`}` : ''
+  return storeErrors.create('STORE_SEGMENT_LENGTH', `${path} has ${size} bytes, but ${by} requires ${expected}${hint}`)
 }
 
 /**

@@ -1,16 +1,18 @@
 /** On a slow disk, the flushes of sync mode overlap. */
 import { fc, test } from '@fast-check/vitest'
-import { describe, expect, vi } from 'vitest'
+import { describe, expect } from 'vitest'
 import { LATEST_LEVEL, MINIMUM_LEVEL } from '../../../src/domain/feature-levels.ts'
 import { sleep } from '../../../src/lib/clock.ts'
 import { seededRandom } from '../../../src/lib/prng.ts'
 import { MAX_FLUSHES } from '../../../src/store/journal/journal.ts'
+import { encodeRecord } from '../../../src/store/journal/journal-format.ts'
+import { segmentName } from '../../../src/store/segment/segment.ts'
 import { GroupCommit } from '../../../src/store/commitlog/group-commit.ts'
 import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
 import type { TailCorruption } from '../../../src/store/recovery/tail-corruption.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { closeNode, draftOf, openNode, readAll } from './log-support.ts'
+import { closeNode, draftOf, framesAfter, openNode, readAll } from './log-support.ts'
 
 const done = (): Promise<void> => Promise.resolve()
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
@@ -19,15 +21,20 @@ describe('the depth', () => {
   /** When a flush that starts now ends, given the ends of the earlier ones. */
   type Disk = (nowMs: number, endsMs: readonly number[]) => number
 
-  /** Appends every `stepMs`. Returns the mean wait of the last appends, and the flushes that overlapped. */
-  async function run(disk: Disk, stepMs = 0.5) {
+  /**
+   * Appends every `stepMs`. A busy event loop sees only every `turnMs` which calls have ended. Returns the mean wait of
+   * the last appends, and the flushes that overlapped.
+   */
+  async function run(disk: Disk, stepMs = 0.5, turnMs = 0) {
     const clock = new ManualClock()
     const endsMs: number[] = []
     let overlapping = 0
+    const seenAt = (endMs: number): Promise<void> =>
+      sleep(clock, (turnMs === 0 ? endMs : (Math.floor(endMs / turnMs) + 1) * turnMs) - clock.monotonicMs())
     const flush = (): Promise<void> => {
       const endMs = disk(clock.monotonicMs(), endsMs)
       endsMs.push(endMs)
-      return sleep(clock, endMs - clock.monotonicMs())
+      return seenAt(endMs)
     }
     const writeOverlapping = async () => {
       overlapping++
@@ -39,6 +46,7 @@ describe('the depth', () => {
       truncate: done,
       writeDurable: flush,
       sync: flush,
+      probe: () => seenAt(clock.monotonicMs()),
       canOverlap: () => true,
       writeOverlapping,
     }
@@ -85,6 +93,21 @@ describe('the depth', () => {
     expect((await run((nowMs) => nowMs + 0.5)).overlapping).toBe(0)
   })
 
+  test.each([2, 5, 20])('stays at one on a fast disk if each turn of the event loop takes %i ms', async (turnMs) => {
+    expect((await run((nowMs) => nowMs + 0.3, 0.5, turnMs)).overlapping).toBe(0)
+  })
+
+  test('overlaps on a slow disk although the event loop is busy', async () => {
+    expect((await run((nowMs) => nowMs + 8, 0.5, 2)).overlapping).toBeGreaterThan(100)
+  })
+
+  test('returns to one when the disk becomes fast while the event loop is busy', async () => {
+    const flushesMs: number[] = []
+    const { overlapping } = await run((nowMs) => nowMs + (flushesMs.push(nowMs) && nowMs < 1_000 ? 8 : 0.3), 0.5, 2)
+    expect(overlapping).toBeGreaterThan(0)
+    expect(overlapping).toBeLessThan(flushesMs.filter((ms) => ms > 500 && ms < 1_300).length)
+  })
+
   test.each<[string, Disk]>([
     ['queues flushes', (nowMs, endsMs) => Math.max(nowMs, endsMs.at(-1) ?? 0) + 4],
     ['merges those that wait', (nowMs, endsMs) => (endsMs.find((endMs) => endMs > nowMs) ?? nowMs) + 4],
@@ -103,7 +126,7 @@ const LOG_FILE = /commitlog\/\d+(\.journal)?$/
 async function slowLog({ segmentBytes = 2 ** 20, level = LATEST_LEVEL } = {}) {
   const disk = new FaultyFileSystem()
   const node = await openNode(disk, { options: { segmentBytes } })
-  vi.spyOn(node.directory, 'featureLevel', 'get').mockReturnValue(level)
+  await node.directory.raiseFeatureLevel(level)
   const { log, clock } = node
   const syncs: PromiseWithResolvers<void>[] = []
   let stableIndex = 0
@@ -116,13 +139,14 @@ async function slowLog({ segmentBytes = 2 ** 20, level = LATEST_LEVEL } = {}) {
       },
       () => undefined,
     )
-    await settled()
+    await settled().then(settled)
     clock.advance(10)
     await settled()
   }
   disk.before = (operation, path) => {
-    if (operation === 'fdatasync' && LOG_FILE.test(path)) clock.advance(40)
-    return undefined
+    if (operation !== 'fdatasync' || !LOG_FILE.test(path)) return undefined
+    clock.advance(40)
+    return settled()
   }
   while (log.end.index < SLOW_FLUSHES) await append(10)
   disk.before = (operation, path) => {
@@ -140,6 +164,7 @@ async function slowLog({ segmentBytes = 2 ** 20, level = LATEST_LEVEL } = {}) {
     while (syncs.length > 0) await finish(0)
   }
   const journal = (): string | undefined => disk.paths().find((path) => path.endsWith('.journal'))
+  expect(journal() !== undefined, 'a journal is in use').toBe(level === LATEST_LEVEL)
   return { ...node, disk, syncs, append, finish, finishAll, journal, stable: () => stableIndex }
 }
 
@@ -159,7 +184,7 @@ test('has a limited number of flushes in flight, and lets the others share the n
   expect(stable()).toBe(SLOW_FLUSHES + MAX_FLUSHES + 3)
 })
 
-test('writes no journal while an older build may open the directory', async () => {
+test('writes no journal before the directory has a manifest', async () => {
   const { syncs, append, journal } = await slowLog({ level: MINIMUM_LEVEL - 1 })
   await append()
   await append()
@@ -198,6 +223,57 @@ test('syncs the segment instead if the journal cannot be overwritten on a full d
   await finishAll()
   disk.crash(seededRandom(1), 0)
   expect([stable(), (await recover(disk)).frames.length]).toEqual([SLOW_FLUSHES + 1, SLOW_FLUSHES + 1])
+})
+
+test.each(['ENOSPC', 'EMFILE'])('keeps the flush after one that has found %s in the journal', async (code) => {
+  const { disk, append, finishAll, stable } = await slowLog()
+  await append()
+  disk.fail('writev', code, { path: /journal$/ })
+  await append()
+  await append()
+  await finishAll()
+  disk.crash(seededRandom(1), 0)
+  const { frames, tails } = await recover(disk)
+  expect([stable(), frames.length, tails]).toEqual([SLOW_FLUSHES + 3, SLOW_FLUSHES + 3, []])
+})
+
+test.each<[string, (content: Buffer) => Buffer | undefined]>([
+  ['missing', () => undefined],
+  ['empty', () => Buffer.alloc(0)],
+  ['shortened by whole pages', (content) => content.subarray(0, 4_096)],
+])('reports a journal that is %s before the sync mark is saved', async (_, damage) => {
+  const { disk, append, finishAll, journal } = await slowLog()
+  disk.fail('writev', 'ENOSPC', { path: /sync-mark$/, times: Infinity })
+  await append().then(finishAll)
+  disk.crash(seededRandom(1), 0)
+  const path = journal() ?? ''
+  disk.volume.setFile(path, damage(disk.content(path)))
+  const tails: TailCorruption[] = []
+  await openNode(disk, { onCorruptTail: async (tail) => void tails.push(tail) })
+  expect(tails).toContain('corrupt')
+})
+
+test('replays the journal of feature level 5, which has no header', async () => {
+  const disk = new FaultyFileSystem()
+  const { log } = await openNode(disk)
+  const frames = framesAfter(log.end, 1, [draftOf(1)])
+  disk.crash(seededRandom(1), 0)
+  const record = encodeRecord({ offset: 0, bytes: Buffer.concat(frames) }, 0, 0)
+  disk.put(`data/commitlog/${segmentName(0)}.journal`, record)
+  expect(await recover(disk)).toEqual({ tails: [], frames })
+})
+
+test('does not replay a retired journal that has come back', async () => {
+  const { disk, log, append, finishAll, journal } = await slowLog()
+  for (let count = 0; count < 3; count++) await append().then(finishAll)
+  const path = journal() ?? ''
+  const retired = disk.content(path)
+  log.truncateAfter(SLOW_FLUSHES)
+  await append(100, 2).then(finishAll)
+  const frames = await readAll(log)
+  disk.crash(seededRandom(1), 0)
+  disk.put(path, retired)
+  expect((await recover(disk)).frames).toEqual(frames)
 })
 
 test('overwrites no record until the segment has it', async () => {

@@ -6,6 +6,7 @@ import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
 const target: CommitTarget = {
   write: () => undefined,
   writeDurable: () => Promise.resolve(),
+  probe: () => Promise.resolve(),
   canOverlap: () => true,
   writeOverlapping: async () => ({ durable: Promise.resolve() }),
   sync: () => Promise.resolve(),

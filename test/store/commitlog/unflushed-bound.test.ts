@@ -34,6 +34,7 @@ class Harness {
             this.#wrote(buffers, offset)
             await this.#sync()
           },
+          probe: () => Promise.resolve(),
           canOverlap: () => true,
           writeOverlapping: async (buffers, offset) => {
             this.#wrote(buffers, offset)

@@ -34,7 +34,17 @@ const levelDbKinds = (name: string): [string, RegExp][] => [
   [`${name} table`, new RegExp(`^${name}/\\d+\\.ldb$`)],
   [`${name} markers`, new RegExp(`^${name}/(?:CHECKSUMMED|LOCK|LOG|LOG\\.old)$`)],
 ]
-const SINGLE_FILES = ['identity', 'hard-state', 'log-start', 'sync-mark', 'trust', 'early', 'unrecoverable', 'clean']
+const SINGLE_FILES = [
+  'identity',
+  'manifest',
+  'hard-state',
+  'log-start',
+  'sync-mark',
+  'trust',
+  'early',
+  'unrecoverable',
+  'clean',
+]
 
 /** A file that matches none of these fails the test. */
 const KINDS: ReadonlyMap<string, RegExp> = new Map([
