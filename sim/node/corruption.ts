@@ -1,5 +1,6 @@
-/** Injects disk corruption (bit flips and misdirected writes) into the CommitLog and derived files. */
+/** Injects disk corruption (bit flips, misdirected writes and lost journals) into the CommitLog and derived files. */
 import type { Random } from '../../src/lib/prng.ts'
+import { PAGE_BYTES } from '../../src/store/journal/journal-format.ts'
 import type { Disk } from './disk.ts'
 import { unpadded } from './unpadded.ts'
 
@@ -25,4 +26,15 @@ export function injectCorruption(disk: Disk, random: Random): void {
   disk.counts.add('misdirected write')
   const from = random.integer(0, size - 1)
   inode.overwrite(position, Buffer.from(inode.bytes.subarray(from, from + MISDIRECTED_BYTES)))
+}
+
+/** Removes or shortens the journal. Returns false if there is none. */
+export function loseJournal(disk: Disk, random: Random): boolean {
+  const [path, inode] = disk.names.entries().find(([name]) => name.endsWith('.journal')) ?? []
+  if (path === undefined || inode === undefined) return false
+  disk.isCorrupted = true
+  disk.counts.add('lost journal')
+  const pages = random.integer(0, inode.size / PAGE_BYTES - 1)
+  disk.setFile(path, random.next() < 0.5 ? undefined : inode.bytes.subarray(0, pages * PAGE_BYTES))
+  return true
 }

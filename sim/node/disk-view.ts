@@ -110,6 +110,12 @@ export class DiskView extends MemoryFileSystem {
 
   protected override applyWrite(write: Write): readonly Sync[] {
     const { path, buffers, position, isDurable } = write
+    const { faults } = this.#disk
+    if (faults.failsJournalWrite === true && isDurable && path.endsWith('.journal')) {
+      faults.failsJournalWrite = false
+      this.#disk.counts.add('failed journal write')
+      throw systemError('EMFILE', path)
+    }
     // Durable writes may end with a separate buffer of padding.
     const last = buffers.at(-1)
     const isPadded = isDurable && last !== undefined && last.length > 0 && unpadded(Buffer.from(last)).length === 0

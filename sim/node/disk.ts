@@ -23,6 +23,8 @@ export interface DiskFaults {
   hangs?: 'syncs' | 'everything'
   /** The number of upcoming syncs that fail with `EIO`. */
   failingSyncs: number
+  /** The next write to a journal finds no descriptor, while all other calls succeed. */
+  failsJournalWrite?: boolean
 }
 
 export const noDiskFaults = (): DiskFaults => ({

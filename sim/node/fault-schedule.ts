@@ -45,6 +45,8 @@ const nodeFrequencies: Frequencies<FaultName> = {
   createTopic: [1, 0.7],
   wipeLeader: [0.35, 1.2],
   hideLeader: [0.2, 0.4],
+  failJournals: [0.2, 0.4],
+  loseJournal: [0.2, 0.4],
 }
 
 function drawNetworkFaults({ cluster }: Environment, random: Random): void {

@@ -1,7 +1,7 @@
 /** The faults and operator actions that a node-scope run can inject. */
 import type { Random } from '../../src/lib/prng.ts'
 import type { Cluster } from './cluster.ts'
-import { injectCorruption } from './corruption.ts'
+import { injectCorruption, loseJournal } from './corruption.ts'
 import { FULL_DISK } from './expired-messages.ts'
 import { CLIENT_HOST, type Machine } from './machine.ts'
 import { NAMESRV_HOSTS } from './name-server.ts'
@@ -137,6 +137,18 @@ export const faults = {
   corruptDisk({ cluster, victim }, random) {
     injectCorruption(victim.disk, random)
     cluster.log(`the disk of ${victim.id} is corrupted`)
+  },
+  /** One write to each journal fails, and all nodes lose power while the flushes after it are only in the journal. */
+  failJournals(harness, random) {
+    const { cluster } = harness
+    for (const { disk } of cluster.machines) disk.faults.failsJournalWrite = true
+    cluster.scheduler.after(random.next() * 100, () => environmentFaults.powerLossAll(harness, random))
+  },
+  /** All nodes lose power, and one of them its journal. */
+  loseJournal(harness, random) {
+    const { cluster, victim } = harness
+    environmentFaults.powerLossAll(harness, random)
+    if (loseJournal(victim.disk, random)) cluster.log(`${victim.id} loses its journal`)
   },
   /** Replaces the disk with an empty one. */
   wipe({ cluster, victim }, random) {
