@@ -170,6 +170,12 @@ export const SUITES = {
       'LICENSE',
     ],
   },
+  store: {
+    cpuMinutes: 8,
+    steps: { tests: 'npm test -- --project=store' },
+    tests: ['test/store/enumeration/'],
+    covers: [...under('src', 'store/', 'server/'), 'testkit/disk/'],
+  },
   simulation: {
     cpuMinutes: 9,
     steps: { tests: 'npm test -- --project=simulation' },
@@ -300,12 +306,13 @@ const CHAOS_TOOLS = 'npm run tools -- toxiproxy seaweedfs haproxy faults'
 /** Runs that take hours, and test what `adds` says beyond the suites. GitHub Actions starts them every night. */
 export const CAMPAIGNS = {
   'long-tests': {
-    adds: 'new seeds of the property tests, coverage, clusters that notice every stall, and compaction of a million keys',
+    adds: 'new seeds of the property tests, coverage, every disk error, clusters that notice every stall, and compaction of a million keys',
     steps: {
       tools: 'npm run tools -- toxiproxy seaweedfs haproxy mosquitto',
       coverage: 'PROPERTY_SEED=random npm test -- --coverage',
       'real-clock': 'REAL_CLOCK=1 npm test -- --project=gate --project=cluster --project=messaging',
       'ten-minutes': 'TEN_MINUTES_SEEDS=1000 npm test -- test/sim/ten-minutes',
+      'disk-errors': 'DISK_ERRORS=all npm test -- test/store/enumeration',
       'damaged-files': 'DAMAGE_ROUNDS=16 npm test -- test/cluster/foundation/storage/damaged-files',
       // It checks every survivor of a million keys.
       compaction: 'npm run bench -- --only compaction',

@@ -43,6 +43,18 @@ export class SimulatedDatabase {
     }
   }
 
+  get rows(): ReadonlyMap<string, Buffer> {
+    return this.#rows
+  }
+
+  copy(): SimulatedDatabase {
+    const other = new SimulatedDatabase()
+    other.#rows = new Map(this.#rows)
+    other.#durable = new Map(this.#durable)
+    other.#pending = [...this.#pending]
+    return other
+  }
+
   crash(random: Random): void {
     const kept = random.integer(0, this.#pending.length)
     for (const batch of this.#pending.slice(0, kept)) apply(this.#durable, batch)

@@ -20,23 +20,36 @@ export const { options } = nodeConfiguration(
   { flush: 'async', replication: 'sync', reservedHours: RESERVED_HOURS, memory: memoryBoundsOf(false) },
 )
 
-function fatal(error: Error): never {
-  throw error
-}
-
 export class Machine {
-  readonly clock = new ManualClock()
-  readonly disk = new FaultyFileSystem()
-  readonly #databases = new Map<string, SimulatedDatabase>()
+  readonly clock: ManualClock
+  readonly disk: FaultyFileSystem
+  readonly databases = new Map<string, SimulatedDatabase>()
   #boots = 1
   /** Awaited before database rows are read. */
-  beforeRead: () => Promise<void> = () => Promise.resolve()
+  beforeRead: (directory: string) => Promise<void> = () => Promise.resolve()
+  beforeWrite: (directory: string) => Promise<void> = () => Promise.resolve()
+  fatal: (error: Error) => void = (error) => {
+    throw error
+  }
+
+  constructor(clock = new ManualClock(), disk = new FaultyFileSystem()) {
+    this.clock = clock
+    this.disk = disk
+  }
 
   /** Discards unsynced data in files and databases. Unsynced file data survives with probability `keep`. */
-  losePower(keep = 0): void {
+  losePower(keep = 0, random = seededRandom(1)): void {
     this.#boots++
-    this.disk.crash(seededRandom(1), keep)
-    for (const database of this.#databases.values()) database.crash({ next: () => 0, integer: (low) => low })
+    this.disk.crash(random, keep)
+    for (const database of this.databases.values()) database.crash({ next: () => 0, integer: (low) => low })
+  }
+
+  /** Another machine with the same disk, including what is not synced. */
+  copy(): Machine {
+    const other = new Machine(new ManualClock(), this.disk.copy())
+    other.#boots = this.#boots
+    for (const [directory, database] of this.databases) other.databases.set(directory, database.copy())
+    return other
   }
 
   /** Uses up all free disk space. */
@@ -52,14 +65,14 @@ export class Machine {
       clock: this.clock,
       random: seededRandom(1),
       pid: 1,
-      fileSystem: this.disk,
+      fileSystem: this.disk.process(),
       openDatabase: this.#openDatabase,
       bootId: () => `boot ${this.#boots}`,
     }
   }
 
   async open(): Promise<{ readonly state: NodeState; readonly tables: ReplicatedState<Tables> }> {
-    const { clock } = this
+    const { clock, fatal } = this
     const parts = this.process()
     this.disk.locks.clear()
     const tables = detachedTables(clock)
@@ -69,8 +82,7 @@ export class Machine {
   }
 
   readonly #openDatabase: OpenDatabase = (directory) => {
-    const database = this.#databases.get(directory) ?? new SimulatedDatabase()
-    this.#databases.set(directory, database)
-    return Promise.resolve(database.view((isWrite) => (isWrite ? Promise.resolve() : this.beforeRead())))
+    const database = this.databases.getOrInsertComputed(directory, () => new SimulatedDatabase())
+    return Promise.resolve(database.view((isWrite) => (isWrite ? this.beforeWrite : this.beforeRead)(directory)))
   }
 }

@@ -66,7 +66,8 @@ export class Inode {
   sync(): Sync {
     const changes = [...this.#pending]
     return {
-      lose: () => this.#forget(changes),
+      // What a durable write has stored is not lost.
+      lose: () => this.#forget(changes.filter((change) => change.kind !== 'write' || !change.isDurable)),
       settle: () => {
         // A later sync that has overtaken this one has stored newer contents, and a failed one has lost them.
         const pending = new Set(this.#pending)
