@@ -17,8 +17,6 @@ export const LEVEL_OF = {
   exactFences: 2,
   /** A recovery has a row in the log. */
   recordedRecoveries: 2,
-  /** A checkpoint saves the timers that are due soon in one row. */
-  packedTimers: 4,
   /** Peers exchange checked frames. It depends on the level that both builds support, and not on that of the group. */
   checkedFrames: 5,
   /** A topic or consumer group is claimed by the first namespace that uses it. */

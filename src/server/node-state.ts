@@ -211,7 +211,6 @@ export function openMessageStore(
     timers,
     // A node that its group has refused, or that has unsupported data, must still open with the release that wrote it.
     mayUseTimerBuckets: () => allows(directory.featureLevel, 'timerBuckets'),
-    mayPackTimers: () => allows(directory.featureLevel, 'packedTimers'),
     reserve,
     unrecoverable: unrecoverable.ranges,
     companionIndex: () => tableStore.appliedIndex,

@@ -105,7 +105,6 @@ export interface MessageStoreDeps {
   /** See `CheckpointWriterDeps`. */
   readonly timers?: TimerIndex
   /** See `CheckpointWriterDeps`. */
-  readonly mayPackTimers?: () => boolean
   readonly mayUseTimerBuckets?: () => boolean
   /** See `CheckpointWriterDeps`. */
   readonly reserve?: { readonly isReleased: boolean }

@@ -70,9 +70,7 @@ export interface CheckpointWriterDeps {
     capture(index: number, soon?: DueSoon, usesBuckets?: boolean): () => Promise<void>
     clear(): Promise<void>
   }
-  /** Whether the feature level lets the timer index save the timers that are due soon in one row. */
-  readonly mayPackTimers?: () => boolean
-  /** Whether it lets the timer index write buckets. */
+  /** Whether the feature level of the directory allows timer rows that hold several timers. */
   readonly mayUseTimerBuckets?: () => boolean
   /** While it is released, the free space is needed elsewhere, and only requested checkpoints are written. */
   readonly reserve?: { readonly isReleased: boolean }
@@ -396,7 +394,7 @@ export class CheckpointWriter {
 
   /** The timers that are due within a few checkpoints, but so few that their memory cannot start one by itself. */
   get #dueSoon(): DueSoon | undefined {
-    if (this.#deps.mayPackTimers?.() !== true) return undefined
+    if (this.#deps.mayUseTimerBuckets?.() !== true) return undefined
     const { checkpointPeriodMs, dirtyBytes } = this.options
     return { untilMs: this.#position.clockHistory.lastTimestampMs + 3 * checkpointPeriodMs, limit: dirtyBytes / 512 }
   }
