@@ -23,8 +23,6 @@ export const LEVEL_OF = {
   namespaceClaims: 5,
   /** A queue offset is never used twice: a queue skips ahead after a recovery, and a recreated one continues. */
   queueGaps: 5,
-  /** The object stores that hold a group's backups have a table. */
-  backupStores: 5,
   /** The timer index has rows that hold several timers. */
   timerBuckets: 5,
   /** A data directory has a manifest, which reveals a missing journal or an older file. A journal has a header. */
