@@ -15,7 +15,7 @@ import { Project, type Format } from './project.ts'
 import { startCluster } from '../support/cluster.ts'
 
 /** The oldest supported TypeScript version, and the bundlers. */
-const TOOLS = ['typescript@5.4.5', 'esbuild@0.28.2', 'webpack@5.114.6']
+const TOOLS = ['typescript@5.6.3', 'esbuild@0.28.2', 'webpack@5.114.6']
 const nest = (common: string, core: string, microservices: string): string[] => [
   `@nestjs/common@${common}`,
   `@nestjs/core@${core}`,
