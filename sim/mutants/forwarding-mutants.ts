@@ -147,7 +147,7 @@ export const forwardingMutants: readonly Mutant[] = [
   },
   {
     name: 'a connection that is accepted after a pause has not waited',
-    seed: 1,
+    seed: 2,
     file: 'net/arrivals',
     find: 'this.#pausedMs = backlog.pausedMs',
     replace: 'this.#pausedMs = shared.pausedMs(shared.clock.monotonicMs())',
