@@ -220,9 +220,7 @@ class Parser {
   }
 
   #slotOf(name: string): number {
-    const slot = this.#slots.get(name) ?? this.#slots.size
-    this.#slots.set(name, slot)
-    return slot
+    return this.#slots.getOrInsertComputed(name, () => this.#slots.size)
   }
 
   /** RocketMQ asBooleanExpression. */

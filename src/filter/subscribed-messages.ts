@@ -87,9 +87,7 @@ export class SubscribedMessages {
   #selectorOf(topic: string): Selector {
     const filter = this.filters.get(topic)
     if (filter === undefined) return NOTHING
-    const selector = this.#selectors.get(topic) ?? selectorOf(filter)
-    this.#selectors.set(topic, selector)
-    return selector
+    return this.#selectors.getOrInsertComputed(topic, () => selectorOf(filter))
   }
 
   #retrySelector(): Selector {

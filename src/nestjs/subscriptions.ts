@@ -100,8 +100,10 @@ export function groupsOf(declarations: readonly Declaration[], defaults: PushCon
       ([name, value]) => value !== undefined && (name === 'group' || Object.hasOwn(groupFields, name)),
     )
     const options = { ...defaults, ...Object.fromEntries(overrides) }
-    const group: Group = groups.get(options.group) ?? { options, handlersByTopic: new Map<string, Handler[]>() }
-    groups.set(options.group, group)
+    const group = groups.getOrInsertComputed(options.group, () => ({
+      options,
+      handlersByTopic: new Map<string, Handler[]>(),
+    }))
     const siblings = group.handlersByTopic.get(topic) ?? []
     const conflict = siblings.some(({ sql }) => sql !== handler.sql)
       ? 'sql'

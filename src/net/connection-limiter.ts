@@ -44,7 +44,7 @@ export class ConnectionLimiter<T extends object = object> {
 
   add(connection: T, host: string): void {
     this.#hosts.set(connection, host)
-    this.#byHost.set(host, (this.#byHost.get(host) ?? new Set<T>()).add(connection))
+    this.#byHost.getOrInsertComputed(host, () => new Set()).add(connection)
   }
 
   /** Returns false if it was not counted. */

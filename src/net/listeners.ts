@@ -122,11 +122,6 @@ export class Listeners {
     return this.#shared.unauthenticated !== undefined
   }
 
-  /** The authenticated connections of a user over all ports. */
-  connectionsOf(username: string): number {
-    return this.#shared.users.countFrom(username)
-  }
-
   /** Creates a port. It accepts connections after `listen`. */
   port(deps: PortDeps): Port {
     const port = new Port(deps, this.#shared)

@@ -109,7 +109,7 @@ export class ReadScheduler {
 
   enqueue(reader: Reader): void {
     if (this.#isBackground) this.#arrivals.set(reader, { order: ++this.#lastArrival, atMs: this.#clock.monotonicMs() })
-    this.#queued.set(reader.owner, (this.#queued.get(reader.owner) ?? new Set<Reader>()).add(reader))
+    this.#queued.getOrInsertComputed(reader.owner, () => new Set()).add(reader)
     this.#arm()
   }
 

@@ -2,6 +2,7 @@
  * The injectable network interface and its TCP implementation. The `tls` modules wrap it, and the simulator replaces
  * it.
  */
+import { once } from 'node:events'
 import { connect, createServer, type OnReadOpts, type Socket } from 'node:net'
 import { Duplex } from 'node:stream'
 import type { BufferLoan } from '../lib/buffer-pool.ts'
@@ -125,20 +126,15 @@ export const nodeSockets: Sockets = {
  */
 export const BACKLOG = 4_096
 
-function listenOn({ host, port, accept, failed }: ListenDeps, ipv6Only: boolean): Promise<Listener> {
+async function listenOn({ host, port, accept, failed }: ListenDeps, ipv6Only: boolean): Promise<Listener> {
   const server = createServer({ noDelay: true, keepAlive: true }, accept)
-  return new Promise((resolve, reject) => {
-    server.once('error', reject)
-    server.listen({ host, port, ipv6Only, backlog: BACKLOG }, () => {
-      server.off('error', reject)
-      server.on('error', failed)
-      const address = server.address()
-      resolve({
-        port: typeof address === 'object' && address !== null ? address.port : 0,
-        close: () => new Promise((closed) => server.close(() => closed())),
-      })
-    })
-  })
+  await once(server.listen({ host, port, ipv6Only, backlog: BACKLOG }), 'listening')
+  server.on('error', failed)
+  const address = server.address()
+  return {
+    port: typeof address === 'object' && address !== null ? address.port : 0,
+    close: () => new Promise((closed) => server.close(() => closed())),
+  }
 }
 
 /** Writes `pieces` with one system call, and ends their loans once the write has completed. */

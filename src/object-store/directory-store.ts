@@ -163,12 +163,8 @@ export class DirectoryStore implements ObjectStore {
 }
 
 async function withFile<T>(path: string, flags: string | number, use: (file: FileHandle) => Promise<T>): Promise<T> {
-  const file = await open(path, flags, PRIVATE_FILE)
-  try {
-    return await use(file)
-  } finally {
-    await file.close()
-  }
+  await using file = await open(path, flags, PRIVATE_FILE)
+  return await use(file)
 }
 
 function unlessMissing<T>(work: Promise<T>): Promise<T | undefined> {

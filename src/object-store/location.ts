@@ -41,7 +41,7 @@ export function parseStoreUrl(text: string): StoreLocation {
   if (url?.protocol !== 's3:' || !/^[\w.-]+$/.test(url.host)) {
     throw invalid('use s3://BUCKET/PREFIX, with ?endpoint=URL for another server than AWS, or the path of a directory')
   }
-  const unknown = [...url.searchParams.keys()].find((name) => !PARAMETERS.includes(name))
+  const unknown = url.searchParams.keys().find((name) => !PARAMETERS.includes(name))
   if (unknown !== undefined) throw invalid(`its parameters are ${PARAMETERS.join(', ')}, got ${unknown}`)
   const endpoint = url.searchParams.get('endpoint') ?? undefined
   if (url.username + url.password !== '' || endpoint?.includes('@') === true) {

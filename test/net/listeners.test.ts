@@ -73,7 +73,7 @@ test('closes a connection that does not authenticate in time, unless it waits fo
 })
 
 test('limits the connections of a user over all ports', async () => {
-  const { open, listeners } = server({ connectionLimitOf: (username) => (username === 'ann' ? 2 : Infinity) })
+  const { open } = server({ connectionLimitOf: (username) => (username === 'ann' ? 2 : Infinity) })
   const first = open()
   const second = open()
   const one = first('ann')
@@ -83,7 +83,7 @@ test('limits the connections of a user over all ports', async () => {
   expect(three.refusal).toContain('limit of 2 connections')
   one.raw.destroy()
   await nextTurn()
-  expect([three.inbound.authenticated('ann'), listeners.connectionsOf('ann')]).toEqual([undefined, 2])
+  expect(three.inbound.authenticated('ann')).toBeUndefined()
 })
 
 test('one user cannot take every connection of a port from others at its address', () => {

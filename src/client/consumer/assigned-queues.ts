@@ -141,9 +141,10 @@ export class AssignedQueues {
       if (!(await this.#acquire(queue))) this.#deps.rebalanceLater()
     } catch (error) {
       if (!this.#isAssigned(queue)) return
-      const reporter =
-        this.#failures.get(key) ?? new FailureReporter(deps, `failed to start consuming queues of ${queue.brokerName}`)
-      this.#failures.set(key, reporter)
+      const reporter = this.#failures.getOrInsertComputed(
+        key,
+        () => new FailureReporter(deps, `failed to start consuming queues of ${queue.brokerName}`),
+      )
       reporter.report(error, { queue })
       this.#deps.rebalanceLater()
     } finally {

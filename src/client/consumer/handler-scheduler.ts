@@ -17,7 +17,7 @@ import { Idle } from '../core/idle.ts'
 import { compareQueues, type MessageQueue } from '../core/message-queue.ts'
 import type { Namespace } from '../core/namespace.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
-import { sharedController } from '../core/signals.ts'
+import { settledWithin, sharedController } from '../core/signals.ts'
 import { BatchDelivery, BatchRun } from './batch-handling.ts'
 import type { DeliveryCounts } from './delivery-counts.ts'
 import type { FailureHandling, RetryDelayMs } from './failure-handling.ts'
@@ -199,13 +199,7 @@ export class HandlerScheduler {
     this.#ready.length = 0
     this.cancelNext()
     this.#stopping.abort()
-    const idle = this.#idle.wait()
-    let timer: Timer | undefined
-    const timeout = new Promise<void>((resolve) => {
-      timer = this.#deps.clock.after(timeoutMs, resolve)
-    })
-    await Promise.race([idle, timeout])
-    timer?.cancel()
+    await settledWithin(this.#deps.clock, timeoutMs, this.#idle.wait())
     this.#overdue.cancel()
     const unfinished = this.#running.all().filter(({ isDone }) => !isDone).length
     const cause = 'handlers did not finish within closeTimeoutMs; their messages will be redelivered'

@@ -171,8 +171,10 @@ export class OffsetCommits {
       }
       return undefined
     } catch (error) {
-      const reporter = this.#failures.get(brokerName) ?? new FailureReporter(this.#deps, 'failed to commit offsets')
-      this.#failures.set(brokerName, reporter)
+      const reporter = this.#failures.getOrInsertComputed(
+        brokerName,
+        () => new FailureReporter(this.#deps, 'failed to commit offsets'),
+      )
       reporter.report(error, { brokerName })
       return toError(error)
     }

@@ -190,14 +190,10 @@ export class QueueLocks {
   }
 
   #byBroker(locks: readonly Lock[]): Iterable<Lock[]> {
-    const groups = new Map<string, Lock[]>()
-    for (const lock of locks) {
-      const { queue } = lock
-      // Static queues share a name but not a home.
-      const key = queue.brokerName === STATIC_BROKER_NAME ? queueKey(queue) : queue.brokerName
-      groups.set(key, [...(groups.get(key) ?? []), lock])
-    }
-    return groups.values()
+    // Static queues share a name but not a home.
+    const homeOf = ({ queue }: Lock): string =>
+      queue.brokerName === STATIC_BROKER_NAME ? queueKey(queue) : queue.brokerName
+    return Map.groupBy(locks, homeOf).values()
   }
 
   #now(): Timestamp {

@@ -105,9 +105,10 @@ export class Rebalancer {
   }
 
   #reporterOf(topic: string): FailureReporter {
-    const reporter = this.#failures.get(topic) ?? new FailureReporter(this.#deps, 'failed to rebalance a topic')
-    this.#failures.set(topic, reporter)
-    return reporter
+    return this.#failures.getOrInsertComputed(
+      topic,
+      () => new FailureReporter(this.#deps, 'failed to rebalance a topic'),
+    )
   }
 
   /** A method, so that TypeScript does not narrow the state across awaits. */

@@ -234,15 +234,15 @@ export async function updateOffset(
   return response.remark !== RESET_REMARK
 }
 
-export async function maxOffset(
-  invoke: Invoke,
-  address: string,
-  queue: MessageQueue,
-  options?: InvokeOptions,
-): Promise<number> {
-  const header = { topic: queue.topic, queueId: queue.queueId, bname: queue.brokerName }
-  return offsetOf(succeeded(await invoke(address, { code: RequestCode.GET_MAX_OFFSET, header }, options)))
-}
+const offsetQuery =
+  (code: number) =>
+  async (invoke: Invoke, address: string, queue: MessageQueue, options?: InvokeOptions): Promise<number> => {
+    const header = { topic: queue.topic, queueId: queue.queueId, bname: queue.brokerName }
+    return offsetOf(succeeded(await invoke(address, { code, header }, options)))
+  }
+
+export const minOffset = offsetQuery(RequestCode.GET_MIN_OFFSET)
+export const maxOffset = offsetQuery(RequestCode.GET_MAX_OFFSET)
 
 /** GET_TOPIC_STATS_INFO: queueId → next queueOffset, for all queues of the topic at one broker. */
 export async function queueEnds(
@@ -256,16 +256,6 @@ export async function queueEnds(
   )
   const { offsetTable } = decodeResponse(TopicStatsTable, response.body)
   return new Map(offsetTable.map(([{ queueId }, stats]) => [queueId, stats.maxOffset]))
-}
-
-export async function minOffset(
-  invoke: Invoke,
-  address: string,
-  queue: MessageQueue,
-  options?: InvokeOptions,
-): Promise<number> {
-  const header = { topic: queue.topic, queueId: queue.queueId, bname: queue.brokerName }
-  return offsetOf(succeeded(await invoke(address, { code: RequestCode.GET_MIN_OFFSET, header }, options)))
 }
 
 /**

@@ -416,7 +416,7 @@ export class ClientCore {
 
   #routeChanged(route: TopicRoute): void {
     this.#leaderWatch.start()
-    if ([...route.brokers.values()].some((group) => leaderOf(group) === undefined)) this.health.suspect()
+    if (route.brokers.values().some((group) => leaderOf(group) === undefined)) this.health.suspect()
     if (channels.route.hasSubscribers) {
       const leaders = Object.fromEntries(
         [...route.brokers.values()].map((group) => [group.brokerName, leaderOf(group)]),

@@ -150,8 +150,7 @@ export class GroupShares {
     if (shares.members.length === 0) this.#mixed.delete(brokerName)
     else this.#mixed.set(brokerName, shares)
     this.#members = shares.members
-    const known = this.#otherFilters.get(brokerName) ?? new Map<string, OtherFilter>()
-    this.#otherFilters.set(brokerName, known)
+    const known = this.#otherFilters.getOrInsertComputed(brokerName, () => new Map<string, OtherFilter>())
     const nowMs = this.#deps.core.options.clock.monotonicMs()
     for (const [id, filter] of known) {
       filter.untilMs = Math.min(filter.untilMs, nowMs + ABSENCE_MS)

@@ -222,7 +222,7 @@ function startsOf(startOffsetInfo: string, msgOffsetInfo: string): ReadonlyMap<s
     const [flag = '', queueId = '', start = ''] = part.split(' ')
     const offsets = new Set(lists[at]?.split(' ')[2]?.split(',').map(Number))
     const key = `${flag} ${queueId}`
-    starts.set(key, [...(starts.get(key) ?? []), { start: Number(start), offsets }])
+    starts.getOrInsert(key, []).push({ start: Number(start), offsets })
   }
   return starts
 }

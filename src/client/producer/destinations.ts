@@ -137,7 +137,7 @@ export class Destinations {
   async #template(): Promise<TopicRoute | undefined> {
     const { routes } = this.#core
     const known = routes.get(SystemTopic.autoCreate)
-    const isUsable = known !== undefined && [...known.brokers.keys()].some(this.#isUsable)
+    const isUsable = known !== undefined && known.brokers.keys().some(this.#isUsable)
     return isUsable ? known : ((await routes.refresh(SystemTopic.autoCreate)) ?? known)
   }
 

@@ -14,8 +14,7 @@ export class QueueLanes {
   enter(send: Send, { topic, brokerName, queueId }: MessageQueue): boolean {
     if (send.lane !== undefined) return true
     const key = `${topic}@${queueId}`
-    const lane = this.#lanes.get(key) ?? { key, brokerName, unfinished: 0, waiting: [] }
-    this.#lanes.set(key, lane)
+    const lane = this.#lanes.getOrInsertComputed(key, () => ({ key, brokerName, unfinished: 0, waiting: [] }))
     if (lane.brokerName !== brokerName || lane.waiting.length > 0) {
       lane.waiting.push(send)
       return false

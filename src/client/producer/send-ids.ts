@@ -21,12 +21,10 @@ export class SendIds {
   assign(send: Send): void {
     if (!this.#options.idempotent || send.ids !== undefined || send.queue === undefined) return
     const { brokerName } = send.queue
-    let ids = this.#byGroup.get(brokerName)
-    if (ids === undefined) {
+    const ids = this.#byGroup.getOrInsertComputed(brokerName, () => {
       const { random, clock } = this.#options
-      ids = { sequences: new SendSequence(newProducerId(random, clock.nowMs())), isRecognized: true }
-      this.#byGroup.set(brokerName, ids)
-    }
+      return { sequences: new SendSequence(newProducerId(random, clock.nowMs())), isRecognized: true }
+    })
     send.ids = ids
     send.sequence = ids.sequences.begin()
   }

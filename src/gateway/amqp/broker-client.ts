@@ -186,7 +186,7 @@ export class BrokerClient {
    */
   send(sendRoute: SendRoute, request: SendRequest): Promise<void> {
     const sending: Sending = { request, outcome: Promise.withResolvers() }
-    this.#sending.set(request.topic, (this.#sending.get(request.topic) ?? new Set<Sending>()).add(sending))
+    this.#sending.getOrInsertComputed(request.topic, () => new Set()).add(sending)
     this.#attempt(sendRoute, sending)
     return sending.outcome.promise
   }
@@ -291,7 +291,7 @@ export class BrokerClient {
     // settlements sent under both, so that closing the lease does not overtake any.
     await Promise.all([HOLDER, holder].map((broker) => this.settled(broker)))
     const atHolder = this.#leases.has(HOLDER) ? close(HOLDER).catch(() => undefined) : undefined
-    if ([...this.#leases.keys()].some((broker) => broker !== HOLDER && broker !== holder)) await this.findRemoved()
+    if (this.#leases.keys().some((broker) => broker !== HOLDER && broker !== holder)) await this.findRemoved()
     const others = [...this.#leases.keys()].filter((broker) => broker !== HOLDER)
     await Promise.allSettled(
       others.map(async (broker) => {

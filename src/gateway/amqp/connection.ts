@@ -13,6 +13,7 @@ import { present } from '../../lib/assert.ts'
 import { type Clock, oncePerTurn, type Timer } from '../../lib/clock.ts'
 import { errorCode, formatErrorForLog } from '../../lib/errors.ts'
 import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { Semaphore } from '../../lib/semaphore.ts'
 import type { Arrival } from '../../net/arrivals.ts'
 import type { Inbound } from '../../net/inbound.ts'
 import { MeteredSocket } from '../../net/metered-socket.ts'
@@ -100,7 +101,7 @@ export class Connection implements Peer {
   readonly #socket: MeteredSocket
   readonly #sessions = new Map<number, Session>()
   readonly #work = new Set<Promise<unknown>>()
-  readonly #waitingReads: (() => void)[] = []
+  readonly #reads = new Semaphore(READS_MAX)
   readonly #connectedAtMs: number
   readonly #uncorkSoon: () => void
   #phase: Phase = 'header'
@@ -118,7 +119,6 @@ export class Connection implements Peer {
   #heartbeats: Timer | undefined
   #heldBytes = 0
   #workBytes = 0
-  #reads = 0
 
   constructor(inbound: Inbound, deps: ConnectionDeps) {
     const { clock } = deps
@@ -235,16 +235,8 @@ export class Connection implements Peer {
     account(bytes + WORK_OVERHEAD_BYTES)
   }
 
-  async inTurn<T>(read: () => Promise<T>): Promise<T> {
-    if (this.#reads < READS_MAX) this.#reads++
-    else await new Promise<void>((resolve) => this.#waitingReads.push(resolve))
-    try {
-      return await read()
-    } finally {
-      const next = this.#waitingReads.shift()
-      if (next === undefined) this.#reads--
-      else next()
-    }
+  inTurn<T>(read: () => Promise<T>): Promise<T> {
+    return this.#reads.run(read)
   }
 
   report(cause: unknown): AmqpError | undefined {

@@ -366,7 +366,7 @@ export class Clients {
     for (const topic of new Set(topics)) {
       const route = await cluster.route(topic).catch(() => undefined)
       for (const name of route === undefined ? [] : brokersOf(route)) {
-        topicsByBroker.set(name, [...(topicsByBroker.get(name) ?? []), topic])
+        topicsByBroker.getOrInsert(name, []).push(topic)
       }
     }
     return topicsByBroker

@@ -235,11 +235,7 @@ export class GrpcGateway {
   }
 
   #count(method: string, status: string): void {
-    let counts = this.#requests.get(method)
-    if (counts === undefined) {
-      counts = new Map()
-      this.#requests.set(method, counts)
-    }
+    const counts = this.#requests.getOrInsertComputed(method, () => new Map())
     counts.set(status, (counts.get(status) ?? 0) + 1)
   }
 }

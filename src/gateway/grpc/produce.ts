@@ -6,7 +6,7 @@ import { produceOperations } from '../../broker/messaging/produce/operations.ts'
 import { UnknownOutcomes } from '../../broker/messaging/produce/unknown-outcomes.ts'
 import { decodeRecallHandle } from '../../broker/messaging/schedule/recall-handle.ts'
 import { transactionOperations } from '../../broker/messaging/transaction/operations.ts'
-import { sleep } from '../../lib/clock.ts'
+import { type Clock, sleep } from '../../lib/clock.ts'
 import { consistentHash } from '../../lib/consistent-hash.ts'
 import { errorCode, errorMessage, toError } from '../../lib/errors.ts'
 import { Perm } from '../../domain/topic-flags.ts'
@@ -65,17 +65,16 @@ const RETRY_PAUSE_MS = 150
 const overdue = busy(OVERDUE, 'inputWait')
 const notStored = busy(`${OVERDUE}, and was not stored; retry later`, 'inputWait')
 
-export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadata; readonly clients: Clients }) {
+type ProduceDeps = HandlerDeps & { readonly metadata: Metadata; readonly clients: Clients }
+
+export function produceHandlers(deps: ProduceDeps) {
   const { metadata, clock, options } = deps
-  const writeQueues = new WeakMap<TopicRouteData, readonly Queue[]>()
-  const avoidedUntilMs = new Map<string, number>()
-  /** By connection and message group: the latest send in progress. A retry of an earlier one would be out of order. */
-  const latestSends = new Map<string, unknown>()
   /**
    * The sends whose outcome is unknown. The leader remembers them too, but it never sees a retry that this gateway
    * refuses.
    */
   const unknownOutcomes = new UnknownOutcomes(clock)
+  const sender = new Sender(deps, unknownOutcomes)
 
   return {
     async SendMessage(request, context) {
@@ -86,6 +85,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
         }
       }
       const [topic, messages] = validate(
+        deps,
         received.some(isGzip)
           ? await unzipAll(received, options.maxMessageSize, converterOf(deps, context), charge)
           : received,
@@ -98,18 +98,18 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
         throw errors.find((error) => error !== overdue) ?? notStored
       }
       const route = deps.cluster.cachedRoute(topic) ?? (await metadata.route(topic))
-      await checkTypes(topic, messages, context)
+      await checkTypes(deps, topic, messages, context)
       if (messages.some(({ type }) => type === 'TRANSACTION')) deps.clients.learnProducer(context, topic)
       const isPlain = ({ type, orderKey }: Outgoing): boolean =>
         (type === 'NORMAL' || type === 'FIFO' || type === 'LITE') && orderKey === first.orderKey
       // The broker stores a batch atomically, but only in one queue and without delays, transactions or priorities.
       if (messages.length === 1 || messages.every(isPlain)) {
-        return withEntries(await send(topic, route, messages, context))
+        return withEntries(await sender.send(topic, route, messages, context))
       }
       const entries = messages.map((message) =>
-        send(topic, route, [message], context).catch((error: unknown) => [
-          { status: statusOf(error), messageId: message.messageId },
-        ]),
+        sender
+          .send(topic, route, [message], context)
+          .catch((error: unknown) => [{ status: statusOf(error), messageId: message.messageId }]),
       )
       return withEntries((await Promise.all(entries)).flat())
     },
@@ -134,7 +134,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
     async RecallMessage(request, context) {
       const topic = topicOf(request.topic)
       const { recallHandle } = request
-      await checkTypes(topic, [{ type: 'DELAY' }], context)
+      await checkTypes(deps, topic, [{ type: 'DELAY' }], context)
       const origin = brokerOfHandle(recallHandle)
       const names = (await metadata.route(topic)).queueDatas.map((data) => data.brokerName)
       // If the group that issued the handle has been drained and removed, any other group of the topic accepts the
@@ -147,42 +147,60 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       return { status: OK, messageId: uniqueKey }
     },
   } satisfies Partial<MethodHandlers>
+}
 
-  function validate([first, ...rest]: readonly Message[]): [topic: string, messages: Messages] {
-    if (first === undefined) throw new StatusError('MESSAGE_CORRUPTED', 'no message to send')
-    const topic = topicOf(first.topic)
-    const nowMs = clock.nowMs()
-    let bytes = 0
-    const convert = (message: Message): Outgoing => {
-      if (message.topic?.name !== topic) throw new StatusError('MESSAGE_CORRUPTED', 'topic in message is not same')
-      const outgoing = toOutgoing(message, { topic, nowMs, options })
-      if (outgoing.properties.length * 3 > SENT_PROPERTIES_BYTES_MAX) checkPropertyBytes(outgoing.properties)
-      bytes += outgoing.body.length
-      if (bytes <= options.maxMessageSize) return outgoing
-      throw new StatusError(
-        'MESSAGE_BODY_TOO_LARGE',
-        `the bodies of a batch cannot exceed ${options.maxMessageSize} bytes; send smaller batches`,
-      )
-    }
-    return [topic, [convert(first), ...rest.map(convert)]]
-  }
-
-  /** RocketMQ DefaultTopicMessageTypeValidator. */
-  async function checkTypes(
-    topic: string,
-    messages: readonly { readonly type: MessageTypeName }[],
-    context: CallContext,
-  ) {
-    if (!options.grpcMessageTypeCheck || isRetryTopic(topic) || isDlqTopic(topic)) return
-    const conflict = (expected: string) => messages.find(({ type }) => expected !== type && expected !== 'MIXED')
-    if (conflict(await metadata.topicType({ topic, toSend: true }, context, 'cached')) === undefined) return
-    const expected = await metadata.topicType({ topic, toSend: true }, context, 'fresh')
-    const actual = conflict(expected)?.type
-    if (actual === undefined) return
-    throw proxyError(
-      'MESSAGE_PROPERTY_CONFLICT_WITH_TYPE',
-      `TopicMessageType validate failed, the expected type is ${expected}, but actual type is ${actual}`,
+function validate(
+  { clock, options }: ProduceDeps,
+  [first, ...rest]: readonly Message[],
+): [topic: string, messages: Messages] {
+  if (first === undefined) throw new StatusError('MESSAGE_CORRUPTED', 'no message to send')
+  const topic = topicOf(first.topic)
+  const nowMs = clock.nowMs()
+  let bytes = 0
+  const convert = (message: Message): Outgoing => {
+    if (message.topic?.name !== topic) throw new StatusError('MESSAGE_CORRUPTED', 'topic in message is not same')
+    const outgoing = toOutgoing(message, { topic, nowMs, options })
+    if (outgoing.properties.length * 3 > SENT_PROPERTIES_BYTES_MAX) checkPropertyBytes(outgoing.properties)
+    bytes += outgoing.body.length
+    if (bytes <= options.maxMessageSize) return outgoing
+    throw new StatusError(
+      'MESSAGE_BODY_TOO_LARGE',
+      `the bodies of a batch cannot exceed ${options.maxMessageSize} bytes; send smaller batches`,
     )
+  }
+  return [topic, [convert(first), ...rest.map(convert)]]
+}
+
+/** RocketMQ DefaultTopicMessageTypeValidator. */
+async function checkTypes(
+  { metadata, options }: ProduceDeps,
+  topic: string,
+  messages: readonly { readonly type: MessageTypeName }[],
+  context: CallContext,
+) {
+  if (!options.grpcMessageTypeCheck || isRetryTopic(topic) || isDlqTopic(topic)) return
+  const conflict = (expected: string) => messages.find(({ type }) => expected !== type && expected !== 'MIXED')
+  if (conflict(await metadata.topicType({ topic, toSend: true }, context, 'cached')) === undefined) return
+  const expected = await metadata.topicType({ topic, toSend: true }, context, 'fresh')
+  const actual = conflict(expected)?.type
+  if (actual === undefined) return
+  throw proxyError(
+    'MESSAGE_PROPERTY_CONFLICT_WITH_TYPE',
+    `TopicMessageType validate failed, the expected type is ${expected}, but actual type is ${actual}`,
+  )
+}
+
+class Sender {
+  readonly #deps: ProduceDeps
+  readonly #unknownOutcomes: UnknownOutcomes
+  readonly #selector: QueueSelector
+  /** By connection and message group: the latest send in progress. A retry of an earlier one would be out of order. */
+  readonly #latestSends = new Map<string, unknown>()
+
+  constructor(deps: ProduceDeps, unknownOutcomes: UnknownOutcomes) {
+    this.#deps = deps
+    this.#unknownOutcomes = unknownOutcomes
+    this.#selector = new QueueSelector(deps.clock)
   }
 
   /**
@@ -190,19 +208,15 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
    * to its owner and delays no send with a shorter deadline. Also retries a send that a draining group has refused: the
    * group starts to refuse sends a moment before the cached route shows it as read-only.
    */
-  async function send(
-    topic: string,
-    route: TopicRouteData,
-    messages: Messages,
-    context: CallContext,
-  ): Promise<Entry[]> {
+  async send(topic: string, route: TopicRouteData, messages: Messages, context: CallContext): Promise<Entry[]> {
+    const { clock, metadata } = this.#deps
     const { call, session } = context
     const { orderKey } = messages[0]
     const key = orderKey === '' ? undefined : `${session.remoteAddress} ${topic} ${orderKey}`
-    if (key !== undefined) latestSends.set(key, messages)
-    const isOvertaken = (): boolean => key !== undefined && latestSends.get(key) !== messages
+    if (key !== undefined) this.#latestSends.set(key, messages)
+    const isOvertaken = (): boolean => key !== undefined && this.#latestSends.get(key) !== messages
     try {
-      for (let attempt = 0, sending = sendOnce(topic, route, messages, context); ; attempt++) {
+      for (let attempt = 0, sending = this.#sendOnce(topic, route, messages, context); ; attempt++) {
         try {
           return await sending
         } catch (error) {
@@ -216,28 +230,23 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
           sending = call.inTimeSlice(() =>
             call.closed || (!isDraining && isOvertaken())
               ? Promise.reject(busy(errorMessage(error)))
-              : sendOnce(topic, current, messages, context),
+              : this.#sendOnce(topic, current, messages, context),
           )
         }
       }
     } finally {
-      if (key !== undefined && !isOvertaken()) latestSends.delete(key)
+      if (key !== undefined && !isOvertaken()) this.#latestSends.delete(key)
     }
   }
 
-  async function sendOnce(
-    topic: string,
-    route: TopicRouteData,
-    messages: Messages,
-    context: CallContext,
-  ): Promise<Entry[]> {
+  async #sendOnce(topic: string, route: TopicRouteData, messages: Messages, context: CallContext): Promise<Entry[]> {
     const [first] = messages
-    const { brokerName, queueId } = selectQueue(route, first)
+    const { brokerName, queueId } = this.#selector.select(route, first)
     const isBatch = messages.length > 1
     const { principal, session, deadlineMs, arrival, protocolRequest, exchange } = context
     const isUnordered = first.orderKey === ''
     const sending = { principal, session, deadlineMs, arrival, protocolRequest, exchange, isUnordered }
-    const result = await callBroker(deps, [brokerName, produceOperations.send], sending, {
+    const result = await callBroker(this.#deps, [brokerName, produceOperations.send], sending, {
       topic,
       queueId,
       isBatch,
@@ -248,9 +257,9 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       producerGroup: topic,
     }).catch((error: unknown) => {
       if (['BROKER_NOT_LEADER', 'BROKER_DISK_FULL', 'BROKER_DRAINING'].includes(errorCode(error) ?? '')) {
-        avoidedUntilMs.set(brokerName, clock.monotonicMs() + AVOID_MS)
+        this.#selector.avoid(brokerName)
       }
-      throw unknownOutcomes.errorFor(topic, first.properties, toError(error), ownerOf(context))
+      throw this.#unknownOutcomes.errorFor(topic, first.properties, toError(error), ownerOf(context))
     })
     const { queueOffset, recallHandle } = result
     const transactionId =
@@ -271,20 +280,32 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       }
     })
   }
+}
+
+class QueueSelector {
+  readonly #clock: Clock
+  readonly #writeQueues = new WeakMap<TopicRouteData, readonly Queue[]>()
+  readonly #avoidedUntilMs = new Map<string, number>()
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  avoid(brokerName: string): void {
+    this.#avoidedUntilMs.set(brokerName, this.#clock.monotonicMs() + AVOID_MS)
+  }
 
   /**
    * A message group or lite topic has the same queue as in RocketMQ's proxy. Other messages are spread by their id, so
    * that an SDK's retry reaches the group that can recognize it as a duplicate.
    */
-  function selectQueue(route: TopicRouteData, { orderKey, identity }: Outgoing): Queue {
-    let queues = writeQueues.get(route)
-    if (queues === undefined) {
-      queues = writableQueues(route)
-      writeQueues.set(route, queues)
-    }
-    if (orderKey === '' && avoidedUntilMs.size > 0) {
-      for (const [name, untilMs] of avoidedUntilMs) if (untilMs <= clock.monotonicMs()) avoidedUntilMs.delete(name)
-      const available = queues.filter(({ brokerName }) => !avoidedUntilMs.has(brokerName))
+  select(route: TopicRouteData, { orderKey, identity }: Outgoing): Queue {
+    let queues = this.#writeQueues.getOrInsertComputed(route, writableQueues)
+    if (orderKey === '' && this.#avoidedUntilMs.size > 0) {
+      for (const [name, untilMs] of this.#avoidedUntilMs) {
+        if (untilMs <= this.#clock.monotonicMs()) this.#avoidedUntilMs.delete(name)
+      }
+      const available = queues.filter(({ brokerName }) => !this.#avoidedUntilMs.has(brokerName))
       if (available.length > 0) queues = available
     }
     const at =

@@ -74,10 +74,8 @@ const NO_MESSAGES = { code: Code.MESSAGE_NOT_FOUND, message: 'no new message' }
 const NO_MATCHES = { code: Code.MESSAGE_NOT_FOUND, message: 'no match message' }
 
 export function receiveHandlers(deps: ReceiveDeps) {
-  const { metadata, renewals, recipients, clock, options } = deps
-  const arrivals = new Arrivals(clock)
-  const responseRoom = new ResponseRoom(options.grpcMaxBufferBytes)
-  let turn = 0
+  const validate = validator(deps)
+  const poll = poller(deps)
 
   return {
     async ReceiveMessage(request, context) {
@@ -95,18 +93,24 @@ export function receiveHandlers(deps: ReceiveDeps) {
           context.call.end('DEADLINE_EXCEEDED', 'the gateway is stopping; repeat the request')
         }
         if (popped === undefined || popped.length === 0) break
-        responses = await deliver(receive, popped)
+        responses = await deliver(deps, receive, popped)
         emptyStatus = NO_MATCHES
         if (ordered || context.call.closed) break
       }
       const status = responses.length === 0 ? emptyStatus : OK
-      return [{ status }, ...responses, { deliveryTimestamp: fromMs(clock.nowMs()) }]
+      return [{ status }, ...responses, { deliveryTimestamp: fromMs(deps.clock.nowMs()) }]
     },
   } satisfies Partial<MethodHandlers>
+}
+
+function validator(deps: ReceiveDeps) {
+  const { metadata, recipients, clock, options } = deps
+  let turn = 0
+  return validate
 
   /** Checks the request against its group's settings, and translates it into a pop. */
   async function validate(request: Requests['ReceiveMessage'], context: CallContext): Promise<Receive> {
-    const untilMs = clock.monotonicMs() + pollingMs(request, context)
+    const untilMs = clock.monotonicMs() + pollingMs(deps, request, context)
     const topic = topicOf(request.messageQueue?.topic)
     const group = groupOf(request.group)
     const client = request.autoRenew ? deps.clients.touch(context) : undefined
@@ -157,7 +161,7 @@ export function receiveHandlers(deps: ReceiveDeps) {
       decompresses: true,
     }
     // A push consumer has a receive in each group. A simple consumer has one in all, whichever group it names.
-    const brokerNames = client === undefined ? await readableGroups(topic) : []
+    const brokerNames = client === undefined ? await readableGroups(metadata, topic) : []
     const subscriber = isLite && !isWildcard(settings) ? context.clientId : ''
     const subscription = `${topic} ${group} ${ordered} ${subscriber}`
     // No watch reports the messages of an earlier attempt, and a receive that does not wait cannot wait for a watch.
@@ -166,6 +170,49 @@ export function receiveHandlers(deps: ReceiveDeps) {
     const { retryMaxTimes } = settings
     return { context, client, pop, isLite, brokerName, search, untilMs, matches, retryMaxTimes }
   }
+
+  /** The group that the client named, or else each readable group in turn. */
+  async function selectBroker(topic: string, named: string | undefined): Promise<string> {
+    const route = await metadata.route(topic)
+    const readable = route.queueDatas.filter((data) => readCount(data) > 0)
+    // Every group has a static topic, but a poll in one that has none of its queues would wait in vain.
+    const homes = staticRouteOf(route)?.homes
+    const useful = readable.filter(({ brokerName }) => homes?.includes(brokerName) !== false)
+    const selected = readable.find(({ brokerName }) => brokerName === named) ?? useful[turn++ % useful.length]
+    if (selected === undefined) throw proxyError('FORBIDDEN', 'no readable queue')
+    return selected.brokerName
+  }
+}
+
+/** How long the request may wait for messages. Throws if its deadline leaves too little time to poll. */
+function pollingMs(
+  { clients, clock, options }: ReceiveDeps,
+  { longPollingTimeout }: Requests['ReceiveMessage'],
+  context: CallContext,
+): number {
+  const { remainingMs } = context.call
+  const minMs = options.grpcClientConsumerMinLongPollingTimeoutMillis
+  if (remainingMs < minMs) {
+    const code = header(context.call, 'x-mq-client-version') < '5.0.3' ? 'BAD_REQUEST' : 'ILLEGAL_POLLING_TIME'
+    throw new StatusError(code, 'The deadline time remaining is not enough for polling, please check network condition')
+  }
+  const requestedMs = longPollingTimeout
+    ? toMs(longPollingTimeout)
+    : remainingMs - (clients.find(context)?.registration?.requestTimeoutMs ?? REQUEST_TIMEOUT_MS) / 2
+  const allowedMs = Math.min(Math.max(requestedMs, minMs), options.grpcClientConsumerMaxLongPollingTimeoutMillis)
+  return Math.min(allowedMs, context.deadlineMs - clock.monotonicMs() - 2 * RETRY_MS)
+}
+
+async function readableGroups(metadata: Metadata, topic: string): Promise<string[]> {
+  const { queueDatas } = await metadata.route(topic)
+  return queueDatas.filter((data) => readCount(data) > 0).map(({ brokerName }) => brokerName)
+}
+
+function poller(deps: ReceiveDeps) {
+  const { clock, options } = deps
+  const arrivals = new Arrivals(clock)
+  const responseRoom = new ResponseRoom(options.grpcMaxBufferBytes)
+  return poll
 
   /** Waits for messages. Resolves with undefined if the call is cancelled or the gateway stops. */
   function poll(receive: Receive): Promise<Popped[] | undefined> {
@@ -186,7 +233,7 @@ export function receiveHandlers(deps: ReceiveDeps) {
     return longPoll(
       context,
       (polling) => (search === undefined ? popUntil(receive, polling) : inAnyGroup(polling, search)),
-      (popped) => releaseAll(context, popped),
+      (popped) => releaseAll(deps, context, popped),
     )
   }
 
@@ -236,91 +283,6 @@ export function receiveHandlers(deps: ReceiveDeps) {
   }
 
   /**
-   * Returns a response for each message that the consumer is to receive. The other messages are acknowledged if their
-   * tag does not match, and dead-lettered if they have no retry left or a body that cannot be decompressed.
-   */
-  async function deliver(receive: Receive, popped: readonly Popped[]): Promise<object[]> {
-    const { context, client, pop } = receive
-    const { topic, group, holder } = pop
-    const responses: object[] = []
-    const renewed: string[] = []
-    if (holder !== undefined) {
-      const isSettled = (): boolean => renewed.length > 0 && !renewed.some((key) => renewals.has(key))
-      // Messages that the consumer may not have must reappear, but not before their invisible time has passed.
-      void recipients
-        .follow(context, homeOf(deps, receive.brokerName, pop), holder, isSettled)
-        .then((hasArrived) => hasArrived || renewed.forEach((key) => renewals.delete(key)))
-    }
-    const converting = responseBodies(
-      popped.map(({ stored }) => stored),
-      converterOf(deps, context),
-      needsGzip(context.call),
-    )
-    const bodies =
-      converting instanceof Promise ? await converting.then((done) => (context.call.closed ? [] : done)) : converting
-    // Messages remain only if the call has ended meanwhile.
-    releaseAll(context, popped.slice(bodies.length))
-    for (const [at, message] of popped.entries()) {
-      const { stored, handle, deliveries } = message
-      const body = bodies[at]
-      if (body === undefined) break
-      const properties = decodeProperties(stored.properties)
-      // The reader of dead letters gets such a body as it is stored, because it has nowhere else to go.
-      const isUnreadable = body.compression !== undefined && !isDlqTopic(topic)
-      // If the acknowledgement or the dead-lettering fails, the message reappears and is handled here again.
-      if (!receive.matches(properties)) ack(deps, background(context), message).catch(statusOf)
-      else if (deliveries > receive.retryMaxTimes || isUnreadable) {
-        deadLetter(deps, background(context), message, properties.get(PropertyName.UNIQ_KEY)).catch(statusOf)
-      } else {
-        const receiptHandle = encodeReceipt(handle)
-        context.exchange?.delivers({ isLite: receive.isLite, ...pop }, [{ ...stored, ...ackRequest(message) }])
-        if (client !== undefined) renewed.push(renewals.add(context, client, { topic, group, handle }, receiptHandle))
-        responses.push({ message: toMessage(stored, properties, { topic, receiptHandle, deliveries }, body) })
-      }
-    }
-    return responses
-  }
-
-  function releaseAll(context: CallContext, popped: readonly Popped[]): void {
-    for (const message of popped) release(deps, background(context), message, true)
-  }
-
-  /** How long the request may wait for messages. Throws if its deadline leaves too little time to poll. */
-  function pollingMs({ longPollingTimeout }: Requests['ReceiveMessage'], context: CallContext): number {
-    const { remainingMs } = context.call
-    const minMs = options.grpcClientConsumerMinLongPollingTimeoutMillis
-    if (remainingMs < minMs) {
-      const code = header(context.call, 'x-mq-client-version') < '5.0.3' ? 'BAD_REQUEST' : 'ILLEGAL_POLLING_TIME'
-      throw new StatusError(
-        code,
-        'The deadline time remaining is not enough for polling, please check network condition',
-      )
-    }
-    const requestedMs = longPollingTimeout
-      ? toMs(longPollingTimeout)
-      : remainingMs - (deps.clients.find(context)?.registration?.requestTimeoutMs ?? REQUEST_TIMEOUT_MS) / 2
-    const allowedMs = Math.min(Math.max(requestedMs, minMs), options.grpcClientConsumerMaxLongPollingTimeoutMillis)
-    return Math.min(allowedMs, context.deadlineMs - clock.monotonicMs() - 2 * RETRY_MS)
-  }
-
-  /** The group that the client named, or else each readable group in turn. */
-  async function selectBroker(topic: string, named: string | undefined): Promise<string> {
-    const route = await metadata.route(topic)
-    const readable = route.queueDatas.filter((data) => readCount(data) > 0)
-    // Every group has a static topic, but a poll in one that has none of its queues would wait in vain.
-    const homes = staticRouteOf(route)?.homes
-    const useful = readable.filter(({ brokerName }) => homes?.includes(brokerName) !== false)
-    const selected = readable.find(({ brokerName }) => brokerName === named) ?? useful[turn++ % useful.length]
-    if (selected === undefined) throw proxyError('FORBIDDEN', 'no readable queue')
-    return selected.brokerName
-  }
-
-  async function readableGroups(topic: string): Promise<string[]> {
-    const { queueDatas } = await metadata.route(topic)
-    return queueDatas.filter((data) => readCount(data) > 0).map(({ brokerName }) => brokerName)
-  }
-
-  /**
    * A forwarded poll returns early, and a change of leader ends it, so it is repeated. An ordered one is repeated only
    * here, once its consumer has answered a ping. That consumer may have moved to another gateway while this one was cut
    * off, and messages that are popped for its dead connection would block their queue.
@@ -342,6 +304,57 @@ export function receiveHandlers(deps: ReceiveDeps) {
       if (pop.ordered === true && (!(await receive.context.call.connection.ping()) || isOver())) return []
     }
   }
+}
+
+/**
+ * Returns a response for each message that the consumer is to receive. The other messages are acknowledged if their
+ * tag does not match, and dead-lettered if they have no retry left or a body that cannot be decompressed.
+ */
+async function deliver(deps: ReceiveDeps, receive: Receive, popped: readonly Popped[]): Promise<object[]> {
+  const { renewals, recipients } = deps
+  const { context, client, pop } = receive
+  const { topic, group, holder } = pop
+  const responses: object[] = []
+  const renewed: string[] = []
+  if (holder !== undefined) {
+    const isSettled = (): boolean => renewed.length > 0 && !renewed.some((key) => renewals.has(key))
+    // Messages that the consumer may not have must reappear, but not before their invisible time has passed.
+    void recipients
+      .follow(context, homeOf(deps, receive.brokerName, pop), holder, isSettled)
+      .then((hasArrived) => hasArrived || renewed.forEach((key) => renewals.delete(key)))
+  }
+  const converting = responseBodies(
+    popped.map(({ stored }) => stored),
+    converterOf(deps, context),
+    needsGzip(context.call),
+  )
+  const bodies =
+    converting instanceof Promise ? await converting.then((done) => (context.call.closed ? [] : done)) : converting
+  // Messages remain only if the call has ended meanwhile.
+  releaseAll(deps, context, popped.slice(bodies.length))
+  for (const [at, message] of popped.entries()) {
+    const { stored, handle, deliveries } = message
+    const body = bodies[at]
+    if (body === undefined) break
+    const properties = decodeProperties(stored.properties)
+    // The reader of dead letters gets such a body as it is stored, because it has nowhere else to go.
+    const isUnreadable = body.compression !== undefined && !isDlqTopic(topic)
+    // If the acknowledgement or the dead-lettering fails, the message reappears and is handled here again.
+    if (!receive.matches(properties)) ack(deps, background(context), message).catch(statusOf)
+    else if (deliveries > receive.retryMaxTimes || isUnreadable) {
+      deadLetter(deps, background(context), message, properties.get(PropertyName.UNIQ_KEY)).catch(statusOf)
+    } else {
+      const receiptHandle = encodeReceipt(handle)
+      context.exchange?.delivers({ isLite: receive.isLite, ...pop }, [{ ...stored, ...ackRequest(message) }])
+      if (client !== undefined) renewed.push(renewals.add(context, client, { topic, group, handle }, receiptHandle))
+      responses.push({ message: toMessage(stored, properties, { topic, receiptHandle, deliveries }, body) })
+    }
+  }
+  return responses
+}
+
+function releaseAll(deps: ReceiveDeps, context: CallContext, popped: readonly Popped[]): void {
+  for (const message of popped) release(deps, background(context), message, true)
 }
 
 /** Replaces the room of a receive. The last one is released when the response has been sent. */

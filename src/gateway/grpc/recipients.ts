@@ -49,12 +49,11 @@ export class Recipients {
 
   /** Returns the recipient for one receive. The client is reported to these groups while it is connected. */
   add({ clientId, principal }: CallContext, client: Consumer, brokerNames: readonly string[]): PopRecipient {
-    const consumer = this.#consumers.get(client) ?? {
+    const consumer = this.#consumers.getOrInsertComputed(client, () => ({
       // Every gateway derives the same id, so a consumer keeps its messages by reconnecting to another.
       id: hash('sha256', JSON.stringify([clientId, principal.username]), 'base64').slice(0, 22),
       brokerNames: new Set<string>(),
-    }
-    this.#consumers.set(client, consumer)
+    }))
     for (const name of brokerNames) consumer.brokerNames.add(name)
     return { consumer: consumer.id, response: randomUUID() }
   }
@@ -95,11 +94,7 @@ export class Recipients {
   #reportAll(): void {
     const nowMs = this.#deps.clock.monotonicMs()
     const reports = new Map<string, { readonly alive: string[]; readonly received: Response[] }>()
-    const reportTo = (brokerName: string) => {
-      const report = reports.get(brokerName) ?? { alive: [], received: [] }
-      reports.set(brokerName, report)
-      return report
-    }
+    const reportTo = (brokerName: string) => reports.getOrInsert(brokerName, { alive: [], received: [] })
     for (const [client, { id, brokerNames }] of this.#consumers) {
       if (client.closed) this.#consumers.delete(client)
       else if (client.isConnected) for (const name of brokerNames) reportTo(name).alive.push(id)

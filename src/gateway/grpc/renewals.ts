@@ -224,10 +224,9 @@ function isFirst(seen: Map<ClientSession, Set<string>>, { context, message: { to
   const queue = handle.receipt.ordered
     ? `${handle.brokerName} ${handle.liteTopic ?? handle.queueId} ${handle.retry}`
     : ''
-  const sequences = seen.get(context.session) ?? new Set()
+  const sequences = seen.getOrInsertComputed(context.session, () => new Set())
   const { size } = sequences
-  seen.set(context.session, sequences.add(`${topic} ${queue}`))
-  return sequences.size > size
+  return sequences.add(`${topic} ${queue}`).size > size
 }
 
 type Subscription = Pick<InFlight, 'topic' | 'group'>

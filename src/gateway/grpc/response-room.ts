@@ -69,7 +69,7 @@ export class ResponseRoom {
   reserve(owner: string, bytes: number, session: Pick<ClientSession, 'onClose'>): Promise<Room | undefined> {
     return new Promise((resolve) => {
       const waiter = { bytes, admit: resolve }
-      this.#waiters.set(owner, (this.#waiters.get(owner) ?? new Set()).add(waiter))
+      this.#waiters.getOrInsertComputed(owner, () => new Set()).add(waiter)
       session.onClose(() => {
         this.#remove(owner, waiter)
         resolve(undefined)

@@ -132,7 +132,7 @@ class Connection extends Session {
       },
     })
     if (inbound.arrivals !== undefined) inbound.arrivals.roundTrip = () => this.ping()
-    inbound.isBusy = () => [...this.calls].some(({ isHandling }) => isHandling)
+    inbound.isBusy = () => this.calls.values().some(({ isHandling }) => isHandling)
   }
 
   /**

@@ -224,12 +224,7 @@ export class AccessCheck {
   }
 
   #keyOf(user: User): SigningKey {
-    let key = this.#keys.get(user)
-    if (key === undefined) {
-      key = new SigningKey(user.password)
-      this.#keys.set(user, key)
-    }
-    return key
+    return this.#keys.getOrInsertComputed(user, () => new SigningKey(user.password))
   }
 }
 

@@ -186,11 +186,9 @@ export class ClusterClient implements ClusterApi {
     session: ClientSession,
     protocolRequest?: ProtocolRequest,
   ): Promise<Principal> {
-    let verifications = this.#verifications.get(session)
-    if (verifications === undefined) {
-      verifications = lruCache<string, Verification>(VERIFICATIONS_PER_SESSION)
-      this.#verifications.set(session, verifications)
-    }
+    const verifications = this.#verifications.getOrInsertComputed(session, () =>
+      lruCache<string, Verification>(VERIFICATIONS_PER_SESSION),
+    )
     const key = `${protocolRequest?.code} ${credentials?.username} ${credentials?.signature}`
     const known = verifications.get(key)
     const nowMs = this.#deps.clock.monotonicMs()

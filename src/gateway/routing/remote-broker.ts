@@ -122,16 +122,16 @@ export class RemoteBroker implements BrokerApi {
 
   /** Whether any member has accepted this proxy. */
   get isConnected(): boolean {
-    return [...this.#members.values()].some(({ link }) => link.status !== undefined)
+    return this.#members.values().some(({ link }) => link.status !== undefined)
   }
 
   /** Why a member has refused this proxy, if one has. */
   get refusal(): string | undefined {
-    return [...this.#members.values()].find(({ link }) => link.refusal !== undefined)?.link.refusal
+    return this.#members.values().find(({ link }) => link.refusal !== undefined)?.link.refusal
   }
 
   get isForeign(): boolean {
-    return !this.isConnected && [...this.#members.values()].some(({ link }) => link.isForeign)
+    return !this.isConnected && this.#members.values().some(({ link }) => link.isForeign)
   }
 
   /** Connects to the addresses that the name servers list, and gives up those that are neither listed nor reachable. */

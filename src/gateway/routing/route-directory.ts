@@ -115,7 +115,7 @@ export class RouteDirectory {
   }
 
   get #hasLeader(): boolean {
-    return [...this.#groups.values()].some(({ brokerAddrs }) => brokerAddrs.has(0))
+    return this.#groups.values().some(({ brokerAddrs }) => brokerAddrs.has(0))
   }
 
   async #query(topic: string): Promise<TopicRouteData | undefined> {
