@@ -5,10 +5,10 @@ import type { Foundation } from '../../foundation/foundation.ts'
 import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
 import { LiteAttribute } from '../../../domain/topic-flags.ts'
 import { liteKeyError, liteQueueName } from '../../../message/logical-queues.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { chargedTo } from '../../foundation/common/ports.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 import { type Binding, checkedGroup, checkedParent, isWildcard, subscriptionRulesOf } from './groups.ts'
 import type { LiteKeys } from './keys.ts'
 import type { liteOperations, LiteStart } from './operations.ts'
@@ -28,15 +28,15 @@ export interface LiteClientsDeps extends Foundation, LeaseWatcherDeps {
 const CHECK_PERIOD_MS = 1_000
 const EXPIRED_PER_CHECK = 1_000
 
-export class LiteClients implements Lifecycle {
-  readonly #deps: LiteClientsDeps
+export class LiteClients {
+  readonly #deps: InTerm<LiteClientsDeps>
   readonly #liveness: LeaseWatcher<Subscriber>
   /** The lost subscriptions that this leader has reported to each client. */
   readonly #notified = new WeakMap<Subscriber, Set<string>>()
 
-  constructor(deps: LiteClientsDeps) {
+  constructor(deps: InTerm<LiteClientsDeps>) {
     this.#deps = deps
-    const task = deps.tasks.define({ name: 'lite-subscription-expiry', isLeaderOnly: true })
+    const task = deps.tasks.define({ name: 'lite-subscription-expiry' })
     this.#liveness = new LeaseWatcher(deps, {
       name: 'liteSubscriber',
       idOf: ({ id }) => id,
@@ -54,15 +54,8 @@ export class LiteClients implements Lifecycle {
         }
       },
     })
-  }
-
-  roleChanged(): void {
-    if (this.#deps.leadership.isReady) this.#liveness.start()
-    else this.#liveness.stop()
-  }
-
-  close(): void {
-    this.#liveness.stop()
+    this.#liveness.start()
+    deps.term.onEnd(() => this.#liveness.stop())
   }
 
   heardFrom(id: string): void {

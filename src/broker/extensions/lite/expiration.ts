@@ -7,8 +7,8 @@ import { collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { liteQueueName, parseLiteQueueName } from '../../../message/logical-queues.ts'
 import { recordQueueId, recordQueueOffset } from '../../../message/record.ts'
 import type { MessageStore } from '../../../store/index.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { isLiteTopic } from '../../foundation/metadata/topics.ts'
+import type { Leading } from '../../foundation/tasks/terms.ts'
 import { type Binding, boundTopicOf, expirationMinutesOf, isWildcard } from './groups.ts'
 import { liteChanges, liteCommands, prefixOf } from './keys.ts'
 import type { LiteProgress, LiteProgressDeps } from './progress.ts'
@@ -37,32 +37,32 @@ export async function boundGroups({
   return byTopic
 }
 
-export class Expiration implements Lifecycle {
-  /** By parent topic: the idle lite topics that the last check has kept. */
-  overdue: ReadonlyMap<string, number> = new Map()
+interface Check {
+  endMs: number
+  /** By parent topic: the idle lite topics that it has kept. */
+  overdue: ReadonlyMap<string, number>
+}
+
+export class Expiration {
+  readonly lastCheck: Leading<Check>
   /** The lite topics that this node has removed. */
   expired = 0
   readonly #deps: ExpirationDeps
-  #checkedMs = -Infinity
 
   constructor(deps: ExpirationDeps) {
     this.#deps = deps
     const { tasks, clock, options } = deps
-    const isDue = (): boolean => clock.monotonicMs() - this.#checkedMs >= options.liteTtlCheckInterval
-    tasks.every({ name: 'lite-expiration', periodMs: PERIOD_MS, isLeaderOnly: true, isDue }, () =>
-      this.#check().finally(() => {
-        this.#checkedMs = clock.monotonicMs()
-      }),
-    )
+    this.lastCheck = deps.terms.local((): Check => ({ endMs: -Infinity, overdue: new Map() }))
+    const isDue = (): boolean => clock.monotonicMs() - this.lastCheck.require().endMs >= options.liteTtlCheckInterval
+    tasks.every({ name: 'lite-expiration', periodMs: PERIOD_MS, isLeaderOnly: true, isDue }, () => {
+      const last = this.lastCheck.require()
+      return this.#check(last).finally(() => {
+        last.endMs = clock.monotonicMs()
+      })
+    })
   }
 
-  roleChanged(): void {
-    if (this.#deps.leadership.isReady) return
-    this.overdue = new Map()
-    this.#checkedMs = -Infinity
-  }
-
-  async #check(): Promise<void> {
+  async #check(last: Check): Promise<void> {
     const { topics, liteProgress, options, clock, log } = this.#deps
     const parents = await collectPaced(clock, topics.all(), (topic) => (isLiteTopic(topic) ? topic : undefined))
     const bound = parents.length === 0 ? undefined : await boundGroups(this.#deps)
@@ -77,14 +77,14 @@ export class Expiration implements Lifecycle {
       const idleSinceMs = clock.nowMs() - Math.max(minutes * 60_000, options.minLiteTTl)
       const { count, example } = await this.#expire(topic, bound?.get(topic) ?? [], idleSinceMs)
       overdue.set(topic, count)
-      if (count > (this.overdue.get(topic) ?? 0)) {
+      if (count > (last.overdue.get(topic) ?? 0)) {
         log.warn(
           { topic, liteTopics: count, example },
           'idle lite topics do not expire, because they have unconsumed messages',
         )
       }
     }
-    this.overdue = overdue
+    last.overdue = overdue
   }
 
   /**

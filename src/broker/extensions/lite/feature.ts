@@ -8,6 +8,7 @@ import { PopProposer } from '../../messaging/pop/pop-proposer.ts'
 import { newVisibility } from '../../messaging/pop/invisibility.ts'
 import { type Keeper, keeperOf } from '../../messaging/pop/recipients.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
+import { whileLeading } from '../../foundation/tasks/terms.ts'
 import { LiteClients, type LiteClientsDeps } from './clients.ts'
 import { LiteCursors } from './cursors.ts'
 import { Expiration, type ExpirationDeps } from './expiration.ts'
@@ -31,7 +32,10 @@ export interface LiteTableDeps extends TableDeps {
 
 type LiteDeps = KeyHomesDeps &
   KeyPlacementDeps &
-  Omit<LitePopsDeps & LiteClientsDeps & LiteProgressDeps & ExpirationDeps, 'liteProposer' | 'liteProgress'> & {
+  Omit<
+    LitePopsDeps & LiteClientsDeps & LiteProgressDeps & ExpirationDeps,
+    'liteProposer' | 'liteProgress' | 'liteTotals'
+  > & {
     readonly writeGuards: WriteGuards
     /** Each confirms and renews one kind of ordered pop when a gateway reports its live consumers (`recipients.ts`). */
     readonly popKeepers: Keeper[]
@@ -88,14 +92,24 @@ export const liteFeature = defineFeature({
         },
       }),
     )
-    const litePops = listen(new LitePops(deps))
-    const liteClients = listen(new LiteClients(deps))
-    const liteExpiration = listen(new Expiration({ ...deps, liteProgress }))
+    const liteTotals = { deadLetters: 0 }
+    const litePops = whileLeading({ ...deps, liteTotals }, LitePops)
+    const liteClients = whileLeading(deps, LiteClients)
+    const liteExpiration = new Expiration({ ...deps, liteProgress })
     // All messages of a key must be in one broker group, its home, or they would have no order.
     const liteKeyHomes = listen(new KeyHomes(deps, liteExpiration))
     deps.writeGuards.add(liteKeyHomes)
     const liteKeyPlacement = new KeyPlacement(deps, liteKeyHomes)
-    return { liteProposer, liteProgress, litePops, liteClients, liteExpiration, liteKeyHomes, liteKeyPlacement }
+    return {
+      liteProposer,
+      liteProgress,
+      litePops,
+      liteTotals,
+      liteClients,
+      liteExpiration,
+      liteKeyHomes,
+      liteKeyPlacement,
+    }
   },
   handlers: (deps: LiteHandlersDeps & LiteReportsDeps & KeyRoutingDeps) => ({
     ...liteHandlers(deps),
@@ -126,7 +140,7 @@ export const liteFeature = defineFeature({
       type: 'gauge',
       help: 'On the leader: the lite topics of a `topic` that an active `consumer_group` has in flight, retries, or has scanned and not yet consumed',
       samples: ({ litePops, liteKeys }) =>
-        Array.from(litePops.dispatchers, ({ topic, group }) => ({
+        Array.from(litePops.current?.dispatchers ?? [], ({ topic, group }) => ({
           labels: { topic, consumer_group: group },
           value: liteKeys.countOf(group),
         })),
@@ -136,7 +150,7 @@ export const liteFeature = defineFeature({
       type: 'gauge',
       help: 'On the leader: 1 while a wildcard `consumer_group` cannot take on further keys of a `topic`, because a budget is full or a read fails',
       samples: ({ litePops }) =>
-        [...litePops.dispatchers].flatMap(({ topic, group, isWildcard, scanError }) =>
+        [...(litePops.current?.dispatchers ?? [])].flatMap(({ topic, group, isWildcard, scanError }) =>
           isWildcard ? { labels: { topic, consumer_group: group }, value: Number(scanError !== undefined) } : [],
         ),
     },
@@ -150,7 +164,7 @@ export const liteFeature = defineFeature({
       name: 'raftmq_lite_dead_letters_total',
       type: 'counter',
       help: 'Messages of lite topics that this node has moved to dead-letter topics',
-      samples: ({ litePops }) => [{ value: litePops.deadLetters }],
+      samples: ({ liteTotals }) => [{ value: liteTotals.deadLetters }],
     },
     {
       name: 'raftmq_lite_expired_total',
@@ -163,7 +177,7 @@ export const liteFeature = defineFeature({
       type: 'gauge',
       help: 'On the leader: the lite topics of a `topic` that are idle beyond lite.topic.expiration, and are kept because they have unconsumed messages',
       samples: ({ liteExpiration }) =>
-        Array.from(liteExpiration.overdue, ([topic, value]) => ({ labels: { topic }, value })),
+        Array.from(liteExpiration.lastCheck.current?.overdue ?? [], ([topic, value]) => ({ labels: { topic }, value })),
     },
   ],
 })

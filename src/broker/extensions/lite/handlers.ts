@@ -16,6 +16,7 @@ import { LatestAttempts } from '../../messaging/pop/attempts.ts'
 import { remainingMsOf } from '../../messaging/pop/flight.ts'
 import { newVisibility } from '../../messaging/pop/invisibility.ts'
 import type { PopProposer } from '../../messaging/pop/pop-proposer.ts'
+import type { Leading } from '../../foundation/tasks/terms.ts'
 import type { LiteClients } from './clients.ts'
 import type { Dispatcher } from './dispatcher.ts'
 import { checkedGroup, checkedParent, isWildcard } from './groups.ts'
@@ -27,8 +28,8 @@ import { subscriberId } from './subscriptions.ts'
 
 export interface LiteHandlersDeps extends Foundation {
   readonly liteKeys: LiteKeys
-  readonly litePops: LitePops
-  readonly liteClients: LiteClients
+  readonly litePops: Leading<LitePops>
+  readonly liteClients: Leading<LiteClients>
   readonly liteProgress: LiteProgress
   readonly liteProposer: PopProposer
   readonly polls: LongPolls
@@ -104,7 +105,7 @@ export function liteHandlers(deps: LiteHandlersDeps) {
   const attempts = new LatestAttempts()
 
   return {
-    syncLiteSubscription: (request, context) => liteClients.sync(request, ownerOf(context)),
+    syncLiteSubscription: (request, context) => liteClients.require().sync(request, ownerOf(context)),
 
     popLite(request, context, done) {
       const { maxCount, maxPerKey = 1, invisibleMs, waitMs = 0 } = request
@@ -147,12 +148,9 @@ export function liteHandlers(deps: LiteHandlersDeps) {
     },
 
     async deadLetterLite(request, context) {
-      await litePops.bury(
-        prefixOf(request) + request.liteTopic,
-        request.queueOffset,
-        request.popTimeMs,
-        ownerOf(context),
-      )
+      await litePops
+        .require()
+        .bury(prefixOf(request) + request.liteTopic, request.queueOffset, request.popTimeMs, ownerOf(context))
       consumed(deps, request.topic)
     },
   } satisfies Partial<LiteHandlers>
@@ -181,11 +179,11 @@ function popAttempts(deps: LiteHandlersDeps) {
     const attemptId =
       request.attemptId !== undefined && request.attemptId.length <= ATTEMPT_ID_LENGTH_MAX ? request.attemptId : ''
     for (let round = 0; ; round++) {
-      if (!deps.leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'this node stepped down')
+      const pops = litePops.require()
       checkedParent(deps.topics, topic)
       const { config } = checkedGroup(deps.groups, group, topic)
       checkPopAccess(deps, { topic, group, queueId: -1 })
-      const dispatcher = litePops.dispatcherOf(request, config)
+      const dispatcher = pops.dispatcherOf(request, config)
       const arrived = dispatcher.expect(id)
       await dispatcher.loaded
       arrived()
@@ -197,7 +195,7 @@ function popAttempts(deps: LiteHandlersDeps) {
         // Unlike an empty result, this ends the receive in its gateway.
         return completeEmpty(pop, 'tooManyWaiters', [])
       }
-      liteClients.heardFrom(id)
+      liteClients.require().heardFrom(id)
       consumed(deps, topic)
       // The client may receive the response to only one of two requests with the same attempt id. The second therefore
       // waits for the first, and returns the same messages.
@@ -206,7 +204,7 @@ function popAttempts(deps: LiteHandlersDeps) {
         await taking.get(name)
         continue
       }
-      const repeated = pop.mayRepeat ? litePops.repeat(request, attemptId, holder) : undefined
+      const repeated = pop.mayRepeat ? pops.repeat(request, attemptId, holder) : undefined
       // A pop with a recipient looks for an earlier attempt only once. Its long poll can outlive its gateway, and must
       // not later take over the messages that the client's retry received through another gateway.
       pop.mayRepeat = holder === undefined
@@ -247,7 +245,7 @@ function popAttempts(deps: LiteHandlersDeps) {
     const { group, maxCount, invisibleMs, holder } = request
     const { dispatcher, config, id, owner, attemptId, name, ready } = round
     const grant = deliveryThrottle.grant(group, maxCount)
-    const popping = litePops.pop({
+    const popping = litePops.require().pop({
       dispatcher,
       subscriberId: id,
       owner,
@@ -284,7 +282,7 @@ function popAttempts(deps: LiteHandlersDeps) {
     if (ready === 0 && scanError !== undefined && (!shouldWait || errorCode(scanError) === 'BROKER_LIMIT_EXCEEDED')) {
       throw scanError
     }
-    const unsubscribed = liteClients.takeUnsubscribed(id, pop.request.onlyWaits)
+    const unsubscribed = liteClients.require().takeUnsubscribed(id, pop.request.onlyWaits)
     if (!shouldWait || unsubscribed.length > 0) return completeEmpty(pop, 'empty', unsubscribed)
     // There is no await between the checks and parking, so a key cannot be missed.
     const retryAtMs = ready > 0 ? clock.monotonicMs() + delayMs : dispatcher.retryAtMs
@@ -295,7 +293,7 @@ function popAttempts(deps: LiteHandlersDeps) {
   function complete(pop: PendingPop, popped: Popped): void {
     const { request, context, done } = pop
     const { popTimeMs, deliveries, slices } = popped
-    const unsubscribed = liteClients.takeUnsubscribed(subscriberId(request))
+    const unsubscribed = liteClients.current?.takeUnsubscribed(subscriberId(request)) ?? []
     if (popped.count === 0) return completeEmpty(pop, 'empty', unsubscribed, popped.neededBytes)
     deps.stats.got(request.topic, request.group, popped, context)
     done(undefined, { outcome: 'found', popTimeMs, deliveries, slices, unsubscribed })

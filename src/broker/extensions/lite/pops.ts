@@ -5,7 +5,6 @@
 import { errorCode, toError } from '../../../lib/errors.ts'
 import { liteQueueName, parseLiteQueueName } from '../../../message/logical-queues.ts'
 import { decodeRecord, recordQueueOffset, splitRecords } from '../../../message/record.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { PopRecipient } from '../../foundation/api/shapes.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
@@ -36,8 +35,11 @@ import type { LiteDelivery } from './operations.ts'
 import type { LiteMessage } from './scan.ts'
 import { rethrowBug } from '../../foundation/leases/lease-watcher.ts'
 import { evictFairly } from '../../../lib/evict-oldest.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 
 export interface LitePopsDeps extends DispatcherDeps {
+  /** Since this node started. */
+  readonly liteTotals: { deadLetters: number }
   readonly corruptMessages: CorruptMessages
   readonly reader: GroupReader
   readonly messageHomes: MessageHomes
@@ -86,10 +88,8 @@ const ATTEMPT_KEYS_MAX = 50_000
 /** A dispatcher is closed after this long without a pop. It is longer than a long poll. */
 const IDLE_MS = 120_000
 
-export class LitePops implements Lifecycle {
-  /** The messages that this node has moved to dead-letter topics. */
-  deadLetters = 0
-  readonly #deps: LitePopsDeps
+export class LitePops {
+  readonly #deps: InTerm<LitePopsDeps>
   /** By group. */
   readonly #dispatchers = new Map<string, Dispatcher>()
   /** By topic, the dispatchers of groups with explicit subscriptions, which must hear of each new message of a key. */
@@ -99,10 +99,9 @@ export class LitePops implements Lifecycle {
   readonly #attempts = new Map<string, { readonly ids: string[]; readonly owner: string }>()
   /** The messages whose dead letters have been proposed. */
   readonly #burials: Claims<string>
-  #term = -1
   #attemptKeys = 0
 
-  constructor(deps: LitePopsDeps) {
+  constructor(deps: InTerm<LitePopsDeps>) {
     this.#deps = deps
     this.#burials = new Claims(deps.leadership)
     deps.liteKeys.onChange = (binding, id) => this.find(binding)?.changed(id)
@@ -113,6 +112,7 @@ export class LitePops implements Lifecycle {
       else dispatcher?.withdraw(subscriber, id)
       if (subscriber.displaced.has(key)) deps.clock.endOfTurn(() => dispatcher?.wake(subscriber.id))
     }
+    deps.term.onEnd(() => this.#closeWhere(() => true))
     deps.tasks.every({ name: 'lite-dispatcher-expiry', periodMs: IDLE_MS }, () =>
       this.#closeWhere(({ usedMs }) => deps.clock.monotonicMs() - usedMs > IDLE_MS),
     )
@@ -127,10 +127,8 @@ export class LitePops implements Lifecycle {
     return dispatcher?.topic === topic ? dispatcher : undefined
   }
 
-  /** Only for a ready leader. */
   dispatcherOf(binding: Binding, config: SubscriptionGroup): Dispatcher {
     const { topic, group } = binding
-    this.roleChanged()
     let dispatcher = this.find(binding)
     if (dispatcher?.isWildcard !== isWildcard(config)) {
       this.#close(this.#dispatchers.get(group))
@@ -154,21 +152,8 @@ export class LitePops implements Lifecycle {
     }
   }
 
-  roleChanged(): void {
-    const { isReady, term } = this.#deps.leadership
-    if (isReady && term === this.#term) return
-    this.#term = term
-    this.#closeWhere(() => true)
-    this.#attempts.clear()
-    this.#attemptKeys = 0
-  }
-
   topicDeleted(name: string): void {
     this.#closeWhere(({ topic }) => topic === name)
-  }
-
-  close(): void {
-    this.#closeWhere(() => true)
   }
 
   /**
@@ -283,7 +268,7 @@ export class LitePops implements Lifecycle {
     const command = liteCommands.apply([liteChanges.bury({ topic, group, liteTopic, queueOffset, popTimeMs })])
     await whileClaimed(this.#burials, [claim], () => proposals.commandWithRecords(command, drafts))
     stats.delivered(drafts)
-    this.deadLetters += drafts.length
+    this.#deps.liteTotals.deadLetters += drafts.length
   }
 
   /** What fits into the room of the pop, or else the room that it needs. */

@@ -7,6 +7,7 @@ import type { LiteClients } from './clients.ts'
 import { boundGroups, type ExpirationDeps } from './expiration.ts'
 import { type Binding, checkedGroup, checkedParent, expirationMinutesOf, isWildcard } from './groups.ts'
 import { remainingMsOf } from '../../messaging/pop/flight.ts'
+import type { Leading } from '../../foundation/tasks/terms.ts'
 import { failuresOf, prefixOf } from './keys.ts'
 import type { LiteHandlers, LiteLag } from './operations.ts'
 import type { LitePops } from './pops.ts'
@@ -14,8 +15,8 @@ import type { Behind } from './progress.ts'
 import { subscriberId } from './subscriptions.ts'
 
 export interface LiteReportsDeps extends ExpirationDeps {
-  readonly litePops: LitePops
-  readonly liteClients: LiteClients
+  readonly litePops: Leading<LitePops>
+  readonly liteClients: Leading<LiteClients>
 }
 
 const TOP_DEFAULT = 20
@@ -59,7 +60,7 @@ export function liteReports(deps: LiteReportsDeps) {
       await forEachPaced(clock, liteKeys.all(), ({ flight }) => {
         counts.inFlightCount += Number(flight !== undefined)
       })
-      await forEachPaced(clock, litePops.dispatchers, ({ readyCount }) => {
+      await forEachPaced(clock, litePops.require().dispatchers, ({ readyCount }) => {
         counts.readyCount += readyCount
       })
       return {
@@ -104,7 +105,7 @@ export function liteReports(deps: LiteReportsDeps) {
       return {
         liteTopicCount: subscriber.keys.size,
         liteTopics: [...subscriber.keys].slice(0, Math.max(0, Math.min(request.maxCount ?? TOP_MAX, LISTED_MAX))),
-        lastAccessMs: deps.liteClients.lastAccessMs(subscriber),
+        lastAccessMs: deps.liteClients.require().lastAccessMs(subscriber),
       }
     },
 
@@ -119,7 +120,10 @@ export function liteReports(deps: LiteReportsDeps) {
     },
 
     async triggerLiteDispatch({ group }) {
-      await litePops.find({ topic: checkedGroup(groups, group).topic, group })?.load()
+      await litePops
+        .require()
+        .find({ topic: checkedGroup(groups, group).topic, group })
+        ?.load()
     },
   } satisfies Partial<LiteHandlers>
 }

@@ -23,6 +23,7 @@ import type { AcksInFlight } from './acks-in-flight.ts'
 import { type PoppedBatch, type PoppedBatches, popCommands } from './popped-batches.ts'
 import { PopExpiryTracker } from './pop-expiry-tracker.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
+import type { Proposals } from '../../foundation/common/ports.ts'
 import type { IsPopClosed } from './pop-queue.ts'
 
 export interface PopRevivalDeps extends Foundation, RetryTables {
@@ -66,6 +67,7 @@ export class PopRevival {
 
   async #run(): Promise<void> {
     const { poppedBatches, clock } = this.#deps
+    const { proposals } = this.#deps.terms.require()
     this.#unavailable.clear()
     const due = await this.#expiry.expired(poppedBatches.all())
     // Timers fire before sockets are read. After a process pause, timely acknowledgements may still be in the socket
@@ -84,23 +86,23 @@ export class PopRevival {
           await spend(copyUnits(message.draft))
         }
         if (batch.length < MESSAGES_PER_ENTRY && bytes < BYTES_PER_ENTRY) continue
-        await this.#revive(batch)
+        await this.#revive(batch, proposals)
         batch = []
         bytes = 0
       }
     }
-    await this.#revive(batch)
+    await this.#revive(batch, proposals)
   }
 
-  async #revive(due: readonly DueMessage[]): Promise<void> {
-    const { poppedBatches, claims, acks, messageHomes, proposals, leadership, stats } = this.#deps
+  async #revive(due: readonly DueMessage[], proposals: Proposals): Promise<void> {
+    const { poppedBatches, claims, acks, messageHomes, stats } = this.#deps
     // Checked again, because acknowledgements or renewals may have been proposed or applied during the disk read.
     const left = due.filter(({ poppedBatch, offset }) => {
       if (this.#deps.isPopClosed(poppedBatch)) return false
       const isPending = poppedBatches.get(poppedBatch.key) === poppedBatch && poppedBatch.pending.has(offset)
       return isPending && !claims.has(messageKey(poppedBatch.key, offset)) && !acks.has(poppedBatch.key, offset)
     })
-    if (left.length === 0 || !leadership.isReady) return
+    if (left.length === 0) return
     const keys = left.map(({ poppedBatch, offset }) => messageKey(poppedBatch.key, offset))
     const byPoppedBatch = Map.groupBy(left, ({ poppedBatch }) => poppedBatch.key)
     const ends = Array.from(byPoppedBatch, ([key, messages]) => [key, messages.map(({ offset }) => offset)] as const)
