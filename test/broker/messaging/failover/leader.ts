@@ -78,7 +78,7 @@ export class Leader implements Proposals {
       },
     })
     const { brokerName } = identity
-    const checks = { ...this.harness.deps, relay, brokerName }
+    const checks = { ...this.harness.deps, claims: this.harness.claims, relay, brokerName }
     this.checks = new TransactionChecks(fakeDeps(checks))
   }
 
