@@ -240,27 +240,23 @@ export class NamesrvRegistration {
       this.#deps.client.disconnect(address, 'the name server is no longer configured')
     }
     for (const address of namesrvs) {
-      let target = this.#targets.get(address)
-      if (target === undefined) {
-        target = {
-          refresh: undefined,
-          isInterrupted: false,
-          confirmed: undefined,
-          leaderTerm: 0,
-          counter: 0,
-          busy: false,
-          warned: false,
-          dueMs: 0,
-          version: undefined,
-          checkDueMs: 0,
-          failedChecks: 0,
-          rejection: undefined,
-          pausedUntilMs: 0,
-          warnedUnsecured: false,
-          warnedUnstable: false,
-        }
-        this.#targets.set(address, target)
-      }
+      const target = this.#targets.getOrInsertComputed(address, () => ({
+        refresh: undefined,
+        isInterrupted: false,
+        confirmed: undefined,
+        leaderTerm: 0,
+        counter: 0,
+        busy: false,
+        warned: false,
+        dueMs: 0,
+        version: undefined,
+        checkDueMs: 0,
+        failedChecks: 0,
+        rejection: undefined,
+        pausedUntilMs: 0,
+        warnedUnsecured: false,
+        warnedUnstable: false,
+      }))
       if (target.busy || target.pausedUntilMs > nowMs) continue
       if (this.#deps.isWithdrawn?.() === true) void this.#withdraw(address, target)
       else if (target.dueMs <= nowMs || this.#isBehind(target)) void this.#register(address, target)

@@ -282,12 +282,8 @@ class LevelDatabase implements Database {
   }
 
   async #withSnapshot(use: (snapshot: Snapshot) => Promise<void>): Promise<void> {
-    const snapshot = this.#level.snapshot()
-    try {
-      await use(snapshot)
-    } finally {
-      await snapshot.close()
-    }
+    await using snapshot = this.#level.snapshot()
+    await use(snapshot)
   }
 
   async #scan(

@@ -50,10 +50,6 @@ export class PageFiles {
     return new PageFiles(options, known)
   }
 
-  get openCount(): number {
-    return this.#handles.size
-  }
-
   numbers(): number[] {
     return [...this.#known].sort((a, b) => a - b)
   }

@@ -89,8 +89,7 @@ class Tally {
   add(topic: string, message: StoredMessage): void {
     const [source, key] = positionOf(message)
     const bytes = deliveredBytes(message.size, topic)
-    const account = this.accounts.get(topic) ?? { messages: 0, bytes: 0, remembered: 0 }
-    this.accounts.set(topic, account)
+    const account = this.accounts.getOrInsertComputed(topic, () => ({ messages: 0, bytes: 0, remembered: 0 }))
     account.messages++
     account.bytes += bytes
     if (this.#remembered >= REMEMBERED_MAX && account.remembered >= REMEMBERED_PER_TOPIC_MIN) {

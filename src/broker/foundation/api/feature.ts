@@ -14,7 +14,7 @@ import type { EntryId } from '../../../raft/protocol/types.ts'
 import type { Scope } from '../common/scopes.ts'
 import type { BrokerApi } from './broker-api.ts'
 import type { RequestContext } from './context.ts'
-import type { Handlers, OperationTable } from './operation.ts'
+import type { Handlers, Interceptor, OperationTable } from './operation.ts'
 import type { Parent, TableBudgetSpec } from '../common/budgets.ts'
 import type {
   Command,
@@ -26,7 +26,6 @@ import type {
   TopicQueueCount,
 } from '../common/ports.ts'
 import type { RowOwners } from '../limits/row-owners.ts'
-import type { Interceptor } from './operation.ts'
 import type { Directory, Extension, Located, Usable } from './layers.ts'
 
 /** The events of a node, in the order in which the listeners were registered. */

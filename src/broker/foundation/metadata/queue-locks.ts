@@ -148,8 +148,7 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
     for (const key of keys) {
       const [group = '', topic = '', queueId] = key.split('@')
       const clientId = this.stored.get(key) ?? ''
-      const held = byHolder.get(`${group}@${clientId}`) ?? { group, clientId, queues: [] }
-      byHolder.set(`${group}@${clientId}`, held)
+      const held = byHolder.getOrInsertComputed(`${group}@${clientId}`, () => ({ group, clientId, queues: [] }))
       held.queues.push({ topic, queueId: Number(queueId) })
     }
     await Promise.all([...byHolder.values()].map(({ group, clientId, queues }) => this.unlock(group, clientId, queues)))

@@ -85,8 +85,7 @@ export class ReaderHolds {
     const groups = new Map<string, { readonly away: Set<string>; readonly firsts: [First[], First[]] }>()
     for (const member of members) {
       const absence = member.isConnected ? undefined : this.absences.absenceOf({ topic, ...member })
-      const group = groups.get(member.group) ?? { away: new Set<string>(), firsts: [[], []] }
-      groups.set(member.group, group)
+      const group = groups.getOrInsertComputed(member.group, () => ({ away: new Set<string>(), firsts: [[], []] }))
       if (absence === 'away') group.away.add(member.name)
       const firsts = group.firsts[absence === 'away' ? 1 : 0]
       for (const [at, queueId] of queueIds.entries()) {

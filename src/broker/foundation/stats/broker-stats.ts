@@ -274,11 +274,7 @@ export class BrokerStats {
 
   /** Returns undefined if the budget has no room for a new item. */
   #item(name: StatName, key: string, requester?: OwnerSource): Item | undefined {
-    let items = this.#items.get(name)
-    if (items === undefined) {
-      items = new Map()
-      this.#items.set(name, items)
-    }
+    const items = this.#items.getOrInsertComputed(name, () => new Map())
     let item = items.get(key)
     if (item === undefined) {
       const owner = requester === undefined ? BROKER_OWNER : ownerOf(requester)
