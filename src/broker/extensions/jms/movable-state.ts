@@ -12,14 +12,11 @@ import { encodeBacklog } from './backlogs.ts'
 import type { ConnectionLease, Consumer, DestinationsTable, DestinationsTableDeps } from './destinations-table.ts'
 import type { SubscriptionDefinition } from './shapes.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
 import { decodeBindings, encodeBindings } from './message-groups.ts'
 import { applyTo, trusted } from '../../foundation/common/commands.ts'
 import { isTemporaryTopic, TEMPORARY_PREFIX } from '../../../message/topic-name.ts'
 
-export interface MovableJmsStateDeps extends DestinationsTableDeps {
-  readonly topics: Topics
-}
+export type MovableJmsStateDeps = DestinationsTableDeps
 
 /** The key prefixes of the exported rows. A row sorts after those that it depends on, so they are imported first. */
 const LEASE = '1'

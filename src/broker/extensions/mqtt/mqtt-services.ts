@@ -9,7 +9,7 @@ import { keysOf } from '../../foundation/common/scopes.ts'
 import type { MqttHandlers, mqttOperations } from './operations.ts'
 import { hasIdempotencyKey, hasRecovered, type MqttAction } from './shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Admitted, WritePath } from '../../messaging/produce/write-path.ts'
+import type { Admitted } from '../../messaging/produce/write-path.ts'
 import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import { DueSessions } from './expiry.ts'
 import { GatewayRegistry, type GatewayRegistryDeps } from './gateways.ts'
@@ -23,15 +23,12 @@ import { isReserved } from './topics.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import { holdingCommands } from '../protocol-state/placement-holdings.ts'
-import type { Placements } from '../protocol-state/placements.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
 export type MqttServicesDeps = MqttQueueDeps &
   SequencerDeps &
   Omit<GatewayRegistryDeps, 'checked'> &
   Omit<SessionRulesDeps, 'queue'> & {
-    readonly writePath: WritePath
-    readonly placements: Placements
     readonly recoveries: Recoveries
   }
 

@@ -8,9 +8,7 @@ import { PLACEMENT_TABLE, PlacementTable } from './placement-table.ts'
 import { Placements, type PlacementsDeps } from './placements.ts'
 import { PLACEMENT_NAMES } from './shapes.ts'
 
-export interface ProtocolStateDeps extends PlacementsDeps {
-  readonly placementTable: PlacementTable
-}
+export type ProtocolStateDeps = PlacementsDeps
 
 /**
  * Stops a leader whose cluster has MQTT shards. Startup checks only the stored tables, but shards can also arrive

@@ -18,7 +18,6 @@ import { sendEach } from '../../messaging/produce/send-many.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import { decodeRecallHandle } from '../../messaging/schedule/recall-handle.ts'
 import { transactionOperations } from '../../messaging/transaction/operations.ts'
-import type { QueueHomes } from './queue-homes.ts'
 import { keyOfQueue, staticTopicCommands, type StaticTopics, TARGETS_PER_ENTRY } from './static-topics.ts'
 import { staticTopicOperations } from './operations.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
@@ -37,7 +36,6 @@ import { chunksOf } from '../../../lib/chunks.ts'
 import type { QueueRouter, QueueRouterDeps, RouteOptions } from './routing.ts'
 
 export interface InterceptorDeps extends QueueRouterDeps {
-  readonly queueHomes: QueueHomes
   readonly staticTopics: StaticTopics
   readonly queueRouter: QueueRouter
 }

@@ -11,7 +11,7 @@ import { type LimitedTopic, limitsOf } from '../../foundation/metadata/topic-lim
 import { isCompacted, isLiteTopic } from '../../foundation/metadata/topics.ts'
 import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
 import { collectGarbage, otherClaims } from './claims.ts'
-import type { Change, ManifestTable, TieredTopics } from './manifest.ts'
+import type { Change, TieredTopics } from './manifest.ts'
 import type { ObjectRef } from './objects.ts'
 import { Pruner } from './pruner.ts'
 import { isDamagedObject } from './remote.ts'
@@ -25,7 +25,6 @@ import type { InTerm } from '../../foundation/tasks/terms.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 
 export interface TierServiceDeps extends SessionDeps, Pick<UploaderDeps, 'state' | 'corruptMessages'> {
-  readonly manifest: ManifestTable
   readonly tieredTopics: TieredTopics
 }
 

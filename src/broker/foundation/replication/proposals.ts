@@ -19,7 +19,7 @@
  * Losing leadership does not fail in-flight entries, because the next leader may still commit them.
  */
 import { assert, present } from '../../../lib/assert.ts'
-import { type Clock, type Timer, oncePerTurn } from '../../../lib/clock.ts'
+import { type Timer, oncePerTurn } from '../../../lib/clock.ts'
 import type { Histogram } from '../../../lib/histogram.ts'
 import { everyUnlessPaused } from '../../../lib/pause-detector.ts'
 import type { MessagesDraft } from '../../../message/batch-draft.ts'
@@ -32,7 +32,6 @@ import { encodeCommand } from '../metadata/command-codec.ts'
 import { selectsSyncReplication } from '../metadata/group-mode.ts'
 import type { EarlyAcksDeps } from './early-acks.ts'
 import type { EarlyGate } from './early-gate.ts'
-import type { Leadership } from './leadership.ts'
 import { largeBytesOf, LogBacklog, SWEEP_PERIOD_MS } from './log-backlog.ts'
 import { LogSharing } from './log-sharing.ts'
 import {
@@ -70,7 +69,6 @@ export interface ProposalsDeps extends ProposalAdmissionDeps {
     /** Immediately replicates and writes the entries proposed in this turn. */
     flush(): void
   }
-  readonly leadership: Leadership
   readonly counters: QueueCounters
   readonly replication: () => 'sync' | 'async'
   readonly mayBegin: EarlyAcksDeps['mayBegin']
@@ -79,7 +77,6 @@ export interface ProposalsDeps extends ProposalAdmissionDeps {
   readonly proposing: (command: Command) => void
   /** Whether requests have lately been waiting for this node's CPU. */
   readonly isSaturated: () => boolean
-  readonly clock: Clock
   readonly options: ProposalOptions
 }
 

@@ -29,19 +29,20 @@ import {
 import { configOf, unaudited } from './local-changes.ts'
 import { definitionOperations } from './operations.ts'
 
-export type DefinitionDeps = DefinerDeps
+type HandlerDeps = DefinerDeps & { readonly definer: Definer; readonly definitionApplier: Leading<DefinitionApplier> }
+type DefinitionHandlers = Partial<Handlers<typeof definitionOperations>>
 
 export const definitionFeature = defineFeature({
   directory: 'management/definitions',
   operations: definitionOperations,
   tables: () => ({ definitions: new Definitions(), appliedDefinitions: new AppliedDefinitions() }),
-  services(deps: DefinitionDeps) {
+  services(deps: DefinerDeps) {
     const definitionApplier = whileLeading(deps, DefinitionApplier)
     deps.cluster.watch(deps.definitions.name, (keys) => definitionApplier.current?.changed(keys ?? []))
     deps.cluster.beforeServing(async () => definitionApplier.require().settle())
     return { definitionApplier, definer: deps.listen(new Definer(deps, definitionApplier)) }
   },
-  handlers: (deps) => definitionHandlers(deps),
+  handlers: (deps) => ({ ...topicHandlers(deps), ...groupHandlers(deps), ...memberHandlers(deps) }),
   budgets: {
     definitions: {
       size: 3 / 4,
@@ -70,10 +71,8 @@ const isInEffect = (config: TopicConfig | undefined, update: TopicConfig): boole
     ([key, value]) => config.attributes[key.slice(1)] === (key.startsWith('+') ? value : undefined),
   )
 
-function definitionHandlers(
-  deps: DefinerDeps & { readonly definer: Definer; readonly definitionApplier: Leading<DefinitionApplier> },
-): Handlers<typeof definitionOperations> {
-  const { definer, definitionApplier, definitions, topics, proposals, broker, cluster } = deps
+function topicHandlers(deps: HandlerDeps) {
+  const { definer, definitions, proposals, broker, cluster } = deps
   // A static topic has its own cluster-wide rows, which the per-broker operations change.
   const { queueLocations } = deps
 
@@ -165,6 +164,17 @@ function definitionHandlers(
       return { refused: [], ...(await cluster.propagation(context)) }
     },
 
+    getTopicDefinition: ({ topic }) =>
+      definer.members.flatMap((group) => {
+        const config = definedIn(group, topic)
+        return config === undefined ? [] : [[group.name, config] as const]
+      }),
+  } satisfies DefinitionHandlers
+}
+
+/** Consumer groups and their settings. */
+function groupHandlers({ definer, definitions, topics }: HandlerDeps) {
+  return {
     defineGroup({ group: sent, mustExist = false, changed }, context) {
       const { groupName, attributes: changes, ...config } = sent
       const key = keyOf('group', checked(groupName, groupNameError))
@@ -199,18 +209,17 @@ function definitionHandlers(
       const key = keyOf('scriptFilter', checked(group, groupNameError))
       return source === undefined ? definer.delete(key, context) : definer.define(key, { config: { source } }, context)
     },
+  } satisfies DefinitionHandlers
+}
 
-    getTopicDefinition: ({ topic }) =>
-      definer.members.flatMap((group) => {
-        const config = definedIn(group, topic)
-        return config === undefined ? [] : [[group.name, config] as const]
-      }),
-
+/** What broker groups ask each other about a definition. */
+function memberHandlers({ definitionApplier, definitions, topics, groups, proposals }: HandlerDeps) {
+  return {
     async getHolding({ key }) {
       const revision = latestOf(definitions.get(key))?.revision
       await definitionApplier.require().settle()
       const topic = kindOf(key) === 'topic' ? topics.get(nameOf(key)) : undefined
-      const group = kindOf(key) === 'group' ? deps.groups.get(nameOf(key)) : undefined
+      const group = kindOf(key) === 'group' ? groups.get(nameOf(key)) : undefined
       return { revision, topic, group, exists: (topic ?? group) !== undefined }
     },
 
@@ -227,5 +236,5 @@ function definitionHandlers(
     async forgetDefinition({ key }) {
       await proposals.command(definitionCommands.forget([key]))
     },
-  }
+  } satisfies DefinitionHandlers
 }

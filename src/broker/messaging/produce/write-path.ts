@@ -38,11 +38,10 @@ import { produceOperations } from './operations.ts'
 import { SendValidator, type SendValidatorDeps } from './send-validator.ts'
 import type { PreparedSend } from './prepared-send.ts'
 import { UnknownOutcomes } from './unknown-outcomes.ts'
-import { type Release, releaseWhenApplied, type WriteGuards } from './write-guards.ts'
+import { type Release, releaseWhenApplied } from './write-guards.ts'
 
 export interface WritePathDeps extends SendValidatorDeps {
   readonly admission: Admission
-  readonly writeGuards: WriteGuards
   readonly pendingBudgets: PendingBudgets
   readonly deduplicator: Deduplicator
   readonly appliedIndex: () => number
