@@ -14,6 +14,9 @@ interface Import {
   readonly to: string
 }
 
+/** Lines of TypeScript in `src`, with comments. Only a new feature may raise this; lower it when code is deleted. */
+const SOURCE_LINES_MAX = 233_800
+
 const base = ['lib', 'domain', 'net', 'message']
 const engine = [...base, 'raft', 'store', 'filter', 'object-store']
 const application = [...engine, 'remoting', 'broker', 'gateway', 'server', 'namesrv', 'client']
@@ -294,6 +297,11 @@ describe('src', () => {
       .filter((path) => moduleOf(path) === 'broker')
       .flatMap((path) => pickedServices(path).map((name) => `${path} picks from ${name}`))
     expect(found).toEqual([])
+  })
+
+  test('stays within its line limit', () => {
+    const lines = sources.reduce((sum, path) => sum + read(path).split('\n').length - 1, 0)
+    expect(lines).toBeLessThanOrEqual(SOURCE_LINES_MAX)
   })
 
   test('has no import cycles between directories', () => {

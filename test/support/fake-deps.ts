@@ -1,7 +1,7 @@
 /** Dependencies for a unit under test, with only the parts that the test makes it use. */
 
 /** Any member may be missing, at any depth. Those that are given must have the types of the real ones. */
-type Fake<Real> = Real extends (...args: infer Args) => infer Result
+export type Fake<Real> = Real extends (...args: infer Args) => infer Result
   ? (...args: Args) => Fake<Result>
   : Real extends object
     ? Real | { readonly [Name in keyof Real]?: Fake<Real[Name]> }

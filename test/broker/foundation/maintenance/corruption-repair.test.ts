@@ -64,8 +64,9 @@ function corruptNode(
         sendRequest: (peer, { meta }) => {
           const text = JSON.stringify(meta)
           requests.push(`${peer} ${text}`)
-          if (peer.startsWith('empty'))
+          if (peer.startsWith('empty')) {
             return Promise.resolve({ meta: { first: 3, last: 0 }, payload: Buffer.alloc(0) })
+          }
           return peer === 'n2' && text === '{"first":3,"last":4}'
             ? Promise.resolve({ meta: { first: 3, last: 4 }, payload: Buffer.alloc(0) })
             : Promise.reject(peerErrors.create('PEER_FAILED', 'not available'))

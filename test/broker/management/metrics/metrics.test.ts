@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { get } from 'node:https'
 import { connect, type Socket } from 'node:net'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { fakeDeps } from '../../../support/fake-deps.ts'
+import { type Fake, fakeDeps } from '../../../support/fake-deps.ts'
 import { anonymous } from '../../../support/registrant.ts'
 import { Listeners } from '../../../../src/net/listeners.ts'
 import { type BrokerMetricsDeps, metricsText } from '../../../../src/broker/management/metrics/broker-metrics.ts'
@@ -51,7 +51,7 @@ const backlogOf = (spans: Backlog['spans']): Promise<Backlog> =>
 const empty = new Histogram()
 
 /** An idle node. */
-const idle: BrokerMetricsDeps = fakeDeps({
+const idle = {
   owners: { ownerOf: () => '' },
   ledger: { usage: () => [] },
   authFailures: { failed: 0, throttled: 0, denied: 0 },
@@ -78,7 +78,7 @@ const idle: BrokerMetricsDeps = fakeDeps({
   nodeRuntime: () => Promise.resolve(runtime),
   clock: systemClock,
   options: { brokerPermission: 6, brokerClusterName: 'c', brokerName: 'b', nodeId: 'n0', metricsLabel: new Map() },
-})
+} satisfies Fake<BrokerMetricsDeps>
 
 async function render(...args: Parameters<typeof exposition>): Promise<string[]> {
   const chunks: string[] = []
@@ -201,10 +201,12 @@ describe('Prometheus metrics', () => {
       { id: 'n1', lagBytes: 0, lastContactMs: 12 },
       { id: 'n2', lagBytes: 5_000, lastContactMs: 60_000 },
     ].map((follower) => ({ ...follower, matchIndex: 0, lagEntries: 0, state: 'replicate' }))
-    const text = await metricsText({
-      ...idle,
-      nodeRuntime: () => Promise.resolve({ ...runtime, status: { followers } }),
-    })
+    const text = await metricsText(
+      fakeDeps({
+        ...idle,
+        nodeRuntime: () => Promise.resolve({ ...runtime, status: { followers } }),
+      }),
+    )
     const read = text.split('\n').filter((line) => line.startsWith('raftmq_follower_'))
     expect(read.map((line) => line.replace(/\{.*follower="(n\d)"\}/, ' of $1'))).toEqual([
       'raftmq_follower_lag_bytes of n1 0',
