@@ -116,12 +116,6 @@ const mayListen = [
   'src/tools/faults/control-port.ts',
 ]
 
-/** Pairs of files that import each other, which moving a type would not change. Do not add to them. */
-const mutualImports: readonly (readonly [string, string])[] = [
-  // `OrderedPops` is a part of the table `PoppedBatches`, and has the same dependencies.
-  ['src/broker/messaging/pop/popped-batches.ts', 'src/broker/messaging/pop/ordered-pops.ts'],
-]
-
 /** A key of the runtime information that `NodeStatus` has, or one that is put together from its prefix. */
 const namesStatusRow = new RegExp(
   String.raw`['"\x60]raftmq\.(?:\$\{|['"]|(?:${Object.keys(parseNodeStatus(new Map())).join('|')})\b)`,
@@ -308,15 +302,8 @@ describe('src', () => {
     expect(directoryCycles(imports)).toEqual([])
   })
 
-  test('has no import cycles between files, except the listed pairs', () => {
-    // A pair counts as one file, so that a longer cycle through it is still found.
-    const firstOfPair = new Map(mutualImports.map(([first, second]) => [second, first]))
-    expect(cyclesOf(imports, (path) => firstOfPair.get(path) ?? path)).toEqual([])
-  })
-
-  test.each(mutualImports)('still has the listed cycle between %s and %s', (first, second) => {
-    expect(imports).toContainEqual({ from: first, to: second })
-    expect(imports).toContainEqual({ from: second, to: first })
+  test('has no import cycles between files', () => {
+    expect(cyclesOf(imports, (path) => path)).toEqual([])
   })
 
   test('uses the store only through its entry point', () => {

@@ -73,7 +73,14 @@ export interface OffsetCommitsDeps extends Foundation {
  * Passes each call to the commits of the current term. Those of an earlier term are discarded: consumers may have
  * committed newer offsets to another leader since, so proposing them could rewind the group. Consumers commit again.
  */
-export type OffsetCommits = Pick<TermCommits, 'isOpen' | 'commit' | 'offer' | 'flushed' | 'pending' | 'forget'>
+export interface OffsetCommits {
+  readonly isOpen: boolean
+  readonly commit: TermCommits['commit']
+  readonly offer: TermCommits['offer']
+  readonly flushed: TermCommits['flushed']
+  readonly pending: TermCommits['pending']
+  readonly forget: TermCommits['forget']
+}
 
 export function offsetCommits(deps: OffsetCommitsDeps): OffsetCommits {
   const commits = whileLeading(deps, TermCommits)

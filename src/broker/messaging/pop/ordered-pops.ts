@@ -4,11 +4,10 @@
  * per queue and group. The rows belong to the table in `popped-batches.ts`.
  */
 import { TableRows } from '../../foundation/metadata/table-rows.ts'
-import type { PoppedBatchesDeps } from './popped-batches.ts'
 import { decodeRecipient, Flight, type FlightState, isRecipient } from './flight.ts'
 import { type InvisibilityClock, type NewVisibility, RECOUNTED_MAX_MS } from './invisibility.ts'
 import { isNumbers, listOf, numbersOf } from './lists.ts'
-import { type PopQueue, queueKey } from './pop-queue.ts'
+import { type PoppedBatchesDeps, type PopQueue, queueKey } from './pop-queue.ts'
 import { type BudgetedRows, textBytes } from '../../foundation/common/budgets.ts'
 import { type ArgsOf, command, commandHandlers, defineChanges, isAnyNumber } from '../../foundation/common/commands.ts'
 import { isString, maybe } from '../../../lib/guards.ts'

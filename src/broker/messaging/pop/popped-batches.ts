@@ -20,7 +20,7 @@ import { TableRows } from '../../foundation/metadata/table-rows.ts'
 import { type InvisibilityClock, RECOUNTED_MAX_MS } from './invisibility.ts'
 import { isNumbers, numbersOf } from './lists.ts'
 import { orderChanges, OrderedPops } from './ordered-pops.ts'
-import { type IsPopClosed, type PopQueue, queueKey } from './pop-queue.ts'
+import { type PoppedBatchesDeps, type PopQueue, queueKey } from './pop-queue.ts'
 import { NO_GROWTH, type TableBudget, totalGrowth } from '../../foundation/common/budgets.ts'
 import type { Unacknowledged } from '../../foundation/progress/consumer-kind.ts'
 
@@ -37,17 +37,6 @@ export interface PoppedBatch extends PopQueue {
   /** Not replicated: this node hides the messages for at least `heldMs` from the monotonic time `seenMs`. */
   readonly seenMs: number
   readonly heldMs: number
-}
-
-export interface PoppedBatchesDeps {
-  /** Reads and writes the group's committed offset as part of the entry being applied. */
-  readonly offsetOf: (queue: PopQueue) => number | undefined
-  readonly commit: (queue: PopQueue, queueOffset: number) => void
-  /** A pop of a closed queue fails, because the queue's next home would not know about it. */
-  readonly isPopClosed: IsPopClosed
-  /** How many bytes `commit` would add to the offsets. */
-  readonly offsetGrowth: (queue: PopQueue) => number
-  readonly clock: InvisibilityClock
 }
 
 /** The stored name, after RocketMQ's PopCheckPoint. */
