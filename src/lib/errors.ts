@@ -57,8 +57,13 @@ export function withoutStack<E extends Error>(make: () => E): E {
   }
 }
 
+/** `using` throws this if the disposal fails after the work has. The first failure is the one to report or retry. */
+const isSuppressing = (thrown: unknown): thrown is SuppressedError =>
+  isError(thrown) && thrown.name === 'SuppressedError'
+
 /** The `code` of a thrown value, or undefined if it has none. Never throws. */
 export function errorCode(thrown: unknown): string | undefined {
+  if (isSuppressing(thrown)) return errorCode(thrown.suppressed)
   if (typeof thrown !== 'object' || thrown === null || !('code' in thrown)) return undefined
   return typeof thrown.code === 'string' ? thrown.code : undefined
 }
@@ -66,6 +71,7 @@ export function errorCode(thrown: unknown): string | undefined {
 /** A printable message for any thrown value. Never throws. */
 export function errorMessage(thrown: unknown): string {
   if (typeof thrown !== 'object' || thrown === null) return String(thrown)
+  if (isSuppressing(thrown)) return errorMessage(thrown.suppressed)
   try {
     // Duck-typed: some libraries throw objects that have a message but are not errors.
     return 'message' in thrown && typeof thrown.message === 'string' ? thrown.message : inspect(thrown, { depth: 1 })

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { assert } from '../../src/lib/assert.ts'
-import { formatErrorForLog, withoutStack } from '../../src/lib/errors.ts'
+import { errorCode, errorMessage, formatErrorForLog, withoutStack } from '../../src/lib/errors.ts'
 
 function thrownBy(work: () => unknown): unknown {
   try {
@@ -22,4 +22,10 @@ test('logs a stack trace only for unexpected errors', () => {
 test('withoutStack omits the stack and restores the limit', () => {
   expect(withoutStack(() => new Error('busy')).stack).toBe('Error: busy')
   expect(new Error('other').stack).toContain('errors.test.ts')
+})
+
+test('reports the first failure if a disposal fails too', () => {
+  const first = Object.assign(new Error('no space'), { code: 'ENOSPC' })
+  const thrown = new SuppressedError(new Error('cannot close'), first)
+  expect([errorCode(thrown), errorMessage(thrown)]).toEqual(['ENOSPC', 'no space'])
 })

@@ -129,7 +129,8 @@ export class FaultyFileSystem extends MemoryFileSystem {
     const file = await super.open(path, mode)
     this.#openFiles.add(file)
     this.maxOpenFiles = Math.max(this.maxOpenFiles, this.openFiles)
-    return this.#untilKilled({ ...file, close: () => file.close().then(() => void this.#openFiles.delete(file)) })
+    const close = (): Promise<void> => file.close().then(() => void this.#openFiles.delete(file))
+    return this.#untilKilled({ ...file, close, [Symbol.asyncDispose]: close })
   }
 
   /** Removing a missing file is neither a crash point nor an operation that can fail. */

@@ -192,6 +192,10 @@ export abstract class MemoryFileSystem implements FileSystem {
     }
     const enter = (operation: Operation): Promise<void> =>
       isOpen ? this.enter(operation, path) : Promise.reject(systemError('EBADF', path))
+    const close = async (): Promise<void> => {
+      await this.enter('inspect', path)
+      isOpen = false
+    }
     return {
       pread: async (target, position) => {
         await enter('pread')
@@ -222,10 +226,8 @@ export abstract class MemoryFileSystem implements FileSystem {
         await enter('pread')
         return inode.size
       },
-      close: async () => {
-        await this.enter('inspect', path)
-        isOpen = false
-      },
+      close,
+      [Symbol.asyncDispose]: close,
     }
   }
 }

@@ -159,6 +159,7 @@ export class FaultyDisk implements FileSystem {
       },
       size: () => file.size(),
       close: () => file.close(),
+      [Symbol.asyncDispose]: () => file.close(),
     }
   }
 
@@ -204,6 +205,7 @@ export function switchedFile(current: () => OpenFile): OpenFile {
     truncate: (length) => current().truncate(length),
     size: () => current().size(),
     close: () => current().close(),
+    [Symbol.asyncDispose]: () => current().close(),
   }
 }
 

@@ -127,6 +127,7 @@ export class WriteBackDisk implements FileSystem {
       },
       size: async () => sizeWith(overlay().held, await file.size()),
       close: () => file.close(),
+      [Symbol.asyncDispose]: () => file.close(),
     }
   }
 }

@@ -101,12 +101,8 @@ export class LogRepair {
     const parts: Buffer[] = []
     for (const { offset, end } of ranges) {
       const start = segments.atOffset(offset)?.start.offset ?? offset
-      const file = await fileSystem.open(`${directory}/${segmentName(start)}`, 'read')
-      try {
-        parts.push((await readExactly(file, offset - start, end - offset)) ?? Buffer.alloc(end - offset))
-      } finally {
-        await file.close()
-      }
+      await using file = await fileSystem.open(`${directory}/${segmentName(start)}`, 'read')
+      parts.push((await readExactly(file, offset - start, end - offset)) ?? Buffer.alloc(end - offset))
     }
     return Buffer.concat(parts)
   }
@@ -123,7 +119,7 @@ export class LogRepair {
     await this.#checkEnds(range, frames[0] ?? last, end)
     const segment = segments.atOffset(range.offset)
     if (segment === undefined) throw invalidRepair('the segment was deleted')
-    const file = await fileSystem.open(`${directory}/${segmentName(segment.start.offset)}`, 'write')
+    await using file = await fileSystem.open(`${directory}/${segmentName(segment.start.offset)}`, 'write')
     try {
       await file.writev(frames, range.offset - segment.start.offset)
       await file.fdatasync()
@@ -136,8 +132,6 @@ export class LogRepair {
       }
     } catch (error) {
       throw storeErrors.create('STORE_CORRUPT', `failed to write the repair: ${errorMessage(error)}`, error)
-    } finally {
-      await file.close()
     }
     if (corrupt.all.includes(range)) corrupt.repaired(range, end.index + 1, end.offset)
   }

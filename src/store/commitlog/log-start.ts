@@ -7,9 +7,10 @@
  * During snapshot installation, `replacing` is `true` if the whole old log must be deleted, or `"front"` if only the
  * part before this position must.
  */
+import { either, type Guarded, isNumber, isString, literal, shape, tupleOf } from '../../lib/guards.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 import type { MembershipBytes } from '../segment/log-outline.ts'
-import { type LogPosition, asPosition, positionFields } from '../common/log-position.ts'
+import { type LogPosition, isPositionFields, positionFields, positionOf } from '../common/log-position.ts'
 import { openSlots, type SequenceFloor, type SlotFile } from '../fs/slot-file.ts'
 
 export interface LogStart {
@@ -21,6 +22,12 @@ export interface LogStart {
 
 export type ReplacementScope = false | true | 'front'
 
+const isStart = shape({
+  at: isPositionFields,
+  membership: either(tupleOf(isNumber, isString), literal(null)),
+  replacing: literal<ReplacementScope>(false, true, 'front'),
+})
+
 export class LogStartFile {
   readonly #slots: SlotFile
   #value: LogStart | undefined
@@ -31,8 +38,8 @@ export class LogStartFile {
   }
 
   static async open(fileSystem: FileSystem, path: string, floor?: SequenceFloor): Promise<LogStartFile> {
-    const { slots, value } = await openSlots(fileSystem, path, decode, floor)
-    return new LogStartFile(slots, value)
+    const { slots, value } = await openSlots(fileSystem, path, isStart, floor)
+    return new LogStartFile(slots, value && startOf(value))
   }
 
   /** Undefined if the log has not been created. */
@@ -57,16 +64,7 @@ export class LogStartFile {
   }
 }
 
-function decode(value: Buffer): LogStart | undefined {
-  const fields: unknown = JSON.parse(value.toString())
-  if (typeof fields !== 'object' || fields === null) return undefined
-  if (!('at' in fields) || !('membership' in fields) || !('replacing' in fields)) return undefined
-  const position = asPosition(fields.at)
-  const { replacing } = fields
-  if (position === undefined || (typeof replacing !== 'boolean' && replacing !== 'front')) return undefined
-  if (fields.membership === null) return { position, membership: undefined, replacing }
-  if (!Array.isArray(fields.membership)) return undefined
-  const [index, bytes] = fields.membership as unknown[]
-  if (typeof index !== 'number' || typeof bytes !== 'string') return undefined
-  return { position, membership: { index, bytes: Buffer.from(bytes, 'base64') }, replacing }
+function startOf({ at, membership, replacing }: Guarded<typeof isStart>): LogStart {
+  const decoded = membership && { index: membership[0], bytes: Buffer.from(membership[1], 'base64') }
+  return { position: positionOf(at), membership: decoded ?? undefined, replacing }
 }

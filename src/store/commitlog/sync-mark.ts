@@ -7,16 +7,18 @@
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
+import { shape } from '../../lib/guards.ts'
 import { storeErrors } from '../common/errors.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
 import type { LogOutline, MembershipBytes, TermRun } from '../segment/log-outline.ts'
-import { type LogPosition, asPosition, positionFields } from '../common/log-position.ts'
-import { asOutline, outlineFields } from '../segment/segment-index.ts'
+import { type LogPosition, isPositionFields, positionFields, positionOf } from '../common/log-position.ts'
+import { isOutlineFields, outlineFields, outlineOf } from '../segment/segment-index.ts'
 import { openSlots, type SequenceFloor, SLOT_VALUE_BYTES_MAX, type SlotFile } from '../fs/slot-file.ts'
 
 /** Maximum term runs stored with the mark. */
 const RUNS_MAX = 32
+const isMark = shape({ at: isPositionFields, ...isOutlineFields.fields })
 
 export interface MarkContent {
   readonly position: LogPosition
@@ -48,8 +50,12 @@ export class SyncMarkFile {
   }
 
   static async open(fileSystem: FileSystem, path: string, floor: SequenceFloor): Promise<SyncMarkFile> {
-    const { slots, value } = await openSlots(fileSystem, path, decode, floor)
-    return new SyncMarkFile(slots, () => fileSystem.stat(path), value)
+    const { slots, value } = await openSlots(fileSystem, path, isMark, floor)
+    return new SyncMarkFile(
+      slots,
+      () => fileSystem.stat(path),
+      value && { position: positionOf(value.at), ...outlineOf(value) },
+    )
   }
 
   /** False if the data directory was deleted or moved while the node is running. */
@@ -186,12 +192,4 @@ function encode(content: MarkContent): Buffer {
   return Buffer.from(
     JSON.stringify({ at: positionFields(content.position), ...outlineFields({ ...content, memberships: [] }) }),
   )
-}
-
-function decode(value: Buffer): MarkContent | undefined {
-  const fields: unknown = JSON.parse(value.toString())
-  if (typeof fields !== 'object' || fields === null || !('at' in fields)) return undefined
-  const position = asPosition(fields.at)
-  const outline = asOutline(fields)
-  return position === undefined || outline === undefined ? undefined : { position, ...outline }
 }

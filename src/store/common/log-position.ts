@@ -1,3 +1,4 @@
+import { type Guarded, isCount, tupleOf } from '../../lib/guards.ts'
 import {
   frameCrc,
   frameIndex,
@@ -32,21 +33,14 @@ export function positionAfter(frame: Buffer, at: number): LogPosition {
   }
 }
 
-/** Parses a position read from a checksummed file. */
-export function asPosition(value: unknown): LogPosition | undefined {
-  if (!Array.isArray(value)) return undefined
-  const numbers: number[] = []
-  for (const field of value) {
-    if (typeof field !== 'number' || !Number.isSafeInteger(field) || field < 0) return undefined
-    numbers.push(field)
-  }
-  const [offset, index, term, crc, timestampMs] = numbers
-  if (numbers.length !== 5 || offset === undefined || index === undefined || term === undefined) return undefined
-  if (crc === undefined || timestampMs === undefined) return undefined
-  return { offset, index, term, crc, timestampMs }
+/** The JSON representation of a position. */
+export const isPositionFields = tupleOf(isCount, isCount, isCount, isCount, isCount)
+export type PositionFields = Guarded<typeof isPositionFields>
+
+export function positionFields(position: LogPosition): PositionFields {
+  return [position.offset, position.index, position.term, position.crc, position.timestampMs]
 }
 
-/** The JSON representation of a position. */
-export function positionFields(position: LogPosition): readonly number[] {
-  return [position.offset, position.index, position.term, position.crc, position.timestampMs]
+export function positionOf([offset, index, term, crc, timestampMs]: PositionFields): LogPosition {
+  return { offset, index, term, crc, timestampMs }
 }

@@ -13,14 +13,15 @@ import { crc32 } from 'node:zlib'
 import { allows, MINIMUM_LEVEL } from '../../domain/feature-levels.ts'
 import { assert } from '../../lib/assert.ts'
 import { errorCode } from '../../lib/errors.ts'
+import { isCount, maybe, shape } from '../../lib/guards.ts'
 import { storeErrors, withRemedy } from '../common/errors.ts'
-import { type DiskSpace, type FileSystem, type DirectoryLock, readFile } from '../fs/file-system.ts'
+import { type DiskSpace, type FileSystem, type DirectoryLock, readFile, writeFile } from '../fs/file-system.ts'
 import { isMarkedForArchiving, markForArchiving, archiveIfMarked } from './archived-data.ts'
 import { Manifest } from './manifest.ts'
 import { rejectRocketMqStore } from '../fs/rocketmq-store.ts'
 import { tolerantReader } from '../fs/tolerant-read.ts'
 import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
-import { type LogPosition, asPosition, positionFields } from '../common/log-position.ts'
+import { type LogPosition, isPositionFields, positionFields, positionOf } from '../common/log-position.ts'
 import { segmentOffset } from '../segment/segment.ts'
 import { SlotFile } from '../fs/slot-file.ts'
 import { withSlashes } from '../../lib/platform.ts'
@@ -224,14 +225,8 @@ export class DataDirectory {
   async #writeCleanMarker(end: LogPosition): Promise<void> {
     const fields = positionFields(end)
     const trust = allows(this.featureLevel, 'manifest') ? this.manifest.floorOf('trust').sequence : undefined
-    const file = await this.fileSystem.open(`${this.path}/clean`, 'create')
-    try {
-      await file.truncate(0)
-      await file.writev([Buffer.from(JSON.stringify({ end: fields, crc: crc32(JSON.stringify(fields)), trust }))], 0)
-      await file.fdatasync()
-    } finally {
-      await file.close()
-    }
+    const marker = JSON.stringify({ end: fields, crc: crc32(JSON.stringify(fields)), trust })
+    await writeFile(this.fileSystem, `${this.path}/clean`, Buffer.from(marker))
     await this.fileSystem.fsyncDirectory(this.path)
   }
 
@@ -362,13 +357,14 @@ function wrongOwnerError(path: string, kind: string, actual: string, expected: s
   return storeErrors.create('STORE_WRONG_OWNER', `${path} belongs to ${kind} ${actual}, not to ${expected}`)
 }
 
+const isMarker = shape({ end: isPositionFields, crc: isCount, trust: maybe(isCount) })
+
 /** A marker from before the last save of `trust` is that of an earlier shutdown, and must not excuse a power loss. */
 function decodeMarker(bytes: Buffer, trustSequence: number): LogPosition | undefined {
   try {
     const fields: unknown = JSON.parse(bytes.toString())
-    if (typeof fields !== 'object' || fields === null || !('end' in fields) || !('crc' in fields)) return undefined
-    if (crc32(Buffer.from(JSON.stringify(fields.end))) !== fields.crc) return undefined
-    return Number(field(fields, 'trust') ?? 0) >= trustSequence ? asPosition(fields.end) : undefined
+    if (!isMarker(fields) || crc32(JSON.stringify(fields.end)) !== fields.crc) return undefined
+    return (fields.trust ?? 0) >= trustSequence ? positionOf(fields.end) : undefined
   } catch {
     // A torn marker counts as missing.
     return undefined

@@ -36,7 +36,7 @@ export class Manifest {
 
   async load(): Promise<void> {
     await discardDamagedSlots(this.#fileSystem, this.path)
-    const { slots, value } = await openSlots(this.#fileSystem, this.path, decode)
+    const { slots, value } = await openSlots(this.#fileSystem, this.path, isContent)
     this.#slots = slots
     this.#content = value ?? this.#content
   }
@@ -44,7 +44,7 @@ export class Manifest {
   /** Replaces whatever an interrupted or undone creation has left. Idempotent. */
   async create(): Promise<void> {
     await discardDamagedSlots(this.#fileSystem, this.path)
-    this.#slots ??= (await openSlots(this.#fileSystem, this.path, decode)).slots
+    this.#slots ??= (await openSlots(this.#fileSystem, this.path, isContent)).slots
     await this.save()
     await this.#fileSystem.fsyncDirectory(dirname(this.path))
   }
@@ -85,9 +85,4 @@ export class Manifest {
     await this.#saving
     await this.#slots?.close()
   }
-}
-
-function decode(value: Buffer): Content | undefined {
-  const content: unknown = JSON.parse(value.toString())
-  return isContent(content) ? content : undefined
 }

@@ -7,32 +7,30 @@
  * Slot file `trust` with the JSON value {"bootId":"…"|null,"unsynced":true|false}. `true` is durable before the first
  * such acknowledgement; `false` is written once everything is durable again.
  */
+import { isDeepStrictEqual } from 'node:util'
+import { either, type Guarded, isBoolean, isString, literal, shape } from '../../lib/guards.ts'
 import type { FileSystem } from '../fs/file-system.ts'
-import { withoutRetry, type WriteRetry } from '../fs/resource-retry.ts'
-import { openSlots, type SequenceFloor, type SlotFile } from '../fs/slot-file.ts'
+import { withoutRetry } from '../fs/resource-retry.ts'
+import { openSlots, type SequenceFloor } from '../fs/slot-file.ts'
+import { ValueFile } from '../fs/value-file.ts'
 
-interface Trust {
-  readonly bootId: string | null
-  readonly unsynced: boolean
-}
+const isTrust = shape({ bootId: either(isString, literal(null)), unsynced: isBoolean })
+type Trust = Guarded<typeof isTrust>
 
 /** How the previous process stopped. */
 export type LastStop = 'clean' | 'unclean'
 
 export class TrustFile {
-  readonly #slots: SlotFile
-  readonly #retry: WriteRetry
+  readonly #file: ValueFile<Trust>
   readonly #bootId: string | null
   readonly #initial: Trust
-  #current: Trust
-  #saving: Promise<void> = Promise.resolve()
+  #latest: { readonly value: Trust; readonly saved: Promise<void> }
 
-  private constructor(slots: SlotFile, bootId: string | null, found: Trust, retry: WriteRetry) {
-    this.#slots = slots
-    this.#retry = retry
+  private constructor(file: ValueFile<Trust>, bootId: string | null) {
+    this.#file = file
     this.#bootId = bootId
-    this.#initial = found
-    this.#current = found
+    this.#initial = file.value
+    this.#latest = { value: file.value, saved: Promise.resolve() }
   }
 
   /** `bootId` is the current boot id, or null if the system has none; then only a clean shutdown is trusted. */
@@ -43,9 +41,9 @@ export class TrustFile {
     retry = withoutRetry,
     floor?: SequenceFloor,
   ): Promise<TrustFile> {
-    const { slots, value } = await openSlots(fileSystem, path, decode, floor)
+    const { slots, value } = await openSlots(fileSystem, path, isTrust, floor)
     // A lost file may have recorded unsynced bytes.
-    return new TrustFile(slots, bootId, value ?? { bootId: null, unsynced: true }, retry)
+    return new TrustFile(new ValueFile(slots, value ?? { bootId: null, unsynced: true }, retry), bootId)
   }
 
   /** Whether the log may lack entries that this node acknowledged. */
@@ -75,30 +73,13 @@ export class TrustFile {
     return this.#set(false)
   }
 
-  async close(): Promise<void> {
-    await this.#saving.catch(() => undefined)
-    await this.#slots.close()
+  close(): Promise<void> {
+    return this.#file.close()
   }
 
   #set(unsynced: boolean): Promise<void> {
-    const done = this.#saving.then(async () => {
-      const next = { bootId: this.#bootId, unsynced }
-      if (unsynced === this.#current.unsynced && next.bootId === this.#current.bootId) return
-      await this.#retry(() => this.#slots.save(Buffer.from(JSON.stringify(next))))
-      this.#current = next
-    })
-    // A failure is sticky: all later calls reject with it.
-    this.#saving = done
-    return done
+    const value = { bootId: this.#bootId, unsynced }
+    if (!isDeepStrictEqual(value, this.#latest.value)) this.#latest = { value, saved: this.#file.save(value) }
+    return this.#latest.saved
   }
-}
-
-function decode(value: Buffer): Trust | undefined {
-  const fields: unknown = JSON.parse(value.toString())
-  if (typeof fields !== 'object' || fields === null || !('bootId' in fields) || !('unsynced' in fields)) {
-    return undefined
-  }
-  const { bootId, unsynced } = fields
-  if ((typeof bootId !== 'string' && bootId !== null) || typeof unsynced !== 'boolean') return undefined
-  return { bootId, unsynced }
 }

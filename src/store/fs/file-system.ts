@@ -20,7 +20,7 @@ export const SECTOR_BYTES = 512
  */
 export type OpenMode = 'read' | 'write' | 'create' | 'createIndex' | 'createNew'
 
-export interface OpenFile {
+export interface OpenFile extends AsyncDisposable {
   /** Fills `target` from `position`. Returns the bytes read, which are fewer only at the end of the file. */
   pread(target: Uint8Array, position: number): Promise<number>
   /**
@@ -110,11 +110,15 @@ export async function readFile(
 ): Promise<Buffer | undefined> {
   const found = await fileSystem.stat(path)
   if (found === undefined || found.isDirectory) return undefined
-  const file = await fileSystem.open(path, 'read')
-  try {
-    const buffer = Buffer.allocUnsafe(await file.size())
-    return buffer.subarray(0, await wrap(file).pread(buffer, 0))
-  } finally {
-    await file.close()
-  }
+  await using file = await fileSystem.open(path, 'read')
+  const buffer = Buffer.allocUnsafe(await file.size())
+  return buffer.subarray(0, await wrap(file).pread(buffer, 0))
+}
+
+/** Durably replaces the content of a file, but not atomically. A new name is durable only with its directory. */
+export async function writeFile(fileSystem: FileSystem, path: string, bytes: Buffer): Promise<void> {
+  await using file = await fileSystem.open(path, 'create')
+  await file.truncate(0)
+  await file.writev([bytes], 0)
+  await file.fdatasync()
 }

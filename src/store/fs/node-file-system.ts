@@ -173,6 +173,10 @@ class NodeFile implements OpenFile {
     await done((callback) => fs.close(this.#fd, callback))
     await this.#opening?.then((file) => file.close())
   }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
 }
 
 function writeSync(fd: number, buffers: readonly Uint8Array[], position: number): number {

@@ -76,16 +76,11 @@ function namesIn(fileSystem: FileSystem, directory: string): Promise<readonly st
 
 async function isRocketMqSegment(fileSystem: FileSystem, directory: string, name: string): Promise<boolean> {
   // A running node may delete the segment at any time.
-  const file = await fileSystem.open(`${directory}/${name}`, 'read').catch((error: unknown) => {
+  await using file = await fileSystem.open(`${directory}/${name}`, 'read').catch((error: unknown) => {
     if (errorCode(error) !== 'ENOENT') throw error
+    return undefined
   })
-  if (file === undefined) return false
-  let head: Buffer | undefined
-  try {
-    head = await readExactly(tolerantReader(file), 0, HEAD_BYTES)
-  } finally {
-    await file.close()
-  }
+  const head = file && (await readExactly(tolerantReader(file), 0, HEAD_BYTES))
   if (head === undefined || head.toString('latin1', 0, 4) === FRAME_MAGIC) return false
   if (RECORD_MAGIC_CODES.has(head.readUInt32BE(4))) return true
   return head.readUInt32BE(0) === DLEDGER_MAGIC && head.readBigUInt64BE(24) === BigInt(name)

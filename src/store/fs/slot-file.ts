@@ -18,6 +18,7 @@ import { crc32 } from 'node:zlib'
 import { assert } from '../../lib/assert.ts'
 import { readInt64, writeInt32, writeInt64 } from '../../message/int64.ts'
 import { errorCode } from '../../lib/errors.ts'
+import type { Guard } from '../../lib/guards.ts'
 import { isDamage, storeErrors, syncOrFail } from '../common/errors.ts'
 import { type FileSystem, type OpenFile, readFile } from './file-system.ts'
 import { tolerantReader } from './tolerant-read.ts'
@@ -136,6 +137,10 @@ export class SlotFile {
   close(): Promise<void> {
     return this.#file.close()
   }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
 }
 
 function readSlots(content: Buffer, path: string, floor: SequenceFloor | undefined): readonly Slot[] {
@@ -181,17 +186,25 @@ export async function discardDamagedSlots(
   }
 }
 
-/** Opens a slot file and decodes its value. Throws `STORE_NEWER_FORMAT` if `decode` returns undefined. */
+/** Opens a slot file with a JSON value. Throws like `SlotFile.open` and `parseSlot`. */
 export async function openSlots<T>(
   fileSystem: FileSystem,
   path: string,
-  decode: (value: Buffer) => T | undefined,
+  guard: Guard<T>,
   floor?: SequenceFloor,
 ): Promise<{ readonly slots: SlotFile; readonly value: T | undefined }> {
   const slots = await SlotFile.open(fileSystem, path, floor)
-  if (slots.value === undefined) return { slots, value: undefined }
-  const value = decode(slots.value)
-  if (value !== undefined) return { slots, value }
-  await slots.close()
-  throw storeErrors.create('STORE_NEWER_FORMAT', `${path} has an unsupported format`)
+  try {
+    return { slots, value: slots.value && parseSlot(slots.value, guard, path) }
+  } catch (error) {
+    await slots.close()
+    throw error
+  }
+}
+
+/** Throws `STORE_NEWER_FORMAT` unless `guard` accepts the value. */
+export function parseSlot<T>(bytes: Buffer, guard: Guard<T>, path: string): T {
+  const value: unknown = JSON.parse(bytes.toString())
+  if (!guard(value)) throw storeErrors.create('STORE_NEWER_FORMAT', `${path} has an unsupported format`)
+  return value
 }

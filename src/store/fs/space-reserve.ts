@@ -119,7 +119,7 @@ export class SpaceReserve {
     // as a recovered disk.
     if (freeBytes < 1.5 * bytes) return false
     this.#isReleased = false
-    const file = await fileSystem.open(`${directory}/${NAME}`, 'create')
+    await using file = await fileSystem.open(`${directory}/${NAME}`, 'create')
     try {
       const length = await file.size()
       const step = Math.max(0, Math.min(STEP_BYTES, bytes - length))
@@ -130,8 +130,6 @@ export class SpaceReserve {
     } catch (error) {
       if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
       return false
-    } finally {
-      await file.close()
     }
   }
 
@@ -158,13 +156,9 @@ export class SpaceReserve {
     if (found === undefined || found.size <= length) return false
     this.#isReleased = true
     this.#length = length
-    const file = await fileSystem.open(`${directory}/${NAME}`, 'write')
-    try {
-      await file.truncate(length)
-      await file.fdatasync()
-    } finally {
-      await file.close()
-    }
+    await using file = await fileSystem.open(`${directory}/${NAME}`, 'write')
+    await file.truncate(length)
+    await file.fdatasync()
     return true
   }
 }

@@ -47,18 +47,14 @@ export async function replayJournal(place: JournalPlace): Promise<Replay> {
  */
 async function copyRecords({ records, durableOffset }: JournalContent, place: JournalPlace): Promise<void> {
   const { path, start } = place.segment
-  const file = await place.fileSystem.open(path, 'write')
-  try {
-    let end = durableOffset
-    for (const { offset, bytes } of records) {
-      if (offset > end && !(await hasFrames(tolerantReader(file), end - start, offset - end))) break
-      await file.writev([bytes], offset - start)
-      end = Math.max(end, offset + bytes.length)
-    }
-    await syncOrFail('the CommitLog', () => file.fdatasync())
-  } finally {
-    await file.close()
+  await using file = await place.fileSystem.open(path, 'write')
+  let end = durableOffset
+  for (const { offset, bytes } of records) {
+    if (offset > end && !(await hasFrames(tolerantReader(file), end - start, offset - end))) break
+    await file.writev([bytes], offset - start)
+    end = Math.max(end, offset + bytes.length)
   }
+  await syncOrFail('the CommitLog', () => file.fdatasync())
 }
 
 async function hasFrames(file: ReadableFile, position: number, length: number): Promise<boolean> {

@@ -23,7 +23,7 @@ import { unpackedRecords } from '../../message/batch-record.ts'
 import { findProperty, PropertyName } from '../../message/properties.ts'
 import { decodeRecord, type StoredMessage } from '../../message/record.ts'
 import type { EarlyAckState } from '../directory/early-ack-file.ts'
-import { type FileSystem, readFile } from '../fs/file-system.ts'
+import { type FileSystem, readFile, writeFile } from '../fs/file-system.ts'
 import { validFrames } from '../segment/frame-parser.ts'
 
 export const LOST_FILES_MAX = 64
@@ -86,14 +86,7 @@ export class LostMessages {
     const existing = await readFile(this.#fileSystem, path.replace(/pending$/, 'frames'))
     // A peer restored a prefix of an earlier truncation, now truncated again. Keep the existing, more complete file.
     if (existing?.subarray(0, bytes.length).equals(bytes) === true) return
-    const file = await this.#fileSystem.open(`${path}.part`, 'create')
-    try {
-      await file.truncate(0)
-      await file.writev([bytes], 0)
-      await file.fdatasync()
-    } finally {
-      await file.close()
-    }
+    await writeFile(this.#fileSystem, `${path}.part`, bytes)
     await this.#fileSystem.rename(`${path}.part`, path)
     await this.#fileSystem.fsyncDirectory(this.#directory)
   }
@@ -181,17 +174,13 @@ export class LostMessages {
 
   /** Records that the message at `offset` in the file `name` was resent. */
   async markResent(name: string, offsets: readonly number[]): Promise<void> {
-    const file = await this.#fileSystem.open(this.#resentPath(name), 'create')
-    try {
-      const size = await file.size()
-      await file.writev(
-        [Buffer.from(offsets.map((offset) => `${offsetText(offset)}\n`).join(''))],
-        size - (size % LINE_BYTES),
-      )
-      await file.fdatasync()
-    } finally {
-      await file.close()
-    }
+    await using file = await this.#fileSystem.open(this.#resentPath(name), 'create')
+    const size = await file.size()
+    await file.writev(
+      [Buffer.from(offsets.map((offset) => `${offsetText(offset)}\n`).join(''))],
+      size - (size % LINE_BYTES),
+    )
+    await file.fdatasync()
     await this.#fileSystem.fsyncDirectory(this.#directory)
   }
 

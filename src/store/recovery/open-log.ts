@@ -164,109 +164,60 @@ async function recover(deps: OpenLogDeps, opened: LogDirectory): Promise<Recover
   return recovered
 }
 
+/** Each component takes what it needs from the parts that exist before it. */
 function assemble(deps: OpenLogDeps, opened: LogDirectory, recovered: RecoveredLog): CommitLog {
   const { clock, options, hooks } = deps
-  const { fileSystem, directory, descriptors, indexes, startFile } = opened
-  const { outline, segments, corrupt, file } = recovered
+  const { descriptors, indexes, startFile } = opened
+  const { outline, segments } = recovered
+  const { onFailed, onDiskFull, onCorruption } = hooks
+  const { segmentBytes, indexEveryBytes } = options
   const tail = new TailCache(options.tailCacheBytes)
   const chunks = new VerifiedChunks(options.readCacheBytes)
+  const base = { ...opened, ...recovered, clock, options, segmentBytes, tail, chunks, onFailed }
   // Each read returns one block to the pool; sent responses return several at a time.
   const blocks = new BufferPool(options.readCacheBytes / 4)
-  const reader = new LogReader({
-    outline,
-    segments,
-    tail,
-    corrupt,
-    chunks,
-    loader: new ChunkLoader({ tail, corrupt, descriptors, chunkBytes: options.readChunkBytes, blocks }),
-    loadPoints: (segment) => indexes.loadPoints(segment),
-    onCorruption: hooks.onCorruption,
-  })
-  const repair = new LogRepair({ fileSystem, directory, outline, segments, corrupt, reader })
+  const loader = new ChunkLoader({ ...base, chunkBytes: options.readChunkBytes, blocks })
+  const reader = new LogReader({ ...base, loader, loadPoints: (segment) => indexes.loadPoints(segment), onCorruption })
+  const repair = new LogRepair({ ...base, reader })
   const files = new LogFiles(
     {
-      fileSystem,
-      directory,
-      descriptors,
-      padding: new Padding(clock, options.segmentBytes),
-      segmentBytes: options.segmentBytes,
+      ...base,
+      padding: new Padding(clock, segmentBytes),
       manifest: deps.directory.manifest,
       allowsJournal: () => allows(deps.directory.featureLevel, 'manifest'),
       async beforeTruncate(to, affected) {
         await repair.idle()
-        if (hooks.beforeTruncate !== undefined) {
-          await hooks.beforeTruncate(to, await readFramesAfter(descriptors, to, affected))
-        }
+        await hooks.beforeTruncate?.(to, await readFramesAfter(descriptors, to, affected))
         await mark.lower(markContent(outline, to))
         await maintenance.truncating(to, affected)
       },
     },
     segments.all.map((segment) => segment.start.offset),
-    file,
+    recovered.file,
   )
-  const commit = new GroupCommit(
+  const commit: GroupCommit = new GroupCommit(
     {
+      ...base,
       target: hooks.syncObserver === undefined ? files : observedTarget(files, hooks.syncObserver),
-      clock,
-      options,
       onFlushed: (position) => maintenance.flushed(position),
       onWritten: (offset) => tail.evict(offset),
-      onDiskFull: hooks.onDiskFull,
-      onFailed: hooks.onFailed,
+      onDiskFull,
     },
     outline.end,
   )
   const mark = new SyncMark(opened.markFile, {
-    clock,
+    ...base,
     delayMs: options.markDelayMs,
     content: () => (commit.isTruncating ? undefined : markContent(outline, commit.flushed)),
-    onFailed: hooks.onFailed,
   })
-  const maintenance = new LogMaintenance(
-    {
-      fileSystem,
-      directory,
-      outline,
-      segments,
-      corrupt,
-      chunks,
-      commit,
-      files,
-      indexes,
-      descriptors,
-      mark,
-      startFile,
-      indexEveryBytes: options.indexEveryBytes,
-      onFailed: hooks.onFailed,
-    },
-    recovered.indexedOffset,
-  )
-  const scrub = new Scrub({ segments, reader, clock, options, onFailed: hooks.onFailed })
+  const maintenance = new LogMaintenance({ ...base, commit, files, mark, indexEveryBytes }, recovered.indexedOffset)
+  const parts = { ...base, reader, repair, files, commit, maintenance }
+  const scrub = new Scrub(parts)
   scrub.start()
   return new CommitLog({
-    clock,
-    outline,
-    segments,
-    tail,
-    corrupt,
-    reader,
-    commit,
-    maintenance,
-    repair,
-    snapshotInstaller: new LogSnapshotInstaller({
-      setup: opened,
-      outline,
-      segments,
-      tail,
-      corrupt,
-      reader,
-      commit,
-      files,
-      maintenance,
-    }),
-    positions: new PositionLookup({ fileSystem, directory, outline, segments, tail, chunks, reader }),
-    segmentBytes: options.segmentBytes,
-    report: recovered.report,
+    ...parts,
+    snapshotInstaller: new LogSnapshotInstaller({ ...parts, setup: opened }),
+    positions: new PositionLookup(parts),
     async close(end) {
       await scrub.stop()
       await mark.close()

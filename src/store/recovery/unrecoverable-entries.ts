@@ -3,15 +3,17 @@
  * entries are applied in their place. Slot file `unrecoverable`, present only on such a node, with the JSON value
  * [[offset,end,first,last],…] in ascending order.
  */
+import { arrayOf, isNumber, tupleOf } from '../../lib/guards.ts'
 import { FRAME_HEADER_BYTES, FrameKind, writePlainEntry } from '../../message/entry-frame.ts'
 import type { CorruptRange } from '../segment/corrupt-ranges.ts'
 import { storeErrors } from '../common/errors.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 import type { EntryBytes } from '../commitlog/log-reader.ts'
-import { SLOT_VALUE_BYTES_MAX, SlotFile } from '../fs/slot-file.ts'
+import { parseSlot, SLOT_VALUE_BYTES_MAX, SlotFile } from '../fs/slot-file.ts'
 
 /** Maximum placeholder entries per batch. */
 const ENTRIES_MAX = 1_024
+const isRows = arrayOf(tupleOf(isNumber, isNumber, isNumber, isNumber))
 
 export class UnrecoverableEntries {
   readonly #fileSystem: FileSystem
@@ -26,7 +28,9 @@ export class UnrecoverableEntries {
 
   static async open(fileSystem: FileSystem, path: string): Promise<UnrecoverableEntries> {
     const value = await SlotFile.peek(fileSystem, path)
-    return new UnrecoverableEntries(fileSystem, path, value === undefined ? [] : decode(value, path))
+    const rows = value === undefined ? [] : parseSlot(value, isRows, path)
+    const ranges = rows.map(([offset, end, first, last]) => ({ offset, end, first, last }))
+    return new UnrecoverableEntries(fileSystem, path, ranges)
   }
 
   /** Ascending. */
@@ -44,12 +48,8 @@ export class UnrecoverableEntries {
         `the CommitLog has ${all.length} corrupt ranges, too many to recover; restore the directory from a backup`,
       )
     }
-    const slots = await SlotFile.open(this.#fileSystem, this.#path)
-    try {
-      await slots.save(value)
-    } finally {
-      await slots.close()
-    }
+    await using slots = await SlotFile.open(this.#fileSystem, this.#path)
+    await slots.save(value)
     // The file may be new, so its directory entry must be durable too.
     await this.#fileSystem.fsyncDirectory(this.#path.slice(0, this.#path.lastIndexOf('/')))
     this.#ranges = all
@@ -71,21 +71,4 @@ export class UnrecoverableEntries {
     }
     return { first, last: end, bytes }
   }
-}
-
-function decode(value: Buffer, path: string): CorruptRange[] {
-  const rows: unknown = JSON.parse(value.toString())
-  const ranges = Array.isArray(rows) ? rows.flatMap(rangeOf) : []
-  if (!Array.isArray(rows) || ranges.length < rows.length) {
-    throw storeErrors.create('STORE_NEWER_FORMAT', `${path} has an unsupported format`)
-  }
-  return ranges
-}
-
-function rangeOf(row: unknown): CorruptRange[] {
-  if (!Array.isArray(row)) return []
-  const [offset, end, first, last]: readonly unknown[] = row
-  const isRange =
-    typeof offset === 'number' && typeof end === 'number' && typeof first === 'number' && typeof last === 'number'
-  return isRange ? [{ offset, end, first, last }] : []
 }

@@ -13,9 +13,10 @@
  *     20+j   16·p   points: index (8), offset (8)
  */
 import { crc32 } from 'node:zlib'
+import { arrayOf, type Guarded, isBoolean, isNumber, isString, shape, tupleOf } from '../../lib/guards.ts'
 import { readInt64, writeInt32, writeInt64 } from '../../message/int64.ts'
 import { SparseIndex } from './sparse-index.ts'
-import { type LogPosition, asPosition, positionFields } from '../common/log-position.ts'
+import { type LogPosition, isPositionFields, positionFields, positionOf } from '../common/log-position.ts'
 import type { MembershipBytes, TermRun } from './log-outline.ts'
 
 const MAGIC = 0x524d5158
@@ -59,6 +60,16 @@ export function encodeSegmentIndex(index: SegmentIndex): Buffer {
   return bytes
 }
 
+/** The JSON representation of runs and memberships. */
+export const isOutlineFields = shape({
+  runs: arrayOf(tupleOf(isNumber, isNumber, isNumber)),
+  memberships: arrayOf(tupleOf(isNumber, isString)),
+})
+type OutlineFields = Guarded<typeof isOutlineFields>
+type Outline = Pick<SegmentIndex, 'runs' | 'memberships'>
+
+const isHead = shape({ start: isPositionFields, end: isPositionFields, full: isBoolean, ...isOutlineFields.fields })
+
 /** Returns undefined if the index is incomplete or corrupt. */
 export function decodeSegmentIndex(bytes: Buffer): SegmentIndex | undefined {
   if (bytes.length < FIXED_BYTES || bytes.readUInt32BE(0) !== MAGIC || bytes.readUInt32BE(8) !== VERSION) {
@@ -69,44 +80,24 @@ export function decodeSegmentIndex(bytes: Buffer): SegmentIndex | undefined {
   const count = bytes.readUInt32BE(16)
   if (FIXED_BYTES + headLength + count * POINT_BYTES !== bytes.length) return undefined
   const head: unknown = JSON.parse(bytes.toString('utf8', FIXED_BYTES, FIXED_BYTES + headLength))
-  if (typeof head !== 'object' || head === null || !('start' in head) || !('end' in head)) return undefined
-  const start = asPosition(head.start)
-  const end = asPosition(head.end)
-  const outline = asOutline(head)
-  if (start === undefined || end === undefined || outline === undefined) return undefined
-  if (!('full' in head) || typeof head.full !== 'boolean') return undefined
+  if (!isHead(head)) return undefined
   const points = new SparseIndex()
   for (let at = FIXED_BYTES + headLength; at < bytes.length; at += POINT_BYTES) {
     points.addAlways(readInt64(bytes, at), readInt64(bytes, at + 8))
   }
-  return { start, end, isFull: head.full, ...outline, points }
+  return { start: positionOf(head.start), end: positionOf(head.end), isFull: head.full, ...outlineOf(head), points }
 }
 
-/** The JSON representation of runs and memberships. */
-export function outlineFields(outline: { runs: readonly TermRun[]; memberships: readonly MembershipBytes[] }): object {
+export function outlineFields(outline: Outline): OutlineFields {
   return {
     runs: outline.runs.map((run) => [run.term, run.first, run.last]),
     memberships: outline.memberships.map((membership) => [membership.index, membership.bytes.toString('base64')]),
   }
 }
 
-/** The inverse of `outlineFields`. Returns undefined for any other shape. */
-export function asOutline(value: object): { runs: TermRun[]; memberships: MembershipBytes[] } | undefined {
-  if (!('runs' in value) || !('memberships' in value)) return undefined
-  if (!Array.isArray(value.runs) || !Array.isArray(value.memberships)) return undefined
-  const runs: TermRun[] = []
-  for (const row of value.runs as unknown[]) {
-    if (!Array.isArray(row)) return undefined
-    const [term, first, last] = row as unknown[]
-    if (typeof term !== 'number' || typeof first !== 'number' || typeof last !== 'number') return undefined
-    runs.push({ term, first, last })
+export function outlineOf({ runs, memberships }: OutlineFields): Outline {
+  return {
+    runs: runs.map(([term, first, last]) => ({ term, first, last })),
+    memberships: memberships.map(([index, bytes]) => ({ index, bytes: Buffer.from(bytes, 'base64') })),
   }
-  const memberships: MembershipBytes[] = []
-  for (const row of value.memberships as unknown[]) {
-    if (!Array.isArray(row)) return undefined
-    const [index, bytes] = row as unknown[]
-    if (typeof index !== 'number' || typeof bytes !== 'string') return undefined
-    memberships.push({ index, bytes: Buffer.from(bytes, 'base64') })
-  }
-  return { runs, memberships }
 }

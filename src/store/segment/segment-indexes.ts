@@ -2,7 +2,7 @@
 import { LRUCache } from 'lru-cache'
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { SparseIndex } from './sparse-index.ts'
-import { type FileSystem, readFile } from '../fs/file-system.ts'
+import { type FileSystem, readFile, writeFile } from '../fs/file-system.ts'
 import { findFrame, type ScanEnd, scanFrames } from './frame-scan.ts'
 import { tolerantReader } from '../fs/tolerant-read.ts'
 import type { LogPosition } from '../common/log-position.ts'
@@ -42,15 +42,7 @@ export class SegmentIndexes {
       const { fileSystem } = this.#deps
       const path = this.#path(index.start.offset)
       // Write to a temporary file and rename it, for atomicity.
-      const file = await fileSystem.open(`${path}.new`, 'create')
-      try {
-        const bytes = encodeSegmentIndex(index)
-        await file.truncate(0)
-        await file.writev([bytes], 0)
-        await file.fdatasync()
-      } finally {
-        await file.close()
-      }
+      await writeFile(fileSystem, `${path}.new`, encodeSegmentIndex(index))
       await fileSystem.rename(`${path}.new`, path)
     })
   }

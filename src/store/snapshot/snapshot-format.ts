@@ -20,7 +20,7 @@ import type { GapEnd } from '../consumequeue/numbering.ts'
 import { readExactly, type FileSystem, type OpenFile, type ReadableFile } from '../fs/file-system.ts'
 import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
 import { tolerantReader } from '../fs/tolerant-read.ts'
-import { asPosition, positionFields, type LogPosition } from '../common/log-position.ts'
+import { isPositionFields, positionOf, positionFields, type LogPosition } from '../common/log-position.ts'
 import type { TableRow, TablesSnapshot } from '../metadata/table-store.ts'
 
 export interface SnapshotHeader {
@@ -230,7 +230,7 @@ function encodePart(fields: readonly unknown[]): Buffer {
 function asPart(fields: readonly unknown[]): SnapshotPart | undefined {
   const [kind, a, b, c, d] = fields
   if (kind === 'start') {
-    const position = asPosition(b)
+    const position = isPositionFields(b) ? positionOf(b) : undefined
     if (a !== VERSION || position === undefined || !isOffset(c) || !isOffset(d)) return undefined
     return { kind, start: { position, logStart: c, tablesIndex: d } }
   }
