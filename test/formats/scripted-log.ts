@@ -469,7 +469,7 @@ function storage(log: Log): void {
   const page = { from: 0, next: 1, agesFromMs: NOW_MS, origins: [64], listings: [['%LMQ%a', 0, 0] as const] }
   log.add(carryCommands.open('T', 0, 'opened'))
   log.withRecords(carryCommands.replace({ ...condition, ...page }, null), pageOf(0))
-  log.withRecords(carryCommands.advance({ ...carried, queueOffset: 5 }, 1), pageOf(3))
+  log.withRecords(carryCommands.advance({ ...carried, queueOffset: 5, from: 1 }), pageOf(3))
   const batch = encodeBatch([0, 1].map((flag) => ({ flag, body: Buffer.alloc(200, flag), properties: '' })))
   const range = { start: 0, end: batch.length }
   const packed = asBatchRecord(
@@ -553,7 +553,7 @@ function moves(log: Log): void {
     queueHomeCommands.stage(queue, 'attempt', 0, queueRows),
     queueHomeCommands.set(queue, { ...holding, state: 'held' }),
     staticTopicCommands.confirm('S@0', 1, 1, A),
-    queueHomeCommands.seal(queue, { ...holding, state: 'sealed' }),
+    queueHomeCommands.seal({ ...queue, holding: { ...holding, state: 'sealed' } }),
     queueHomeCommands.barrier(),
     staticTopicCommands.recover([['S@0', 1, 1, B]]),
     staticTopicCommands.delete('S'),

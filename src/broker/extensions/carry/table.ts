@@ -77,7 +77,7 @@ export const carryCommands = defineCommands(TABLE, {
   /** Deletes the queue's row if it has no pages. */
   close: command<[topic: string, queueId: number]>(isString, isCount),
   /** The entry's records are a copy of the messages between `from` and the queue's new end. */
-  advance: advanceQueue<[from: number]>(isCount),
+  advance: advanceQueue({ from: isCount }),
 })
 
 export class CarriedTable extends PageTable<QueueRow, CarriedPage> implements ReplicatedTable {
@@ -112,7 +112,7 @@ export class CarriedTable extends PageTable<QueueRow, CarriedPage> implements Re
     close: ([topic, queueId]) => {
       if (this.pages({ topic, queueId }).length === 0) this.stored.delete(keyOf({ topic, queueId }))
     },
-    advance: ([start, from], at) => {
+    advance: ({ start, from }, at) => {
       const { queueOffset: next, ...queue } = startOf(start)
       const version = `advanced to ${next}`
       this.#replace({ ...queue, from, next, version, agesFromMs: at.timestampMs, origins: [], listings: [] }, at)

@@ -176,7 +176,7 @@ export class CarryWriter implements Carrier {
       const logFrom = store.localMin(queue.topic, queue.queueId)
       await this.#run(term, { held, plan, version, logFrom, logTo: span.from, owner: COPY_OWNER })
       if (counters.peek(queue.topic, queue.queueId) !== span.from) throw changed(queue)
-      const command = carryCommands.advance({ ...queue, queueOffset: span.next }, span.from)
+      const command = carryCommands.advance({ ...queue, queueOffset: span.next, from: span.from })
       await propose(term, command, messages.map(survivorDraft), COPY_OWNER)
     })
   }

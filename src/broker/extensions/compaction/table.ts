@@ -95,7 +95,7 @@ export const compactionCommands = defineCommands(TABLE, {
     ],
   ),
   /** The entry's records are a copy of the messages between `from` and the queue's new end. */
-  advance: advanceQueue<[from: number]>(isAnyNumber),
+  advance: advanceQueue({ from: isAnyNumber }),
 })
 
 export class CompactionTable extends PageTable<CompactedQueue, Page> implements ReplicatedTable {
@@ -125,7 +125,7 @@ export class CompactionTable extends PageTable<CompactedQueue, Page> implements 
       const markersFrom = Math.max(row.markersFrom, progress.markersFrom)
       this.stored.set(keyOf({ topic, queueId }), { ...row, ...progress, markersFrom })
     },
-    advance: ([start, from], { frame }) => this.#advance(startOf(start), from, frame),
+    advance: ({ start, from }, { frame }) => this.#advance(startOf(start), from, frame),
   })
 
   queueRestarted({ queueOffset: start, ...queue }: QueueStart): void {
@@ -165,7 +165,7 @@ export function survivorsEntry(
   messages: readonly Survivor[],
 ): { readonly command: Command; readonly drafts: RecordDraft[] } {
   return {
-    command: compactionCommands.advance({ topic, queueId, queueOffset: next }, from),
+    command: compactionCommands.advance({ topic, queueId, queueOffset: next, from }),
     drafts: messages.map(survivorDraft),
   }
 }

@@ -142,14 +142,14 @@ const ofTopics = defineCommands('closedTopics', {
   open: command<[topics: readonly string[]]>(strings),
   /** Drops their unacknowledged POP messages, which a standby has taken over. */
   forgetPops: command<[topics: readonly string[]]>(strings),
-  restart: restartQueue<[forgetsConsumers: boolean]>(isBoolean).from(
-    ({ topic, queueId }: Queue, queueOffset: number, forgetsConsumers: boolean) => [
-      [topic, queueId, queueOffset],
+  restart: restartQueue({ forgetsConsumers: isBoolean }).from(
+    ({ topic, queueId }: Queue, queueOffset: number, forgetsConsumers: boolean) => ({
+      start: [topic, queueId, queueOffset],
       forgetsConsumers,
-    ],
+    }),
   ),
   /** Changes nothing. Once it is applied, so is everything that was admitted before it. */
-  barrier: sealQueue().from(() => ['', 0]),
+  barrier: sealQueue({}).from(() => ({ topic: '', queueId: 0 })),
 })
 
 export const mirrorCommands = { ...ofMirrors, ...ofTopics }
@@ -251,7 +251,7 @@ export class ClosedTopics extends RowTable<Closure> implements ReplicatedTable {
         }
       }
     },
-    restart: ([start, forgetsConsumers]) => {
+    restart: ({ start, forgetsConsumers }) => {
       if (forgetsConsumers) this.#deps.queueState.forget(startOf(start))
     },
     barrier() {},

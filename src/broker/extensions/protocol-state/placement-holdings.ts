@@ -95,8 +95,8 @@ export const holdingCommands = defineCommands('holdings', {
   import: command<[part: PagePart], boolean>(unchecked),
   discard: command<[{ readonly name: PlacementName; readonly keys: readonly string[] }]>(unchecked),
   /** Changes nothing. Once it is applied, so is everything that was proposed before. */
-  sealQueue: sealQueue(),
-  restartQueue: restartQueue(),
+  sealQueue: sealQueue({}),
+  restartQueue: restartQueue({}),
 })
 
 export class Holdings extends RowTable<Row> implements ReplicatedTable {

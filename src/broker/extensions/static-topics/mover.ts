@@ -82,7 +82,7 @@ export class QueueMove {
     const sealedMs = clock.monotonicMs()
     this.#timeoutMs = SEALED_CALL_MS
     await this.#deps.proposals.command(
-      queueHomeCommands.seal(this.#move, { id, state: 'sealed', generation: generation - 1 }),
+      queueHomeCommands.seal({ ...this.#move, holding: { id, state: 'sealed', generation: generation - 1 } }),
     )
     const delivered = await this.#deliver()
     this.#requireState('sealed')

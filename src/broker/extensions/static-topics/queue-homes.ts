@@ -80,10 +80,13 @@ export const queueHomeCommands = defineCommands(QUEUE_HOMES_TABLE, {
     ({ topic, queueId }: Queue, holding: Holding) => [topic, queueId, holding],
   ),
   /** Like `set`, and ends the writes to the queue. */
-  seal: sealQueue<[holding: Holding]>(Holding),
+  seal: sealQueue({ holding: Holding }),
   /** Like `set`, and empties the queue and forgets its consumers. */
-  restart: restartQueue<[holding: Holding]>(Holding).from(
-    ({ topic, queueId }: Queue, queueOffset: number, holding: Holding) => [[topic, queueId, queueOffset], holding],
+  restart: restartQueue({ holding: Holding }).from(
+    ({ topic, queueId }: Queue, queueOffset: number, holding: Holding) => ({
+      start: [topic, queueId, queueOffset],
+      holding,
+    }),
   ),
   /** Adds consumers' state to an incoming queue. */
   stage: command<[topic: string, queueId: number, attempt: string, page: number, rows: readonly QueueRow[]]>(
@@ -206,8 +209,8 @@ export class QueueHomes extends RowTable<Row> implements ReplicatedTable, Static
   readonly apply = commandHandlers(queueHomeCommands, {
     adopt: ([topic, self], at) => this.#adopt(topic, self, at),
     set: ([topic, queueId, holding]) => this.#set({ topic, queueId }, holding),
-    seal: ([topic, queueId, holding]) => this.#set({ topic, queueId }, holding),
-    restart: ([start, holding]) => {
+    seal: ({ topic, queueId, holding }) => this.#set({ topic, queueId }, holding),
+    restart: ({ start, holding }) => {
       this.state.forget(startOf(start))
       this.#set(startOf(start), holding)
     },

@@ -99,7 +99,7 @@ export class Reconciler {
   }
 
   applied(command: Command): void {
-    const changed = queueHomeCommands.set.argsOf(command) ?? queueHomeCommands.restart.argsOf(command)?.[0]
+    const changed = queueHomeCommands.set.argsOf(command) ?? queueHomeCommands.restart.argsOf(command)?.start
     if (changed === undefined) return
     const { queueHomes, polls } = this.#deps
     const queue = { topic: changed[0], queueId: changed[1] }

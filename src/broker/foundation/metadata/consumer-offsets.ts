@@ -70,7 +70,7 @@ export const offsetCommands = defineCommands(TABLE, {
   /** Removes the group's offsets for the topic. */
   remove: command<[topic: string, group: string]>(isString, isString),
   /** Changes nothing in this table. A migration uses it to make an empty queue start at a given queueOffset. */
-  restartQueue: restartQueue(),
+  restartQueue: restartQueue({}),
 })
 
 export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable {

@@ -27,7 +27,7 @@ export class ExclusiveChanges {
   isSealing(topic: string, queueId: number): boolean {
     return (
       this.#seals.size > 0 &&
-      [...this.#seals].map(sealedQueue).some((queue) => queue?.[0] === topic && queue[1] === queueId)
+      [...this.#seals].map(sealedQueue).some((queue) => queue?.topic === topic && queue.queueId === queueId)
     )
   }
 
