@@ -231,9 +231,9 @@ function metadata(log: Log): void {
   )
   log.add(modeCommands.initialize({ flush: 'sync', replication: 'sync' }), modeCommands.set({ replication: 'async' }))
   log.add(
-    modeCommands.beginTemporary('async', 'async', 'first', null),
-    modeCommands.endTemporary('sync', 'async'),
-    modeCommands.beginTemporary('async', 'sync', 'second', 'T'),
+    modeCommands.beginTemporary({ flush: 'async', replication: 'async', id: 'first', topic: null }),
+    modeCommands.endTemporary({ flush: 'sync', replication: 'async' }),
+    modeCommands.beginTemporary({ flush: 'async', replication: 'sync', id: 'second', topic: 'T' }),
   )
   log.add(
     lossCommands.early({ term: 1, maxBytes: 100 }),
@@ -264,9 +264,15 @@ function metadata(log: Log): void {
   log.add(addedQueueCommands.inherit('Gone', [{ group: 'gone' }]), addedQueueCommands.complete('Gone'))
   log.add(offsetCommands.commit(offsets(5)), offsetCommands.reset(offsets(2)), offsetCommands.remove('Gone', 'g'))
   log.add(offsetCommands.restartQueue({ topic: 'Gone', queueId: 0, queueOffset: 9 }))
-  log.add(forbiddenCommands.set('gone', 'T', true), forbiddenCommands.set('g', 'T', true))
+  log.add(
+    forbiddenCommands.set({ group: 'gone', topic: 'T', isForbidden: true }),
+    forbiddenCommands.set({ group: 'g', topic: 'T', isForbidden: true }),
+  )
   log.add({ table: 'owners', op: 'drop', args: ['forbiddenTopics', ['g@T']] })
-  log.add(requestModeCommands.set('T', 'g', { mode: 'POP', popShareQueueNum: 2 }), requestModeCommands.delete('T@g'))
+  log.add(
+    requestModeCommands.set({ topic: 'T', group: 'g', mode: 'POP', popShareQueueNum: 2 }),
+    requestModeCommands.delete('T@g'),
+  )
   log.add(...['lock', 'unlock'].map((op) => ({ table: tables.locks.name, op, args: ['g', 'client', ['T@0']] })))
   log.add(silenceCommands.record('queueLock', ['g@T@1'], 1_000, [['g@T@0', 31_000]]))
   log.add(deletedQueueCommands.record(['Gone@g@1'], [['Gone@g@0', 3, 5, 1_700_000_000_000]]))
@@ -486,7 +492,7 @@ function storage(log: Log): void {
 
   const version = log.add(floorCommands.open(['T']))
   log.add(floorCommands.raise([{ topic: 'T', version, floors: [[0, 2]], counts: [['age', [['T', 'g', 2]]]] }]))
-  log.add(logStartCommands.move(100))
+  log.add(logStartCommands.move({ offset: 100 }))
   const pack = {
     key: 'pack',
     level: 0,

@@ -76,11 +76,13 @@ export function definitionsOf(store: StockStore, usersFile: string | undefined, 
       : []
   })
   const forbidden = sorted(store.groups.forbiddenTable).flatMap(([group, bits]) =>
-    sorted(bits).flatMap(([topic, set]) => ((set & Perm.read) === 0 ? [] : forbiddenCommands.set(group, topic, true))),
+    sorted(bits).flatMap(([topic, set]) =>
+      (set & Perm.read) === 0 ? [] : forbiddenCommands.set({ group, topic, isForbidden: true }),
+    ),
   )
   const modes = sorted(store.requestModes).flatMap(([topic, byGroup]) =>
     sorted(byGroup).map(([group, { mode, popShareQueueNum }]) =>
-      requestModeCommands.set(topic, group, { mode: mode === 'POP' ? 'POP' : 'PULL', popShareQueueNum }),
+      requestModeCommands.set({ topic, group, mode: mode === 'POP' ? 'POP' : 'PULL', popShareQueueNum }),
     ),
   )
   const { users, acls } = accessOf(store, usersFile, findings)

@@ -545,7 +545,7 @@ export class RetentionService {
     }
     const deleted = this.guard && (await this.guard.count(deletion))
     // Another leader may have changed what is held or carried since it was checked.
-    await term.proposals.command(logStartCommands.move(offset, deleted))
+    await term.proposals.command(logStartCommands.move({ offset, deleted }))
     if (isEarly) {
       this.#deps.log.warn({ offset }, options.deletesUnconsumed ? FORCED_DELETION_WARNING : EARLY_DELETION_WARNING)
     } else this.#deps.log.info({ offset }, 'deleting old segments')

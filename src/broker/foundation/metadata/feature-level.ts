@@ -19,9 +19,9 @@ const EXEMPTION = { exempt: 'it has one row' }
 
 export const featureLevelCommands = defineCommands(TABLE, {
   /** Sets the level of a new group. */
-  initialize: command<[level: number]>(isCount),
+  initialize: command({ level: isCount }),
   /** Raises the level. */
-  finalize: command<[level: number]>(isCount),
+  finalize: command({ level: isCount }),
 })
 
 export class FeatureLevel extends RowTable<number> implements ReplicatedTable, LevelGate {
@@ -51,8 +51,8 @@ export class FeatureLevel extends RowTable<number> implements ReplicatedTable, L
 
   /** Throws `BROKER_UPGRADE_REQUIRED`, which stops the node, if this build could not apply the entries that follow. */
   readonly apply = commandHandlers(featureLevelCommands, {
-    initialize: ([level]) => (this.isInitialized ? undefined : this.#raise(level)),
-    finalize: ([level]) => this.#raise(level),
+    initialize: ({ level }) => (this.isInitialized ? undefined : this.#raise(level)),
+    finalize: ({ level }) => this.#raise(level),
   })
 
   #raise(level: number): void {

@@ -78,7 +78,7 @@ export const metadataFeature = defineFeature({
       remedy: 'allow groups to read their topics again',
       deleteRow(key, { proposals }) {
         const [group, topic] = keyParts(key)
-        return proposals.command(forbiddenCommands.set(group, topic, false))
+        return proposals.command(forbiddenCommands.set({ group, topic, isForbidden: false }))
       },
     },
   },

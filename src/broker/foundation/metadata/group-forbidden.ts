@@ -10,7 +10,7 @@ const TABLE = 'groupForbidden'
 const READ_BIT = 1 << 2
 
 export const forbiddenCommands = defineCommands(TABLE, {
-  set: command<[group: string, topic: string, isForbidden: boolean]>(isString, isString, isBoolean),
+  set: command({ group: isString, topic: isString, isForbidden: isBoolean }),
 })
 
 export class GroupForbidden extends RowTable<true> implements ReplicatedTable {
@@ -18,7 +18,7 @@ export class GroupForbidden extends RowTable<true> implements ReplicatedTable {
   readonly budget: TableBudget = {
     parts: [this.stored],
     growth: commandGrowth(forbiddenCommands, {
-      set: ([group, topic, isForbidden]) =>
+      set: ({ group, topic, isForbidden }) =>
         isForbidden ? { forbiddenTopics: this.stored.growth(keyOf(group, topic), true) } : NO_GROWTH,
     }),
   }
@@ -39,7 +39,7 @@ export class GroupForbidden extends RowTable<true> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(forbiddenCommands, {
-    set: ([group, topic, isForbidden]) => {
+    set: ({ group, topic, isForbidden }) => {
       if (isForbidden) this.stored.set(keyOf(group, topic), true)
       else this.stored.delete(keyOf(group, topic))
     },

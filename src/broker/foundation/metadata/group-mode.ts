@@ -12,7 +12,7 @@ const TABLE = 'mode'
 const keys = ['flush', 'replication'] as const satisfies readonly (keyof Mode)[]
 
 /** Any other value counts as null. */
-const modeChange = command<[flush: SyncMode | null, replication: SyncMode | null]>(unchecked, unchecked)
+const modeChange = command({ flush: unchecked<SyncMode | null>, replication: unchecked<SyncMode | null> })
 
 const isSyncMode = literal('sync', 'async')
 const isTopicOrNull = either(isString, literal(null))
@@ -35,33 +35,28 @@ const isTemporaryMode = struct<TemporaryMode>({
 
 export const modeCommands = defineCommands(TABLE, {
   /** Sets the initial mode if there is none. */
-  initialize: modeChange.from(({ flush, replication }: Mode) => [flush, replication]),
+  initialize: modeChange,
   /** Changes the values that are not null. */
-  set: modeChange.from(({ flush = null, replication = null }: Partial<{ [Key in keyof Mode]: Mode[Key] | null }>) => [
+  set: modeChange.from(({ flush = null, replication = null }: Partial<{ [Key in keyof Mode]: Mode[Key] | null }>) => ({
     flush,
     replication,
-  ]),
+  })),
   /**
    * Changes the mode, and records the one to return to in the same entry, so that no replica has one without the other.
    */
-  beginTemporary: command<[flush: SyncMode, replication: SyncMode, id: string, topic: string | null]>(
-    isSyncMode,
-    isSyncMode,
-    isString,
-    isTopicOrNull,
-  ),
+  beginTemporary: command({ flush: isSyncMode, replication: isSyncMode, id: isString, topic: isTopicOrNull }),
   /**
    * Ends the temporary mode. The arguments repeat its `returnsTo`, because a change to a sync mode must take effect as
    * soon as it is proposed (`ModeSwitch`), and the proposer reads the new mode from the command.
    */
-  endTemporary: command<[flush: SyncMode, replication: SyncMode]>(isSyncMode, isSyncMode),
+  endTemporary: command({ flush: isSyncMode, replication: isSyncMode }),
 })
 
 type ModeChange = ArgsOf<typeof modeCommands.set>
 
 const STRICTEST: Mode = { flush: 'sync', replication: 'sync' }
 
-const changed = (before: Mode, [flush, replication]: ModeChange): Mode => ({
+const changed = (before: Mode, { flush, replication }: ModeChange): Mode => ({
   flush: parseSyncMode(flush) ?? before.flush,
   replication: parseSyncMode(replication) ?? before.replication,
 })
@@ -99,9 +94,9 @@ export class GroupMode implements ReplicatedTable {
       const temporary = this.#temporary
       if (temporary !== undefined) this.#setTemporary({ ...temporary, returnsTo: changed(temporary.returnsTo, change) })
     },
-    beginTemporary: ([flush, replication, id, topic]) => {
+    beginTemporary: ({ flush, replication, id, topic }) => {
       this.#setTemporary({ id, topic, returnsTo: this.#temporary?.returnsTo ?? this.#mode ?? STRICTEST })
-      this.#set([flush, replication])
+      this.#set({ flush, replication })
     },
     endTemporary: (change) => {
       this.#setTemporary(undefined)
@@ -117,7 +112,7 @@ export class GroupMode implements ReplicatedTable {
   #set(change: ModeChange): void {
     this.#mode = changed(this.#mode ?? STRICTEST, change)
     this.#isChanged = true
-    if (change[1] === 'sync') this.#onSyncReplication()
+    if (change.replication === 'sync') this.#onSyncReplication()
   }
 
   takeChanges(): ReadonlyMap<string, unknown> {

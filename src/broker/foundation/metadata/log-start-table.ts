@@ -2,6 +2,7 @@
  * The group's log start, as a replicated table of one row. Retention is replicated so that a failover never changes a
  * queue's minimum offset.
  */
+import { maybe } from '../../../lib/guards.ts'
 import { command, commandHandlers, defineCommands, unchecked } from '../common/commands.ts'
 import type { AppliedAt, ReplicatedTable } from '../common/ports.ts'
 import { RowTable } from './table-rows.ts'
@@ -13,10 +14,10 @@ const EXEMPTION = { exempt: 'it has one row' }
 
 export const logStartCommands = defineCommands(TABLE, {
   /** `deleted` says which unconsumed messages the move deletes. */
-  move: command<[offset: number, deleted?: unknown]>(
-    (offset): offset is number => Number.isSafeInteger(offset),
-    unchecked,
-  ).from((offset: number, deleted?: unknown) => (deleted === undefined ? [offset] : [offset, deleted])),
+  move: command({
+    offset: (offset): offset is number => Number.isSafeInteger(offset),
+    deleted: maybe(unchecked<unknown>),
+  }),
 })
 
 export class LogStartTable extends RowTable<number> implements ReplicatedTable {
@@ -35,7 +36,7 @@ export class LogStartTable extends RowTable<number> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(logStartCommands, {
-    move: ([offset, deleted], at) => {
+    move: ({ offset, deleted }, at) => {
       // The start never decreases, because deleted segments cannot be restored.
       if (offset <= this.offset) return
       this.stored.set(KEY, offset)

@@ -77,32 +77,35 @@ interface Report extends Count {
 
 export const lossCommands = defineCommands(TABLE, {
   /** The term's leader may acknowledge up to `maxBytes` before the commit. */
-  early: command<[term: number, maxBytes: number]>(isAnyNumber, isAnyNumber).from(
-    ({ term, maxBytes }: EarlyAckBound) => [term, maxBytes],
-  ),
+  early: command({ term: isAnyNumber, maxBytes: isAnyNumber }),
   /** Only in logs from before level 4: the term's election may have lost up to `maxBytes`. */
-  open: command<[term: number, maxBytes: number, isUnclean: boolean]>(isAnyNumber, isAnyNumber, isBoolean).from(
-    ({ term, maxBytes, isUnclean }: Omit<Loss, 'found'>) => [term, maxBytes, isUnclean],
-  ),
+  open: command({ term: isAnyNumber, maxBytes: isAnyNumber, isUnclean: isBoolean }),
   /** What an election may have lost. Also written if nothing, so the next leader knows how far to look back. */
-  declare: command<
-    [term: number, maxBytes: number, isUnclean: boolean, leaseMs: number, fromMs?: number, untilMs?: number]
-  >(isCount, isAnyNumber, isBoolean, isCount, maybe(isAnyNumber), maybe(isAnyNumber)).from(
-    ({ term, maxBytes, isUnclean, leaseMs, acknowledgedFromMs: fromMs, acknowledgedUntilMs: untilMs }: Declaration) =>
-      fromMs === undefined || untilMs === undefined
-        ? [term, maxBytes, isUnclean, leaseMs]
-        : [term, maxBytes, isUnclean, leaseMs, fromMs, untilMs],
+  declare: command({
+    term: isCount,
+    maxBytes: isAnyNumber,
+    isUnclean: isBoolean,
+    leaseMs: isCount,
+    fromMs: maybe(isAnyNumber),
+    untilMs: maybe(isAnyNumber),
+  }).from(
+    ({ term, maxBytes, isUnclean, leaseMs, acknowledgedFromMs: fromMs, acknowledgedUntilMs: untilMs }: Declaration) => {
+      const interval = fromMs === undefined || untilMs === undefined ? {} : { fromMs, untilMs }
+      return { term, maxBytes, isUnclean, leaseMs, ...interval }
+    },
   ),
   /** A former leader reports its actual loss. */
-  seen: command<[term: number, node: string, messages: number, bytes: number, corruptBytes?: number]>(
-    isAnyNumber,
-    isString,
-    isAnyNumber,
-    isAnyNumber,
-    maybe(isAnyNumber),
-  ).from((term: number, { node, messages, bytes, corruptBytes = 0 }: Omit<Report, 'term'>) =>
-    corruptBytes > 0 ? [term, node, messages, bytes, corruptBytes] : [term, node, messages, bytes],
-  ),
+  seen: command({
+    term: isAnyNumber,
+    node: isString,
+    messages: isAnyNumber,
+    bytes: isAnyNumber,
+    corruptBytes: maybe(isAnyNumber),
+  }).from((term: number, { corruptBytes = 0, ...report }: Omit<Report, 'term'>) => ({
+    ...report,
+    term,
+    corruptBytes: corruptBytes > 0 ? corruptBytes : undefined,
+  })),
 })
 
 export class Losses implements ReplicatedTable {
@@ -137,9 +140,9 @@ export class Losses implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(lossCommands, {
-    early: ([term, maxBytes]) => this.#setEarly({ term, maxBytes }),
-    open: ([term, maxBytes, isUnclean]) => this.#open({ term, maxBytes, isUnclean }),
-    declare: ([term, maxBytes, isUnclean, leaseMs, acknowledgedFromMs, acknowledgedUntilMs]) => {
+    early: ({ term, maxBytes }) => this.#setEarly({ term, maxBytes }),
+    open: ({ term, maxBytes, isUnclean }) => this.#open({ term, maxBytes, isUnclean }),
+    declare: ({ term, maxBytes, isUnclean, leaseMs, fromMs: acknowledgedFromMs, untilMs: acknowledgedUntilMs }) => {
       if (term <= this.#declared.term) return
       const interval = { acknowledgedFromMs, acknowledgedUntilMs }
       // The interval covers all terms since the last declaration, and so the rows that their leaders' reports created.
@@ -150,7 +153,7 @@ export class Losses implements ReplicatedTable {
       this.#declared = { term, leaseMs }
       this.#isChanged = true
     },
-    seen: ([term, node, messages, bytes, corruptBytes = 0]) => {
+    seen: ({ term, node, messages, bytes, corruptBytes = 0 }) => {
       this.account(term)
       this.#addReport({ node, term, messages, bytes, ...unrecoverableOf(corruptBytes) })
     },

@@ -35,15 +35,13 @@ const TABLE = 'queueLocks'
 /** The memory of a lock's lease and index entries. */
 const LOCK_BYTES = 200
 
-const withQueues = command<[group: string, clientId: string, queues: readonly string[]]>(
-  isString,
-  isString,
-  arrayOf(isString),
-).from((group: string, clientId: string, queues: readonly LockedQueue[]) => [
-  group,
-  clientId,
-  queues.map(({ topic, queueId }) => `${topic}@${queueId}`),
-])
+const withQueues = command({ group: isString, clientId: isString, queues: arrayOf(isString) }).from(
+  (group: string, clientId: string, queues: readonly LockedQueue[]) => ({
+    group,
+    clientId,
+    queues: queues.map(({ topic, queueId }) => `${topic}@${queueId}`),
+  }),
+)
 
 export const lockCommands = defineCommands(TABLE, {
   /** Grants the locks to the client. */
@@ -58,7 +56,7 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
   readonly budget: TableBudget = {
     parts: [this.stored],
     growth: commandGrowth(lockCommands, {
-      lock: ([group, clientId, queues]) => ({
+      lock: ({ group, clientId, queues }) => ({
         queueLocks: sumOf(queues, (queue) => this.stored.growth(`${group}@${queue}`, clientId)),
       }),
     }),
@@ -189,7 +187,7 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(lockCommands, {
-    lock: ([group, clientId, queues]) => {
+    lock: ({ group, clientId, queues }) => {
       for (const queue of queues) {
         const key = `${group}@${queue}`
         this.stored.set(key, clientId)
@@ -197,7 +195,7 @@ export class QueueLocks extends RowTable<string> implements ReplicatedTable {
       }
       this.onLocked()
     },
-    unlock: ([group, clientId, queues]) =>
+    unlock: ({ group, clientId, queues }) =>
       this.#forget(queues.map((queue) => `${group}@${queue}`).filter((key) => this.stored.get(key) === clientId)),
   })
 

@@ -18,19 +18,9 @@ export interface RequestMode {
 const TABLE = 'requestModes'
 
 export const requestModeCommands = defineCommands(TABLE, {
-  set: command<[topic: string, group: string, mode: string, popShareQueueNum: number]>(
-    isString,
-    isString,
-    isString,
-    isAnyNumber,
-  ).from((topic: string, group: string, { mode, popShareQueueNum }: RequestMode) => [
-    topic,
-    group,
-    mode,
-    popShareQueueNum,
-  ]),
+  set: command({ topic: isString, group: isString, mode: isString, popShareQueueNum: isAnyNumber }),
   /** Restores the default mode. */
-  delete: command<[key: string]>(isString),
+  delete: command({ key: isString }),
 })
 
 export class RequestModes extends RowTable<RequestMode> implements ReplicatedTable {
@@ -38,7 +28,9 @@ export class RequestModes extends RowTable<RequestMode> implements ReplicatedTab
   readonly budget: TableBudget = {
     parts: [this.stored],
     growth: commandGrowth(requestModeCommands, {
-      set: ([topic, group, ...mode]) => ({ requestModes: this.stored.growth(keyOf(topic, group), decode(mode)) }),
+      set: ({ topic, group, mode, popShareQueueNum }) => ({
+        requestModes: this.stored.growth(keyOf(topic, group), decode([mode, popShareQueueNum])),
+      }),
     }),
   }
   readonly #byTopic = this.stored.indexBy(keyPart(0), 'topic')
@@ -60,8 +52,9 @@ export class RequestModes extends RowTable<RequestMode> implements ReplicatedTab
   }
 
   readonly apply = commandHandlers(requestModeCommands, {
-    set: ([topic, group, ...mode]) => this.stored.set(keyOf(topic, group), decode(mode)),
-    delete: ([key]) => void this.stored.delete(key),
+    set: ({ topic, group, mode, popShareQueueNum }) =>
+      this.stored.set(keyOf(topic, group), decode([mode, popShareQueueNum])),
+    delete: ({ key }) => void this.stored.delete(key),
   })
 
   /** Called while applying the entry that deletes the topic. */

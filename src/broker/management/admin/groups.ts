@@ -114,7 +114,9 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       const problem = topicNameError(topic)
       if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
       if (readable !== undefined) {
-        await proposals.command(chargedTo(ownerOf(context), forbiddenCommands.set(group, topic, !readable)))
+        await proposals.command(
+          chargedTo(ownerOf(context), forbiddenCommands.set({ group, topic, isForbidden: !readable })),
+        )
       }
       return !deps.forbidden.isReadForbidden(group, topic)
     },

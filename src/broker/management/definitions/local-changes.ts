@@ -102,7 +102,7 @@ export function localChanges(deps: LocalChangesDeps): Readonly<Record<Kind, Loca
           mode: request.mode === 'POP' ? 'POP' : 'PULL',
           popShareQueueNum: request.popShareQueueNum,
         } as const
-        return deps.proposals.command(chargedTo(owner, requestModeCommands.set(topic, group, mode)))
+        return deps.proposals.command(chargedTo(owner, requestModeCommands.set({ topic, group, ...mode })))
       },
       delete: (name) => deps.proposals.command(requestModeCommands.delete(name)),
     },

@@ -114,7 +114,7 @@ export class ModeKeeper implements Lifecycle {
     }
     this.#grant = grant
     try {
-      await proposals.command(modeCommands.beginTemporary(flush, replication, id, grant.topic))
+      await proposals.command(modeCommands.beginTemporary({ flush, replication, id, topic: grant.topic }))
     } catch (error) {
       grant.endedBecause ??= 'its beginning was not confirmed'
       throw error
@@ -184,7 +184,7 @@ export class ModeKeeper implements Lifecycle {
     const reason = temporary && this.#endOf(temporary.id)
     if (temporary === undefined || reason === undefined) return
     const { flush, replication } = temporary.returnsTo
-    await proposals.command(modeCommands.endTemporary(flush, replication))
+    await proposals.command(modeCommands.endTemporary({ flush, replication }))
     log.info({ flush, replication, reason }, 'returned from a temporary durability mode')
   }
 }

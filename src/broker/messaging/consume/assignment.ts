@@ -73,7 +73,7 @@ export function assignmentHandlers(deps: AssignmentDeps) {
       const owner = ownerOf(context)
       const row = deps.autoCreate.groupOrDefault(group)
       if (row === undefined) throw brokerError('BROKER_GROUP_NOT_EXIST', 'subscription group does not exist')
-      const command = requestModeCommands.set(topic, group, { mode, popShareQueueNum })
+      const command = requestModeCommands.set({ topic, group, mode, popShareQueueNum })
       await deps.autoCreate.all({ groups: [row], topics: [] }, owner, [command])
       await deps.proposals.command(chargedTo(owner, command))
     },

@@ -162,7 +162,7 @@ export class ReusedOffsets implements Lifecycle {
   applied(command: Command): void {
     const { featureLevel, store, clock } = this.#deps
     if (allows(featureLevel.current, 'recordedRecoveries')) return
-    const [term, , isUnclean] = lossCommands.open.argsOf(command) ?? []
+    const { term, isUnclean } = lossCommands.open.argsOf(command) ?? {}
     const key = `${RECOVERY_PREFIX}${term}`
     if (isUnclean !== true || this.#row(key) !== undefined) return
     this.#unrecorded.set(key, { first: store.endOffset, last: Math.floor(clock.nowMs()), openUntilMs: 0 })
