@@ -134,13 +134,6 @@ function pendingCommands(tables: MetadataInitDeps['tables'], options: BrokerOpti
   const changed = changedTopics(tables, options)
   return [
     ...(missing.length === 0 ? [] : [topics.commands.initialize(missing)]),
-    ...(changed.length === 0
-      ? []
-      : [
-          topics.commands.update(
-            changed,
-            changed.map(() => ({})),
-          ),
-        ]),
+    ...(changed.length === 0 ? [] : [topics.commands.update({ rows: changed, changes: changed.map(() => ({})) })]),
   ]
 }

@@ -251,16 +251,23 @@ function metadata(log: Log): void {
     topics.initialize([oneQueue('Gone')]),
     chargedTo('app', topics.create(oneQueue('T'), oneQueue('L'), oneQueue('Q'), oneQueue('M'))),
   )
-  log.add(topics.update([oneQueue('C')], [{ [`+${CLEANUP_POLICY}`]: 'COMPACTION' }]), topics.touch('T'))
+  log.add(
+    topics.update({ rows: [oneQueue('C')], changes: [{ [`+${CLEANUP_POLICY}`]: 'COMPACTION' }] }),
+    topics.touch('T'),
+  )
   log.add(
     groups.initialize([subscriptionGroup('gone')]),
     groups.create(subscriptionGroup('g'), subscriptionGroup('ordered')),
   )
   log.add(
-    groups.update([subscriptionGroup('g', { retryMaxTimes: 3 })], [{ '+priority.factor': '50' }]),
+    groups.update({ rows: [subscriptionGroup('g', { retryMaxTimes: 3 })], changes: [{ '+priority.factor': '50' }] }),
     groups.touch('g'),
   )
-  log.add(topics.claim('T', 'prod'), topics.claim('T', 'dev'), groups.claim('g', 'prod'))
+  log.add(
+    topics.claim({ name: 'T', namespace: 'prod' }),
+    topics.claim({ name: 'T', namespace: 'dev' }),
+    groups.claim({ name: 'g', namespace: 'prod' }),
+  )
   log.add(addedQueueCommands.inherit('Gone', [{ group: 'gone' }]), addedQueueCommands.complete('Gone'))
   log.add(offsetCommands.commit(offsets(5)), offsetCommands.reset(offsets(2)), offsetCommands.remove('Gone', 'g'))
   log.add(offsetCommands.restartQueue({ topic: 'Gone', queueId: 0, queueOffset: 9 }))

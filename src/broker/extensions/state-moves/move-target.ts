@@ -46,7 +46,7 @@ export function moveTargetHandlers(deps: MoveTargetDeps) {
         await propose(
           deps,
           restartAt === undefined
-            ? chargedTo(owner, topics.commands.update([config], [changes]))
+            ? chargedTo(owner, topics.commands.update({ rows: [config], changes: [changes] }))
             : holdingCommands.restartQueue({ ...queue, queueOffset: restartAt }),
         )
         await deps.recoveries.raise(topic, base)

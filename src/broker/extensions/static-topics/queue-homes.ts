@@ -234,7 +234,7 @@ export class QueueHomes extends RowTable<Row> implements ReplicatedTable, Static
       ),
       ...Object.entries(attributes).map(([name, value]) => [`+${name}`, value] as const),
     ])
-    applyTo(topics, topicCommands.update([config], [changes]), at)
+    applyTo(topics, topicCommands.update({ rows: [config], changes: [changes] }), at)
     this.stored.set(topicName, { id, version, self })
     return undefined
   }

@@ -156,7 +156,7 @@ export class AutoCreate {
     if (topic.readQueueNums >= queueNums) return topic
     const extended = { ...topic, ...queues }
     if (this.preview !== this) {
-      await this.#deps.proposals.command(chargedTo(owner, topics.commands.update([extended], [{}])))
+      await this.#deps.proposals.command(chargedTo(owner, topics.commands.update({ rows: [extended], changes: [{}] })))
     }
     return extended
   }

@@ -42,23 +42,20 @@ export function configCommands<Row extends Config>(table: string) {
   const isRow = (value: unknown): value is Row => typeof value === 'object' && value !== null
   return defineCommands(table, {
     /** Adds the missing rows of a new group. */
-    initialize: command<[rows: readonly Row[]]>(arrayOf(isRow)),
+    initialize: command({ rows: arrayOf(isRow) }),
     /** Adds the rows whose names do not exist. */
     create: listCommand(isRow),
     /** Replaces the rows and merges their attributes. `changes` may be shorter than `rows`. */
-    update: command<[rows: readonly Row[], changes: readonly AttributeChanges[]]>(
-      arrayOf(isRow),
-      arrayOf(unchecked<AttributeChanges>),
-    ),
+    update: command({ rows: arrayOf(isRow), changes: arrayOf(unchecked<AttributeChanges>) }),
     /** Gives the row a namespace unless it has one. Returns its namespace, or null if there is no such row. */
-    claim: command<[name: string, namespace: string], string | null>(isString, isString),
+    claim: command({ name: isString, namespace: isString }).returns<string | null>(),
     /** Changes only the version, so that the row is registered again. */
-    touch: command<[name: string]>(isString),
+    touch: command({ name: isString }),
     /** Removes the row and, through `deleted`, related rows in other tables. */
-    delete: command<[name: string, detail: unknown]>(isString, unchecked).from((name: string, detail?: unknown) => [
+    delete: command({ name: isString, detail: unchecked<unknown> }).from((name: string, detail?: unknown) => ({
       name,
       detail,
-    ]),
+    })),
   })
 }
 
@@ -93,13 +90,13 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
     this.budget = {
       parts: [this.#rows],
       growth: commandGrowth(commands, {
-        initialize: ([rows]) => this.#growth(rows),
+        initialize: ({ rows }) => this.#growth(rows),
         create: (rows) => this.#growth(rows),
-        update: ([rows, changes]) => this.#growth(rows, changes),
+        update: ({ rows, changes }) => this.#growth(rows, changes),
       }),
     }
     this.apply = commandHandlers(commands, {
-      initialize: ([rows], at) => {
+      initialize: ({ rows }, at) => {
         const added = this.#rowsOf(rows).filter((row) => !this.has(deps.nameOf(row)))
         for (const row of added) this.#rows.set(deps.nameOf(row), row)
         if (added.length > 0) this.#advanceVersion(at)
@@ -113,7 +110,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
         }
         if (this.size > size) this.#advanceVersion(at)
       },
-      update: ([rows, changes], at) => {
+      update: ({ rows, changes }, at) => {
         this.#rowsOf(rows).forEach((row, position) => {
           const name = deps.nameOf(row)
           const previous = this.get(name)
@@ -123,17 +120,17 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
         })
         this.#advanceVersion(at)
       },
-      claim: ([name, namespace], at) => {
+      claim: ({ name, namespace }, at) => {
         const row = this.get(name)
         if (row === undefined || NAMESPACE in row.attributes) return row?.attributes[NAMESPACE] ?? null
         this.#rows.set(name, { ...row, attributes: { ...row.attributes, [NAMESPACE]: namespace } })
         this.#advanceVersion(at)
         return namespace
       },
-      touch: ([name], at) => {
+      touch: ({ name }, at) => {
         if (this.has(name)) this.#advanceVersion(at)
       },
-      delete: ([name, detail], at) => {
+      delete: ({ name, detail }, at) => {
         const row = this.get(name)
         this.#rows.delete(name)
         deps.deleted(name, detail, row)
@@ -207,9 +204,9 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
   /** The names of the rows that a command of this table affects. */
   namesIn(command: Command): string[] {
     const { initialize, create, update, claim, touch, delete: remove } = this.commands
-    const [name] = claim.argsOf(command) ?? touch.argsOf(command) ?? remove.argsOf(command) ?? []
+    const { name } = claim.argsOf(command) ?? touch.argsOf(command) ?? remove.argsOf(command) ?? {}
     if (name !== undefined) return [name]
-    const rows = create.argsOf(command) ?? (initialize.argsOf(command) ?? update.argsOf(command))?.[0] ?? []
+    const rows = create.argsOf(command) ?? (initialize.argsOf(command) ?? update.argsOf(command))?.rows ?? []
     return rows.map(this.#deps.nameOf)
   }
 

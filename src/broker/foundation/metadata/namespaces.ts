@@ -112,7 +112,7 @@ export class Namespaces {
     let claiming = this.#claiming.get(key)
     if (claiming === undefined) {
       // A row that grows passes to the owner of the command, and a claim must not change who is charged.
-      const command = chargedTo(owners.ownerOf(`${kind}s`, name), table.commands.claim(name, namespace))
+      const command = chargedTo(owners.ownerOf(`${kind}s`, name), table.commands.claim({ name, namespace }))
       claiming = proposals
         .command(command)
         .then((holder) => holder ?? undefined)

@@ -166,7 +166,9 @@ export class ClientSessions {
       const known = topics.get(topicName)
       return known === undefined || known.order === order ? [] : [{ ...known, order }]
     })
-    if (reordered.length > 0) await proposals.command(chargedTo(owner, topics.commands.update(reordered, [])))
+    if (reordered.length > 0) {
+      await proposals.command(chargedTo(owner, topics.commands.update({ rows: reordered, changes: [] })))
+    }
   }
 
   #isProvisioned(consumer: ConsumerInfo): boolean {

@@ -312,12 +312,12 @@ export class BrokerStats {
 
   /** Drops the statistics of a deleted topic or group on every node, which frees capacity for new items. */
   applied(command: Command): void {
-    const [topic] = topicCommands.delete.argsOf(command) ?? []
+    const { name: topic } = topicCommands.delete.argsOf(command) ?? {}
     if (topic !== undefined) {
       this.#puts.delete(topic)
       this.#forget([topic, ...this.#keysByTopic.get(topic)])
     }
-    const [group] = groupCommands.delete.argsOf(command) ?? []
+    const { name: group } = groupCommands.delete.argsOf(command) ?? {}
     if (group !== undefined) this.#forget(this.#keysByGroup.get(group))
   }
 

@@ -50,10 +50,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
     await proposals.command(
       chargedTo(
         ownerOf(context),
-        groups.commands.update(
-          rows,
-          updates.map(({ attributes }) => attributes),
-        ),
+        groups.commands.update({ rows, changes: updates.map(({ attributes }) => attributes) }),
       ),
     )
   }

@@ -64,10 +64,7 @@ export function topicChangeHandlers(deps: TopicAdminDeps) {
       await proposals.command(
         chargedTo(
           ownerOf(context),
-          topics.commands.update(
-            rows,
-            updates.map(({ attributes }) => attributes),
-          ),
+          topics.commands.update({ rows, changes: updates.map(({ attributes }) => attributes) }),
         ),
       )
     },

@@ -88,7 +88,7 @@ export class DefinitionApplier {
   applied(command: Command): void {
     const { definitions } = this.#deps
     for (const [kind, deletion] of DELETIONS) {
-      const name = deletion.argsOf(command)?.[0]
+      const name = deletion.argsOf(command)?.name
       if (name !== undefined) this.changed([keyOf(kind, name), ...definitions.dependentsOf(keyOf(kind, name))])
     }
   }

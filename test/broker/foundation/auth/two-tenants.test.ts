@@ -240,9 +240,14 @@ async function createBroker(acl: readonly Rule[]) {
     const lite = liteOf(tenant)
     const queues = { readQueueNums: 1, writeQueueNums: 1 }
     await log.command(topics.commands.create(topicConfig(tenant.topic, queues)))
-    await log.command(topics.commands.update([topicConfig(lite.topic, queues)], [{ '+message.type': 'LITE' }]))
     await log.command(
-      groups.commands.update([subscriptionGroup(lite.group)], [{ [`+${LiteAttribute.bindTopic}`]: lite.topic }]),
+      topics.commands.update({ rows: [topicConfig(lite.topic, queues)], changes: [{ '+message.type': 'LITE' }] }),
+    )
+    await log.command(
+      groups.commands.update({
+        rows: [subscriptionGroup(lite.group)],
+        changes: [{ [`+${LiteAttribute.bindTopic}`]: lite.topic }],
+      }),
     )
   }
   harness.schedule.start()

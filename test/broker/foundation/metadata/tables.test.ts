@@ -82,12 +82,14 @@ const changes = fc.constantFrom<Record<string, string>>({}, { '+message.type': '
 const command: fc.Arbitrary<Command> = fc.oneof(
   fc.array(topic, { maxLength: 3 }).map((rows) => topics.initialize(rows)),
   topic.map((row) => topics.create(row)),
-  fc.tuple(topic, changes).map(([row, change]) => topics.update([row], [change])),
+  fc.tuple(topic, changes).map(([row, change]) => topics.update({ rows: [row], changes: [change] })),
   name.map((topic) => topics.delete(topic)),
   name.map((group) => groups.create(subscriptionGroup(group))),
   fc
     .tuple(name, fc.nat(20))
-    .map(([group, retryMaxTimes]) => groups.update([subscriptionGroup(group, { retryMaxTimes })], [{}])),
+    .map(([group, retryMaxTimes]) =>
+      groups.update({ rows: [subscriptionGroup(group, { retryMaxTimes })], changes: [{}] }),
+    ),
   fc.tuple(name, fc.boolean()).map(([group, withOffsets]) => groups.delete(group, withOffsets)),
   fc
     .array(
@@ -213,10 +215,10 @@ describe('topics', () => {
 
   test('keep the attributes that an update omits', () => {
     const replica = new Replica()
-    replica.apply(topics.update([topicConfig('T')], [{ '+message.type': 'FIFO' }]), 1)
-    replica.apply(topics.update([topicConfig('T', { perm: 4 })], [{}]), 2)
+    replica.apply(topics.update({ rows: [topicConfig('T')], changes: [{ '+message.type': 'FIFO' }] }), 1)
+    replica.apply(topics.update({ rows: [topicConfig('T', { perm: 4 })], changes: [{}] }), 2)
     expect(replica.topics.get('T')).toMatchObject({ perm: 4, attributes: { 'message.type': 'FIFO' } })
-    replica.apply(topics.update([topicConfig('T')], [{ '-message.type': '' }]), 3)
+    replica.apply(topics.update({ rows: [topicConfig('T')], changes: [{ '-message.type': '' }] }), 3)
     expect(replica.topics.get('T')?.attributes).toEqual({})
   })
 })
