@@ -269,7 +269,11 @@ function metadata(log: Log): void {
     groups.claim({ name: 'g', namespace: 'prod' }),
   )
   log.add(addedQueueCommands.inherit('Gone', [{ group: 'gone' }]), addedQueueCommands.complete('Gone'))
-  log.add(offsetCommands.commit(offsets(5)), offsetCommands.reset(offsets(2)), offsetCommands.remove('Gone', 'g'))
+  log.add(
+    offsetCommands.commit(offsets(5)),
+    offsetCommands.reset(offsets(2)),
+    offsetCommands.remove({ topic: 'Gone', group: 'g' }),
+  )
   log.add(offsetCommands.restartQueue({ topic: 'Gone', queueId: 0, queueOffset: 9 }))
   log.add(
     forbiddenCommands.set({ group: 'gone', topic: 'T', isForbidden: true }),
@@ -638,7 +642,7 @@ function mirrors(log: Log): void {
     copiedOffsetCommands.copy('second', offsetsAt(4)),
     offsetCommands.commit(offsetsAt(2, ['g'])),
     ...[4, 1, 5].map((queueOffset) => copiedOffsetCommands.copy('second', offsetsAt(queueOffset))),
-    offsetCommands.remove('M', 'ordered'),
+    offsetCommands.remove({ topic: 'M', group: 'ordered' }),
     copiedOffsetCommands.prune(['M@g', 'M@ordered']),
   )
 }

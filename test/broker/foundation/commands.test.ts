@@ -101,7 +101,7 @@ describe('the broker', () => {
 
 test('a command that replicas could not apply is refused before it enters the log', () => {
   const state = detachedTables(new ManualClock())
-  expect(state.formatError(offsetCommands.remove('orders', 'billing'))).toBeUndefined()
+  expect(state.formatError(offsetCommands.remove({ topic: 'orders', group: 'billing' }))).toBeUndefined()
   for (const malformed of [
     { table: 'consumerOffsets', op: 'remove', args: ['orders', 7] },
     { table: 'consumerOffsets', op: 'unknown', args: [] },

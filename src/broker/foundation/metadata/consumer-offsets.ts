@@ -56,11 +56,9 @@ function isCommit(commit: unknown): commit is EncodedCommit {
   return typeof commit[0] === 'string' && typeof commit[1] === 'string'
 }
 
-const withCommits = command<[commits: readonly EncodedCommit[]]>(arrayOf(isCommit)).from(
-  (commits: Iterable<OffsetCommit>) => [
-    Array.from(commits, ({ topic, group, offsets }): EncodedCommit => [topic, group, ...[...offsets].flat()]),
-  ],
-)
+const withCommits = command({ commits: arrayOf(isCommit) }).from((commits: Iterable<OffsetCommit>) => ({
+  commits: Array.from(commits, ({ topic, group, offsets }): EncodedCommit => [topic, group, ...[...offsets].flat()]),
+}))
 
 export const offsetCommands = defineCommands(TABLE, {
   /** Sets the offsets, which may decrease. */
@@ -68,7 +66,7 @@ export const offsetCommands = defineCommands(TABLE, {
   /** An administrator's commit, which also invalidates the group's in-flight messages of those queues. */
   reset: withCommits,
   /** Removes the group's offsets for the topic. */
-  remove: command<[topic: string, group: string]>(isString, isString),
+  remove: command({ topic: isString, group: isString }),
   /** Changes nothing in this table. A migration uses it to make an empty queue start at a given queueOffset. */
   restartQueue: restartQueue({}),
 })
@@ -78,8 +76,8 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
   readonly budget: TableBudget = {
     parts: [this.stored],
     growth: commandGrowth(offsetCommands, {
-      commit: ([commits]) => this.#growthOf(commits),
-      reset: ([commits]) => this.#growthOf(commits),
+      commit: ({ commits }) => this.#growthOf(commits),
+      reset: ({ commits }) => this.#growthOf(commits),
     }),
   }
   readonly #byTopic = this.stored.indexBy(keyPart(0))
@@ -150,11 +148,11 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
   }
 
   readonly apply = commandHandlers(offsetCommands, {
-    commit: ([commits]) => {
+    commit: ({ commits }) => {
       for (const commit of commits) this.#commit(commit)
       this.#deps.moved.evict()
     },
-    reset: ([commits]) => {
+    reset: ({ commits }) => {
       for (const commit of commits) {
         this.#commit(commit)
         const [topic, group] = commit
@@ -167,7 +165,7 @@ export class ConsumerOffsets extends RowTable<Queues> implements ReplicatedTable
       }
       this.#deps.moved.evict()
     },
-    remove: ([topic, group]) => this.remove(topic, group),
+    remove: ({ topic, group }) => this.remove(topic, group),
     restartQueue() {},
   })
 

@@ -271,7 +271,7 @@ export class ConsumerPositions implements Lifecycle {
 
   /** The pulls that a follower holds must learn of a reset without waiting for the next message. */
   applied(command: Command): void {
-    const rows = this.#deps.leadership.isReady ? undefined : offsetCommands.reset.argsOf(command)?.[0]
+    const rows = this.#deps.leadership.isReady ? undefined : offsetCommands.reset.argsOf(command)?.commits
     if (rows !== undefined) for (const topic of new Set(rows.map(([name]) => name))) this.#deps.polls.wakeAll(topic)
   }
 

@@ -190,7 +190,7 @@ export class DeliveryHistory implements Lifecycle {
 
   applied(command: Command): void {
     const resets = offsetCommands.reset.argsOf(command)
-    const [commits = []] = resets ?? offsetCommands.commit.argsOf(command) ?? []
+    const { commits = [] } = resets ?? offsetCommands.commit.argsOf(command) ?? {}
     for (const [topic, group, ...pairs] of commits) {
       for (let at = 0; at < pairs.length; at += 2) {
         this.#committed({ topic, group, queueId: pairs[at] ?? 0 }, pairs[at + 1] ?? 0, resets !== undefined)

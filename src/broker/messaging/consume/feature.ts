@@ -97,7 +97,7 @@ export const consumeFeature = defineFeature({
       deleteRow(key, { proposals, commits }) {
         const [topic, group] = keyParts(key)
         commits.forget((name, ofGroup) => name === topic && ofGroup === group)
-        return proposals.command(offsetCommands.remove(topic, group))
+        return proposals.command(offsetCommands.remove({ topic, group }))
       },
     },
     addedQueues: {

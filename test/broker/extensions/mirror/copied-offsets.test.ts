@@ -84,7 +84,7 @@ test('a new mirror ignores what a deleted one has copied', async () => {
 test('prunes only obsolete rows', async () => {
   const { log, copiedOffsets, copy } = await standby()
   for (const group of ['g', 'g2']) await copy([4], 'orders', group)
-  await log.command(offsetCommands.remove('orders', 'g'))
+  await log.command(offsetCommands.remove({ topic: 'orders', group: 'g' }))
   await log.command(copiedOffsetCommands.prune(['orders@g', 'orders@g2']))
   expect([...copiedOffsets.keys()]).toEqual(['orders@g2'])
 })
