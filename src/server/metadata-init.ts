@@ -81,7 +81,9 @@ export class MetadataInit {
         : 'only the metadata group creates its initial users'
     if (obstacle === undefined) {
       missing.push(
-        ...users.map((user) => userCommands.create({ ...user, userType: 'Super', userStatus: 'enable' }, true)),
+        ...users.map((user) =>
+          userCommands.create({ user: { ...user, userType: 'Super', userStatus: 'enable' }, isBySuper: true }),
+        ),
       )
     } else if (users.length > 0) log.warn({ users: users.map(({ username }) => username) }, obstacle)
     // A new group has no earlier build to return to, so it starts at the highest level that all members support.

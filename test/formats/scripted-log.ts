@@ -296,12 +296,20 @@ function access(log: Log): void {
   const entries = ['Topic:T', 'Group:g'].map(
     (resource) => ({ resource, actions: ['Sub'], sourceIps: ['10.0.0.0/8'], decision: 'Allow' }) as const,
   )
-  log.add(userCommands.create({ username: 'app', password: 'secret', userType: 'Normal', userStatus: 'enable' }, true))
   log.add(
-    aclCommands.update('app', [{ policyType: 'Custom', entries }]),
+    userCommands.create({
+      user: { username: 'app', password: 'secret', userType: 'Normal', userStatus: 'enable' },
+      isBySuper: true,
+    }),
+  )
+  log.add(
+    aclCommands.update({ username: 'app', policies: [{ policyType: 'Custom', entries }] }),
     aclCommands.delete('app', 'Custom', 'Group:g'),
   )
-  log.add(userCommands.update('app', { userStatus: 'disable' }, true), userCommands.delete('app', true))
+  log.add(
+    userCommands.update({ username: 'app', changes: { userStatus: 'disable' }, isBySuper: true }),
+    userCommands.delete({ username: 'app', isBySuper: true }),
+  )
   const quota = { type: 'user', name: 'app' } as const
   log.add(
     quotaCommands.set({ ...quota, messagesPerSecond: 5, bytesPerSecond: 'unlimited' }),

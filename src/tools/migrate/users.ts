@@ -38,14 +38,14 @@ export function accessOf(
     const users = file.users.map(({ username = '', ...user }) => {
       item = `user ${username}`
       if (names.size === names.add(username).size) throw new Error('it is listed twice')
-      return userCommands.create(parseNewUser({ username, ...user }), true)
+      return userCommands.create({ user: parseNewUser({ username, ...user }), isBySuper: true })
     })
     const acls = file.acls.flatMap(({ subject, policies }) => {
       item = `the ACL of ${subject}`
       const username = parseSubject(subject)
       const rules = policies.filter(({ entries }) => entries.length > 0)
       if (!names.has(username)) throw new Error('the file lacks its user')
-      return rules.length === 0 ? [] : aclCommands.update(username, rules.map(parsePolicy))
+      return rules.length === 0 ? [] : aclCommands.update({ username, policies: rules.map(parsePolicy) })
     })
     return { users, acls }
   } catch (error) {

@@ -32,17 +32,19 @@ const TABLE = 'acls'
 
 export const aclCommands = defineCommands(TABLE, {
   /** Replaces the entries for the same resources and keeps the others. `decode` checks the policies. */
-  update: command<[username: string, policies: readonly Policy[]], AclOutcome>(isString, unchecked),
+  update: command({ username: isString, policies: unchecked<readonly Policy[]> }).returns<AclOutcome>(),
   /** Removes that entry, or all of the user's policies if no resource is given. */
-  delete: command<[username: string, policyType: Policy['policyType'], resource: string | null], AclOutcome>(
-    isString,
-    unchecked,
-    unchecked,
-  ).from((username: string, policyType: Policy['policyType'], resource: string | undefined) => [
-    username,
-    policyType,
-    resource ?? null,
-  ]),
+  delete: command({
+    username: isString,
+    policyType: unchecked<Policy['policyType']>,
+    resource: unchecked<string | null>,
+  })
+    .returns<AclOutcome>()
+    .from((username: string, policyType: Policy['policyType'], resource: string | undefined) => ({
+      username,
+      policyType,
+      resource: resource ?? null,
+    })),
 })
 
 export class Acls extends RowTable<readonly Policy[]> implements ReplicatedTable {
@@ -51,7 +53,7 @@ export class Acls extends RowTable<readonly Policy[]> implements ReplicatedTable
   readonly budget: TableBudget = {
     parts: [this.stored],
     growth: commandGrowth(aclCommands, {
-      update: ([username, policies]) => ({
+      update: ({ username, policies }) => ({
         acls: this.stored.growth(username, decode(policies).reduce(merged, this.get(username) ?? [])),
       }),
     }),
@@ -83,14 +85,14 @@ export class Acls extends RowTable<readonly Policy[]> implements ReplicatedTable
   }
 
   readonly apply = commandHandlers(aclCommands, {
-    update: ([username, policies]) => {
+    update: ({ username, policies }) => {
       if (!this.#isUser(username)) return 'missing'
       const updated = decode(policies).reduce(merged, this.get(username) ?? [])
       if (dataBytes(updated) > ACL_BYTES_MAX) return 'tooLarge'
       this.#set(username, updated)
       return 'done'
     },
-    delete: ([username, policyType, resource]) => {
+    delete: ({ username, policyType, resource }) => {
       if (!this.#isUser(username)) return 'missing'
       this.#set(username, typeof resource === 'string' ? without(this.get(username) ?? [], policyType, resource) : [])
       return 'done'

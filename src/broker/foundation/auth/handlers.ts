@@ -39,7 +39,10 @@ export function userHandlers({ users, storedCredentials, cluster, proposals, lea
       const { principal } = context
       storedCredentials.checkStorable(request)
       const outcome = await proposals.command(
-        chargedTo(ownerOf(context), userCommands.create(parseNewUser(request), isSuper(principal))),
+        chargedTo(
+          ownerOf(context),
+          userCommands.create({ user: parseNewUser(request), isBySuper: isSuper(principal) }),
+        ),
       )
       if (outcome === 'onlyBySuper') {
         throw brokerError('BROKER_REJECTED', 'The super user can only be create by super user')
@@ -51,7 +54,11 @@ export function userHandlers({ users, storedCredentials, cluster, proposals, lea
     async updateUser(request, context) {
       const changes = parseUser(request)
       storedCredentials.checkStorable(changes)
-      const command = userCommands.update(checkedName(request.username), changes, isSuper(context.principal))
+      const command = userCommands.update({
+        username: checkedName(request.username),
+        changes,
+        isBySuper: isSuper(context.principal),
+      })
       const propose = (): Promise<UserOutcome> => proposals.command(chargedTo(ownerOf(context), command))
       const revokes = changes.userType === 'Normal' || changes.userStatus === 'disable'
       checkOutcome(await (revokes ? unlessLastSuper(request.username, context.principal, propose) : propose()))
@@ -60,7 +67,7 @@ export function userHandlers({ users, storedCredentials, cluster, proposals, lea
 
     async deleteUser({ username }, context) {
       if (username.trim() === '') throw invalid('username can not be blank')
-      const command = userCommands.delete(username, isSuper(context.principal))
+      const command = userCommands.delete({ username, isBySuper: isSuper(context.principal) })
       checkOutcome(await unlessLastSuper(username, context.principal, () => proposals.command(command)))
       return cluster.propagation(context)
     },
@@ -122,7 +129,7 @@ export function aclHandlers({ users, acls, cluster, proposals, leadership, optio
       const username = parseSubject(subject)
       const parsed = policies.map(parsePolicy)
       const propose = (updates: readonly Policy[]) =>
-        proposals.command(chargedTo(ownerOf(context), aclCommands.update(username, updates)))
+        proposals.command(chargedTo(ownerOf(context), aclCommands.update({ username, policies: updates })))
       const outcome = await (only === undefined && changed === undefined
         ? underway.track(username, propose(parsed))
         : underway.alone(username, () => {

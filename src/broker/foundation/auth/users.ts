@@ -28,15 +28,11 @@ const TABLE = 'users'
 
 export const userCommands = defineCommands(TABLE, {
   /** Adds the user unless the name exists. `decode` checks it. */
-  create: command<[user: User, isBySuper: boolean], UserOutcome>(unchecked, isBoolean),
+  create: command({ user: unchecked<User>, isBySuper: isBoolean }).returns<UserOutcome>(),
   /** Replaces the given fields. */
-  update: command<[username: string, changes: UserChanges, isBySuper: boolean], UserOutcome>(
-    isString,
-    unchecked,
-    isBoolean,
-  ),
+  update: command({ username: isString, changes: unchecked<UserChanges>, isBySuper: isBoolean }).returns<UserOutcome>(),
   /** Removes the user and its ACL policies. */
-  delete: command<[username: string, isBySuper: boolean], UserOutcome>(isString, isBoolean),
+  delete: command({ username: isString, isBySuper: isBoolean }).returns<UserOutcome>(),
 })
 
 export class Users extends RowTable<User> implements ReplicatedTable {
@@ -45,8 +41,8 @@ export class Users extends RowTable<User> implements ReplicatedTable {
   readonly budget: TableBudget = {
     parts: [this.stored],
     growth: commandGrowth(userCommands, {
-      create: ([user]) => ({ users: this.stored.growth(user.username, decode(user)) }),
-      update: ([username, changes]) => {
+      create: ({ user }) => ({ users: this.stored.growth(user.username, decode(user)) }),
+      update: ({ username, changes }) => {
         const existing = this.get(username)
         return existing === undefined
           ? NO_GROWTH
@@ -94,9 +90,9 @@ export class Users extends RowTable<User> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(userCommands, {
-    create: ([user, isBySuper]) => this.#create(decode(user), isBySuper),
-    update: ([username, changes, isBySuper]) => this.#update(username, changes, isBySuper),
-    delete: ([username, isBySuper]) => this.#delete(username, isBySuper),
+    create: ({ user, isBySuper }) => this.#create(decode(user), isBySuper),
+    update: ({ username, changes, isBySuper }) => this.#update(username, changes, isBySuper),
+    delete: ({ username, isBySuper }) => this.#delete(username, isBySuper),
   })
 
   /** Creating an identical user succeeds, because `mqadmin -c` sends the request to every node of a group. */

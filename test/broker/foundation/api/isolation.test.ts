@@ -26,12 +26,17 @@ async function setUp(options = {}) {
   const harness = createHarness({ options: { authenticationEnabled: true, authorizationEnabled: true, ...options } })
   const { log, topics, groups } = harness
   for (const username of ['bank', 'shop', 'nobody']) {
-    await log.command(userCommands.create({ username, password: 'p', userType: 'Normal', userStatus: 'enable' }, true))
+    await log.command(
+      userCommands.create({
+        user: { username, password: 'p', userType: 'Normal', userStatus: 'enable' },
+        isBySuper: true,
+      }),
+    )
     if (username === 'nobody') continue
     const entries = [`Topic:${username}*`, `Group:${username}*`].map(
       (resource) => ({ resource, actions: ['All'], sourceIps: [], decision: 'Allow' }) as const,
     )
-    await log.command(aclCommands.update(username, [{ policyType: 'Custom', entries }]))
+    await log.command(aclCommands.update({ username, policies: [{ policyType: 'Custom', entries }] }))
     await log.command(topics.commands.create(topicConfig(username)))
   }
   const connect = (username: string) => {

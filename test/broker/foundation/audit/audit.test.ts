@@ -68,10 +68,12 @@ async function setUp() {
     ['root', 'Super'],
     ['shop', 'Normal'],
   ] as const) {
-    await harness.log.command(userCommands.create({ username, password: 'p', userType, userStatus: 'enable' }, true))
+    await harness.log.command(
+      userCommands.create({ user: { username, password: 'p', userType, userStatus: 'enable' }, isBySuper: true }),
+    )
   }
   const entries = [{ resource: 'Topic:shop*', actions: ['All'], sourceIps: [], decision: 'Allow' } as const]
-  await harness.log.command(aclCommands.update('shop', [{ policyType: 'Custom', entries }]))
+  await harness.log.command(aclCommands.update({ username: 'shop', policies: [{ policyType: 'Custom', entries }] }))
   const session = sessionOf(new FakeOrigin())
   const call = <Name extends OperationName>(username: string, name: Name, request: RequestOf<Name>) =>
     callAsync(harness.broker, name, { principal: { username }, session }, request).then(() => 'ok', errorCode)

@@ -40,7 +40,9 @@ async function setUp() {
   const harness = createHarness({ options: { authenticationEnabled: true, authorizationEnabled: true } })
   const { log, topics } = harness
   const create = (username: string, userType: 'Super' | 'Normal') =>
-    log.command(userCommands.create({ username, password: 'p', userType, userStatus: 'enable' }, true))
+    log.command(
+      userCommands.create({ user: { username, password: 'p', userType, userStatus: 'enable' }, isBySuper: true }),
+    )
   await create('root', 'Super')
   for (const [username, rules] of Object.entries(ACLS)) {
     await create(username, 'Normal')
@@ -49,7 +51,7 @@ async function setUp() {
       const decision = rule.startsWith('!') ? 'Deny' : 'Allow'
       return { resource, actions: [action === undefined ? 'All' : 'Sub'], sourceIps: [], decision } as const
     })
-    await log.command(aclCommands.update(username, [{ policyType: 'Custom', entries }]))
+    await log.command(aclCommands.update({ username, policies: [{ policyType: 'Custom', entries }] }))
   }
   for (const name of ['orders', 'payments', 'MQTT', SystemTopic.trace]) {
     await log.command(topics.commands.create(topicConfig(name, { readQueueNums: 1, writeQueueNums: 1 })))

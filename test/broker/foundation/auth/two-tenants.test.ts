@@ -228,7 +228,10 @@ async function createBroker(acl: readonly Rule[]) {
     [ATTACKER, [...acl, ['Topic:JMS_TEMP_bank', ['Pub'], 'Deny']]],
   ] as const) {
     await log.command(
-      userCommands.create({ username, password: SECRET, userType: 'Normal', userStatus: 'enable' }, true),
+      userCommands.create({
+        user: { username, password: SECRET, userType: 'Normal', userStatus: 'enable' },
+        isBySuper: true,
+      }),
     )
     const entries = rules.map(([resource, actions, decision]) => ({
       resource,
@@ -236,7 +239,7 @@ async function createBroker(acl: readonly Rule[]) {
       sourceIps: [],
       decision: decision ?? ('Allow' as const),
     }))
-    await log.command(aclCommands.update(username, [{ policyType: 'Custom', entries }]))
+    await log.command(aclCommands.update({ username, policies: [{ policyType: 'Custom', entries }] }))
     const lite = liteOf(tenant)
     const queues = { readQueueNums: 1, writeQueueNums: 1 }
     await log.command(topics.commands.create(topicConfig(tenant.topic, queues)))

@@ -55,7 +55,7 @@ function copyChanges(from: Group, to: Group): number[] {
 }
 
 const create = (username: string, password = 'p'): Command =>
-  userCommands.create({ username, password, userType: 'Normal', userStatus: 'enable' }, true)
+  userCommands.create({ user: { username, password, userType: 'Normal', userStatus: 'enable' }, isBySuper: true })
 
 test('changes are copied in bounded pages, also those of one large entry, and cost only their own rows', () => {
   const [a, b] = pair()
@@ -103,7 +103,7 @@ test('a cached row has the owner of the original, even if it has not grown', () 
   const [a, b] = pair()
   a.apply(chargedTo('first', create('u')))
   copyChanges(a, b)
-  a.apply(userCommands.delete('u', true))
+  a.apply(userCommands.delete({ username: 'u', isBySuper: true }))
   a.apply(chargedTo('second', create('u')))
   copyChanges(a, b)
   expect([b.owners.ownerOf('users', 'u'), b.owners.discrepancies()]).toEqual(['second', []])
