@@ -78,7 +78,7 @@ interface Meter {
 
 const ownerCommands = defineCommands('owners', {
   /** Deletes the listed rows of a budget ahead of their topic or group. */
-  drop: command<[budget: string, keys: readonly string[]]>(isString, arrayOf(isString)),
+  drop: command({ budget: isString, keys: arrayOf(isString) }),
 })
 
 export class RowOwners implements ReplicatedTable {
@@ -260,11 +260,11 @@ export class RowOwners implements ReplicatedTable {
     const { meter } = parts.reduce((a, b) => (b.count > a.count ? b : a))
     const keys: string[] = []
     for (const key of meter.rows.dependents?.[parent]?.values(name) ?? []) if (keys.push(key) >= DROPPED_ROWS_MAX) break
-    return ownerCommands.drop(meter.name, keys)
+    return ownerCommands.drop({ budget: meter.name, keys })
   }
 
   readonly apply = commandHandlers(ownerCommands, {
-    drop: ([budget, keys]) => {
+    drop: ({ budget, keys }) => {
       const { rows } = this.#meter(budget)
       for (const key of keys) rows.drop?.(key)
     },

@@ -23,13 +23,15 @@ const keyOf = ({ type, name }: QuotaEntity): string => `${type}:${name}`
 
 export const quotaCommands = defineCommands(TABLE, {
   /** Changes the limits that it names. A quota without limits is removed, as by `delete`. */
-  set: command<[change: QuotaChange], boolean>(QuotaChange).from(
-    ({ type, name, messagesPerSecond, bytesPerSecond, connections }: QuotaChange) => [
-      { type, name, messagesPerSecond, bytesPerSecond, connections },
-    ],
-  ),
+  set: command({ change: QuotaChange })
+    .returns<boolean>()
+    .from(({ type, name, messagesPerSecond, bytesPerSecond, connections }: QuotaChange) => ({
+      change: { type, name, messagesPerSecond, bytesPerSecond, connections },
+    })),
   /** Returns whether there was a quota. */
-  delete: command<[entity: QuotaEntity], boolean>(QuotaEntity).from(({ type, name }: QuotaEntity) => [{ type, name }]),
+  delete: command({ entity: QuotaEntity })
+    .returns<boolean>()
+    .from(({ type, name }: QuotaEntity) => ({ entity: { type, name } })),
 })
 
 export class QuotaTable extends RowTable<QuotaRow> implements ReplicatedTable {
@@ -38,7 +40,7 @@ export class QuotaTable extends RowTable<QuotaRow> implements ReplicatedTable {
   readonly budget: TableBudget = {
     parts: [this.stored],
     growth: commandGrowth(quotaCommands, {
-      set: ([{ type, name }]) => ({ quotas: this.stored.growth(keyOf({ type, name }), { type, name }) }),
+      set: ({ change: { type, name } }) => ({ quotas: this.stored.growth(keyOf({ type, name }), { type, name }) }),
     }),
   }
   readonly #byType: Record<QuotaType, Map<string, QuotaRow>> = { user: new Map(), topic: new Map(), group: new Map() }
@@ -75,7 +77,7 @@ export class QuotaTable extends RowTable<QuotaRow> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(quotaCommands, {
-    set: ([change]) => {
+    set: ({ change }) => {
       const { type, name } = change
       const current = this.#byType[type].get(name)
       const limits: Partial<Record<QuotaLimitName, number | 'unlimited'>> = {}
@@ -87,7 +89,7 @@ export class QuotaTable extends RowTable<QuotaRow> implements ReplicatedTable {
       this.put(keyOf(change), { type, name, ...limits })
       return true
     },
-    delete: ([entity]) => this.#delete(entity),
+    delete: ({ entity }) => this.#delete(entity),
   })
 
   override load(rows: Iterable<readonly [key: string, value: unknown]>): void {
