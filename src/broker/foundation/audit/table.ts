@@ -27,7 +27,7 @@ export type AuditRow = Guarded<typeof AuditRow>
 
 export const auditCommands = defineCommands(TABLE, {
   /** Adds an entry, or replaces the one with the same id. */
-  put: command<[row: AuditRow]>(AuditRow),
+  put: command({ row: AuditRow }),
 })
 
 export class AuditTable extends RowTable<AuditRow> implements ReplicatedTable {
@@ -41,7 +41,7 @@ export class AuditTable extends RowTable<AuditRow> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(auditCommands, {
-    put: ([row]) => {
+    put: ({ row }) => {
       this.stored.set(row.id, { ...row, droppedBefore: this.stored.get(row.id)?.droppedBefore ?? 0 })
       if (this.#pools.count(row.pool) > POOL_CAPACITY[row.pool]) this.#evict(row.pool)
     },
