@@ -211,7 +211,7 @@ function broadcasting(log: Log): void {
 }
 
 function backupStores(log: Log): void {
-  for (const store of ['s3://backups/prod', '/mnt/gone']) log.add(backupStoreCommands.record(store, 1_000))
+  for (const store of ['s3://backups/prod', '/mnt/gone']) log.add(backupStoreCommands.record({ store, sinceMs: 1_000 }))
   log.add(backupStoreCommands.forget('/mnt/gone'))
 }
 

@@ -19,7 +19,7 @@ export const backupStoreFeature = defineFeature({
   handlers: ({ backupStores, proposals }: BackupStoreDeps) => ({
     listBackupStores: () => ({ stores: backupStores.all() }),
     async recordBackupStore({ store, sinceMs }) {
-      if (await proposals.command(backupStoreCommands.record(store, sinceMs))) return
+      if (await proposals.command(backupStoreCommands.record({ store, sinceMs }))) return
       const remedy = `forget those that are gone: raftmq backup forget STORE, such as ${backupStores.all()[0]?.store}`
       throw brokerError('BROKER_ILLEGAL_OPERATION', `this group has backups in ${STORES_MAX} stores; ${remedy}`)
     },

@@ -10,8 +10,8 @@ const EXEMPTION = { exempt: `only administrators add rows, and at most ${STORES_
 
 export const backupStoreCommands = defineCommands(TABLE, {
   /** Returns false, without effect, if the table is full. */
-  record: command<[store: string, sinceMs: number], boolean>(isString, isCount),
-  forget: command<[store: string]>(isString),
+  record: command({ store: isString, sinceMs: isCount }).returns<boolean>(),
+  forget: command({ store: isString }),
 })
 
 export class BackupStores extends RowTable<number> implements ReplicatedTable {
@@ -32,11 +32,11 @@ export class BackupStores extends RowTable<number> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(backupStoreCommands, {
-    record: ([store, sinceMs]) => {
+    record: ({ store, sinceMs }) => {
       if (!this.stored.has(store) && this.stored.size >= STORES_MAX) return false
       this.stored.set(store, sinceMs)
       return true
     },
-    forget: ([store]) => void this.stored.delete(store),
+    forget: ({ store }) => void this.stored.delete(store),
   })
 }
