@@ -285,7 +285,7 @@ function metadata(log: Log): void {
     requestModeCommands.delete('T@g'),
   )
   log.add(...['lock', 'unlock'].map((op) => ({ table: tables.locks.name, op, args: ['g', 'client', ['T@0']] })))
-  log.add(silenceCommands.record('queueLock', ['g@T@1'], 1_000, [['g@T@0', 31_000]]))
+  log.add(silenceCommands.record({ kind: 'queueLock', ended: ['g@T@1'], elapsedMs: 1_000, begun: [['g@T@0', 31_000]] }))
   log.add(deletedQueueCommands.record(['Gone@g@1'], [['Gone@g@0', 3, 5, 1_700_000_000_000]]))
   log.add(recoveryCommands.record(0, NOW_MS, 3_000_000), recoveryCommands.raise('T', 4_000_000))
   log.add(scriptFilterCommands.set('g', '() => true'), scriptFilterCommands.delete('g'))

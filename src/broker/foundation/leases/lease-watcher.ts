@@ -194,7 +194,7 @@ export class LeaseWatcher<Lease extends object> {
       const some = ended.slice(at, at + IDS_PER_COMMAND)
       const others = begun.slice(at, at + IDS_PER_COMMAND)
       const agedMs = at === 0 && ended.length <= IDS_PER_COMMAND ? elapsedMs : 0
-      const record = silenceCommands.record(this.#kind.name, some, agedMs, others)
+      const record = silenceCommands.record({ kind: this.#kind.name, ended: some, elapsedMs: agedMs, begun: others })
       proposed.push(this.#deps.proposals.commandWithRecords(record, []))
     }
     await Promise.all(proposed)

@@ -25,12 +25,7 @@ const isSilence = (value: unknown): value is Silence => Array.isArray(value) && 
 
 export const silenceCommands = defineCommands(TABLE, {
   /** Ends the silences `ended`, lengthens the others by `elapsedMs`, and then adds those that have `begun`. */
-  record: command<[kind: string, ended: readonly string[], elapsedMs: number, begun: readonly Silence[]]>(
-    isString,
-    arrayOf(isString),
-    isNumber,
-    arrayOf(isSilence),
-  ),
+  record: command({ kind: isString, ended: arrayOf(isString), elapsedMs: isNumber, begun: arrayOf(isSilence) }),
 })
 
 export class LeaseSilences extends RowTable<number> implements ReplicatedTable {
@@ -61,7 +56,7 @@ export class LeaseSilences extends RowTable<number> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(silenceCommands, {
-    record: ([kind, ended, elapsedMs, begun]) => {
+    record: ({ kind, ended, elapsedMs, begun }) => {
       for (const id of ended) this.stored.delete(`${kind}@${id}`)
       const nowMs = (this.stored.get(kind) ?? 0) + elapsedMs
       for (const [id, silentMs] of begun) this.stored.set(`${kind}@${id}`, nowMs - silentMs)

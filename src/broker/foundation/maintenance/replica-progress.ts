@@ -94,7 +94,7 @@ export class ReplicaProgress {
     if (ended.length + longer.length === 0) return
     this.#isRecording = true
     void proposals
-      .commandWithRecords(silenceCommands.record(KIND, ended, 0, longer), [])
+      .commandWithRecords(silenceCommands.record({ kind: KIND, ended, elapsedMs: 0, begun: longer }), [])
       .catch(rethrowBug)
       .finally(() => {
         this.#isRecording = false

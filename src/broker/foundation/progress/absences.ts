@@ -82,8 +82,13 @@ export class Absences {
     this.#last = { term, atMs, unrecorded }
     this.#nextMs = atMs + Math.max(PERIOD_MS, PAUSE_FACTOR * (clock.monotonicMs() - atMs))
 
-    const record = (...change: readonly [ended: string[], elapsedMs: number, begun: Silence[]]) =>
-      term.proposals.commandWithRecords(silenceCommands.record(KIND, ...change), [], undefined, RETENTION_OWNER)
+    const record = (ended: string[], elapsedMs: number, begun: Silence[]) =>
+      term.proposals.commandWithRecords(
+        silenceCommands.record({ kind: KIND, ended, elapsedMs, begun }),
+        [],
+        undefined,
+        RETENTION_OWNER,
+      )
     // The order matters, because one command lengthens every record.
     while (ended.length > 0) await record(ended.splice(-IDS_PER_COMMAND), 0, [])
     if (continuing.size > 0 && elapsedMs > 0) await record([], elapsedMs, [])
