@@ -662,13 +662,13 @@ const quotaRows = (name: string) => [
 function cluster(log: Log): void {
   const variant = { revision: 1, members: [A, B], config: '{}', changes: { '+a': '1' } }
   log.add(
-    clusterCommands.found(A, 'cluster', 'log'),
+    clusterCommands.found({ ownName: A, clusterId: 'cluster', logId: 'log' }),
     brokerGroupCommands.register({
       name: B,
       members: [{ id: 'n0', address: '127.0.0.1:10911' }],
       nameServers: ['127.0.0.1:9876'],
     }),
-    brokerGroupCommands.setState(B, 'draining', ['joining']),
+    brokerGroupCommands.setState({ name: B, state: 'draining', from: ['joining'] }),
     groupTopicCommands.set(B, { names: ['T'], count: 1 }),
     definitionCommands.define('topic:T', variant),
     appliedCommands.set([['topic:T', { variant: 1, refused: [2] }]]),
@@ -690,7 +690,7 @@ function cluster(log: Log): void {
   }
   // Each command that changed a cluster-wide table since `found` has increased the version.
   log.add(
-    clusterCommands.beginCopy(`2.11.other.1.${index}`, A, position),
+    clusterCommands.beginCopy({ stamp: `2.11.other.1.${index}`, ownName: A, position }),
     clusterCommands.cache('', quotaRows('cached'), position, true),
   )
   log.add(clusterCommands.takeOver('copied', A, 'log'))

@@ -63,7 +63,7 @@ async function setState(
   from: BrokerGroupState[],
 ): Promise<void> {
   const { proposals } = deps
-  if (!(await proposals.command(brokerGroupCommands.setState(name, state, from)))) {
+  if (!(await proposals.command(brokerGroupCommands.setState({ name, state, from })))) {
     throw refused(`${name} is ${stateOf(deps, name)}, not ${from.join(' or ')}`)
   }
 }

@@ -22,17 +22,13 @@ export type GroupRegistration = Guarded<typeof GroupRegistration>
 
 export const brokerGroupCommands = defineCommands(TABLE, {
   /** Adds the group or updates its addresses. Returns whether it is a member. */
-  register: command<[registration: GroupRegistration], boolean>(GroupRegistration).from(
-    ({ name, generation, members, nameServers }: GroupRegistration) => [
-      { name, generation, members: members.map(({ id, address }) => ({ id, address })), nameServers },
-    ],
-  ),
+  register: command({ registration: GroupRegistration })
+    .returns<boolean>()
+    .from(({ name, generation, members, nameServers }: GroupRegistration) => ({
+      registration: { name, generation, members: members.map(({ id, address }) => ({ id, address })), nameServers },
+    })),
   /** Changes the state if it is one of `from`. Returns whether the group now has the state. */
-  setState: command<[name: string, state: BrokerGroupState, from: readonly BrokerGroupState[]], boolean>(
-    isString,
-    BrokerGroupState,
-    arrayOf(BrokerGroupState),
-  ),
+  setState: command({ name: isString, state: BrokerGroupState, from: arrayOf(BrokerGroupState) }).returns<boolean>(),
 })
 
 export class BrokerGroups extends RowTable<BrokerGroupRow> implements ReplicatedTable {
@@ -63,8 +59,8 @@ export class BrokerGroups extends RowTable<BrokerGroupRow> implements Replicated
   }
 
   readonly apply = commandHandlers(brokerGroupCommands, {
-    register: ([registration]) => this.#register(registration),
-    setState: ([name, state, from]) => {
+    register: ({ registration }) => this.#register(registration),
+    setState: ({ name, state, from }) => {
       const row = this.get(name)
       if (row === undefined || row.state === state) return row !== undefined
       if (from.includes(row.state)) this.stored.set(name, { ...row, state })

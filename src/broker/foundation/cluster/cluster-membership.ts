@@ -305,7 +305,7 @@ export class ClusterMembership {
     }
     await Promise.all([
       proposals.command(brokerGroupCommands.register({ name: this.#name, generation: 0, ...addresses })),
-      proposals.command(clusterCommands.found(this.#name, uniqueId(), this.#logId)),
+      proposals.command(clusterCommands.found({ ownName: this.#name, clusterId: uniqueId(), logId: this.#logId })),
     ])
   }
 

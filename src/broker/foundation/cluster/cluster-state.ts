@@ -47,35 +47,32 @@ const isRows = arrayOf(SharedRow)
 
 const commands = defineCommands(TABLE, {
   /** Founds a cluster of this group, unless it has one. */
-  found: command<[ownName: string, clusterId: string, logId: string], boolean>(isString, isString, isString),
+  found: command({ ownName: isString, clusterId: isString, logId: isString }).returns<boolean>(),
   /** Starts a full copy from a group at that position. */
-  beginCopy: command<[stamp: string, ownName: string, position: Position], boolean>(isString, isString, Position),
+  beginCopy: command({ stamp: isString, ownName: isString, position: Position }).returns<boolean>(),
   /**
    * Writes rows that were copied from another group, and adopts `position` if it is given. `isWhole` means that `rows`
    * are all the rows that differ between the current position and the new one.
    */
-  cache: command<
-    [stamp: string, rows: readonly SharedRow[], position: Position | undefined, isWhole: boolean],
-    boolean
-  >(isString, isRows, maybe(Position), isBoolean).from(
-    (stamp: string, rows: readonly SharedRow[], position?: Position, isWhole: boolean = false) => [
+  cache: command({ stamp: isString, rows: isRows, position: maybe(Position), isWhole: isBoolean })
+    .returns<boolean>()
+    .from((stamp: string, rows: readonly SharedRow[], position?: Position, isWhole: boolean = false) => ({
       stamp,
       rows,
       position,
       isWhole,
-    ],
-  ),
+    })),
   /** Changes the metadata group. Without a stamp, it has an effect only in the metadata group. */
-  move: command<[stamp: string | null, to: string, logId: string, epochs: number], boolean>(
-    either(isString, literal(null)),
-    isString,
-    isString,
-    isCount,
-  ),
+  move: command({
+    stamp: either(isString, literal(null)),
+    to: isString,
+    logId: isString,
+    epochs: isCount,
+  }).returns<boolean>(),
   /** Adds the missing rows of a cluster that is being merged. */
-  import: command<[rows: readonly SharedRow[]], true>(isRows),
+  import: command({ rows: isRows }).returns<true>(),
   /** Records the groups that belong to another cluster of the same name. */
-  conflicts: command<[names: readonly string[]]>(arrayOf(isString)),
+  conflicts: command({ names: arrayOf(isString) }),
 })
 
 export const clusterCommands = {
@@ -83,12 +80,12 @@ export const clusterCommands = {
   /** An entry for `FlushBarrier`. It changes nothing, because it has no rows and no position. */
   barrier: () => commands.cache('', []),
   /** Proposed in the current metadata group, which accepts no change after this entry. */
-  handOver: (to: string, logId: string) => commands.move(null, to, logId, 1),
+  handOver: (to: string, logId: string) => commands.move({ stamp: null, to, logId, epochs: 1 }),
   /**
    * Raises the epoch by two, because the lost metadata group may have used the next epoch for a handover that no
    * reachable group has seen.
    */
-  takeOver: (stamp: string, ownName: string, logId: string) => commands.move(stamp, ownName, logId, 2),
+  takeOver: (stamp: string, ownName: string, logId: string) => commands.move({ stamp, to: ownName, logId, epochs: 2 }),
 }
 
 export class ClusterState extends RowTable<State> implements ReplicatedTable {
@@ -157,7 +154,7 @@ export class ClusterState extends RowTable<State> implements ReplicatedTable {
 
   readonly featureLevelOf = commandReader(
     commands,
-    { cache: ([, rows]) => this.#levelOfRows(rows), import: ([rows]) => this.#levelOfRows(rows) },
+    { cache: ({ rows }) => this.#levelOfRows(rows), import: ({ rows }) => this.#levelOfRows(rows) },
     MINIMUM_LEVEL,
   )
 
@@ -182,26 +179,26 @@ export class ClusterState extends RowTable<State> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(commands, {
-    found: ([ownName, clusterId, logId]) => this.#state === undefined && this.#found(ownName, clusterId, logId),
-    beginCopy: ([stamp, ownName, position]) => this.#hasStamp(stamp) && this.#beginCopy(ownName, position),
-    cache: ([stamp, rows, position, isWhole]) => {
+    found: ({ ownName, clusterId, logId }) => this.#state === undefined && this.#found(ownName, clusterId, logId),
+    beginCopy: ({ stamp, ownName, position }) => this.#hasStamp(stamp) && this.#beginCopy(ownName, position),
+    cache: ({ stamp, rows, position, isWhole }) => {
       const state = this.#state
       return (
         state !== undefined && this.#hasStamp(stamp) && !isSource(state) && this.#cache(state, rows, position, isWhole)
       )
     },
-    move: ([stamp, metadataGroup, logId, epochs]) => {
+    move: ({ stamp, to: metadataGroup, logId, epochs }) => {
       const state = this.#state
       if (state === undefined || !(stamp === null ? isSource(state) : this.#hasStamp(stamp))) return false
       this.#advance(state, { metadataGroup, logId, epoch: state.position.epoch + epochs })
       return true
     },
-    import: ([rows]) => {
+    import: ({ rows }) => {
       if (this.refusal !== undefined) return this.refusal
       for (const row of rows) if (this.shared.read(row.id).value === undefined) this.shared.write(row)
       return true
     },
-    conflicts: ([conflicts]) => this.#state && this.stored.set(KEY, { ...this.#state, conflicts }),
+    conflicts: ({ names: conflicts }) => this.#state && this.stored.set(KEY, { ...this.#state, conflicts }),
   })
 
   #hasStamp(stamp: string): boolean {

@@ -95,7 +95,7 @@ export class MetadataCopier {
     const { shared } = clusterState
     const { clusterId } = position
     const wasSource = clusterState.refusal === undefined && clusterState.position?.clusterId === clusterId
-    await this.#propose(clusterCommands.beginCopy(stamp, identity.brokerName, position))
+    await this.#propose(clusterCommands.beginCopy({ stamp, ownName: identity.brokerName, position }))
     const counts = { written: 0, deleted: 0 }
     for (let after: string | undefined = ''; after !== undefined;) {
       const page: { readonly rows: readonly SharedRow[]; readonly isLast: boolean } = await otherGroups.call(

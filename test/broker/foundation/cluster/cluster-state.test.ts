@@ -35,8 +35,8 @@ type Group = ReturnType<typeof group>
 function pair(): [Group, Group] {
   const a = group()
   const b = group()
-  a.apply(clusterCommands.found('a', 'id', 'log-a'))
-  b.apply(clusterCommands.beginCopy('', 'b', a.position()))
+  a.apply(clusterCommands.found({ ownName: 'a', clusterId: 'id', logId: 'log-a' }))
+  b.apply(clusterCommands.beginCopy({ stamp: '', ownName: 'b', position: a.position() }))
   b.apply(clusterCommands.cache('', [], a.position()))
   return [a, b]
 }
