@@ -268,7 +268,10 @@ function metadata(log: Log): void {
     topics.claim({ name: 'T', namespace: 'dev' }),
     groups.claim({ name: 'g', namespace: 'prod' }),
   )
-  log.add(addedQueueCommands.inherit('Gone', [{ group: 'gone' }]), addedQueueCommands.complete('Gone'))
+  log.add(
+    addedQueueCommands.inherit({ topic: 'Gone', consumers: [{ group: 'gone' }] }),
+    addedQueueCommands.complete('Gone'),
+  )
   log.add(
     offsetCommands.commit(offsets(5)),
     offsetCommands.reset(offsets(2)),
@@ -286,8 +289,11 @@ function metadata(log: Log): void {
   )
   log.add(...['lock', 'unlock'].map((op) => ({ table: tables.locks.name, op, args: ['g', 'client', ['T@0']] })))
   log.add(silenceCommands.record({ kind: 'queueLock', ended: ['g@T@1'], elapsedMs: 1_000, begun: [['g@T@0', 31_000]] }))
-  log.add(deletedQueueCommands.record(['Gone@g@1'], [['Gone@g@0', 3, 5, 1_700_000_000_000]]))
-  log.add(recoveryCommands.record(0, NOW_MS, 3_000_000), recoveryCommands.raise('T', 4_000_000))
+  log.add(deletedQueueCommands.record({ passed: ['Gone@g@1'], ranges: [['Gone@g@0', 3, 5, 1_700_000_000_000]] }))
+  log.add(
+    recoveryCommands.record({ offset: 0, atMs: NOW_MS, base: 3_000_000 }),
+    recoveryCommands.raise({ topic: 'T', base: 4_000_000 }),
+  )
   log.add(scriptFilterCommands.set('g', '() => true'), scriptFilterCommands.delete('g'))
   log.add(topics.delete('Gone', ['gone']), groups.delete('gone', true))
 }

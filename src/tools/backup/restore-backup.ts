@@ -189,7 +189,7 @@ async function fill(
     // The backup lacks what the old group acknowledged after it, so the first leader must declare an unbounded loss.
     await appendCommand(log, lossCommands.early({ term: log.end.term, maxBytes: Infinity }))
     // Tells the first leader that consumers may have read beyond the backup (`recoveries.ts`).
-    await appendCommand(log, deletedQueueCommands.record([], [[RESTORED_KEY, 0, 0, 0]]))
+    await appendCommand(log, deletedQueueCommands.record({ passed: [], ranges: [[RESTORED_KEY, 0, 0, 0]] }))
     await stableStore.save({ ...hardState, term: log.end.term, isSynced: true })
   } catch (error) {
     await state.abandon()

@@ -37,9 +37,9 @@ const TABLE = 'addedQueues'
 
 export const addedQueueCommands = defineCommands(TABLE, {
   /** Starts the consumers of other broker groups at 0 in the added queues. */
-  inherit: command<[topic: string, consumers: readonly TopicConsumer[]]>(isString, arrayOf(TopicConsumer)),
+  inherit: command({ topic: isString, consumers: arrayOf(TopicConsumer) }),
   /** Removes the topic from the table. */
-  complete: command<[topic: string]>(isString),
+  complete: command({ topic: isString }),
 })
 
 export class AddedQueues extends RowTable<number> implements ReplicatedTable {
@@ -47,7 +47,7 @@ export class AddedQueues extends RowTable<number> implements ReplicatedTable {
   readonly budget: TableBudget = {
     parts: [this.stored],
     growth: commandGrowth(addedQueueCommands, {
-      inherit: ([topic, consumers]) => {
+      inherit: ({ topic, consumers }) => {
         const { topics, groups, offsets, groupSubscriptions } = this.#deps
         const added = Math.max(0, (topics.get(topic)?.readQueueNums ?? 0) - (this.stored.get(topic) ?? 0))
         return totalGrowth(
@@ -121,7 +121,7 @@ export class AddedQueues extends RowTable<number> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(addedQueueCommands, {
-    inherit: ([topic, consumers], at) => {
+    inherit: ({ topic, consumers }, at) => {
       const { topics, groups, offsets, groupSubscriptions } = this.#deps
       const first = this.stored.get(topic)
       if (first === undefined) return
@@ -131,6 +131,6 @@ export class AddedQueues extends RowTable<number> implements ReplicatedTable {
         offsets.startAtBeginning(topic, group, first, topics.get(topic)?.readQueueNums ?? 0)
       }
     },
-    complete: ([topic]) => void this.stored.delete(topic),
+    complete: ({ topic }) => void this.stored.delete(topic),
   })
 }

@@ -134,7 +134,7 @@ class ConsumerFinder {
 
   async #adopt(topic: string, consumers: readonly TopicConsumer[], owner: string): Promise<void> {
     const { proposals, autoCreate } = this.#deps
-    await proposals.command({ owner, ...addedQueueCommands.inherit(topic, consumers) })
+    await proposals.command({ owner, ...addedQueueCommands.inherit({ topic, consumers }) })
     // Stock tools look for a group's offsets only in the broker groups that have its retry topic.
     await Promise.all(
       consumers.map(

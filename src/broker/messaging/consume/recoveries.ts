@@ -92,7 +92,7 @@ export class Recoveries implements Lifecycle {
   async raise(topic: string, base = 0): Promise<void> {
     const { recoveryTable, proposals } = this.#deps
     if (base <= recoveryTable.baseOf(topic)) return
-    await proposals.command(recoveryCommands.raise(topic, base))
+    await proposals.command(recoveryCommands.raise({ topic, base }))
   }
 
   /**
@@ -141,8 +141,10 @@ export class Recoveries implements Lifecycle {
     const pending = this.#pending
     if (pending === undefined) return
     const { term, offset, atMs, base } = pending
-    if (recoveryTable.latest?.term !== term) await proposals.command(recoveryCommands.record(offset, atMs, base))
-    if (deletedQueues.get(RESTORED_KEY)) await proposals.command(deletedQueueCommands.record([RESTORED_KEY], []))
+    if (recoveryTable.latest?.term !== term) await proposals.command(recoveryCommands.record({ offset, atMs, base }))
+    if (deletedQueues.get(RESTORED_KEY)) {
+      await proposals.command(deletedQueueCommands.record({ passed: [RESTORED_KEY], ranges: [] }))
+    }
     if (this.#pending === pending) this.#pending = undefined
   }
 }

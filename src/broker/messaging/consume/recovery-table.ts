@@ -27,9 +27,9 @@ const LATEST = '@'
 
 export const recoveryCommands = defineCommands(TABLE, {
   /** Every present topic continues at `base`. */
-  record: command<[offset: number, atMs: number, base: number]>(isCount, isCount, isCount),
+  record: command({ offset: isCount, atMs: isCount, base: isCount }),
   /** The topic continues at `base` or later, because its queues come from a group that has had a recovery. */
-  raise: command<[topic: string, base: number]>(isString, isCount),
+  raise: command({ topic: isString, base: isCount }),
 })
 
 export class RecoveryTable extends RowTable<Row> implements ReplicatedTable {
@@ -61,11 +61,11 @@ export class RecoveryTable extends RowTable<Row> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(recoveryCommands, {
-    record: ([offset, atMs, base]) => {
+    record: ({ offset, atMs, base }) => {
       for (const key of Array.from(this.stored.keys())) this.stored.delete(key)
       this.stored.set(LATEST, { base, recovery: { term: this.#deps.applying().term, offset, atMs } })
     },
-    raise: ([topic, base]) => {
+    raise: ({ topic, base }) => {
       if (this.#deps.topics.has(topic) && base > this.baseOf(topic)) this.stored.set(topic, { base })
     },
   })

@@ -188,7 +188,7 @@ export class ReusedOffsets implements Lifecycle {
       .sort(([a], [b]) => Number(b.startsWith(RECOVERY_PREFIX)) - Number(a.startsWith(RECOVERY_PREFIX)))
       .slice(0, KEYS_PER_COMMAND)
       .map(([key, { first, last, openUntilMs }]): KeyedRange => [key, first, last, openUntilMs])
-    await this.#deps.proposals.command(deletedQueueCommands.record(this.#expiredKeys(), added))
+    await this.#deps.proposals.command(deletedQueueCommands.record({ passed: this.#expiredKeys(), ranges: added }))
     for (const [key] of added) this.#unrecorded.delete(key)
   }
 

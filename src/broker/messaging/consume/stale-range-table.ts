@@ -46,10 +46,10 @@ const isStored = tupleOf<[number, number, number, number]>(isCount, isCount, isC
 
 export const deletedQueueCommands = defineCommands(TABLE, {
   /** Removes ranges, and then adds or widens others. */
-  record: command<[passed: readonly string[], ranges: readonly KeyedRange[]]>(
-    arrayOf(isString),
-    arrayOf(tupleOf<[string, number, number, number]>(isString, isCount, isCount, isCount)),
-  ),
+  record: command({
+    passed: arrayOf(isString),
+    ranges: arrayOf(tupleOf<[string, number, number, number]>(isString, isCount, isCount, isCount)),
+  }),
 })
 
 export const widened = (range: PositionRange, other: PositionRange = range): PositionRange => ({
@@ -102,7 +102,7 @@ export class DeletedQueues extends RowTable<Row> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(deletedQueueCommands, {
-    record: ([passed, ranges]) => {
+    record: ({ passed, ranges }) => {
       const { index } = this.#deps.applying()
       this.version++
       for (const key of passed) this.stored.delete(key)

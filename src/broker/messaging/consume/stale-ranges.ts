@@ -153,7 +153,7 @@ export class StaleRanges {
     for (const [key, { first, last, openUntilMs }] of isFull ? this.#merged(removed) : this.#unrecorded) {
       if (added.push([key, first, last, openUntilMs]) >= KEYS_PER_COMMAND) break
     }
-    return proposals.commandWithRecords(deletedQueueCommands.record(removed, added), [])
+    return proposals.commandWithRecords(deletedQueueCommands.record({ passed: removed, ranges: added }), [])
   }
 
   /** The ranges of topics go last, because merging them affects unrelated topics. */

@@ -34,7 +34,10 @@ async function recovered(committed?: number) {
     harness.elected()
     const { leadership, store, clock } = harness
     const row = [`@@recovery ${leadership.term}`, store.endOffset, Math.floor(clock.nowMs()), 0] as const
-    await Promise.all([harness.proposals.command(deletedQueueCommands.record([], [row])), harness.turn(5)])
+    await Promise.all([
+      harness.proposals.command(deletedQueueCommands.record({ passed: [], ranges: [row] })),
+      harness.turn(5),
+    ])
   }
   await send(3)
   if (committed !== undefined) harness.offsets.move(QUEUE, committed)
