@@ -31,8 +31,8 @@ export const memberKey = ({ topic, group, clientId }: MemberOfTopic): string => 
 
 export const broadcastCommands = defineCommands(TABLE, {
   /** Sets the rows whose topic exists. */
-  record: command<[rows: readonly MemberRow[]]>(arrayOf(tupleOf<[string, Positions]>(isString, Positions))),
-  forget: command<[keys: readonly string[]]>(arrayOf(isString)),
+  record: command({ rows: arrayOf(tupleOf<[string, Positions]>(isString, Positions)) }),
+  forget: command({ keys: arrayOf(isString) }),
 })
 
 export class BroadcastTable extends RowTable<Positions> implements ReplicatedTable {
@@ -40,7 +40,7 @@ export class BroadcastTable extends RowTable<Positions> implements ReplicatedTab
   readonly budget: TableBudget = {
     parts: [this.stored],
     growth: commandGrowth(broadcastCommands, {
-      record: ([rows]) => ({ broadcastMembers: sumOf(rows, (row) => this.stored.growth(...row)) }),
+      record: ({ rows }) => ({ broadcastMembers: sumOf(rows, (row) => this.stored.growth(...row)) }),
     }),
   }
   readonly #byTopic = this.stored.indexBy(keyPart(0), 'topic')
@@ -70,10 +70,10 @@ export class BroadcastTable extends RowTable<Positions> implements ReplicatedTab
   }
 
   readonly apply = commandHandlers(broadcastCommands, {
-    record: ([rows]) => {
+    record: ({ rows }) => {
       for (const [key, positions] of rows) if (this.#topics.has(keyParts(key)[0])) this.stored.set(key, positions)
     },
-    forget: ([keys]) => {
+    forget: ({ keys }) => {
       for (const key of keys) this.stored.delete(key)
     },
   })
