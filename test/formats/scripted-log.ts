@@ -294,7 +294,7 @@ function metadata(log: Log): void {
     recoveryCommands.record({ offset: 0, atMs: NOW_MS, base: 3_000_000 }),
     recoveryCommands.raise({ topic: 'T', base: 4_000_000 }),
   )
-  log.add(scriptFilterCommands.set('g', '() => true'), scriptFilterCommands.delete('g'))
+  log.add(scriptFilterCommands.set({ group: 'g', source: '() => true' }), scriptFilterCommands.delete('g'))
   log.add(topics.delete('Gone', ['gone']), groups.delete('gone', true))
 }
 

@@ -38,7 +38,7 @@ export function scriptFilterAdminHandlers(deps: ScriptFilterAdminDeps) {
       const owner = ownerOf(context)
       const row = autoCreate.groupOrDefault(group)
       if (row === undefined) throw groupNotFound(group)
-      const command = scriptFilterCommands.set(group, source)
+      const command = scriptFilterCommands.set({ group, source })
       await autoCreate.all({ groups: [row], topics: [] }, owner, [command])
       const result = await proposals.command(chargedTo(owner, command))
       if (result === 'noGroup') throw groupNotFound(group)

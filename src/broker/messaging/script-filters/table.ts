@@ -18,9 +18,9 @@ export const SOURCE_BYTES_MAX = 16_384
 
 export const scriptFilterCommands = defineCommands(TABLE, {
   /** Replaces the group's filter, or returns why it cannot. */
-  set: command<[group: string, source: string], 'noGroup' | 'full' | undefined>(isString, isString),
+  set: command({ group: isString, source: isString }).returns<'noGroup' | 'full' | undefined>(),
   /** Returns whether there was a filter. */
-  delete: command<[group: string], boolean>(isString),
+  delete: command({ name: isString }).returns<boolean>(),
 })
 
 export class ScriptFilters extends RowTable<ScriptFilter> implements ReplicatedTable {
@@ -28,7 +28,7 @@ export class ScriptFilters extends RowTable<ScriptFilter> implements ReplicatedT
   readonly budget: TableBudget = {
     parts: [this.stored],
     growth: commandGrowth(scriptFilterCommands, {
-      set: ([group, source]) => ({ scriptFilters: this.stored.growth(group, { source, updatedAtMs: 0 }) }),
+      set: ({ group, source }) => ({ scriptFilters: this.stored.growth(group, { source, updatedAtMs: 0 }) }),
     }),
   }
   readonly #hasGroup: (group: string) => boolean
@@ -50,13 +50,13 @@ export class ScriptFilters extends RowTable<ScriptFilter> implements ReplicatedT
   }
 
   readonly apply = commandHandlers(scriptFilterCommands, {
-    set: ([group, source], { timestampMs }) => {
+    set: ({ group, source }, { timestampMs }) => {
       if (!this.#hasGroup(group)) return 'noGroup'
       if (!this.stored.has(group) && this.stored.size >= SCRIPT_FILTERS_MAX) return 'full'
       this.stored.set(group, { source, updatedAtMs: timestampMs })
       return undefined
     },
-    delete: ([group]) => this.forgetGroup(group),
+    delete: ({ name }) => this.forgetGroup(name),
   })
 
   /** Also called while applying the entry that deletes the group. */
