@@ -102,11 +102,13 @@ class Tally {
   }
 
   applied(command: Command): void {
-    for (const [, offset] of timerCommands.remove.argsOf(command)?.[0] ?? []) this.#end(TIMERS, offset)
-    for (const queueOffset of halfMessageCommands.end.argsOf(command)?.[0] ?? []) this.#end(HALF_MESSAGES, queueOffset)
+    for (const [, offset] of timerCommands.remove.argsOf(command)?.timers ?? []) this.#end(TIMERS, offset)
+    for (const queueOffset of halfMessageCommands.end.argsOf(command)?.queueOffsets ?? []) {
+      this.#end(HALF_MESSAGES, queueOffset)
+    }
     const advanced = delayCommands.advance.argsOf(command)
     if (advanced !== undefined) {
-      const [level, next] = advanced
+      const { level, nextQueueOffset: next } = advanced
       // Iterate over the remembered messages if they are fewer than the range. The range can be huge, because a
       // migrated delay level may start far above 0.
       const head = this.#heads.get(level) ?? 0

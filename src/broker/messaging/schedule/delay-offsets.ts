@@ -8,7 +8,7 @@ const EXEMPTION = { exempt: 'it has one row for each configured delay level' }
 
 export const delayCommands = defineCommands('delayOffsets', {
   /** It is in the same entry as the messages that it delivers. */
-  advance: command<[level: number, nextQueueOffset: number]>(isAnyNumber, isAnyNumber),
+  advance: command({ level: isAnyNumber, nextQueueOffset: isAnyNumber }),
 })
 
 export class DelayOffsets extends RowTable<number> implements ReplicatedTable {
@@ -35,7 +35,7 @@ export class DelayOffsets extends RowTable<number> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(delayCommands, {
-    advance: ([level, next]) => {
+    advance: ({ level, nextQueueOffset: next }) => {
       assert(next > this.get(level), 'a delay offset must increase')
       this.stored.set(String(level), next)
     },

@@ -210,7 +210,7 @@ export class DelaySchedule {
   /** Atomically stores `drafts` and advances the level to `next`. Returns false if the outcome is unknown. */
   async #advance(level: Level, drafts: readonly RecordDraft[], next: number, owner?: string): Promise<boolean> {
     const { proposals, stats } = this.#deps
-    const command = delayCommands.advance(level.level, next)
+    const command = delayCommands.advance({ level: level.level, nextQueueOffset: next })
     try {
       await proposals.commandWithRecords(command, drafts, undefined, owner)
       stats.delivered(drafts)

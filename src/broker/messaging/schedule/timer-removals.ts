@@ -14,9 +14,11 @@ export const timerCommands = defineCommands(TABLE, {
    * Removes timers from the index of pending ones. The command must be applied even if a snapshot covers its entry,
    * because snapshots omit timers.
    */
-  remove: command<[timers: readonly (readonly [dueMs: number, offset: number, keyHash: number])[]]>(
-    arrayOf(tupleOf(isAnyNumber, isAnyNumber, isAnyNumber)),
-  ).from((timers: readonly PendingTimer[]) => [timers.map(({ dueMs, offset, keyHash }) => [dueMs, offset, keyHash])]),
+  remove: command({ timers: arrayOf(tupleOf(isAnyNumber, isAnyNumber, isAnyNumber)) }).from(
+    (timers: readonly PendingTimer[]) => ({
+      timers: timers.map(({ dueMs, offset, keyHash }) => [dueMs, offset, keyHash]),
+    }),
+  ),
 })
 
 export class TimerRemovals implements ReplicatedTable {
@@ -30,7 +32,7 @@ export class TimerRemovals implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(timerCommands, {
-    remove: ([timers]) => {
+    remove: ({ timers }) => {
       const index = this.#index()
       for (const [dueMs, offset, keyHash] of timers) index?.remove({ dueMs, offset, keyHash })
     },

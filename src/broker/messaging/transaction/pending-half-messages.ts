@@ -24,7 +24,7 @@ const EXEMPTION = { exempt: 'a recent half message costs one bit; the message it
 
 export const halfMessageCommands = defineCommands(TABLE, {
   /** Marks messages of the half queue as ended. */
-  end: command<[queueOffsets: readonly number[]]>(arrayOf(isAnyNumber)),
+  end: command({ queueOffsets: arrayOf(isAnyNumber) }),
 })
 
 export class PendingHalfMessages extends RowTable<Buffer | number> implements ReplicatedTable, OpenTransactions {
@@ -73,7 +73,7 @@ export class PendingHalfMessages extends RowTable<Buffer | number> implements Re
   }
 
   readonly apply = commandHandlers(halfMessageCommands, {
-    end: ([queueOffsets]) => {
+    end: ({ queueOffsets }) => {
       for (const queueOffset of queueOffsets) {
         assert(this.isPending(queueOffset), 'a half message must end only once')
         this.#mark(queueOffset)
