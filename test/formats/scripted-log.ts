@@ -610,7 +610,7 @@ function moves(log: Log): void {
     holdingCommands.discard({ name, keys: ['gshare'] }),
   )
   log.add(drainCommands.close(), drainCommands.moved(NOW_MS), drainCommands.open())
-  log.add(outboxCommands.shipped(B, 3), outboxCommands.received(B, [1, 2]))
+  log.add(outboxCommands.shipped({ target: B, next: 3 }), outboxCommands.received(B, [1, 2]))
 }
 
 const offsetsAt = (queueOffset: number, groups = ['g', 'ordered']) =>

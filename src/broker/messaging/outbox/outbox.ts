@@ -184,7 +184,7 @@ export class Outbox {
     const next = envelopes[accepted]?.position[1] ?? nextQueueOffset
     const isNew = next > Math.max(from, outboxTable.shipped(target))
     if (isResending) lane.resendFrom = isNew || next >= this.#range(target).end ? undefined : next
-    if (isNew) await proposals.command(outboxCommands.shipped(target, next))
+    if (isNew) await proposals.command(outboxCommands.shipped({ target, next }))
     this.shippedCount += accepted
     return next > from && accepted === envelopes.length ? undefined : `${target} does not accept the next message yet`
   }
@@ -201,7 +201,7 @@ export class Outbox {
     if (takeBacks.isPending(target)) return 'earlier messages are waiting for the log'
     const next = last.position[1] + 1
     const drafts = taken.flatMap(({ message }) => messageHomes.place(message) ?? [])
-    const store = (): Promise<unknown> => proposals.commandWithRecords(outboxCommands.shipped(target, next), drafts)
+    const store = (): Promise<unknown> => proposals.commandWithRecords(outboxCommands.shipped({ target, next }), drafts)
     await takeBacks.run(target, () => outboxTable.shipped(target) >= next, store)
     return undefined
   }

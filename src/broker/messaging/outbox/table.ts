@@ -12,10 +12,10 @@ const isPosition = tupleOf(isCount, isCount)
 
 export const outboxCommands = defineCommands(TABLE, {
   /** The messages of the target's outbox before `next` are no longer needed. */
-  shipped: command<[target: string, next: number]>(isString, isCount),
+  shipped: command({ target: isString, next: isCount }),
   /** The same entry holds the source's messages up to this position. */
-  received: command<[source: string, term: number, queueOffset: number]>(isString, isCount, isCount).from(
-    (source: string, last: Position) => [source, ...last],
+  received: command({ source: isString, term: isCount, queueOffset: isCount }).from(
+    (source: string, [term, queueOffset]: Position) => ({ source, term, queueOffset }),
   ),
 })
 
@@ -47,8 +47,8 @@ export class OutboxTable extends RowTable<Position> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(outboxCommands, {
-    shipped: ([target, next]) => this.#advance(`shipped ${target}`, [0, next]),
-    received: ([source, term, queueOffset]) => this.#advance(`received ${source}`, [term, queueOffset]),
+    shipped: ({ target, next }) => this.#advance(`shipped ${target}`, [0, next]),
+    received: ({ source, term, queueOffset }) => this.#advance(`received ${source}`, [term, queueOffset]),
   })
 
   #advance(key: string, position: Position): void {
