@@ -55,8 +55,8 @@ export interface SendOwners {
 export const sendsCommands = defineCommands(SENDS_TABLE, {
   stored: storedReceipts<Receipt>(),
   /** These two are an administrator's deletions. Afterwards, a retry of a forgotten send is stored again. */
-  forgetProducer: command<[producerId: string]>(isString),
-  forgetKeys: command<[rowKey: string]>(isString),
+  forgetProducer: command({ producerId: isString }),
+  forgetKeys: command({ rowKey: isString }),
 })
 
 const SESSION = 'p'
@@ -80,8 +80,8 @@ export class SendsTable implements ReplicatedTable {
 
   readonly apply = commandHandlers(sendsCommands, {
     stored: (receipts, at) => this.#stored(receipts, at),
-    forgetProducer: ([producerId]) => this.sessions.delete(producerId),
-    forgetKeys: ([rowKey]) => this.windows.forgetThrough(rowKey),
+    forgetProducer: ({ producerId }) => this.sessions.delete(producerId),
+    forgetKeys: ({ rowKey }) => this.windows.forgetThrough(rowKey),
   })
 
   #stored(receipts: readonly PlacedReceipt<Receipt>[], at: AppliedAt): void {
