@@ -676,10 +676,10 @@ function cluster(log: Log): void {
     }),
     brokerGroupCommands.setState({ name: B, state: 'draining', from: ['joining'] }),
     groupTopicCommands.set(B, { names: ['T'], count: 1 }),
-    definitionCommands.define('topic:T', variant),
+    definitionCommands.define({ key: 'topic:T', variant }),
     appliedCommands.set([['topic:T', { variant: 1, refused: [2] }]]),
-    definitionCommands.withdraw('topic:T', 1, B),
-    definitionCommands.delete('topic:T', { revision: 2, members: [A] }),
+    definitionCommands.withdraw({ key: 'topic:T', revision: 1, member: B }),
+    definitionCommands.delete({ key: 'topic:T', deletion: { revision: 2, members: [A] } }),
     definitionCommands.revert('topic:T', 2, { variants: [variant] }),
     definitionCommands.forget(['topic:T']),
   )

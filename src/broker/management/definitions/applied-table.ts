@@ -34,7 +34,7 @@ const isChanges = arrayOf(tupleOf<[string, Applied | null]>(isString, either(App
 
 export const appliedCommands = defineCommands(TABLE, {
   /** Sets each row, or removes it if it is null. */
-  set: command<[changes: readonly AppliedChange[]]>(isChanges),
+  set: command({ changes: isChanges }),
 })
 
 export class AppliedDefinitions extends RowTable<Applied> implements ReplicatedTable {
@@ -54,7 +54,7 @@ export class AppliedDefinitions extends RowTable<Applied> implements ReplicatedT
   }
 
   readonly apply = commandHandlers(appliedCommands, {
-    set: ([changes]) => {
+    set: ({ changes }) => {
       for (const [key, row] of changes) this.put(key, row ?? undefined)
     },
   })

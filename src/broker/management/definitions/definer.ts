@@ -68,7 +68,7 @@ export class Definer implements Lifecycle {
       ...(groups && { members: groups.map(memberOf) }),
       ...(Object.keys(changes).length > 0 && { changes }),
     }
-    const command = definitionCommands.define(key, variant)
+    const command = definitionCommands.define({ key, variant })
     return this.#underway.track(key, this.#change(key, revision, command, groups ?? this.members, context))
   }
 
@@ -97,7 +97,7 @@ export class Definer implements Lifecycle {
   async delete(key: string, context: RequestContext): Promise<DefinitionResult> {
     const revision = this.#newRevision()
     const { members } = this
-    const command = definitionCommands.delete(key, { revision, members: members.map(memberOf) })
+    const command = definitionCommands.delete({ key, deletion: { revision, members: members.map(memberOf) } })
     const change = () => this.#underway.track(key, this.#change(key, revision, command, members, context))
     const result = await this.withDependents(key, change)
     // Every group has applied the deletion, so its row can be removed. If some have not, or if this fails, the sweep

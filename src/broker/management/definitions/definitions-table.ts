@@ -82,19 +82,17 @@ type Previous = Definition | undefined
 
 export const definitionCommands = defineCommands(TABLE, {
   /** Sets the configuration for the variant's groups. */
-  define: command<[key: string, variant: Variant], Previous>(isString, Variant),
+  define: command({ key: isString, variant: Variant }).returns<Previous>(),
   /** Replaces all variants with a deletion. */
-  delete: command<[key: string, deletion: Deletion], Previous>(isString, Deletion),
+  delete: command({ key: isString, deletion: Deletion }).returns<Previous>(),
   /** Restores or removes the row, if it still has that revision. */
-  revert: command<[key: string, revision: number, row: Definition | null], Previous>(
-    isString,
-    isAnyNumber,
-    either(Definition, literal(null)),
-  ).from((key: string, revision: number, row: Definition | undefined) => [key, revision, row ?? null]),
+  revert: command({ key: isString, revision: isAnyNumber, row: either(Definition, literal(null)) })
+    .returns<Previous>()
+    .from((key: string, revision: number, row: Definition | undefined) => ({ key, revision, row: row ?? null })),
   /** Takes a group out of the variant with that revision. */
-  withdraw: command<[key: string, revision: number, member: string], Previous>(isString, isAnyNumber, isString),
+  withdraw: command({ key: isString, revision: isAnyNumber, member: isString }).returns<Previous>(),
   /** Removes the rows, and leaves what they define. */
-  forget: command<[keys: readonly string[]]>(arrayOf(isString)),
+  forget: command({ keys: arrayOf(isString) }),
 })
 
 export class Definitions extends RowTable<Definition> implements ReplicatedTable {
@@ -103,8 +101,8 @@ export class Definitions extends RowTable<Definition> implements ReplicatedTable
   readonly budget: TableBudget = {
     parts: [this.stored],
     growth: commandGrowth(definitionCommands, {
-      define: ([key, variant]) => ({ definitions: this.stored.growth(key, defined(this.get(key), variant)) }),
-      delete: ([key, deletion]) => ({ definitions: this.stored.growth(key, { variants: [], deletion }) }),
+      define: ({ key, variant }) => ({ definitions: this.stored.growth(key, defined(this.get(key), variant)) }),
+      delete: ({ key, deletion }) => ({ definitions: this.stored.growth(key, { variants: [], deletion }) }),
     }),
   }
   readonly #deleted = this.stored.indexBy(({ variants }) => (variants.length === 0 ? '' : undefined))
@@ -135,18 +133,18 @@ export class Definitions extends RowTable<Definition> implements ReplicatedTable
   }
 
   readonly apply = commandHandlers(definitionCommands, {
-    define: ([key, variant]) => this.#replace(key, defined(this.get(key), variant)),
-    delete: ([key, deletion]) => this.#replace(key, { variants: [], deletion }),
-    revert: ([key, revision, restored]) => {
+    define: ({ key, variant }) => this.#replace(key, defined(this.get(key), variant)),
+    delete: ({ key, deletion }) => this.#replace(key, { variants: [], deletion }),
+    revert: ({ key, revision, row: restored }) => {
       const row = this.get(key)
       return latestOf(row)?.revision === revision ? this.#replace(key, restored ?? undefined) : row
     },
-    withdraw: ([key, revision, member]) => {
+    withdraw: ({ key, revision, member }) => {
       const row = this.get(key)
       if (row?.variants.some((variant) => variant.revision === revision) !== true) return row
       return this.#replace(key, withdrawn(row, revision, member))
     },
-    forget: ([keys]) => {
+    forget: ({ keys }) => {
       for (const key of keys) this.stored.delete(key)
     },
   })

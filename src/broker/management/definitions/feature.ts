@@ -230,7 +230,7 @@ function memberHandlers({ definitionApplier, definitions, topics, groups, propos
     },
 
     async withdrawFromDefinition({ key, revision, member }) {
-      await proposals.command(definitionCommands.withdraw(key, revision, member))
+      await proposals.command(definitionCommands.withdraw({ key, revision, member }))
     },
 
     async forgetDefinition({ key }) {

@@ -60,14 +60,14 @@ const create = (username: string, password = 'p'): Command =>
 test('changes are copied in bounded pages, also those of one large entry, and cost only their own rows', () => {
   const [a, b] = pair()
   const keys = Array.from({ length: 2_500 }, (_, at) => `topic:t${at}`)
-  for (const key of keys) a.apply(definitionCommands.define(key, { revision: 1, config: '{}' }))
+  for (const key of keys) a.apply(definitionCommands.define({ key, variant: { revision: 1, config: '{}' } }))
   expect(copyChanges(a, b)).toEqual([1_000, 1_000, 500])
   a.apply(create('one'))
   expect(copyChanges(a, b)).toEqual([1])
   a.apply(definitionCommands.forget(keys.slice(1)))
   expect(copyChanges(a, b)).toEqual([1_000, 1_000, 499])
   for (let at = 0; at < 9; at++) {
-    a.apply(definitionCommands.define(`group:g${at}`, { revision: 1, config: 'x'.repeat(300_000) }))
+    a.apply(definitionCommands.define({ key: `group:g${at}`, variant: { revision: 1, config: 'x'.repeat(300_000) } }))
   }
   expect(copyChanges(a, b)).toEqual([3, 3, 3])
   expect(b.rows()).toEqual(a.rows())
