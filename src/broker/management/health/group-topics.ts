@@ -14,9 +14,10 @@ const exemption = { exempt: `only nodes add rows: one for each broker group, wit
 
 export const groupTopicCommands = defineCommands(TABLE, {
   /** Replaces the row of the group. */
-  set: command<[brokerName: string, topics: TopicList]>(isString, TopicList).from(
-    (brokerName: string, { names, count }: TopicList) => [brokerName, { names, count }],
-  ),
+  set: command({ brokerName: isString, topics: TopicList }).from((brokerName: string, { names, count }: TopicList) => ({
+    brokerName,
+    topics: { names, count },
+  })),
 })
 
 export class GroupTopics extends RowTable<TopicList> implements ReplicatedTable {
@@ -42,7 +43,7 @@ export class GroupTopics extends RowTable<TopicList> implements ReplicatedTable 
   }
 
   readonly apply = commandHandlers(groupTopicCommands, {
-    set: ([brokerName, topics]) => this.stored.set(brokerName, topics),
+    set: ({ brokerName, topics }) => this.stored.set(brokerName, topics),
   })
 }
 
