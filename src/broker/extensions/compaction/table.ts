@@ -62,37 +62,28 @@ const isQueueRow = struct<CompactedQueue>({
   end: isCount,
 })
 const isPage = struct<Page>(pageFields)
-type EncodedQueue = readonly [topic: string, queueId: number]
-const isQueue = tupleOf(isString, isCount)
+const isQueue = tupleOf<[topic: string, queueId: number]>(isString, isCount)
 
 export const compactionCommands = defineCommands(TABLE, {
   /** Adds the queue's row. */
-  open: command<[queue: EncodedQueue]>(isQueue).from(({ topic, queueId }: Queue) => [[topic, queueId]]),
+  open: command({ queue: isQueue }).from(({ topic, queueId }: Queue) => ({ queue: [topic, queueId] })),
   /** If the queue has the expected version, the entry's records replace the messages in `[from, next)`. */
-  replace: command<[queue: EncodedQueue, expected: string, version: string, from: number, next: number]>(
-    isQueue,
-    isString,
-    isString,
-    isCount,
-    isCount,
-  ).from(({ topic, queueId }: Queue, expected: string, version: string, { from, next }: QueueSpan) => [
-    [topic, queueId],
-    expected,
-    version,
-    from,
-    next,
-  ]),
+  replace: command({ queue: isQueue, expected: isString, version: isString, from: isCount, next: isCount }).from(
+    ({ topic, queueId }: Queue, expected: string, version: string, { from, next }: QueueSpan) => ({
+      queue: [topic, queueId],
+      expected,
+      version,
+      from,
+      next,
+    }),
+  ),
   /** Records a step of a pass. */
-  progress: command<[queue: EncodedQueue, epoch: number, progress: Progress]>(
-    isQueue,
-    isCount,
-    struct<Progress>(progressFields),
-  ).from(
-    ({ topic, queueId }: Queue, { epoch, cleaned, cleanedMs, graceEnd, graceFromMs, markersFrom }: CompactedQueue) => [
-      [topic, queueId],
+  progress: command({ queue: isQueue, epoch: isCount, progress: struct<Progress>(progressFields) }).from(
+    ({ topic, queueId }: Queue, { epoch, cleaned, cleanedMs, graceEnd, graceFromMs, markersFrom }: CompactedQueue) => ({
+      queue: [topic, queueId],
       epoch,
-      { cleaned, cleanedMs, graceEnd, graceFromMs, markersFrom },
-    ],
+      progress: { cleaned, cleanedMs, graceEnd, graceFromMs, markersFrom },
+    }),
   ),
   /** The entry's records are a copy of the messages between `from` and the queue's new end. */
   advance: advanceQueue({ from: isAnyNumber }),
@@ -112,14 +103,14 @@ export class CompactionTable extends PageTable<CompactedQueue, Page> implements 
   }
 
   readonly apply = commandHandlers(compactionCommands, {
-    open: ([[topic, queueId]]) => {
+    open: ({ queue: [topic, queueId] }) => {
       if (this.queue({ topic, queueId }) === undefined) this.queueRestarted({ topic, queueId, queueOffset: 0 })
     },
-    replace: ([[topic, queueId], expected, version, from, next], { frame }) => {
+    replace: ({ queue: [topic, queueId], expected, version, from, next }, { frame }) => {
       const row = this.queue({ topic, queueId })
       if (row?.version === expected) this.#replace({ topic, queueId }, { ...row, version }, { from, next }, frame)
     },
-    progress: ([[topic, queueId], epoch, progress]) => {
+    progress: ({ queue: [topic, queueId], epoch, progress }) => {
       const row = this.queue({ topic, queueId })
       if (row?.epoch !== epoch) return
       const markersFrom = Math.max(row.markersFrom, progress.markersFrom)
