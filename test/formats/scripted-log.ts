@@ -498,8 +498,8 @@ function storage(log: Log): void {
   ]
   const condition = { ...carried, expected: 'opened', version: 'next', logStart: 0 }
   const page = { from: 0, next: 1, agesFromMs: NOW_MS, origins: [64], listings: [['%LMQ%a', 0, 0] as const] }
-  log.add(carryCommands.open('T', 0, 'opened'))
-  log.withRecords(carryCommands.replace({ ...condition, ...page }, null), pageOf(0))
+  log.add(carryCommands.open({ topic: 'T', queueId: 0, version: 'opened' }))
+  log.withRecords(carryCommands.replace({ replacement: { ...condition, ...page }, deleted: null }), pageOf(0))
   log.withRecords(carryCommands.advance({ ...carried, queueOffset: 5, from: 1 }), pageOf(3))
   const batch = encodeBatch([0, 1].map((flag) => ({ flag, body: Buffer.alloc(200, flag), properties: '' })))
   const range = { start: 0, end: batch.length }
@@ -509,11 +509,14 @@ function storage(log: Log): void {
     Buffer.alloc(0),
   )
   const batchPage = { ...condition, queueId: 2, from: 0, next: 2, agesFromMs: NOW_MS, origins: [64], listings: [] }
-  log.add(carryCommands.open('T', 2, 'opened'))
-  log.withRecords(carryCommands.replace(batchPage, null), [
+  log.add(carryCommands.open({ topic: 'T', queueId: 2, version: 'opened' }))
+  log.withRecords(carryCommands.replace({ replacement: batchPage, deleted: null }), [
     { ...packed, originalStoreTimestampMs: NOW_MS, survivorQueueOffset: 0 },
   ])
-  log.add(carryCommands.open('T', 1, 'opened'), carryCommands.close('T', 1))
+  log.add(
+    carryCommands.open({ topic: 'T', queueId: 1, version: 'opened' }),
+    carryCommands.close({ topic: 'T', queueId: 1 }),
+  )
 
   const version = log.add(floorCommands.open(['T']))
   log.add(floorCommands.raise([{ topic: 'T', version, floors: [[0, 2]], counts: [['age', [['T', 'g', 2]]]] }]))

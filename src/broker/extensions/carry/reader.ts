@@ -61,7 +61,7 @@ export class CarriedReader extends PageReader implements OlderMessages {
   protected override restored(frame: Buffer): Buffer {
     const copy = Buffer.from(frame)
     const command = frameCommand(copy, 0)
-    const origins = (command && carryCommands.replace.argsOf(decodeCommand(command)))?.[0].origins ?? []
+    const origins = (command && carryCommands.replace.argsOf(decodeCommand(command)))?.replacement.origins ?? []
     for (const [at, record] of splitRecords(copy.subarray(frameRecordsStart(copy, 0))).entries()) {
       writeInt64(record, OFFSET_AT, origins[at] ?? recordOffset(record, 0))
       writeInt32(record, SYS_FLAG_AT, recordSysFlag(record, 0) & ~SysFlag.survivor)

@@ -68,14 +68,14 @@ const ALL = { from: 0, next: Infinity }
 
 export const carryCommands = defineCommands(TABLE, {
   /** Adds the queue's row. */
-  open: command<[topic: string, queueId: number, version: string]>(isString, isCount, isString),
+  open: command({ topic: isString, queueId: isCount, version: isString }),
   /**
    * The entry's records replace the pages that start in `[from, next)`. `deleted` reports the messages that are
    * dropped, in the same form as the command that moves the log start, or is null.
    */
-  replace: command<[replacement: Replacement, deleted: unknown]>(Replacement, unchecked),
+  replace: command({ replacement: Replacement, deleted: unchecked<unknown> }),
   /** Deletes the queue's row if it has no pages. */
-  close: command<[topic: string, queueId: number]>(isString, isCount),
+  close: command({ topic: isString, queueId: isCount }),
   /** The entry's records are a copy of the messages between `from` and the queue's new end. */
   advance: advanceQueue({ from: isCount }),
 })
@@ -101,15 +101,15 @@ export class CarriedTable extends PageTable<QueueRow, CarriedPage> implements Re
   }
 
   readonly apply = commandHandlers(carryCommands, {
-    open: ([topic, queueId, version]) => {
+    open: ({ topic, queueId, version }) => {
       if (this.queue({ topic, queueId }) === undefined) this.stored.set(keyOf({ topic, queueId }), { version })
     },
-    replace: ([change, deleted], at) => {
+    replace: ({ replacement: change, deleted }, at) => {
       if (this.queue(change)?.version !== change.expected || this.#logStart.offset !== change.logStart) return
       this.#replace(change, at)
       if (deleted !== null) this.#logStart.onMove(deleted, at)
     },
-    close: ([topic, queueId]) => {
+    close: ({ topic, queueId }) => {
       if (this.pages({ topic, queueId }).length === 0) this.stored.delete(keyOf({ topic, queueId }))
     },
     advance: ({ start, from }, at) => {

@@ -196,7 +196,7 @@ export class CarryWriter implements Carrier {
     await this.#run(term, job)
     if (carriedTable.queue(held)?.version !== job.version) throw changed(held)
     if (takesFromLog || this.pages(held).length > 0) this.#done.set(keyOf(held), job)
-    else await propose(term, carryCommands.close(held.topic, held.queueId))
+    else await propose(term, carryCommands.close({ topic: held.topic, queueId: held.queueId }))
   }
 
   async #jobOf(held: HeldQueue, plan: CarryPlan): Promise<Job> {
@@ -357,7 +357,10 @@ export class CarryWriter implements Carrier {
     const condition = { topic, queueId, expected: job.version ?? '', logStart: plan.logStart, version: uniqueId() }
     await propose(
       term,
-      carryCommands.replace({ ...condition, from, next, agesFromMs, origins, listings }, deleted ?? null),
+      carryCommands.replace({
+        replacement: { ...condition, from, next, agesFromMs, origins, listings },
+        deleted: deleted ?? null,
+      }),
       records.map(draftOf),
       job.owner,
     )
@@ -386,7 +389,7 @@ export class CarryWriter implements Carrier {
   async #open(term: Term, queue: Queue): Promise<string | undefined> {
     const { carriedTable, uniqueId } = this.#deps
     if (carriedTable.queue(queue) === undefined) {
-      await propose(term, carryCommands.open(queue.topic, queue.queueId, uniqueId()))
+      await propose(term, carryCommands.open({ topic: queue.topic, queueId: queue.queueId, version: uniqueId() }))
     }
     return carriedTable.queue(queue)?.version
   }
