@@ -66,9 +66,9 @@ const keyBytesOf = ({ topic, group }: Binding, key: string): number =>
 
 export const subscriptionCommands = defineCommands(TABLE, {
   /** Adds and removes keys. It changes nothing if a limit would be exceeded. */
-  change: command<[change: SubscriptionChange], Refusal | undefined>(SubscriptionChange),
+  change: command({ change: SubscriptionChange }).returns<Refusal | undefined>(),
   /** Removes the client. */
-  delete: command<[id: string]>(isString),
+  delete: command({ id: isString }),
 })
 
 export class LiteSubscriptions extends RowTable<Subscriber> implements ReplicatedTable {
@@ -76,7 +76,7 @@ export class LiteSubscriptions extends RowTable<Subscriber> implements Replicate
   readonly budget: TableBudget = {
     parts: [this.stored],
     growth: commandGrowth(subscriptionCommands, {
-      change: ([change]) => this.#growth(change),
+      change: ({ change }) => this.#growth(change),
     }),
   }
   /** Called during apply when a client has gained or lost a key. */
@@ -118,8 +118,8 @@ export class LiteSubscriptions extends RowTable<Subscriber> implements Replicate
   }
 
   readonly apply = commandHandlers(subscriptionCommands, {
-    change: ([change]) => this.#change(change),
-    delete: ([id]) => this.#delete(id),
+    change: ({ change }) => this.#change(change),
+    delete: ({ id }) => this.#delete(id),
   })
 
   forgetTopic(topic: string): void {
