@@ -52,9 +52,9 @@ const isEncoded = tupleOf<[number, QueueFloors]>(isCount, QueueFloors)
 
 export const floorCommands = defineCommands(TABLE, {
   /** Gives each existing topic a row. */
-  open: command<[topics: readonly string[]]>(arrayOf(isString)),
+  open: command({ topics: arrayOf(isString) }),
   /** Raises floors and counts the unconsumed messages. Returns whether each has taken effect. */
-  raise: command<[raises: readonly Raise[]], boolean[]>(arrayOf(Raise)),
+  raise: command({ raises: arrayOf(Raise) }).returns<boolean[]>(),
 })
 
 export class Floors extends RowTable<Row> implements ReplicatedTable, FloorProvider {
@@ -99,10 +99,10 @@ export class Floors extends RowTable<Row> implements ReplicatedTable, FloorProvi
   }
 
   readonly apply = commandHandlers(floorCommands, {
-    open: ([topics]) => {
+    open: ({ topics }) => {
       for (const topic of topics) if (!this.stored.has(topic)) this.#change(topic)
     },
-    raise: ([raises], at) => raises.map((raise) => this.#raise(raise, at)),
+    raise: ({ raises }, at) => raises.map((raise) => this.#raise(raise, at)),
   })
 
   /** Sets the floor that comes with a queue from another broker group. */
