@@ -599,10 +599,10 @@ function moves(log: Log): void {
   const page = Buffer.from(JSON.stringify([['gshare', 'app', { cursor: 1, returned: [] }]]))
   const part = { name, epoch: 1, attempt, after: '' }
   log.add(
-    placementCommands.report(name, { brokerName: B, epoch: 0, origin: 'origin' }),
+    placementCommands.report({ name, holder: { brokerName: B, epoch: 0, origin: 'origin' } }),
     placementCommands.addShard('broker-c'),
     placementCommands.advanceShard(1, 'closing'),
-    placementCommands.target(name, A),
+    placementCommands.target({ name, brokerName: A }),
     holdingCommands.change({ name, from: undefined, to: receiving }),
     holdingCommands.attempt({ name, epoch: 1, attempt }),
     holdingCommands.import({ ...part, position: 0, isLast: false, bytes: page.subarray(0, 10) }),

@@ -32,7 +32,9 @@ async function start() {
   const error = vi.fn<(details: object) => void>()
   const cluster = opened(await startCluster({ nodes: 1, mqtt: true, log: { ...silentLog, error } }))
   const propose = (command: Command) => present(proposals, 'a node').command(command)
-  await propose(placementCommands.report('mqtt', { brokerName: 'broker-a', epoch: 0, origin: 'broker-a' }))
+  await propose(
+    placementCommands.report({ name: 'mqtt', holder: { brokerName: 'broker-a', epoch: 0, origin: 'broker-a' } }),
+  )
   return { cluster, node: present(cluster.nodes[0], 'a node'), propose, error }
 }
 

@@ -79,21 +79,20 @@ export interface PagePart {
 
 export const holdingCommands = defineCommands('holdings', {
   /** Compare-and-set: replaces the row with `to` if it is still `from`, and otherwise returns false. */
-  change: command<
-    [
-      {
-        readonly name: PlacementName
-        readonly from: Pick<Holding, 'state' | 'epoch'> | undefined
-        readonly to: Holding | undefined
-      },
-    ],
-    boolean
-  >(unchecked),
+  change: command({
+    change: unchecked<{
+      readonly name: PlacementName
+      readonly from: Pick<Holding, 'state' | 'epoch'> | undefined
+      readonly to: Holding | undefined
+    }>,
+  }).returns<boolean>(),
   /** Makes a later attempt the current one. */
-  attempt: command<[{ readonly name: PlacementName; readonly epoch: number; readonly attempt: Attempt }]>(unchecked),
+  attempt: command({
+    attempted: unchecked<{ readonly name: PlacementName; readonly epoch: number; readonly attempt: Attempt }>,
+  }),
   /** Returns false if the part does not continue the copy. */
-  import: command<[part: PagePart], boolean>(unchecked),
-  discard: command<[{ readonly name: PlacementName; readonly keys: readonly string[] }]>(unchecked),
+  import: command({ part: unchecked<PagePart> }).returns<boolean>(),
+  discard: command({ discarded: unchecked<{ readonly name: PlacementName; readonly keys: readonly string[] }> }),
   /** Changes nothing. Once it is applied, so is everything that was proposed before. */
   sealQueue: sealQueue({}),
   restartQueue: restartQueue({}),
@@ -158,20 +157,20 @@ export class Holdings extends RowTable<Row> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(holdingCommands, {
-    change: ([{ name, from, to }]) => {
+    change: ({ change: { name, from, to } }) => {
       const row = this.stored.get(name)
       if (row?.state !== from?.state || row?.epoch !== from?.epoch) return false
       if (to === undefined) this.stored.delete(name)
       else this.stored.set(name, to)
       return true
     },
-    attempt: ([{ name, epoch, attempt }]) => {
+    attempt: ({ attempted: { name, epoch, attempt } }) => {
       const row = this.stored.get(name)
       if (row?.state === 'receiving' && row.epoch === epoch && compareAttempts(attempt, row.attempt) > 0) {
         this.stored.set(name, { ...row, attempt, partial: undefined })
       }
     },
-    import: ([{ name, epoch, attempt, after, position, isLast, bytes }], { timestampMs }) => {
+    import: ({ part: { name, epoch, attempt, after, position, isLast, bytes } }, { timestampMs }) => {
       const row = this.stored.get(name)
       if (row?.state !== 'receiving' || row.epoch !== epoch || compareAttempts(attempt, row.attempt) !== 0) return false
       const { cursor: expected = '', partial: parts = [] } = row
@@ -194,7 +193,7 @@ export class Holdings extends RowTable<Row> implements ReplicatedTable {
       this.stored.set(name, { ...row, cursor, partial: undefined })
       return true
     },
-    discard: ([{ name, keys }]) => {
+    discard: ({ discarded: { name, keys } }) => {
       if (this.stored.get(name)?.state !== 'discarding') return
       for (const key of keys) this.movable(name).leftovers?.discard(key)
     },

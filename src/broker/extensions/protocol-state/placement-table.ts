@@ -21,17 +21,17 @@ export const PLACEMENT_TABLE = 'placements'
 
 export const placementCommands = defineCommands(PLACEMENT_TABLE, {
   /** Records a holder with a higher epoch, or creates the row. */
-  report: command<[name: PlacementName, holder: Holder]>(PlacementName, Holder),
+  report: command({ name: PlacementName, holder: Holder }),
   /** Sets the group that should hold it. */
-  target: command<[name: PlacementName, brokerName: string]>(PlacementName, isString),
+  target: command({ name: PlacementName, brokerName: isString }),
   /** Opens a shard. This command and the next are only in old logs. */
-  addShard: command<[name: PlacementName, brokerName: string]>(PlacementName, isString).from((brokerName: string) => [
-    'mqtt',
+  addShard: command({ name: PlacementName, brokerName: isString }).from((brokerName: string) => ({
+    name: 'mqtt',
     brokerName,
-  ]),
+  })),
   /** Moves a shard to a later state. */
-  advanceShard: command<[name: PlacementName, id: number, state: string]>(PlacementName, isAnyNumber, isString).from(
-    (id: number, state: Shard['state'] | 'deleted') => ['mqtt', id, state],
+  advanceShard: command({ name: PlacementName, id: isAnyNumber, state: isString }).from(
+    (id: number, state: Shard['state'] | 'deleted') => ({ name: 'mqtt', id, state }),
   ),
 })
 
@@ -62,16 +62,16 @@ export class PlacementTable extends RowTable<Placement> implements ReplicatedTab
   }
 
   readonly apply = commandHandlers(placementCommands, {
-    report: ([name, { brokerName, epoch, origin }]) => {
+    report: ({ name, holder: { brokerName, epoch, origin } }) => {
       const row = this.stored.get(name)
       if (row === undefined) this.stored.set(name, { brokerName, epoch, origin, target: brokerName })
       else if (origin === row.origin && epoch > row.epoch) {
         this.stored.set(name, withoutHoldersShard({ ...row, brokerName, epoch }))
       }
     },
-    target: ([name, target]) => this.#update(name, (row) => ({ ...row, target })),
-    addShard: ([name, brokerName]) => this.#update(name, (row) => withShard(row, brokerName)),
-    advanceShard: ([name, id, state]) => this.#update(name, (row) => withShardState(row, id, state)),
+    target: ({ name, brokerName: target }) => this.#update(name, (row) => ({ ...row, target })),
+    addShard: ({ name, brokerName }) => this.#update(name, (row) => withShard(row, brokerName)),
+    advanceShard: ({ name, id, state }) => this.#update(name, (row) => withShardState(row, id, state)),
   })
 
   #update(name: PlacementName, change: (row: Placement) => Placement): void {

@@ -42,9 +42,10 @@ export const stateMoveFeature = defineFeature({
     async place({ name, brokerName }) {
       requireActive(brokerGroups, brokerName)
       await Promise.all(
-        [placementCommands.report(name, placements.listed(name)), placementCommands.target(name, brokerName)].map(
-          (command) => proposals.command(command),
-        ),
+        [
+          placementCommands.report({ name, holder: placements.listed(name) }),
+          placementCommands.target({ name, brokerName }),
+        ].map((command) => proposals.command(command)),
       )
     },
     listPlacements: () => ({
@@ -58,7 +59,7 @@ export const stateMoveFeature = defineFeature({
     findHolder: ({ name }) => placements.holderOf(name),
     listGroupStates: () => ({ groups: Array.from(brokerGroups.all(), ({ name, state }) => ({ name, state })) }),
     async reportHolder({ name, ...holder }) {
-      await proposals.command(placementCommands.report(name, holder))
+      await proposals.command(placementCommands.report({ name, holder }))
     },
   }),
   remains: ({ placements, stateMover }) =>

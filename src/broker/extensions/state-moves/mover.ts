@@ -108,13 +108,13 @@ export class Mover {
       const isDue =
         placements.wasUsed(name) ||
         brokerGroups.namesIn('draining', 'removed').includes(placements.listed(name).brokerName)
-      return isDue ? proposals.command(placementCommands.report(name, placements.listed(name))) : undefined
+      return isDue ? proposals.command(placementCommands.report({ name, holder: placements.listed(name) })) : undefined
     }
     const isActive = (brokerName: string): boolean => brokerGroups.get(brokerName)?.state === 'active'
     if (!isActive(row.target)) {
       const active = brokerGroups.namesIn('active').toSorted()
       const next = [row.brokerName, ...active].find(isActive)
-      return next === undefined ? undefined : proposals.command(placementCommands.target(name, next))
+      return next === undefined ? undefined : proposals.command(placementCommands.target({ name, brokerName: next }))
     }
     if (brokerGroups.get(row.brokerName)?.state !== 'removed') return undefined
     this.#deps.log.warn(
@@ -122,7 +122,10 @@ export class Mover {
       'the holder of a placement was removed, and its state is lost',
     )
     return proposals.command(
-      placementCommands.report(name, { brokerName: row.target, epoch: row.epoch + FORCED_EPOCHS, origin: row.origin }),
+      placementCommands.report({
+        name,
+        holder: { brokerName: row.target, epoch: row.epoch + FORCED_EPOCHS, origin: row.origin },
+      }),
     )
   }
 
