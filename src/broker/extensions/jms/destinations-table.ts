@@ -88,39 +88,38 @@ const TABLE = 'destinations'
 
 export const destinationCommands = defineCommands(TABLE, {
   /** Returns false if another lease has the client id. */
-  openLease: command<[ConnectionLease], boolean>(unchecked),
+  openLease: command({ lease: unchecked<ConnectionLease> }).returns<boolean>(),
   /**
    * The messages of the lease's consumers get the outcome `interrupt`, because only the gateway knew which of those
    * messages the application was processing.
    */
-  closeLease: command<[{ readonly id: string }]>(unchecked),
+  closeLease: command({ lease: unchecked<{ readonly id: string }> }),
   /** With an empty `lease`, marks the topic for deletion. */
-  setTemporary: command<[{ readonly topic: string; readonly lease: string }]>(unchecked),
-  openConsumer: command<[NewConsumer], Conflict | undefined>(unchecked),
-  closeConsumer: command<[{ readonly id: string; readonly outcome: 'release' | 'interrupt' }]>(unchecked),
+  setTemporary: command({ temporary: unchecked<{ readonly topic: string; readonly lease: string }> }),
+  openConsumer: command({ consumer: unchecked<NewConsumer> }).returns<Conflict | undefined>(),
+  closeConsumer: command({ consumer: unchecked<{ readonly id: string; readonly outcome: 'release' | 'interrupt' }> }),
   /** Returns false if the subscription has consumers. */
-  deleteSubscription: command<[{ readonly group: string }], boolean>(unchecked),
+  deleteSubscription: command({ subscription: unchecked<{ readonly group: string }> }).returns<boolean>(),
   /** Returns the history of each taken message, or false if the state has changed since the take was planned. */
-  take: command<[Attempt & { readonly queues: readonly QueueTake[] }], History[] | false>(unchecked),
+  take: command({ attempt: unchecked<Attempt & { readonly queues: readonly QueueTake[] }> }).returns<
+    History[] | false
+  >(),
   /** Releases the messages of a take whose response was lost. */
-  undoTake: command<[Attempt]>(unchecked),
-  settle: command<[{ readonly settlements: readonly Settlement[] }]>(unchecked),
+  undoTake: command({ attempt: unchecked<Attempt> }),
+  settle: command({ settled: unchecked<{ readonly settlements: readonly Settlement[] }> }),
   /** Commits a transaction. The entry's records are its sends. The leader has checked that all of it can be applied. */
-  commit:
-    command<
-      [
-        {
-          readonly lease: string
-          readonly slot: number
-          readonly sequence: number
-          readonly settlements: readonly Settlement[]
-        },
-      ]
-    >(unchecked),
+  commit: command({
+    transaction: unchecked<{
+      readonly lease: string
+      readonly slot: number
+      readonly sequence: number
+      readonly settlements: readonly Settlement[]
+    }>,
+  }),
   /** Unbinds the message groups of a consumer group, for an administrator. */
-  forgetMessageGroups: command<[{ readonly group: string }]>(unchecked),
+  forgetMessageGroups: command({ subscription: unchecked<{ readonly group: string }> }),
   /** Removes dead messages. The entry carries their copies for the dead-letter topic. */
-  deadLetter: command<[{ readonly group: string; readonly positions: readonly QueuePosition[] }]>(unchecked),
+  deadLetter: command({ letters: unchecked<{ readonly group: string; readonly positions: readonly QueuePosition[] }> }),
 })
 
 const INDEX_BYTES = 100
@@ -303,9 +302,9 @@ export class DestinationsTable implements ReplicatedTable {
   }
 
   readonly #growth = commandGrowth(destinationCommands, {
-    openLease: ([lease]) => ({ jmsLeases: this.leases.growth(lease.id, lease) }),
-    setTemporary: ([{ topic, lease }]) => ({ jmsTemporaries: this.temporaries.growth(topic, lease) }),
-    openConsumer: ([{ id, lease, definition, starts }]) => {
+    openLease: ({ lease }) => ({ jmsLeases: this.leases.growth(lease.id, lease) }),
+    setTemporary: ({ temporary: { topic, lease } }) => ({ jmsTemporaries: this.temporaries.growth(topic, lease) }),
+    openConsumer: ({ consumer: { id, lease, definition, starts } }) => {
       const { groups, offsets } = this.#deps
       const { topic, selector } = definition
       const group = groupOf(definition)
@@ -318,7 +317,7 @@ export class DestinationsTable implements ReplicatedTable {
         ...growthIn(groups, groupCommands.create(subscriptionGroup(group))),
       }
     },
-    take: ([{ consumer, queues }]) => {
+    take: ({ attempt: { consumer, queues } }) => {
       const group = this.consumers.get(consumer)?.group ?? ''
       return {
         jmsBacklogs: sumOf(queues, (queue) => this.backlogs.growth(group, queue)),
@@ -326,15 +325,15 @@ export class DestinationsTable implements ReplicatedTable {
         offsets: sumOf(queues, ({ topic, queueId }) => this.#deps.offsets.growth(topic, group, [queueId])),
       }
     },
-    settle: ([{ settlements }]) => ({ jmsBacklogs: refusalBytes(settlements) }),
-    commit: ([{ lease, slot, settlements }]) => ({
+    settle: ({ settled: { settlements } }) => ({ jmsBacklogs: refusalBytes(settlements) }),
+    commit: ({ transaction: { lease, slot, settlements } }) => ({
       jmsLeases: this.leases.get(lease)?.commits[slot] === undefined ? SLOT_BYTES : 0,
       jmsBacklogs: refusalBytes(settlements),
     }),
   })
 
   readonly apply = commandHandlers(destinationCommands, {
-    openLease: ([lease]) => {
+    openLease: ({ lease }) => {
       if (this.leases.has(lease.id)) return true
       if (this.leaseOfClient(lease.clientId) !== undefined) return false
       this.leases.set(lease.id, lease)
@@ -342,19 +341,19 @@ export class DestinationsTable implements ReplicatedTable {
       return true
     },
 
-    closeLease: ([{ id }]) => {
+    closeLease: ({ lease: { id } }) => {
       this.leases.delete(id)
       for (const consumer of this.consumersByLease.get(id)) this.#closeConsumer(consumer, 'interrupt')
       for (const topic of this.temporariesByLease.get(id)) this.temporaries.set(topic, '')
     },
 
-    setTemporary: ([{ topic, lease }]) => {
+    setTemporary: ({ temporary: { topic, lease } }) => {
       if (lease === '' ? this.temporaries.has(topic) : this.leases.has(lease) && !this.temporaries.has(topic)) {
         this.temporaries.set(topic, lease)
       }
     },
 
-    openConsumer: ([consumer]) => {
+    openConsumer: ({ consumer }) => {
       const { id, lease, definition, starts } = consumer
       if (this.consumers.has(id)) return undefined
       const conflict = this.conflictOf(consumer)
@@ -375,15 +374,15 @@ export class DestinationsTable implements ReplicatedTable {
       return undefined
     },
 
-    closeConsumer: ([{ id, outcome }]) => this.#closeConsumer(id, outcome),
+    closeConsumer: ({ consumer: { id, outcome } }) => this.#closeConsumer(id, outcome),
 
-    deleteSubscription: ([{ group }]) => {
+    deleteSubscription: ({ subscription: { group } }) => {
       if (this.consumerOfGroup(group) !== undefined) return false
       if (this.subscriptions.has(group)) this.#deleteGroup(group)
       return true
     },
 
-    take: ([{ consumer: id, attempt, received, queues }]) => {
+    take: ({ attempt: { consumer: id, attempt, received, queues } }) => {
       const consumer = this.consumers.get(id)
       if (consumer === undefined || attempt < consumer.attempt || consumer.delivered !== received) return false
       if (!queues.every((queue) => this.#deps.topics.has(queue.topic) && this.backlogs.allows(consumer.group, queue))) {
@@ -399,7 +398,7 @@ export class DestinationsTable implements ReplicatedTable {
       return histories
     },
 
-    undoTake: ([{ consumer: id, attempt, received }]) => {
+    undoTake: ({ attempt: { consumer: id, attempt, received } }) => {
       const consumer = this.consumers.get(id)
       if (consumer === undefined || attempt <= consumer.attempt || consumer.delivered === received) return
       this.backlogs.settleAll(consumer.group, id, 'release', consumer.delivered)
@@ -408,9 +407,9 @@ export class DestinationsTable implements ReplicatedTable {
       consumer.delivered = received
     },
 
-    settle: ([{ settlements }]) => this.#settle(settlements),
+    settle: ({ settled: { settlements } }) => this.#settle(settlements),
 
-    commit: ([{ lease: id, slot, sequence, settlements }]) => {
+    commit: ({ transaction: { lease: id, slot, sequence, settlements } }) => {
       const lease = this.leases.get(id)
       assert(lease !== undefined && sequence > (lease.commits[slot] ?? 0), 'a transaction commits once, in its lease')
       lease.commits[slot] = sequence
@@ -418,8 +417,8 @@ export class DestinationsTable implements ReplicatedTable {
       this.#settle(settlements)
     },
 
-    forgetMessageGroups: ([{ group }]) => this.messageGroups.forget(group),
-    deadLetter: ([{ group, positions }]) => {
+    forgetMessageGroups: ({ subscription: { group } }) => this.messageGroups.forget(group),
+    deadLetter: ({ letters: { group, positions } }) => {
       const settlements = positions.map((position) => ({ ...position, outcome: 'accept' as const }))
       this.backlogs.settle(group, DEAD, settlements)
     },
