@@ -10,10 +10,10 @@ const EXEMPTION = { exempt: 'it has at most two rows' }
 
 export const drainCommands = defineCommands(TABLE, {
   /** After `close`, the group accepts no message at all, so that it stays empty until it is removed. */
-  close: command(),
-  open: command(),
+  close: command({}),
+  open: command({}),
   /** Timer messages that are due up to this time may be in other groups. */
-  moved: command<[dueMs: number]>(isAnyNumber),
+  moved: command({ dueMs: isAnyNumber }),
 })
 
 export class DrainTable extends RowTable<number> implements ReplicatedTable {
@@ -36,7 +36,7 @@ export class DrainTable extends RowTable<number> implements ReplicatedTable {
   readonly apply = commandHandlers(drainCommands, {
     close: () => this.stored.set('closed', 1),
     open: () => void this.stored.delete('closed'),
-    moved: ([dueMs]) => this.stored.set('moved', Math.max(this.movedUntilMs, dueMs)),
+    moved: ({ dueMs }) => this.stored.set('moved', Math.max(this.movedUntilMs, dueMs)),
   })
 }
 
