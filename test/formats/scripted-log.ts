@@ -630,12 +630,12 @@ function mirrors(log: Log): void {
       topics: ['M*'],
       adopts: false,
     }),
-    mirrorCommands.close({ kind: 'mirror', id: 'id', name: 'standby' }, ['M']),
+    mirrorCommands.close({ closure: { kind: 'mirror', id: 'id', name: 'standby' }, keys: ['M'] }),
     mirrorCommands.restart(queue, 1, true),
     mirrorCommands.change('id', ['copying'], { phase: 'fencing' }),
     mirrorCommands.advance('id', 1, [{ ...queue, rows: queueRows }]),
-    mirrorCommands.delete('id', ['fencing']),
-    mirrorCommands.close({ kind: 'fence', id: 'other', name: 'other' }, ['M']),
+    mirrorCommands.delete({ id: 'id', from: ['fencing'] }),
+    mirrorCommands.close({ closure: { kind: 'fence', id: 'other', name: 'other' }, keys: ['M'] }),
     mirrorCommands.barrier(),
     mirrorCommands.forgetPops(['M']),
     mirrorCommands.open(['M']),
@@ -646,14 +646,21 @@ function mirrors(log: Log): void {
       topics: ['M'],
       adopts: true,
     }),
-    mirrorCommands.close({ kind: 'mirror', id: 'second', name: 'diverged' }, ['M']),
+    mirrorCommands.close({ closure: { kind: 'mirror', id: 'second', name: 'diverged' }, keys: ['M'] }),
     mirrorCommands.change('second', ['copying'], {
       pending: { scheduled: 1, transactions: 2, retries: 3, popped: 4, atMs: 5 },
       failedMs: 6,
     }),
-    mirroredQueueCommands.set('second', [
-      { ...queue, last: { queueOffset: 0, fingerprint: '1 2 3' }, stop: { kind: 'recreated', message: 'it differs' } },
-    ]),
+    mirroredQueueCommands.set({
+      id: 'second',
+      rows: [
+        {
+          ...queue,
+          last: { queueOffset: 0, fingerprint: '1 2 3' },
+          stop: { kind: 'recreated', message: 'it differs' },
+        },
+      ],
+    }),
   )
   log.add(
     copiedOffsetCommands.copy('second', offsetsAt(4)),

@@ -225,7 +225,7 @@ test.each(['messages', 'references, as 0.2.0 did'])(
         return propose(command, [...drafts.map((draft) => ({ ...draft, queueId: 1 })), { ...first, flag: 3, body }])
       }
       await propose()
-      if ((mirrorCommands.advance.argsOf(command)?.[1] ?? 0) === 0) return
+      if ((mirrorCommands.advance.argsOf(command)?.next ?? 0) === 0) return
       firstPage.resolve()
       await all.host.sleep(1_000)
     })
@@ -243,7 +243,7 @@ test('a promotion keeps what it has staged if the entry that opens the mirror co
   const bodies = await manyTimers(all)
   let late: Command | undefined
   onProposal(async (command, propose) => {
-    if (mirrorCommands.change.argsOf(command)?.[2].phase === 'opening') {
+    if (mirrorCommands.change.argsOf(command)?.change.phase === 'opening') {
       late = command
       throw brokerError('BROKER_OUTCOME_UNKNOWN', 'the entry has not committed in time')
     }

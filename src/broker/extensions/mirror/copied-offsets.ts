@@ -110,14 +110,12 @@ export const copiedOffsetCommands = defineCommands(TABLE, {
    * Copies offsets of the source, if the mirror `id` still copies their topic. One entry compares, sets and records
    * them, so neither a consumer's commit nor an election can come between those steps.
    */
-  copy: command<[id: string, rows: readonly SourceRow[]]>(isString, arrayOf(SourceRow)).from(
-    (id: string, commits: readonly OffsetCommit[]) => [
-      id,
-      commits.map(({ topic, group, offsets }): SourceRow => [topic, group, [...offsets]]),
-    ],
-  ),
+  copy: command({ id: isString, rows: arrayOf(SourceRow) }).from((id: string, commits: readonly OffsetCommit[]) => ({
+    id,
+    rows: commits.map(({ topic, group, offsets }): SourceRow => [topic, group, [...offsets]]),
+  })),
   /** Deletes those of the rows that are obsolete. */
-  prune: command<[keys: readonly string[]]>(arrayOf(isString)),
+  prune: command({ keys: arrayOf(isString) }),
 })
 
 /** `queueIds` is sorted, and `queueOffsets` has the same order. */
@@ -135,7 +133,7 @@ export class CopiedOffsets extends RowTable<Row> implements ReplicatedTable {
   readonly budget: TableBudget = {
     parts: [],
     growth: commandGrowth(copiedOffsetCommands, {
-      copy: ([, rows]) => growthIn(this.#deps.offsets, offsetCommands.commit(rows.map(commitOf))),
+      copy: ({ rows }) => growthIn(this.#deps.offsets, offsetCommands.commit(rows.map(commitOf))),
     }),
   }
   readonly #deps: CopiedOffsetsDeps
@@ -169,7 +167,7 @@ export class CopiedOffsets extends RowTable<Row> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(copiedOffsetCommands, {
-    copy: ([id, rows], at) => {
+    copy: ({ id, rows }, at) => {
       const { offsets, closedTopics } = this.#deps
       for (const source of rows.map(commitOf)) {
         const { topic, group } = source
@@ -188,7 +186,7 @@ export class CopiedOffsets extends RowTable<Row> implements ReplicatedTable {
         this.stored.set(key, { id, queueIds, queueOffsets })
       }
     },
-    prune: ([keys]) => {
+    prune: ({ keys }) => {
       for (const key of keys) if (this.isObsolete(key)) this.stored.delete(key)
     },
   })
@@ -206,7 +204,7 @@ export class CopiedOffsets extends RowTable<Row> implements ReplicatedTable {
 
 /** Records that the groups of the rows `topic@group` consume the copy. */
 const markReaders = ({ id, name }: Mirror, keys: readonly string[]): Command =>
-  mirrorCommands.close({ kind: 'mirror', id, name }, keys)
+  mirrorCommands.close({ closure: { kind: 'mirror', id, name }, keys })
 
 export interface CopiedOffsetsServiceDeps extends Foundation {
   readonly copiedOffsets: CopiedOffsets
@@ -234,7 +232,7 @@ export class CopiedOffsetsService implements Lifecycle {
     if (applied.table !== TABLE) return
     this.roleChanged()
     const { offsets, deliveryHistory } = this.#deps
-    const [, rows = []] = copiedOffsetCommands.copy.argsOf(applied) ?? []
+    const { rows = [] } = copiedOffsetCommands.copy.argsOf(applied) ?? {}
     const commits = rows.map(([topic, group, source]) =>
       commitOf([topic, group, source.filter(([queueId, to]) => offsets.get(topic, group, queueId) === to)]),
     )

@@ -92,7 +92,7 @@ export class FencedSource {
       }
     }
     if (isDryRun) return
-    await this.#deps.proposals.command(mirrorCommands.close({ kind: 'fence', id, name }, names))
+    await this.#deps.proposals.command(mirrorCommands.close({ closure: { kind: 'fence', id, name }, keys: names }))
     await this.#deps.proposals.command(mirrorCommands.barrier())
     await commits.flushed()
   }

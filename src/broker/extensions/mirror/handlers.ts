@@ -84,7 +84,7 @@ export function mirrorHandlers(deps: MirrorHandlerDeps): MirrorHandlers {
       await leadership.readBarrier()
       const mirror = mirrors.get(name)
       if (mirror !== undefined) {
-        await propose(deps, mirrorCommands.delete(mirror.id, ['copying', 'cancelling', 'promoted']))
+        await propose(deps, mirrorCommands.delete({ id: mirror.id, from: ['copying', 'cancelling', 'promoted'] }))
       }
       if (mirrors.byId(mirror?.id) !== undefined) {
         throw refused(`mirror ${name} is being promoted; wait, or run raftmq mirror cancel ${name}`)

@@ -53,7 +53,7 @@ const keyOf = ({ topic, queueId }: Queue): string => `${topic}@${queueId}`
 
 export const mirroredQueueCommands = defineCommands(TABLE, {
   /** Replaces the rows of those queues that the mirror `id` still copies. */
-  set: command<[id: string, rows: readonly MirroredQueue[]]>(isString, arrayOf(MirroredQueue)),
+  set: command({ id: isString, rows: arrayOf(MirroredQueue) }),
 })
 
 export class MirroredQueues extends RowTable<MirroredQueue> implements ReplicatedTable {
@@ -75,7 +75,7 @@ export class MirroredQueues extends RowTable<MirroredQueue> implements Replicate
   }
 
   readonly apply = commandHandlers(mirroredQueueCommands, {
-    set: ([id, rows]) => {
+    set: ({ id, rows }) => {
       for (const row of rows) if (this.#closedTopics.get(row.topic)?.id === id) this.stored.set(keyOf(row), row)
     },
   })
@@ -159,7 +159,7 @@ export class QueueHistory {
     return this.#saves.run(async () => {
       const { id } = this.#session.mirror
       for (const rows of chunksOf([...this.#unsaved.values()], ROWS_PER_COMMAND)) {
-        await this.#session.propose(mirroredQueueCommands.set(id, rows))
+        await this.#session.propose(mirroredQueueCommands.set({ id, rows }))
         for (const row of rows) if (this.#unsaved.get(keyOf(row)) === row) this.#unsaved.delete(keyOf(row))
       }
       if (!this.#hasUnsavedStops) return

@@ -117,31 +117,29 @@ const plain = <Value>(value: Value): Value => trusted(JSON.parse(JSON.stringify(
 
 const ofMirrors = defineCommands('mirrors', {
   /** Creates the mirror, or changes one that is copying. */
-  define: command<[name: string, id: string, definition: MirrorDefinition]>(isString, isString, MirrorDefinition).from(
-    (name: string, id: string, definition: MirrorDefinition) => [name, id, plain(definition)],
+  define: command({ name: isString, id: isString, definition: MirrorDefinition }).from(
+    (name: string, id: string, definition: MirrorDefinition) => ({ name, id, definition: plain(definition) }),
   ),
   /** Sets the fields, if the mirror is in one of the phases. */
-  change: command<[id: string, from: readonly MirrorPhase[], change: MirrorChange]>(
-    isString,
-    arrayOf(MirrorPhase),
-    isObject,
-  ).from((id: string, from: readonly MirrorPhase[], change: MirrorChange) => [id, from, plain(change)]),
+  change: command({
+    id: isString,
+    from: arrayOf(MirrorPhase),
+    change: (value): value is MirrorChange => isObject(value),
+  }).from((id: string, from: readonly MirrorPhase[], change: MirrorChange) => ({ id, from, change: plain(change) })),
   /** Takes carried messages out of the staging queue. */
-  advance: command<[id: string, next: number, queues: readonly QueueRows[]]>(
-    isString,
-    isCount,
-    arrayOf(QueueRows),
-  ).from((id: string, next: number, queues: readonly QueueRows[]) => [id, next, plain(queues)]),
+  advance: command({ id: isString, next: isCount, queues: arrayOf(QueueRows) }).from(
+    (id: string, next: number, queues: readonly QueueRows[]) => ({ id, next, queues: plain(queues) }),
+  ),
   /** Removes the mirror if it is in one of the phases, which opens its topics. */
-  delete: command<[id: string, from: readonly MirrorPhase[]]>(isString, arrayOf(MirrorPhase)),
+  delete: command({ id: isString, from: arrayOf(MirrorPhase) }),
 })
 
 const ofTopics = defineCommands('closedTopics', {
-  close: command<[closure: Closure, keys: readonly string[]]>(Closure, strings),
+  close: command({ closure: Closure, keys: strings }),
   /** Removes the topics' rows. */
-  open: command<[topics: readonly string[]]>(strings),
+  open: command({ topics: strings }),
   /** Drops their unacknowledged POP messages, which a standby has taken over. */
-  forgetPops: command<[topics: readonly string[]]>(strings),
+  forgetPops: command({ topics: strings }),
   restart: restartQueue({ forgetsConsumers: isBoolean }).from(
     ({ topic, queueId }: Queue, queueOffset: number, forgetsConsumers: boolean) => ({
       start: [topic, queueId, queueOffset],
@@ -236,14 +234,14 @@ export class ClosedTopics extends RowTable<Closure> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(ofTopics, {
-    close: ([closure, keys]) => {
+    close: ({ closure, keys }) => {
       if (closure.kind === 'mirror' && !this.#isCopying(closure.id)) return
       for (const key of keys) this.stored.set(key, closure)
     },
-    open: ([topics]) => {
+    open: ({ topics }) => {
       for (const topic of topics) this.forgetTopic(topic)
     },
-    forgetPops: ([names]) => {
+    forgetPops: ({ topics: names }) => {
       const { topics, poppedBatches } = this.#deps
       for (const topic of names) {
         for (let queueId = topics.get(topic)?.readQueueNums ?? 0; queueId-- > 0;) {
@@ -309,14 +307,14 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(ofMirrors, {
-    define: ([name, id, definition]) => this.#define(name, id, definition),
-    change: ([id, from, change]) => {
+    define: ({ name, id, definition }) => this.#define(name, id, definition),
+    change: ({ id, from, change }) => {
       const mirror = this.byId(id)
       if (mirror === undefined || !from.includes(mirror.phase)) return
       const { failedMs: _failedMs, ...inNewPhase } = mirror
       this.#set(checked(Mirror, { ...(change.phase === undefined ? mirror : inNewPhase), ...change }))
     },
-    advance: ([id, staged, queues], at) => {
+    advance: ({ id, next: staged, queues }, at) => {
       const mirror = this.byId(id)
       if (mirror === undefined) return
       for (const { rows, ...queue } of queues) {
@@ -324,7 +322,7 @@ export class Mirrors extends RowTable<Mirror> implements ReplicatedTable {
       }
       this.#set({ ...mirror, staged })
     },
-    delete: ([id, from]) => {
+    delete: ({ id, from }) => {
       const mirror = this.byId(id)
       if (mirror === undefined || !from.includes(mirror.phase)) return
       this.stored.delete(mirror.name)

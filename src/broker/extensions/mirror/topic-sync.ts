@@ -161,7 +161,7 @@ export class TopicSync {
     if (topics.length === 0) return
     await this.#finishRetirements(topics)
     const { id, name } = this.#session.mirror
-    await this.#session.propose(mirrorCommands.close({ kind: 'mirror', id, name }, topics))
+    await this.#session.propose(mirrorCommands.close({ closure: { kind: 'mirror', id, name }, keys: topics }))
     // Sends that were admitted before the topics were closed must not take the queue offsets of copies.
     await this.#session.propose(mirrorCommands.barrier())
   }

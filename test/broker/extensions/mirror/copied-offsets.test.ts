@@ -22,7 +22,7 @@ async function standby() {
   await log.command(topics.commands.create(topicConfig('orders'), topicConfig('orders_eu')))
   await log.command(groups.commands.create(subscriptionGroup('g'), subscriptionGroup('g2')))
   await log.command(mirrorCommands.define('dr', 'id', definition))
-  await log.command(mirrorCommands.close(closure, ['orders']))
+  await log.command(mirrorCommands.close({ closure, keys: ['orders'] }))
   return {
     log,
     offsets,
@@ -52,7 +52,7 @@ test('a group that consumes the copy takes the first offset that the source has 
 test('a rewind at level 1 is kept in a queue that the first copy at level 2 omits', async () => {
   const { log, copiedOffsets, copy, commit, own } = await standby()
   await commit([1, 1])
-  await log.command(mirrorCommands.close(closure, ['orders@g']))
+  await log.command(mirrorCommands.close({ closure, keys: ['orders@g'] }))
   await copy([4])
   copiedOffsets.load([...copiedOffsets.rows()])
   await copy([4, 4])
@@ -73,10 +73,10 @@ test('copies nothing to another topic, to a missing group or after the promotion
 test('a new mirror ignores what a deleted one has copied', async () => {
   const { log, copy, commit, own } = await standby()
   await copy([4])
-  await log.command(mirrorCommands.delete('id', ['copying']))
+  await log.command(mirrorCommands.delete({ id: 'id', from: ['copying'] }))
   await commit([9])
   await log.command(mirrorCommands.define('dr', 'next', definition))
-  await log.command(mirrorCommands.close({ ...closure, id: 'next' }, ['orders']))
+  await log.command(mirrorCommands.close({ closure: { ...closure, id: 'next' }, keys: ['orders'] }))
   await log.command(copiedOffsetCommands.copy('next', rowOf([2])))
   expect(own()).toEqual([2])
 })
