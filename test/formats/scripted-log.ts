@@ -536,14 +536,19 @@ function storage(log: Log): void {
     storedBytes: 4,
   }
   log.add(
-    manifestCommands.begin('log', 'prefix', 'writer'),
-    manifestCommands.change({ epoch: 1, sequence: 0 }, { track: ['T'], start: [['T', 1, 0, { 0: 0 }]] }),
-    manifestCommands.change(
-      { epoch: 1, sequence: 1 },
-      { upload: { from: 0, to: 100, packs: [pack] }, sizes: [['T', 1, 1, 4]] },
-    ),
+    manifestCommands.begin({ logId: 'log', prefix: 'prefix', writer: 'writer' }),
+    manifestCommands.change({ epoch: 1, sequence: 0, change: { track: ['T'], start: [['T', 1, 0, { 0: 0 }]] } }),
+    manifestCommands.change({
+      epoch: 1,
+      sequence: 1,
+      change: { upload: { from: 0, to: 100, packs: [pack] }, sizes: [['T', 1, 1, 4]] },
+    }),
     manifestCommands.hold(60_000),
-    manifestCommands.change({ epoch: 1, sequence: 2 }, { untrack: [['T', 1]], replace: { at: 0, count: 1, by: [] } }),
+    manifestCommands.change({
+      epoch: 1,
+      sequence: 2,
+      change: { untrack: [['T', 1]], replace: { at: 0, count: 1, by: [] } },
+    }),
   )
 }
 

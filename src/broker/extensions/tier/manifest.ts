@@ -18,7 +18,7 @@ import {
   shape,
   tupleOf,
 } from '../../../lib/guards.ts'
-import { command, commandHandlers, defineCommands, NO_COMMANDS } from '../../foundation/common/commands.ts'
+import { type ArgsOf, command, commandHandlers, defineCommands, NO_COMMANDS } from '../../foundation/common/commands.ts'
 import type { BackupStores } from '../../foundation/backup-stores/table.ts'
 import type { QueueStart } from '../../foundation/common/queue-commands.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
@@ -152,13 +152,11 @@ export const seriesOf = ({ id, queues }: TieredTopic, queueId: number): Series =
 
 export const manifestCommands = defineCommands(TABLE, {
   /** Starts a new epoch, and returns it. `prefix` and `writer` are used only if the manifest needs new ones. */
-  begin: command<[logId: string, prefix: string, writer: string], number>(isString, isString, isString),
+  begin: command({ logId: isString, prefix: isString, writer: isString }).returns<number>(),
   /** Protects the present and all later objects for a backup. */
-  hold: command<[durationMs: number]>(isCount),
+  hold: command({ durationMs: isCount }),
   /** Changes the manifest. Returns false, without effect, unless `epoch` and `sequence` are both current. */
-  change: command<[epoch: number, sequence: number, change: Change], boolean>(isCount, isCount, Change).from(
-    ({ epoch, sequence }: Pick<Manifest, 'epoch' | 'sequence'>, change: Change) => [epoch, sequence, change],
-  ),
+  change: command({ epoch: isCount, sequence: isCount, change: Change }).returns<boolean>(),
 })
 
 export class ManifestTable extends RowTable<Manifest> implements ReplicatedTable {
@@ -184,8 +182,8 @@ export class ManifestTable extends RowTable<Manifest> implements ReplicatedTable
 
   readonly apply = commandHandlers(manifestCommands, {
     begin: (args, { timestampMs }) => this.#begin(args, timestampMs),
-    hold: ([durationMs], { timestampMs }) => this.#hold(durationMs, timestampMs),
-    change: ([epoch, sequence, change]) => {
+    hold: ({ durationMs }, { timestampMs }) => this.#hold(durationMs, timestampMs),
+    change: ({ epoch, sequence, change }) => {
       const { current } = this
       if (current?.epoch !== epoch || current.sequence !== sequence) return false
       this.#change(current, change)
@@ -193,7 +191,7 @@ export class ManifestTable extends RowTable<Manifest> implements ReplicatedTable
     },
   })
 
-  #begin([logId, prefix, writer]: readonly [string, string, string], nowMs: number): number {
+  #begin({ logId, prefix, writer }: ArgsOf<typeof manifestCommands.begin>, nowMs: number): number {
     const last = this.current ?? { prefix, writer, logId, epoch: 0, nextTopicId: 1, roots: [], holds: [] }
     // A restored group is a new writer, and the backups that were taken before belong to the original.
     const own = last.logId === logId ? last : { ...last, writer, logId, holds: [] }

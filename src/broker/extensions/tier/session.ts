@@ -35,7 +35,7 @@ const randomId = (random: Random): string =>
 /** Starts an epoch, and creates the manifest if the group has none. */
 export function beginCommand({ replica, identity, random }: Omit<SessionDeps, 'remote'>): Command<number> {
   const prefix = `tier/${identity.brokerName.replaceAll(/[^\w-]/g, '_').slice(0, 127)}-${randomId(random)}`
-  return manifestCommands.begin(replica.clusterId ?? '', prefix, randomId(random))
+  return manifestCommands.begin({ logId: replica.clusterId ?? '', prefix, writer: randomId(random) })
 }
 
 export class Session {
@@ -93,7 +93,7 @@ export class Session {
   }
 
   async #commit(change: Change): Promise<void> {
-    const command = manifestCommands.change(this.manifest, change)
+    const command = manifestCommands.change({ ...this.manifest, change })
     try {
       if (!(await this.#deps.proposals.command(command))) throw superseded()
     } catch (error) {
