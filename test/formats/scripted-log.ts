@@ -586,17 +586,17 @@ function moves(log: Log): void {
   const holding = { id: 1, generation: 1, peer: B }
   log.add(
     staticTopicCommands.define(topic, undefined, [B]),
-    queueHomeCommands.adopt(topic, A),
+    queueHomeCommands.adopt({ topic, self: A }),
     staticTopicCommands.target([['S@0', 1, A]]),
     queueHomeCommands.restart(queue, 1, { ...holding, state: 'incoming' }),
-    queueHomeCommands.stage(queue, 'attempt', 0, queueRows),
+    queueHomeCommands.stage({ ...queue, attempt: 'attempt', page: 0, rows: queueRows }),
     queueHomeCommands.set(queue, { ...holding, state: 'held' }),
-    staticTopicCommands.confirm('S@0', 1, 1, A),
+    staticTopicCommands.confirm({ key: 'S@0', id: 1, generation: 1, home: A }),
     queueHomeCommands.seal({ ...queue, holding: { ...holding, state: 'sealed' } }),
     queueHomeCommands.barrier(),
     staticTopicCommands.recover([['S@0', 1, 1, B]]),
     staticTopicCommands.delete('S'),
-    staticTopicCommands.purge('S', 1),
+    staticTopicCommands.purge({ topic: 'S', id: 1 }),
   )
   const name = 'mqtt' as const
   const attempt = [1, 1] as const

@@ -52,10 +52,10 @@ async function readCommands(
 function moveIn(command: Command, atMs: number): Move | undefined {
   const confirmed = staticTopicCommands.confirm.argsOf(command)
   if (confirmed !== undefined) {
-    const [queue, id, generation, home] = confirmed
+    const { key: queue, id, generation, home } = confirmed
     return { queue, id, generation, home, atMs }
   }
-  const [topic = '', queueId = 0, holding] = queueHomeCommands.set.argsOf(command) ?? []
+  const { topic = '', queueId = 0, holding } = queueHomeCommands.set.argsOf(command) ?? {}
   if (holding?.state !== 'released') return undefined
   const { id, generation, peer: home = '' } = holding
   return { queue: keyOfQueue({ topic, queueId }), id, generation, home, atMs }
@@ -65,7 +65,7 @@ function moveIn(command: Command, atMs: number): Move | undefined {
 async function notArrived(access: ChainAccess, plan: RestorePlan, moves: readonly Move[]): Promise<Move[]> {
   const generations = new Map<string, number>()
   const firstMs = await readCommands(access, plan, 0, (command) => {
-    const [topic = '', queueId = 0, holding] = queueHomeCommands.set.argsOf(command) ?? []
+    const { topic = '', queueId = 0, holding } = queueHomeCommands.set.argsOf(command) ?? {}
     if (holding?.state === 'held') {
       generations.set(`${holding.id} ${keyOfQueue({ topic, queueId })}`, holding.generation)
     }

@@ -128,7 +128,7 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
     },
 
     async confirmQueueHome({ id, generation, brokerName, ...queue }) {
-      await proposals.command(commands.confirm(keyOfQueue(queue), id, generation, brokerName))
+      await proposals.command(commands.confirm({ key: keyOfQueue(queue), id, generation, home: brokerName }))
     },
   }
 }
@@ -314,7 +314,7 @@ async function syncGroups(deps: DefinitionsDeps, topic: string) {
 export async function finishDeletion(deps: DefinitionsDeps, topic: string): Promise<boolean> {
   const marker = deps.staticTopics.get(topic)
   if ((await syncGroups(deps, topic)).unreachable.length > 0) return false
-  if (marker?.isDeleted === true) await deps.proposals.command(commands.purge(topic, marker.id))
+  if (marker?.isDeleted === true) await deps.proposals.command(commands.purge({ topic, id: marker.id }))
   return true
 }
 

@@ -74,10 +74,10 @@ const exemption = { exempt: 'it has at most one row for each of `staticTopics`, 
 
 export const queueHomeCommands = defineCommands(QUEUE_HOMES_TABLE, {
   /** Creates or updates the topic here. `self` is this group's name. */
-  adopt: command<[topic: StaticTopic, self: string]>(StaticTopic, isString),
+  adopt: command({ topic: StaticTopic, self: isString }),
   /** Sets the queue's row. */
-  set: command<[topic: string, queueId: number, holding: Holding]>(isString, isAnyNumber, Holding).from(
-    ({ topic, queueId }: Queue, holding: Holding) => [topic, queueId, holding],
+  set: command({ topic: isString, queueId: isAnyNumber, holding: Holding }).from(
+    ({ topic, queueId }: Queue, holding: Holding) => ({ topic, queueId, holding }),
   ),
   /** Like `set`, and ends the writes to the queue. */
   seal: sealQueue({ holding: Holding }),
@@ -89,21 +89,9 @@ export const queueHomeCommands = defineCommands(QUEUE_HOMES_TABLE, {
     }),
   ),
   /** Adds consumers' state to an incoming queue. */
-  stage: command<[topic: string, queueId: number, attempt: string, page: number, rows: readonly QueueRow[]]>(
-    isString,
-    isAnyNumber,
-    isString,
-    isCount,
-    arrayOf(QueueRow),
-  ).from(({ topic, queueId }: Queue, attempt: string, page: number, rows: readonly QueueRow[]) => [
-    topic,
-    queueId,
-    attempt,
-    page,
-    rows,
-  ]),
+  stage: command({ topic: isString, queueId: isAnyNumber, attempt: isString, page: isCount, rows: arrayOf(QueueRow) }),
   /** Changes nothing. Once it is applied, so is everything that was proposed before it. */
-  barrier: command(),
+  barrier: command({}),
 })
 
 export class QueueHomes extends RowTable<Row> implements ReplicatedTable, StaticQueueLocator {
@@ -207,14 +195,14 @@ export class QueueHomes extends RowTable<Row> implements ReplicatedTable, Static
   }
 
   readonly apply = commandHandlers(queueHomeCommands, {
-    adopt: ([topic, self], at) => this.#adopt(topic, self, at),
-    set: ([topic, queueId, holding]) => this.#set({ topic, queueId }, holding),
+    adopt: ({ topic, self }, at) => this.#adopt(topic, self, at),
+    set: ({ topic, queueId, holding }) => this.#set({ topic, queueId }, holding),
     seal: ({ topic, queueId, holding }) => this.#set({ topic, queueId }, holding),
     restart: ({ start, holding }) => {
       this.state.forget(startOf(start))
       this.#set(startOf(start), holding)
     },
-    stage: ([topic, queueId, attempt, page, rows], at) => this.#stage({ topic, queueId }, attempt, page, rows, at),
+    stage: ({ topic, queueId, attempt, page, rows }, at) => this.#stage({ topic, queueId }, attempt, page, rows, at),
     barrier() {},
   })
 

@@ -69,7 +69,7 @@ export function receiverHandlers(deps: ReceiverDeps): Pick<StaticTopicHandlers, 
     copyQueueState: (request) =>
       step(request, async (proposals) => {
         const { attempt, page, rows } = request
-        await proposals.command(queueHomeCommands.stage(request, attempt, page, rows))
+        await proposals.command(queueHomeCommands.stage({ ...request, attempt, page, rows }))
         requireDelivered(deps, request, page + 1)
         await deps.recoveries.raise(request.topic, request.base)
       }),

@@ -19,6 +19,7 @@ import type { Task } from '../../foundation/tasks/task.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
 import { deleteLocalTopic, type TopicDeletionDeps } from '../../management/admin/topics.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
+import { startOf } from '../../foundation/common/queue-commands.ts'
 
 export interface ReconcilerDeps extends QueueMoveDeps, TopicDeletionDeps {
   readonly polls: LongPolls
@@ -99,10 +100,10 @@ export class Reconciler {
   }
 
   applied(command: Command): void {
-    const changed = queueHomeCommands.set.argsOf(command) ?? queueHomeCommands.restart.argsOf(command)?.start
+    const changed = queueHomeCommands.set.argsOf(command) ?? queueHomeCommands.restart.argsOf(command)
     if (changed === undefined) return
     const { queueHomes, polls } = this.#deps
-    const queue = { topic: changed[0], queueId: changed[1] }
+    const queue = 'start' in changed ? startOf(changed.start) : changed
     const { state } = queueHomes.holding(keyOfQueue(queue)) ?? {}
     // Wake the long polls of a queue that has left. Their clients repeat them, and the new requests are passed on to
     // its home.
@@ -232,7 +233,7 @@ export class Reconciler {
         return () => Promise.reject(brokerError('BROKER_ILLEGAL_OPERATION', problem))
       }
       return async () => {
-        await this.#deps.proposals.command(queueHomeCommands.adopt(defined, identity.brokerName))
+        await this.#deps.proposals.command(queueHomeCommands.adopt({ topic: defined, self: identity.brokerName }))
         this.#changed([topic, ...staticTopics.keys.withPrefix(`${topic}@`)])
       }
     }

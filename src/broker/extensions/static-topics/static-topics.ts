@@ -76,25 +76,23 @@ const asQueue = (row: Row | undefined): StaticQueue | undefined =>
 
 export const staticTopicCommands = defineCommands(STATIC_TOPICS_TABLE, {
   /** Creates or updates the topic, if it still has the previous version. Returns whether it did. */
-  define: command<[row: StaticTopic, previousVersion: string, addedHomes: readonly string[]], boolean>(
-    StaticTopic,
-    isString,
-    arrayOf(isString),
-  ).from((row: StaticTopic, previous: StaticTopic | undefined, addedHomes: readonly string[]) => [
-    row,
-    versionOf(previous),
-    addedHomes,
-  ]),
+  define: command({ row: StaticTopic, previousVersion: isString, addedHomes: arrayOf(isString) })
+    .returns<boolean>()
+    .from((row: StaticTopic, previous: StaticTopic | undefined, addedHomes: readonly string[]) => ({
+      row,
+      previousVersion: versionOf(previous),
+      addedHomes,
+    })),
   /** Starts, redirects or cancels moves. */
-  target: command<[targets: readonly Target[]], true>(arrayOf(tupleOf<[...Target]>(isString, isCount, isString))),
+  target: command({ targets: arrayOf(tupleOf<[...Target]>(isString, isCount, isString)) }).returns<true>(),
   /** Records a finished move. Returns whether the queue exists. */
-  confirm: command<[...Home], boolean>(isString, isCount, isCount, isString),
+  confirm: command({ key: isString, id: isCount, generation: isCount, home: isString }).returns<boolean>(),
   /** Gives the queues of a removed group a new home. */
-  recover: command<[homes: readonly Home[]], true>(arrayOf(isHome)),
+  recover: command({ homes: arrayOf(isHome) }).returns<true>(),
   /** Replaces the topic with a marker, which makes each group delete its part. */
-  delete: command<[topic: string], boolean>(isString),
+  delete: command({ topic: isString }).returns<boolean>(),
   /** Removes the marker. */
-  purge: command<[topic: string, id: number], boolean>(isString, isAnyNumber),
+  purge: command({ topic: isString, id: isAnyNumber }).returns<boolean>(),
 })
 
 export class StaticTopics extends RowTable<Row> implements ReplicatedTable {
@@ -103,7 +101,7 @@ export class StaticTopics extends RowTable<Row> implements ReplicatedTable {
   readonly budget: TableBudget = {
     parts: [this.stored],
     growth: commandGrowth(staticTopicCommands, {
-      define: ([topic, , homes]) => {
+      define: ({ row: topic, addedHomes: homes }) => {
         const name = topic.config.topicName
         const queues = homes.length * TableRows.bytesOfNew(`${name}@0000`, QUEUE_BYTES)
         return { staticTopics: this.stored.growth(name, topic) + queues }
@@ -157,18 +155,18 @@ export class StaticTopics extends RowTable<Row> implements ReplicatedTable {
   }
 
   readonly apply = commandHandlers(staticTopicCommands, {
-    define: ([row, previousVersion, homes]) => this.#define(row, previousVersion, homes),
-    target: ([targets]) => {
+    define: ({ row, previousVersion, addedHomes: homes }) => this.#define(row, previousVersion, homes),
+    target: ({ targets }) => {
       for (const [key, id, target] of targets) {
         this.#change(key, id, (row) => ({ ...row, target: target === row.home ? '' : target }))
       }
       return true
     },
-    confirm: ([key, id, generation, home]) =>
+    confirm: ({ key, id, generation, home }) =>
       this.#change(key, id, (row) =>
         generation > row.generation ? { ...row, home, generation, target: row.target === home ? '' : row.target } : row,
       ),
-    recover: ([homes]) => {
+    recover: ({ homes }) => {
       // The generation increases by two, because the removed group may have used the next one for a move that it never
       // reported.
       for (const [key, id, generation, home] of homes) {
@@ -178,8 +176,8 @@ export class StaticTopics extends RowTable<Row> implements ReplicatedTable {
       }
       return true
     },
-    delete: ([topic]) => this.#delete(topic),
-    purge: ([topic, id]) => {
+    delete: ({ topic }) => this.#delete(topic),
+    purge: ({ topic, id }) => {
       const row = this.get(topic)
       return row?.isDeleted === true && row.id === id && this.stored.delete(topic)
     },
