@@ -71,11 +71,46 @@ const assignmentAsStatement = {
   }),
 }
 
+/** The usual names of queue offsets. `from` and `end` are not among them, because they also name bytes. */
+const QUEUE_OFFSET = /^(min|max|next|localMin|queueOffset|\w+QueueOffset)$/
+
+const isMath = ({ type, callee }, name) =>
+  type === 'CallExpression' && callee.object?.name === 'Math' && callee.property.name === name
+
+function isQueueOffset(node) {
+  if (node.type === 'ChainExpression') return isQueueOffset(node.expression)
+  if (node.type === 'LogicalExpression') return isQueueOffset(node.left)
+  if (isMath(node, 'min') || isMath(node, 'max')) return node.arguments.some(isQueueOffset)
+  if (node.type === 'CallExpression') return isQueueOffset(node.callee)
+  return QUEUE_OFFSET.test((node.property ?? node).name ?? '')
+}
+
+const isConstant = (node) => node.type === 'Literal' || /^[A-Z_]+$/.test(node.name ?? '')
+
+/**
+ * The difference of two queue offsets, which counts the gaps between them. It may still bound a read in `Math.min`, or
+ * be compared with `GAP_STEP` to find a gap.
+ */
+const noOffsetDifference = {
+  create: (context) => ({
+    "BinaryExpression[operator='-']"(node) {
+      const { left, right, parent } = node
+      if (isConstant(right) || right.operator === '%' || !(isQueueOffset(left) || isQueueOffset(right))) return
+      if (isMath(parent, 'min') || parent.right?.name === 'GAP_STEP') return
+      context.report({
+        node,
+        message: 'Queue offsets have gaps. Use count or distance of store.queue(topic, queueId).',
+      })
+    },
+  }),
+}
+
 export default {
   meta: { name: 'raftmq' },
   rules: {
     'assignment-as-statement': assignmentAsStatement,
     'comment-width': commentWidth,
+    'no-offset-difference': noOffsetDifference,
     'one-variable': oneVariable,
     'portable-paths': forbid(
       [

@@ -65,7 +65,6 @@ import { StoreTimestamps, type TimeBoundary } from './indexes/time-index.ts'
 import type { TablesSnapshot } from './metadata/table-store.ts'
 import type { TimerIndex } from './indexes/timer-index.ts'
 import { readRecords, type RecordsByOffset } from './consumequeue/record-reader.ts'
-import { Numbering } from './consumequeue/numbering.ts'
 import { type QueueBounds, QueueView } from './consumequeue/queue-view.ts'
 import { lowestAtOrAfter, messagesIn, raiseQueueMinimums } from './consumequeue/log-ranges.ts'
 import { olderEnd, Visibility } from './visibility.ts'
@@ -315,39 +314,6 @@ export class MessageStore {
   olderPart(topic: string, queueId: number, from: number): { readonly bytes: number; readonly end: number } {
     const queue = this.#writer.queues.queue(topic, queueId)
     return queue === undefined ? { bytes: 0, end: from } : this.#visibility.olderBytes(queue, from)
-  }
-
-  /** The number of queue offsets in the range that have no message. For those of a provider, it is a lower bound. */
-  gapsIn(topic: string, queueId: number, { min: from, max }: QueueBounds): number {
-    const queue = this.#writer.queues.queue(topic, queueId)
-    if (from >= max) return 0
-    const numbering = this.numberingOf(topic, queueId)
-    const { kept, end } = queue === undefined ? { kept: 0, end: from } : this.#visibility.olderCount(queue, from, max)
-    return max - from - Math.min(kept, numbering.count(from, end)) - numbering.count(end, max)
-  }
-
-  /** Which offsets the queue has skipped. Before the log start, it serves only for counts, and may lack some. */
-  numberingOf(topic: string, queueId: number): Numbering {
-    const queue = this.#writer.queues.queue(topic, queueId)
-    return queue?.numbering ?? (isLogical(topic, queueId) ? this.logical.numberingOf(topic) : Numbering.PLAIN)
-  }
-
-  /** The number of messages that a reader gets between two positions. */
-  countIn(topic: string, queueId: number, from: number, to: number): number {
-    const bounds = this.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
-    const range = { min: Math.max(from, bounds.min), max: Math.min(to, bounds.max) }
-    return Math.max(0, range.max - range.min - this.gapsIn(topic, queueId, range))
-  }
-
-  /** `queueOffset`, or the end of the gap in the log that it lies in. */
-  afterGap(topic: string, queueId: number, queueOffset: number): number {
-    return this.numberingOf(topic, queueId).afterGap(queueOffset)
-  }
-
-  /** The position `count` messages after `from`, or before it if `count` is negative. It may be out of bounds. */
-  offsetAfter(topic: string, queueId: number, from: number, count: number): number {
-    const numbering = this.numberingOf(topic, queueId)
-    return numbering.queueOffsetOf(numbering.ordinalOf(from) + count)
   }
 
   /**

@@ -33,7 +33,7 @@ export class Visibility {
   }
 
   viewOf(queue: ConsumeQueue): QueueView {
-    const countOlder = (from: number, to: number) => this.olderCount(queue, from, to)
+    const countOlder = (from: number, to: number) => this.#olderCount(queue, from, to)
     return new QueueView(this.minOf(queue), queue.nextQueueOffset, queue.numbering, countOlder)
   }
 
@@ -59,7 +59,7 @@ export class Visibility {
   }
 
   /** At most how many messages of `[from, max)` a provider serves, and the queueOffset at which its part ends. */
-  olderCount(queue: ConsumeQueue, from: number, max: number): { readonly kept: number; readonly end: number } {
+  #olderCount(queue: ConsumeQueue, from: number, max: number): { readonly kept: number; readonly end: number } {
     const { topic, queueId } = queue
     const older = this.olderOf(topic)
     const end = older === undefined ? from : Math.max(from, Math.min(max, olderEnd(older, queue)))

@@ -27,13 +27,13 @@ async function expectQueue(harness: StoreHarness, topic: string, queueId: number
   const tagged = queue.messages.filter((message) => message.tag === 'red')
   const red = await readAll(harness, topic, queueId, queue.min, 'red')
   expect(red.equals(bytesOf(tagged)), `red of ${label}`).toBe(true)
-  expect(store.countIn(topic, queueId, 0, Number.MAX_SAFE_INTEGER), label).toBe(queue.messages.length)
+  expect(store.queue(topic, queueId).count(), label).toBe(queue.messages.length)
   for (const [at, { queueOffset, record }] of queue.messages.entries()) {
     const position = (queue.messages[at - 1]?.queueOffset ?? queueOffset - 1) + 2
     if (position >= queueOffset) continue
     const { slices } = await store.pull({ topic, queueId, queueOffset: position, maxCount: 1, maxBytes: 1 })
     expect(slices, `the gap before ${queueOffset} in ${label}`).toEqual([record])
-    expect(store.countIn(topic, queueId, position, queue.next)).toBe(queue.messages.length - at)
+    expect(store.queue(topic, queueId).count(position, queue.next)).toBe(queue.messages.length - at)
     expect(await store.units(topic, queueId, { from: position - 2, count: 2 })).toHaveLength(1)
   }
   if (queue.messages.length > 0) await expectTimes(harness, topic, queueId, queue)

@@ -208,7 +208,7 @@ export class CarryWriter implements Carrier {
     const config = topics.get(topic)
     if (plan.before === 0 || (config !== undefined && retentionPolicy.keeperOf(config) !== undefined)) return job
     const min = held.nextCandidate(logFrom)
-    const { max = 0 } = store.queueBounds(topic, queueId) ?? {}
+    const { max } = store.queue(topic, queueId)
     const logTo = await store.queueOffsetAt(topic, queueId, plan.before, { min, max })
     return min < logTo ? { ...job, logTo } : job
   }
@@ -304,7 +304,7 @@ export class CarryWriter implements Carrier {
   }
 
   #isPurged({ topic, queueId }: Queue, page: CarriedPage): boolean {
-    return page.last < (this.#deps.store.queueBounds(topic, queueId)?.min ?? 0)
+    return page.last < this.#deps.store.queue(topic, queueId).min
   }
 
   #fitTogether(a: Omit<Chunk, 'records'>, b: Chunk, { held, plan }: Job): boolean {
@@ -344,7 +344,7 @@ export class CarryWriter implements Carrier {
     const { carriedTable, store, uniqueId } = this.#deps
     const { held, plan } = job
     const { topic, queueId } = held
-    const { min = 0 } = store.queueBounds(topic, queueId) ?? {}
+    const { min } = store.queue(topic, queueId)
     const spans: { queueId: number; min: number; max: number }[] = []
     for (const queueOffset of dropped.filter((one) => one >= min)) {
       const last = spans.at(-1)

@@ -153,7 +153,7 @@ export class Cleaner {
     const { compactionTable, compactionBudget, store, clock, options } = this.#deps
     const { topic, queueId } = queue
     await this.#dropHidden(queue)
-    const max = store.queueBounds(topic, queueId)?.max ?? 0
+    const max = store.queue(topic, queueId).max
     if (!compactionTable.isCompacted(topic) || !this.hasWork(queue, max)) return
     const cleaned = this.#cleanedOf(queue)
     const isNearlyFull = compactionBudget.isNearlyFull(topic)
@@ -183,7 +183,7 @@ export class Cleaner {
   /** Drops the pages that a limit or a purge has hidden. */
   async #dropHidden(queue: Queue): Promise<void> {
     const { compactionTable, store, rewriter } = this.#deps
-    const min = store.queueBounds(queue.topic, queue.queueId)?.min ?? 0
+    const min = store.queue(queue.topic, queue.queueId).min
     const hidden = compactionTable.pages(queue).findLast(({ last }) => last < min)
     if (hidden !== undefined) {
       await rewriter.rewrite(queue, rewriter.rowOf(queue).epoch, { from: 0, to: hidden.last + 1 })
@@ -196,7 +196,7 @@ export class Cleaner {
     const startedMs = clock.monotonicMs()
     let row = await rewriter.open(queue)
     const { epoch } = row
-    const to = Math.min(wanted, store.queueBounds(queue.topic, queue.queueId)?.max ?? 0)
+    const to = Math.min(wanted, store.queue(queue.topic, queue.queueId).max)
     const { latest, cleaned } = await this.#collectKeys(queue, row, to)
 
     // Deletion markers are removed only after a grace period. That period began when the earlier messages of their keys
@@ -237,7 +237,7 @@ export class Cleaner {
   async #collectKeys(queue: Queue, row: CompactedQueue, to: number): Promise<{ latest: OffsetMap; cleaned: number }> {
     const { rewriter, store, options, random } = this.#deps
     const salt = `${random.next()} ${random.next()} `
-    const maxKeys = store.countIn(queue.topic, queue.queueId, row.cleaned, to)
+    const maxKeys = store.queue(queue.topic, queue.queueId).count(row.cleaned, to)
     const latest = new OffsetMap({ maxKeys, maxBytes: options.maxOffsetMapSize, salt })
     for await (const { records } of rewriter.chunks(queue, row.epoch, row.cleaned, to)) {
       for (const record of records) {
@@ -272,7 +272,7 @@ export class Cleaner {
 
   #cleanedOf(queue: Queue): number {
     const { compactionTable, store } = this.#deps
-    return Math.max(compactionTable.queue(queue)?.cleaned ?? 0, store.queueBounds(queue.topic, queue.queueId)?.min ?? 0)
+    return Math.max(compactionTable.queue(queue)?.cleaned ?? 0, store.queue(queue.topic, queue.queueId).min)
   }
 
   #isGraceOver({ topic }: Queue, { graceEnd, graceFromMs }: CompactedQueue): boolean {

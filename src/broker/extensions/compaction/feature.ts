@@ -136,9 +136,9 @@ export const compactionFeature = defineFeature({
 
 /** The number of messages in a queue, including those of a page that a floor hides in part. */
 function messagesOf({ store, compactionTable }: CompactionDeps, queue: Queue): number {
-  const { min, max } = store.queueBounds(queue.topic, queue.queueId) ?? { min: 0, max: 0 }
-  const inPages = sumOf(compactionTable.pages(queue), ({ last, count }) => (last < min ? 0 : count))
-  return inPages + store.countIn(queue.topic, queue.queueId, compactionTable.queue(queue)?.end ?? 0, max)
+  const stored = store.queue(queue.topic, queue.queueId)
+  const inPages = sumOf(compactionTable.pages(queue), ({ last, count }) => (last < stored.min ? 0 : count))
+  return inPages + stored.count(compactionTable.queue(queue)?.end)
 }
 
 function attributesProblem(topic: LimitedTopic): string | undefined {

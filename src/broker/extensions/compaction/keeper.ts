@@ -125,7 +125,7 @@ export class Keeper implements RewrittenMessages, CompactedCopies {
         from = (pages[last]?.last ?? first) + 1
         await rewriter.rewrite(queue, epoch, { from: first, to: from, before, onWritten })
       }
-      const to = store.queueBounds(queue.topic, queue.queueId)?.max ?? 0
+      const to = store.queue(queue.topic, queue.queueId).max
       await rewriter.rewrite(queue, epoch, { from: rewriter.rowOf(queue, epoch).end, to, before, onWritten })
       cleaner.current?.consider(queue)
       this.#task.succeeded(subject)
@@ -139,8 +139,8 @@ export class Keeper implements RewrittenMessages, CompactedCopies {
   async #oldestOffset(queue: Queue): Promise<number> {
     const { compactionTable, store } = this.#deps
     const { topic, queueId } = queue
-    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
-    const from = store.afterGap(topic, queueId, Math.max(min, compactionTable.queue(queue)?.end ?? 0))
+    const { min, max } = store.queue(topic, queueId)
+    const from = store.queue(topic, queueId).afterGap(Math.max(min, compactionTable.queue(queue)?.end ?? 0))
     // Look at the pages before the await. A page that is written during the await lies at the end of the log, so it
     // cannot lower the result.
     const pages = compactionTable.pages(queue).reduce((oldest, { offset }) => Math.min(oldest, offset), Infinity)

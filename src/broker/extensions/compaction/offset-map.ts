@@ -27,6 +27,7 @@ export class OffsetMap {
 
   /** Offsets must ascend. Returns false if there is no room. */
   set(key: Uint8Array, queueOffset: number): boolean {
+    // oxlint-disable-next-line raftmq/no-offset-difference -- an encoding, not a count
     const distance = queueOffset - (this.#base ??= queueOffset)
     const hash = this.#hash(key)
     const at = this.#find(hash)

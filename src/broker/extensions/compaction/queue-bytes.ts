@@ -5,7 +5,7 @@ export type QueueSizes = MessageStore
 
 /** The size of a queue's visible messages from `queueOffset` on, whether they are in pages or not. */
 export async function bytesFrom(store: QueueSizes, { topic, queueId }: Queue, queueOffset = 0): Promise<number> {
-  const from = Math.max(queueOffset, store.queueBounds(topic, queueId)?.min ?? 0)
+  const from = Math.max(queueOffset, store.queue(topic, queueId).min)
   const { bytes, end } = store.olderPart(topic, queueId, from)
   const before = await store.bytesBefore(topic, queueId, end)
   return bytes + Math.max(0, store.appendedBytes(topic, queueId) - before)

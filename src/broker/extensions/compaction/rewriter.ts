@@ -140,7 +140,7 @@ export class Rewriter {
         ? undefined
         : chunk.records.find((record) => recordOffset(record, 0) >= (before ?? Infinity))
       const next = cut === undefined ? chunk.next : recordQueueOffset(cut, 0)
-      const min = store.queueBounds(queue.topic, queue.queueId)?.min ?? 0
+      const min = store.queue(queue.topic, queue.queueId).min
       const records = chunk.records.filter((record) => recordQueueOffset(record, 0) < next)
       const kept = records.filter((record) => recordQueueOffset(record, 0) >= min && keeps?.(record) !== false)
       const bytes = sumOf(kept, ({ length }) => length)
@@ -167,12 +167,12 @@ export class Rewriter {
     if (from < end) {
       const page = compactionTable.pageFrom(queue, from)
       if (page === undefined) return { from, next: end, records: [] }
-      const isHidden = page.last < (store.queueBounds(topic, queueId)?.min ?? 0)
+      const isHidden = page.last < store.queue(topic, queueId).min
       const records = isHidden ? Buffer.alloc(0) : await survivors.recordsOf(queue, page)
       if (records === undefined) throw changed(queue)
       return { from: Math.min(from, page.first), next: page.last + 1, records: splitRecords(records), page }
     }
-    const first = store.afterGap(topic, queueId, from)
+    const first = store.queue(topic, queueId).afterGap(from)
     if (first >= to) return { from, next: to, records: [] }
     const limits = { maxCount: Math.min(to - first, 1_024), maxBytes: PAGE_BYTES / 4 }
     const { slices, nextQueueOffset: next } = await corruptMessages.pull({

@@ -209,7 +209,7 @@ export class Survivors extends PageReader implements OlderMessages {
   recordAt = (): Promise<undefined> => Promise.resolve(undefined)
 
   protected isComplete({ topic, queueId, end }: QueueRange): boolean {
-    return end <= this.#store.afterGap(topic, queueId, this.endQueueOffset(topic, queueId))
+    return end <= this.#store.queue(topic, queueId).afterGap(this.endQueueOffset(topic, queueId))
   }
 }
 

@@ -150,7 +150,7 @@ export class Mover {
         store
           .queueIds(topic)
           .filter((queueId) => {
-            const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+            const { min, max } = store.queue(topic, queueId)
             return Math.max(min, offsets.get(topic, group, queueId) ?? 0) < max
           })
           .map((queueId) => ({ topic, group, queueId, popped })),

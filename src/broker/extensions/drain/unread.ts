@@ -77,7 +77,7 @@ export async function unreadMessages(deps: UnreadDeps): Promise<Remainder[]> {
 function countUnread({ store, progress }: UnreadDeps, topic: string, group = NO_GROUP): number {
   const basis = isDlqTopic(topic) ? 'replicated' : 'reported'
   return sumOf(store.queueIds(topic), (queueId) =>
-    store.countIn(topic, queueId, progress.nextOf({ topic, group, queueId }, basis), Infinity),
+    store.queue(topic, queueId).count(progress.nextOf({ topic, group, queueId }, basis), Infinity),
   )
 }
 

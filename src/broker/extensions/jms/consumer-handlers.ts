@@ -180,7 +180,7 @@ async function startsOf(
   const starts: number[] = []
   for (let queueId = 0; queueId < queueCount; queueId++) {
     if (kind === 'durable' && (await inheritance.isUndecided(topic, queueId))) starts.push(0)
-    else if (sinceMs === undefined) starts.push(store.queueBounds(topic, queueId)?.max ?? 0)
+    else if (sinceMs === undefined) starts.push(store.queue(topic, queueId).max)
     else starts.push(await store.queueOffsetByTime(topic, queueId, sinceMs, 'lower'))
   }
   return starts

@@ -309,9 +309,8 @@ export class JmsDispatcher {
   /** The number of messages that no consumer holds. */
   #waiting(queue: GroupQueue): number {
     const { backlogs } = this.#deps.table
-    const { min, max } = this.#bounds(queue)
-    const numbering = this.#deps.store.numberingOf(queue.topic, queue.queueId)
-    return numbering.count(Math.max(min, backlogs.position(queue)), max) + (backlogs.get(queue)?.available.size ?? 0)
+    const stored = this.#bounds(queue)
+    return stored.distance(Math.max(stored.min, backlogs.position(queue))) + (backlogs.get(queue)?.available.size ?? 0)
   }
 
   #competitionOf(consumer: Consumer): Competition {
@@ -458,7 +457,7 @@ export class JmsDispatcher {
     return [...queuesOf(retryTopic(group)), ...own]
   }
 
-  #bounds({ topic, queueId }: GroupQueue): { readonly min: number; readonly max: number } {
-    return this.#deps.store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+  #bounds({ topic, queueId }: GroupQueue) {
+    return this.#deps.store.queue(topic, queueId)
   }
 }

@@ -360,7 +360,7 @@ export class LitePops {
       if (flight.remainingMs <= 0) continue
       if ((popTimeMs ??= flight.popTimeMs) !== flight.popTimeMs) continue
       const { end } = flight
-      const read = await this.#messages(topic, keyOfId(id), row.next, end, end - row.next, RESPONSE_BYTES_MAX)
+      const read = await this.#messages(topic, keyOfId(id), row.next, end, Infinity, RESPONSE_BYTES_MAX)
       const messages = read.messages.filter(({ queueOffset }) => flight.isPending(queueOffset))
       delivered.push({ key: keyOfId(id), messages, failures: row.failures })
     }

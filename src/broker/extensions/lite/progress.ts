@@ -90,12 +90,12 @@ export class LiteProgress {
     const { topic, group } = binding
     const cursor = liteCursors.get(binding)
     return store.queueIds(topic).flatMap((queueId) => {
-      const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+      const queue = store.queue(topic, queueId)
       const from = Math.max(
-        min,
+        queue.min,
         (cursor === undefined ? offsets.get(topic, group, queueId) : cursor.next[queueId]) ?? 0,
       )
-      return from < max ? { queueId, from, count: store.countIn(topic, queueId, from, max) } : []
+      return from < queue.max ? { queueId, from, count: queue.count(from) } : []
     })
   }
 
@@ -110,17 +110,18 @@ export class LiteProgress {
     const stored = this.#storedIn(topic)
     let total = 0
     let keys = 0
-    const add = (key: string, from: number, state = { min: 0, max: 0 }, end = state.max): void => {
-      const next = Math.max(from, state.min)
+    const add = (key: string, from: number, end?: number): void => {
+      const queue = store.queue(liteQueueName(topic, key), 0)
+      const next = Math.max(from, queue.min)
       keys++
-      if (next >= state.max) return
-      total += Math.max(0, end - next)
-      visit?.({ key, next, lag: state.max - next })
+      if (next >= queue.max) return
+      total += queue.distance(next, end)
+      visit?.({ key, next, lag: queue.distance(next) })
     }
     if (isWildcard(groups.get(group))) {
       total = sumOf(this.unscanned(binding), ({ count }) => count)
       for (const { id, next, end } of liteKeys.of(binding)) {
-        add(keyOfId(id), next, store.logical.state(liteQueueName(topic, keyOfId(id))), end)
+        add(keyOfId(id), next, end)
         const turn = spend(2)
         if (turn !== undefined) await turn
       }
@@ -130,7 +131,7 @@ export class LiteProgress {
         const page = store.logical.list({ topic, cursor, limit: PAGE_KEYS })
         for (const state of page.queues) {
           const key = state.name.slice(prefixLength)
-          if (state.name === liteQueueName(topic, key)) add(key, this.settledIn(binding, key), state)
+          if (state.name === liteQueueName(topic, key)) add(key, this.settledIn(binding, key))
         }
         ;({ cursor } = page)
       }
@@ -163,7 +164,7 @@ export class LiteProgress {
    * cannot be told from a skipped one, and both are reported as `passed`.
    */
   stateOf(queue: GroupQueue, { properties, queueOffset: inParent }: StoredMessage): MessageState | undefined {
-    const { liteKeys, liteCursors, offsets, groups, clock } = this.#deps
+    const { liteKeys, liteCursors, offsets, groups, store, clock } = this.#deps
     const { topic, group, queueId } = queue
     if (boundTopicOf(groups.get(group)) !== topic) return undefined
     const prefix = liteQueueName(topic, '')
@@ -182,7 +183,11 @@ export class LiteProgress {
     if (isFirst && failuresOf(row) > 0) return { state: 'retrying', attempt: failuresOf(row) + 1 }
     const passed: MessageState = { state: 'committed', reason: 'passed' }
     const next = isWildcard(groups.get(group)) ? row?.next : liteKeys.offsetOf(queue, key)
-    if (next !== undefined) return queueOffset < next ? passed : { state: 'waiting', ahead: queueOffset - next }
+    if (next !== undefined) {
+      return queueOffset < next
+        ? passed
+        : { state: 'waiting', ahead: store.queue(listing.name, 0).distance(next, queueOffset) }
+    }
     if (!isWildcard(groups.get(group))) return { state: 'waiting', reason: 'noOffset' }
     const scanned = liteCursors.get(queue)?.next[queueId] ?? offsets.get(topic, group, queueId) ?? 0
     return inParent < scanned ? passed : { state: 'waiting' }
@@ -217,9 +222,7 @@ export class LiteProgress {
 
   #storedIn(topic: string): number {
     const { store } = this.#deps
-    return sumOf(store.queueIds(topic), (queueId) =>
-      store.numberingOf(topic, queueId).count(0, store.queueBounds(topic, queueId)?.max ?? 0),
-    )
+    return sumOf(store.queueIds(topic), (queueId) => store.queue(topic, queueId).distance(0))
   }
 
   async #run(): Promise<void> {
@@ -246,7 +249,7 @@ export class LiteProgress {
     const { topic, group } = binding
     const cursor = liteCursors.get(binding)
     const wildcard = isWildcard(groups.get(group))
-    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    const { min, max } = store.queue(topic, queueId)
     const from = offsets.get(topic, group, queueId) ?? 0
     const end = wildcard ? (cursor?.next[queueId] ?? 0) : max
     const isUnconsumed = (record: Buffer): boolean => this.#isUnconsumed(binding, record)

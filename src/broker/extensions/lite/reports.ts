@@ -180,7 +180,7 @@ function lagReports({ liteKeys, liteProgress, groups, store }: LiteReportsDeps) 
       min,
       known ?? (wildcard ? await firstUnscanned(binding, state) : liteKeys.offsetOf(binding, key)) ?? 0,
     )
-    const row = await lagOf(binding, { key, next, lag: Math.max(0, max - next) })
+    const row = await lagOf(binding, { key, next, lag: store.queue(name, 0).distance(next) })
     return {
       lag: row.lag,
       earliestUnconsumedMs: row.earliestUnconsumedMs,

@@ -53,7 +53,7 @@ export function keyIn(
 }
 
 export function hasUnscanned({ store }: ScanDeps, topic: string, cursor: readonly number[]): boolean {
-  return store.queueIds(topic).some((queueId) => (store.queueBounds(topic, queueId)?.max ?? 0) > (cursor[queueId] ?? 0))
+  return store.queueIds(topic).some((queueId) => store.queue(topic, queueId).max > (cursor[queueId] ?? 0))
 }
 
 /** Scans a bounded number of messages after `cursor`. `to` is the new cursor. */
@@ -63,7 +63,7 @@ export async function scan(deps: ScanDeps, topic: string, cursor: readonly numbe
   // The ends of all queues are read in the same turn. Every message that precedes one of these ends in the log is
   // therefore within the ends too, and the scan cannot miss an earlier message of a key in another queue.
   const queues = store.queueIds(topic).flatMap((queueId) => {
-    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    const { min, max } = store.queue(topic, queueId)
     while (to.length <= queueId) to.push(0)
     const next = Math.max(to[queueId] ?? 0, min)
     to[queueId] = next

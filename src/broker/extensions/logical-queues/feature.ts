@@ -104,7 +104,7 @@ async function unreadMessages({ store, offsets, clock }: LogicalQueueDeps): Prom
         (low, group) => Math.min(low, offsets.get(name, group, 0) ?? 0),
         groups.length > 0 ? max : 0,
       )
-      counts.set(topic, (counts.get(topic) ?? 0) + store.countIn(name, 0, slowest, max))
+      counts.set(topic, (counts.get(topic) ?? 0) + store.queue(name, 0).count(slowest, max))
     }
     if (page.queues.length > 0) await spend(page.queues.length)
     cursor = page.cursor

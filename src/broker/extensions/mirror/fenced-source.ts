@@ -321,7 +321,7 @@ export class FencedSource {
   async *#queue({ topic, queueId }: Queue, skip: (at: number) => number): AsyncGenerator<StoredMessage> {
     const { store, clock } = this.#deps
     for (let at = 0; ;) {
-      const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+      const { min, max } = store.queue(topic, queueId)
       at = skip(Math.max(at, min))
       if (at >= max) return
       const { slices, nextQueueOffset } = await store.pull({ topic, queueId, queueOffset: at, ...READ })

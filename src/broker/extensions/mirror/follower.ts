@@ -97,7 +97,7 @@ export class QueueFollower {
   }
 
   get bounds(): SourceBounds {
-    return this.#deps.store.queueBounds(this.queue.topic, this.queue.queueId) ?? { min: 0, max: 0 }
+    return this.#deps.store.queue(this.queue.topic, this.queue.queueId)
   }
 
   get stop(): Stop | undefined {
@@ -176,7 +176,7 @@ export class QueueFollower {
       if (this.stop === undefined) return 0
       await this.#session.reads.run(() => this.#fetch(1))
       const repair = this.#repair
-      const messages = this.#deps.store.countIn(this.queue.topic, this.queue.queueId, 0, Infinity)
+      const messages = this.#deps.store.queue(this.queue.topic, this.queue.queueId).count()
       if (!isDryRun) {
         if (repair !== undefined) await this.#restart(repair.resumeAt, repair.isOtherQueue)
         this.#history.update(this.queue, { stop: undefined, gapsBefore: this.sourceEnd })
@@ -286,7 +286,7 @@ export class QueueFollower {
     const isUnknown = last === undefined && min === end && end > 0
     const readsLast = isUnknown || last?.queueOffset === end - 1
     let page = await source.read(queue, readsLast ? end - 1 : end, maxCount)
-    const isConsecutive = page.messages.length === page.next - (readsLast ? end - 1 : end)
+    const isConsecutive = (readsLast ? end - 1 : end) + page.messages.length === page.next
     const hasNext = page.next > end || (page.next === end && page.max === end)
     // The gap at the end of a queue is not final.
     const isAtGap = this.#numbering.afterGap(end) > end

@@ -227,8 +227,7 @@ function sourceHandlers(deps: MirrorHandlerDeps, nonce: () => string) {
     },
     async getQueueGaps({ topic, queueId }) {
       await leadership.readBarrier()
-      const numbering = deps.store.numberingOf(topic, queueId)
-      const end = deps.store.queueBounds(topic, queueId)?.max ?? 0
+      const { numbering, max: end } = deps.store.queue(topic, queueId)
       // The next message of a copy gets its offset from the source.
       const next = closedTopics.get(topic)?.kind === 'mirror' ? end : deps.recoveries.nextOffset(topic, end)
       return (next > end ? numbering.withGap([numbering.ordinalOf(end), next]) : numbering).gapEnds

@@ -396,7 +396,7 @@ export class Promoter {
     }
     // The messages that an interrupted attempt has staged are delivered here, so only some of the counted ones stay
     // behind.
-    const isPartial = (this.#deps.store.queueBounds(stagingQueue(mirror).topic, 0)?.max ?? 0) > 0
+    const isPartial = this.#deps.store.queue(stagingQueue(mirror).topic, 0).max > 0
     const time = new Date(counted.atMs).toISOString()
     return `${isPartial ? 'some' : 'these'} pending messages stay in the source, as counted at ${time}: ${carriedText(counted)}`
   }
@@ -452,7 +452,7 @@ export class Promoter {
     for (const chunk of chunksOf(rows, RESETS_PER_COMMAND)) {
       const clamped = chunk.map(({ topic, group }) => {
         const own = Array.from(offsets.ofTopic(topic, group), ([queueId, offset]) => {
-          return [queueId, Math.min(offset, store.queueBounds(topic, queueId)?.max ?? 0)] as const
+          return [queueId, Math.min(offset, store.queue(topic, queueId).max)] as const
         })
         return { topic, group, offsets: new Map(own.length === 0 && isRetryTopic(topic) ? [[0, 0]] : own) }
       })

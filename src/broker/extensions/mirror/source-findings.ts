@@ -106,7 +106,7 @@ function removedHere({ store }: SourceFindingsDeps, source: MirrorSource, offset
     const [topic] = keyParts(key)
     for (const [queueId, committed] of queues) {
       const name = `${topic}@${queueId}`
-      const min = store.queueBounds(topic, queueId)?.min ?? 0
+      const min = store.queue(topic, queueId).min
       if (committed >= 0 && committed < (behind.get(name)?.committed ?? min)) {
         behind.set(name, { topic, queueId, committed, min })
       }

@@ -137,7 +137,7 @@ export class Stager {
   async countPopped(): Promise<void> {
     const { store, clock } = this.#deps
     for (const { topic, queueId, queueOffsets } of this.#popped.splice(0)) {
-      const min = store.queueBounds(topic, queueId)?.min ?? 0
+      const min = store.queue(topic, queueId).min
       const absent: number[] = []
       for (const queueOffset of queueOffsets) {
         if (queueOffset < min || (await isGap(store, { topic, queueId }, queueOffset))) absent.push(queueOffset)
@@ -203,7 +203,7 @@ async function isGap(store: Foundation['store'], queue: Queue, queueOffset: numb
  */
 export async function* stagedHolds(deps: Foundation, mirror: Mirror): AsyncGenerator<Hold> {
   const queue = stagingQueue(mirror)
-  const end = deps.store.queueBounds(queue.topic, queue.queueId)?.max ?? 0
+  const end = deps.store.queue(queue.topic, queue.queueId).max
   for await (const { records } of pagesOf(deps, queue, 0, end)) {
     for (const { body } of records.filter(({ flag }) => flag === Staged.queueRows)) {
       const { topic, queueId, rows } = parsed(QueueRows, body)
@@ -236,7 +236,7 @@ export async function unstage(deps: Foundation, session: MirrorSession): Promise
   }
   // An earlier attempt may have timed out, and its entry must not be repeated.
   await session.propose(mirrorCommands.barrier())
-  const end = store.queueBounds(queue.topic, queue.queueId)?.max ?? 0
+  const end = store.queue(queue.topic, queue.queueId).max
   for await (const page of pagesOf(deps, queue, session.mirror.staged, end)) {
     const records: StoredMessage[] = []
     for (const record of page.records) {
@@ -259,7 +259,7 @@ export async function unstage(deps: Foundation, session: MirrorSession): Promise
  * first ones while the promotion was being cancelled, after which only a forced promotion can get here.
  */
 async function* pagesOf({ store }: Foundation, queue: Queue, from: number, to: number) {
-  for (let at = Math.max(from, store.queueBounds(queue.topic, queue.queueId)?.min ?? 0); at < to;) {
+  for (let at = Math.max(from, store.queue(queue.topic, queue.queueId).min); at < to;) {
     const limits = { maxCount: Math.min(PAGE.maxCount, to - at), maxBytes: PAGE.maxBytes }
     const { slices, nextQueueOffset: next } = await store.pull({ ...queue, queueOffset: at, ...limits })
     if (next <= at) throw busy(`staged message ${at} cannot be read from queue ${queue.queueId} of ${queue.topic}`)

@@ -246,7 +246,7 @@ export class StockHandover implements Handover {
       const page = await source.read(
         TIMERS,
         queueOffset,
-        (queueOffsets[at + 1] ?? Infinity) - queueOffset > 32 ? 1 : undefined,
+        (queueOffsets[at + 1] ?? Infinity) > queueOffset + 32 ? 1 : undefined,
       )
       if (page.next <= queueOffset || page.min > queueOffset) throw unreadable(TIMERS, queueOffset)
       ;({ next } = page)

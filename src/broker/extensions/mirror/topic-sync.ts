@@ -58,7 +58,7 @@ export function obstacleTo(
   if (closure?.kind === 'mirror') {
     return closure.id === id ? undefined : problem('conflict', `belongs to mirror ${closure.name}; select it only once`)
   }
-  const hasMessages = store.queueIds(topic).some((queueId) => (store.queueBounds(topic, queueId)?.max ?? 0) > 0)
+  const hasMessages = store.queueIds(topic).some((queueId) => store.queue(topic, queueId).max > 0)
   if (adopts || closure !== undefined || !hasMessages) return undefined
   return problem('conflict', 'already has messages here; delete it, or make it read-only and continue it with --adopt')
 }
@@ -140,7 +140,7 @@ export class TopicSync {
     const reason = 'the source has deleted the topic, so it has a different queue of this name'
     for (const queueId of store.queueIds(topic)) {
       const queue = { topic, queueId }
-      if (this.#history.get(queue)?.stop?.kind !== 'recreated' && (store.queueBounds(topic, queueId)?.max ?? 0) > 0) {
+      if (this.#history.get(queue)?.stop?.kind !== 'recreated' && store.queue(topic, queueId).max > 0) {
         this.#history.update(queue, { stop: stopOf(this.#session.mirror.name, queue, 'recreated', reason) })
       }
     }

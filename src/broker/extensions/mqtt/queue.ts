@@ -99,7 +99,8 @@ export class MqttQueue {
   async readMatching(queueOffset: number, filters: readonly string[], maxCount = READ_COUNT): Promise<Page> {
     const { store, corruptMessages, clock } = this.#deps
     if (filters.length === 0) return { slices: [], nextQueueOffset: Math.max(queueOffset, this.end) }
-    if (this.end - queueOffset <= SEARCH_RECORDS * filters.length) return this.read(queueOffset, maxCount)
+    const unread = store.queue(MQTT_TOPIC, 0).distance(queueOffset)
+    if (unread <= SEARCH_RECORDS * filters.length) return this.read(queueOffset, maxCount)
     const spend = workMeter(clock)
     const lists: (readonly string[])[] = []
     for (const filter of filters) {

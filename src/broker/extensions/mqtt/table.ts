@@ -524,7 +524,7 @@ export class MqttTable implements ReplicatedTable, Movable {
     const key = shareKey(session, filter)
     const share = this.shares.get(key)
     const shard = this.#shardOf(queueOffset)
-    if (share === undefined || queueOffset - shardStart(shard) >= cursorIn(share, shard)) return
+    if (share === undefined || queueOffset >= shardStart(shard) + cursorIn(share, shard)) return
     share.returned.push([queueOffset, bytes])
     this.shares.touch(key)
   }

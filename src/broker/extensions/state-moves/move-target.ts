@@ -89,7 +89,7 @@ async function startReceiving(deps: MoveTargetDeps, { name, epoch }: Move): Prom
     throw busy(`${brokerName} does not have the current cluster-wide metadata`)
   }
   if (own !== undefined && own.state !== 'vacant') throw busy(`${brokerName} has not discarded an earlier copy yet`)
-  const used = placements.topicsOf(name).find((topic) => (deps.store.queueBounds(topic, 0)?.max ?? 0) > 0)
+  const used = placements.topicsOf(name).find((topic) => deps.store.queue(topic, 0).max > 0)
   if (used !== undefined) throw inTheWay(deps, used)
   const [leftover] = holdings.movable(name).leftovers?.keys() ?? []
   if (leftover === undefined) return change(deps, name, 'receiving', epoch)

@@ -78,14 +78,14 @@ export class StateCopy {
     const { otherGroups, queueCopier, store, owners } = this.#deps
     const { topicName: topic } = config
     const queue = { topic, queueId: 0 }
-    const bounds = () => store.queueBounds(topic, 0) ?? { min: 0, max: 0 }
+    const bounds = () => store.queue(topic, 0)
     const base = this.#deps.recoveries.baseToHandOver(queue)
     const request = { ...this.#move, config, owner: owners.ownerOf('topics', topic), base }
     const prepare = (restartAt?: number) =>
       otherGroups.call(this.#target, stateMoveOperations.preparePlacedTopic, { ...request, restartAt })
     let position = await prepare()
     if (!(await queueCopier.continues(queue, position))) position = await prepare(bounds().min)
-    for (let { end } = position; bounds().max - end > leftMax;) {
+    for (let { end } = position; bounds().distance(end) > leftMax;) {
       const page = await queueCopier.read(queue, end)
       const isStored =
         page !== undefined &&

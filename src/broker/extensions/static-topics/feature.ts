@@ -129,8 +129,8 @@ function statusHandlers(deps: StatusDeps): Pick<StaticTopicHandlers, Reports> {
           return {
             topic,
             queueId: Number(queue),
-            copied: move && deps.store.countIn(topic, Number(queue), 0, move.position),
-            total: deps.store.countIn(topic, Number(queue), 0, Infinity),
+            copied: move && deps.store.queue(topic, Number(queue)).count(0, move.position),
+            total: deps.store.queue(topic, Number(queue)).count(),
             problem,
           }
         })

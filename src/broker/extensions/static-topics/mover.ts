@@ -110,7 +110,11 @@ export class QueueMove {
   }
 
   get #end(): number {
-    return this.#deps.store.queueBounds(this.#move.topic, this.#move.queueId)?.max ?? 0
+    return this.#deps.store.queue(this.#move.topic, this.#move.queueId).max
+  }
+
+  get #uncopied(): number {
+    return this.#deps.store.queue(this.#move.topic, this.#move.queueId).distance(this.position)
   }
 
   get #isWanted(): boolean {
@@ -123,7 +127,7 @@ export class QueueMove {
     const { queueCopier, store } = this.#deps
     let { isActive, position } = await this.#call(operations.openQueueCopy, this.#move)
     if (!isActive && (position === undefined || !(await queueCopier.continues(this.#move, position)))) {
-      const start = store.queueBounds(this.#move.topic, this.#move.queueId)?.min ?? 0
+      const start = store.queue(this.#move.topic, this.#move.queueId).min
       const outlivesLog = start < store.localMin(this.#move.topic, this.#move.queueId)
       ;({ isActive, position } = await this.#call(operations.openQueueCopy, { start, outlivesLog, ...this.#move }))
     }
@@ -132,10 +136,10 @@ export class QueueMove {
   }
 
   async #catchUp(): Promise<void> {
-    while (this.#isWanted && this.#end - this.position > TAIL_MESSAGES) {
+    while (this.#isWanted && this.#uncopied > TAIL_MESSAGES) {
       const end = this.#end
       await this.#copyPage()
-      if (this.position >= end && this.#end - this.position <= 16 * TAIL_MESSAGES) return
+      if (this.position >= end && this.#uncopied <= 16 * TAIL_MESSAGES) return
     }
   }
 

@@ -223,7 +223,7 @@ export class Reconciler {
     }
     if (defined.isDeleted) return undefined
     if (adoption?.version !== defined.version) {
-      const hasMessages = (queueId: number): boolean => (store.queueBounds(topic, queueId)?.max ?? 0) > 0
+      const hasMessages = (queueId: number): boolean => store.queue(topic, queueId).max > 0
       if (
         adoption === undefined &&
         defined.convertedIn !== identity.brokerName &&
@@ -322,7 +322,7 @@ export class Reconciler {
    */
   #abandon(queue: Queue, { id, generation, home }: StaticQueue, holding: Holding | undefined): Promise<void> {
     const { queueCopier, store } = this.#deps
-    const end = store.queueBounds(queue.topic, queue.queueId)?.max ?? 0
+    const end = store.queue(queue.topic, queue.queueId).max
     return queueCopier.exclusively(queue, () =>
       this.#restart(queue, holding, end, { id, state: 'gone', generation, peer: home }),
     )

@@ -74,7 +74,7 @@ function createTier(deps: TierDeps) {
   }
   deps.backups.findExternal = async () => {
     const counts = await collectPaced(deps.clock, queues(), ({ topic, queueId }) =>
-      Math.max(0, store.localMin(topic, queueId) - (store.queueBounds(topic, queueId)?.min ?? Infinity)),
+      store.queue(topic, queueId).count(0, store.localMin(topic, queueId)),
     )
     const externalMessages = sum(counts)
     if (externalMessages === 0) return { externalMessages }
@@ -122,7 +122,7 @@ export const tierFeature = defineFeature({
 
   *remains({ tieredTopics, store, identity }) {
     for (const [topic] of tieredTopics.all()) {
-      const counts = store.queueIds(topic).map((queueId) => store.countIn(topic, queueId, 0, Infinity))
+      const counts = store.queueIds(topic).map((queueId) => store.queue(topic, queueId).count())
       yield {
         kind: 'messages of tiered topics',
         name: topic,

@@ -74,7 +74,7 @@ export class Pruner {
       const topic = names.get(topicId) ?? ''
       const row = tieredTopics.get(topic)
       const isCurrent = row?.id === topicId && seriesOf(row, queueId).generation === generation
-      return isCurrent ? (store.queueBounds(topic, queueId)?.min ?? 0) : Infinity
+      return isCurrent ? store.queue(topic, queueId).min : Infinity
     }
     const sizes = new Map<number, [topic: string, id: number, messages: number, bytes: number]>()
     let rewrites = 0
@@ -88,7 +88,7 @@ export class Pruner {
       if (live.length === 0) return undefined
       for (const { topicId, queueId, first, end, bytes } of isRoot ? live : []) {
         const [topic, id, messages, total] = sizes.get(topicId) ?? [names.get(topicId) ?? '', topicId, 0, 0]
-        sizes.set(topicId, [topic, id, messages + store.numberingOf(topic, queueId).count(first, end), total + bytes])
+        sizes.set(topicId, [topic, id, messages + store.queue(topic, queueId).distance(first, end), total + bytes])
       }
       if (ref.level === 0) {
         if (!this.#isWorthRewriting(ref, entries, live, names)) return ref

@@ -234,7 +234,7 @@ export class TierReader implements OlderMessages {
   bytes({ topic, queueId, from, end }: QueueRange): number {
     const { tieredTopics, store } = this.#deps
     const { messages = 0, bytes = 0 } = tieredTopics.get(topic) ?? {}
-    return Math.round((store.numberingOf(topic, queueId).count(from, end) * bytes) / Math.max(1, messages))
+    return Math.round((store.queue(topic, queueId).distance(from, end) * bytes) / Math.max(1, messages))
   }
 
   async byKey(query: KeyQuery, accept: (record: Buffer) => boolean): Promise<readonly Buffer[]> {

@@ -46,7 +46,7 @@ export class Contents implements Lifecycle {
 
   /** The number of messages that `spans` have or had. */
   messagesIn(topic: string, spans: readonly Span[]): number {
-    return sumOf(spans, (span) => span.max - span.min - this.#deps.store.gapsIn(topic, span.queueId, span))
+    return sumOf(spans, ({ queueId, min, max }) => this.#deps.store.queue(topic, queueId).countWithHidden(min, max))
   }
 
   /** The stored size of `spans`, and how much of it a store other than the log has. */

@@ -163,7 +163,7 @@ export class Gates implements Lifecycle, RoomGuard {
 
   #noteEnd({ ends, arrived }: Gate, topic: string, queueId: number): void {
     const { store } = this.#deps
-    const messages = store.numberingOf(topic, queueId).count(0, store.nextQueueOffset(topic, queueId))
+    const messages = store.queue(topic, queueId).distance(0, store.nextQueueOffset(topic, queueId))
     const end = { messages, bytes: store.appendedBytes(topic, queueId) }
     add(arrived, ends.get(queueId) ?? nothing(), -1)
     add(arrived, end, 1)

@@ -116,7 +116,7 @@ export function topicLimitHandlers(deps: TopicLimitHandlersDeps): Handlers<typeo
     if (queueId !== undefined && !deps.isQueueClosed(topic, queueId)) {
       const queues = queuesOf(config)
       if (queueId >= queues) throw invalid(`topic ${topic} has ${queues} queues, so it has no queue ${queueId}`)
-      const { max = 0 } = store.queueBounds(topic, queueId) ?? {}
+      const { max } = store.queue(topic, queueId)
       if ((queueOffset ?? 0) > max) {
         throw invalid(`queue ${queueId} of topic ${topic} ends at offset ${max}, before ${queueOffset}`)
       }

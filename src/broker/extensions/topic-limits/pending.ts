@@ -113,7 +113,7 @@ class Tally {
       // migrated delay level may start far above 0.
       const head = this.#heads.get(level) ?? 0
       const messages = this.#messages.get(delayQueueId(level))
-      const keys = next - head > (messages?.size ?? 0) ? (messages?.keys() ?? []) : range(head, next)
+      const keys = next > head + (messages?.size ?? 0) ? (messages?.keys() ?? []) : range(head, next)
       for (const key of keys) if (key < next) this.#end(delayQueueId(level), key)
       this.#heads.set(level, next)
       this.isOverstated ||= this.#hasOverflowed

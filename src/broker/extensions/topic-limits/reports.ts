@@ -143,7 +143,7 @@ export class Reports {
   async #startsBefore(topic: string, { spans }: Backlog, offset: number): Promise<boolean> {
     const { store, clock } = this.#deps
     for (const { queueId, min } of offset > 0 ? spans : []) {
-      const first = store.afterGap(topic, queueId, min)
+      const first = store.queue(topic, queueId).afterGap(min)
       if ((await store.queueOffsetAt(topic, queueId, offset, { min: first, max: first + 1 })) > first) return true
       await pace(clock, READ_UNITS)
     }

@@ -64,8 +64,8 @@ export class CorruptMessages {
   async lostRunLength(position: QueuePosition): Promise<number> {
     const { store } = this.#deps
     const { topic, queueId, queueOffset } = position
-    const end = Math.min(queueOffset + RUN_MAX, store.queueBounds(topic, queueId)?.max ?? 0)
-    const limit = store.numberingOf(topic, queueId).count(queueOffset, end)
+    const end = Math.min(queueOffset + RUN_MAX, store.queue(topic, queueId).max)
+    const limit = store.queue(topic, queueId).distance(queueOffset, end)
     let count = 1
     while (count < limit && (await this.#isLost({ ...position, queueOffset: queueOffset + count }))) count++
     return count
@@ -77,12 +77,12 @@ export class CorruptMessages {
    */
   async skipLost({ topic, queueId, queueOffset: from }: PullRequest, error: unknown): Promise<PullResult> {
     if (!this.isUnrecoverable(error)) throw error
-    const queueOffset = this.#deps.store.afterGap(topic, queueId, from)
+    const queueOffset = this.#deps.store.queue(topic, queueId).afterGap(from)
     const messages = await this.lostRunLength({ topic, queueId, queueOffset })
     const key = `${topic}@${queueId}@${queueOffset}`
     if (!this.#logged.has(key)) this.recordSkipped(topic, { queueId, queueOffset }, messages)
     this.#logged.set(key, true)
-    const { min, max } = this.#deps.store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    const { min, max } = this.#deps.store.queue(topic, queueId)
     return emptyResult('removing', queueOffset + messages, min, max)
   }
 

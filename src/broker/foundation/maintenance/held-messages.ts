@@ -111,7 +111,7 @@ export class HeldMessages {
     let oldest: OldestHold | undefined
     for (const held of queues) {
       const { topic, queueId } = held
-      const from = store.afterGap(topic, queueId, held.nextCandidate(this.#uncarriedFrom(held)))
+      const from = store.queue(topic, queueId).afterGap(held.nextCandidate(this.#uncarriedFrom(held)))
       let offset = this.#pagesOf(held).reduce((lowest, page) => Math.min(lowest, page.offset), Infinity)
       if (from < this.#boundsOf(held).max) {
         const [unit] = await store.units(topic, queueId, { from, count: 1 })
@@ -273,6 +273,6 @@ export class HeldMessages {
   }
 
   #boundsOf({ topic, queueId }: Queue): { readonly min: number; readonly max: number } {
-    return this.#deps.store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    return this.#deps.store.queue(topic, queueId)
   }
 }

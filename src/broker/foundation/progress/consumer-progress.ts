@@ -208,7 +208,7 @@ export class ConsumerProgress {
   spans(topic: string): Span[] {
     const { store, isQueueClosed } = this.#deps
     return (isLmq(topic) ? [0] : store.queueIds(topic)).flatMap((queueId) => {
-      const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+      const { min, max } = store.queue(topic, queueId)
       return min === max || isQueueClosed(topic, queueId) ? [] : { queueId, min, max }
     })
   }
@@ -322,7 +322,7 @@ export class ConsumerProgress {
       const held = this.#unacknowledged(queue, min, next)
       const unread =
         filter === undefined || next === max
-          ? { messages: store.countIn(topic, queueId, next, max), first: next }
+          ? { messages: store.queue(topic, queueId).count(next, max), first: next }
           : await matches.count(filter, { queueId, min: next, max })
       const messages = held.messages + unread.messages
       if (messages > 0) left.push({ queueId, min: Math.min(held.first, unread.first), max, messages })

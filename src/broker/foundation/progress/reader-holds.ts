@@ -175,7 +175,7 @@ export class ReaderHolds {
     const queues = (isLightQueue(topic) ? [0] : store.queueIds(topic)).map((queueId) => {
       const queue = { topic, group, queueId }
       const next = progress.nextOf(queue, 'replicated')
-      const { min = 0, max = 0 } = store.queueBounds(topic, queueId) ?? {}
+      const { min, max } = store.queue(topic, queueId)
       return { next, isBehind: Math.max(min, next) < max || progress.hasUnacknowledged(queue) }
     })
     if (!queues.some(({ isBehind }) => isBehind)) return undefined

@@ -51,16 +51,16 @@ export class SubscriptionMatches implements Lifecycle {
     const { store, clock } = this.#deps
     const { topic } = subscription.data
     const spend = workMeter(clock)
-    const afterGap = (queueOffset: number): number => Math.min(max, store.afterGap(topic, queueId, queueOffset))
+    const afterGap = (queueOffset: number): number => Math.min(max, store.queue(topic, queueId).afterGap(queueOffset))
     // Messages that have left the log are not fetched for a count.
     let from = afterGap(store.olderPart(topic, queueId, min).end)
-    let messages = store.countIn(topic, queueId, min, from)
+    let messages = store.queue(topic, queueId).count(min, from)
     let first = messages > 0 ? min : max
     for (let blocks = 0; from < max && blocks < SPAN_BLOCKS_MAX; blocks++) {
       const start = from - (from % BLOCK_MESSAGES)
       // A gap ends at a multiple of `GAP_STEP`, so any gap in this range is at its end.
-      const range = { min: from, max: Math.min(max, start + BLOCK_MESSAGES, from - (from % GAP_STEP) + GAP_STEP) }
-      const end = range.max - store.gapsIn(topic, queueId, range)
+      const limit = Math.min(max, start + BLOCK_MESSAGES, from - (from % GAP_STEP) + GAP_STEP)
+      const end = from + store.queue(topic, queueId).countWithHidden(from, limit)
       const verdicts = this.#blockOf(subscription, queueId, start).subarray(from - start, end - start)
       const known = verdicts.indexOf(UNKNOWN)
       const cost = known < 0 ? 0 : await this.#examine(subscription, queueId, from + known, verdicts.subarray(known))
@@ -72,7 +72,7 @@ export class SubscriptionMatches implements Lifecycle {
       await spend(2 + cost / 10)
       if (known >= 0 && cost === 0) break
     }
-    return { messages: messages + store.countIn(topic, queueId, from, max), first: Math.min(first, from) }
+    return { messages: messages + store.queue(topic, queueId).count(from, max), first: Math.min(first, from) }
   }
 
   applied(command: Command): void {
@@ -125,6 +125,7 @@ export class SubscriptionMatches implements Lifecycle {
         return cost
       }
       const accept = (record: Buffer): boolean => {
+        // oxlint-disable-next-line raftmq/no-offset-difference -- `count` ends each range of verdicts at a gap
         verdicts[recordQueueOffset(record, 0) - from] = filter.accepts(record) ? MATCHED : REJECTED
         return false
       }

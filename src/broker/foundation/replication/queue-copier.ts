@@ -145,7 +145,7 @@ export class QueueCopier {
   async continues(queue: Queue, { min, end, last }: CopyPosition): Promise<boolean> {
     const own = await this.#fingerprint(queue, end - 1)
     const bounds = this.#boundsOf(queue)
-    const hasLostMessages = this.#deps.store.afterGap(queue.topic, queue.queueId, end - 1) >= end
+    const hasLostMessages = this.#deps.store.queue(queue.topic, queue.queueId).afterGap(end - 1) >= end
     if (end < bounds.min || end > bounds.max) return false
     if (min < end && (hasLostMessages || end < this.markersFrom(queue))) return false
     return own === undefined || (min < end && last === own)
@@ -260,7 +260,7 @@ export class QueueCopier {
   }
 
   #boundsOf({ topic, queueId }: Queue): { readonly min: number; readonly max: number } {
-    return this.#deps.store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    return this.#deps.store.queue(topic, queueId)
   }
 
   async #fingerprint({ topic, queueId }: Queue, queueOffset: number): Promise<string | undefined> {

@@ -29,14 +29,12 @@ export function queueCountOf({ topics }: Foundation, names: readonly string[]): 
 }
 
 export const messagesIn = (store: MessageStore, topic: string, spans: readonly Span[]): number =>
-  sumOf(spans, ({ queueId, min, max }) => store.countIn(topic, queueId, min, max))
+  sumOf(spans, ({ queueId, min, max }) => store.queue(topic, queueId).count(min, max))
 
 /** Grows by one with each message in the topic's queues. It is comparable only with other readings of this node. */
 export function storedIn({ store, isQueueClosed }: Pick<Foundation, 'store' | 'isQueueClosed'>, topic: string): number {
   const queueIds = isLightQueue(topic) ? [0] : store.queueIds(topic)
-  return sumOf(queueIds, (id) =>
-    isQueueClosed(topic, id) ? 0 : store.numberingOf(topic, id).count(0, store.queueBounds(topic, id)?.max ?? 0),
-  )
+  return sumOf(queueIds, (id) => (isQueueClosed(topic, id) ? 0 : store.queue(topic, id).distance(0)))
 }
 
 /** The result of `getConsumerLags`. */

@@ -98,7 +98,7 @@ async function progressOf(
         : (deps.commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId) ?? 0)
       // An unordered pop commits at once. As in RocketMQ, its messages count as consumed only once acknowledged.
       const consumerOffset = Math.min(committed, progress.firstUnacknowledged({ topic, group, queueId }))
-      const last = store.offsetAfter(topic, queueId, consumerOffset, -1)
+      const last = store.queue(topic, queueId).advance(consumerOffset, -1)
       const lastMs = last >= 0 ? await store.timeOfQueueOffset(topic, queueId, last, true) : undefined
       offsetTable.push([
         { brokerName: identity.brokerName, queueId, topic },
@@ -122,10 +122,10 @@ function offsetsAhead(deps: GroupProgressDeps, { topic, group, queueId }: GroupQ
   // end.
   const end = store.queueBounds(topic, queueId)?.max ?? (isLightQueue(topic) ? from : 0)
   const pulled = Math.max(committed, deps.pullOffsets.get(topic, group, queueId) ?? 0)
-  if (pulled <= end && store.offsetAfter(topic, queueId, from, end - from) === end) {
+  if (pulled <= end && store.queue(topic, queueId).advance(from, end - from) === end) {
     return { brokerOffset: end, pullOffset: pulled, endOffset: undefined }
   }
-  const withoutGaps = (to: number): number => from + store.countIn(topic, queueId, from, to)
+  const withoutGaps = (to: number): number => from + store.queue(topic, queueId).count(from, to)
   return { brokerOffset: withoutGaps(end), pullOffset: withoutGaps(pulled), endOffset: end }
 }
 

@@ -121,7 +121,7 @@ export function offsetResetHandlers(deps: OffsetAdminDeps) {
       throw brokerError('BROKER_REJECTED', `${topic} has no readable queue ${queueId}`)
     }
     if (queueOffset === -1) return new Map([[queueId, await offsetAtTime(request, queueId)]])
-    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    const { min, max } = store.queue(topic, queueId)
     if (queueOffset < min || queueOffset > max + 1) {
       throw brokerError('BROKER_REJECTED', `Target offset ${queueOffset} not in consume queue range [${min}-${max}]`)
     }
@@ -131,10 +131,10 @@ export function offsetResetHandlers(deps: OffsetAdminDeps) {
   async function offsetAtTime({ topic, group, timestampMs, force, ticket }: Reset, queueId: number): Promise<number> {
     let target =
       timestampMs < 0
-        ? (store.queueBounds(topic, queueId)?.max ?? 0)
+        ? store.queue(topic, queueId).max
         : await store.queueOffsetByTime(topic, queueId, timestampMs, 'lower')
     // What was stored after the ticket may have been sent after the caller gave up.
-    const min = store.queueBounds(topic, queueId)?.min ?? 0
+    const min = store.queue(topic, queueId).min
     if (ticket !== undefined) target = await store.queueOffsetAt(topic, queueId, ticket.logEnd, { min, max: target })
     if (options.useServerSideResetOffset) return target
     const consumed = deps.commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
@@ -175,7 +175,7 @@ export function offsetReportHandlers(deps: OffsetAdminDeps) {
         await spend(1 + offsets.ofTopic(topic, group).size / 4)
         if (excluded.has(group)) continue
         for (const [queueId, queueOffset] of offsets.ofTopic(topic, group)) {
-          if (queueOffset < (store.queueBounds(topic, queueId)?.min ?? 0)) continue
+          if (queueOffset < store.queue(topic, queueId).min) continue
           lowest.set(queueId, Math.min(queueOffset, lowest.get(queueId) ?? queueOffset))
         }
       }
@@ -189,14 +189,14 @@ export function offsetReportHandlers(deps: OffsetAdminDeps) {
   async function timeSpan(topic: string, group: string, queueId: number) {
     const timeOf = async (queueOffset: number): Promise<number> =>
       (await store.timeOfQueueOffset(topic, queueId, queueOffset, true)) ?? -1
-    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    const { min, max } = store.queue(topic, queueId)
     const consumed = offsets.get(topic, group, queueId) ?? -1
     const minTimeStamp = await timeOf(min)
     return {
       messageQueue: { brokerName: identity.brokerName, queueId, topic },
       minTimeStamp,
       maxTimeStamp: await timeOf(max - 1),
-      consumeTimeStamp: consumed > 0 ? await timeOf(store.offsetAfter(topic, queueId, consumed, -1)) : minTimeStamp,
+      consumeTimeStamp: consumed > 0 ? await timeOf(store.queue(topic, queueId).advance(consumed, -1)) : minTimeStamp,
       delayTime: consumed < max ? deps.clock.nowMs() - (await timeOf(consumed)) : 0,
     }
   }

@@ -156,7 +156,7 @@ function scheduledSources({ store, timerIndex, delayLevels, delayOffsets }: Pend
 function transactionSource({ store, halfMessages }: PendingMessagesDeps): Source {
   return {
     async offsets(count, after) {
-      const end = store.queueBounds(SystemTopic.transactionHalf, 0)?.max ?? 0
+      const end = store.queue(SystemTopic.transactionHalf, 0).max
       const start = after && (await store.queueOffsetByTime(SystemTopic.transactionHalf, 0, after[0], 'lower'))
       const offsets: number[] = []
       let from = halfMessages.next(start ?? 0, end)

@@ -159,10 +159,10 @@ export function topicReportHandlers(deps: Foundation) {
       const rangeOf = new Map(ranges.map((range) => [range.queueId, range]))
       const offsetTable = []
       for (let queueId = 0; queueId < Math.max(config.writeQueueNums, config.readQueueNums); queueId++) {
-        const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+        const { min, max } = store.queue(topic, queueId)
         const { from, to } = rangeOf.get(queueId) ?? { from: min, to: max }
-        const count = store.countIn(topic, queueId, from, to)
-        const messages = count === to - from ? undefined : count
+        const count = store.queue(topic, queueId).count(from, to)
+        const messages = from + count === to ? undefined : count
         const lastMs = max === 0 ? 0 : await store.timeOfQueueOffset(topic, queueId, max - 1, true)
         offsetTable.push([
           { brokerName: identity.brokerName, queueId, topic },

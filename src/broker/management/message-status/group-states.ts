@@ -197,7 +197,7 @@ export class GroupStates {
   #deadLetter({ topic, queueId, queueOffset, reconsumeTimes }: Found, isDeleted: boolean): MessageState {
     const { offsets, store } = this.#deps
     const isBefore = (group: string): boolean => queueOffset < (offsets.get(topic, group, queueId) ?? 0)
-    const isRemoved = isDeleted || queueOffset < (store.queueBounds(topic, queueId)?.min ?? 0)
+    const isRemoved = isDeleted || queueOffset < store.queue(topic, queueId).min
     const progress = isBefore(RESEND_GROUP) ? 'resent' : isBefore(RESEND_HELD_GROUP) ? 'held' : undefined
     return { state: 'deadLettered', reason: isRemoved ? 'removed' : progress, attempt: Math.max(1, reconsumeTimes) }
   }
@@ -206,7 +206,7 @@ export class GroupStates {
   #ahead(subject: Subject, position: Position, committed: number | undefined, witness?: Witness): MessageState {
     const { store, clients, witnesses } = this.#deps
     const { topic, group, queueId, queueOffset } = position
-    const min = store.queueBounds(topic, queueId)?.min ?? 0
+    const min = store.queue(topic, queueId).min
     const client = witnesses.clientAt(group, witness?.reader.address)
     const hasRead = witness !== undefined && queueOffset < witness.reader.next
     const isGone = queueOffset < min || (topic === subject.topic && subject.record === undefined)
@@ -222,7 +222,7 @@ export class GroupStates {
     return {
       state: 'waiting',
       reason: wasGiven ? 'interrupted' : committed === undefined ? 'noOffset' : isOffline ? 'noConsumer' : undefined,
-      ahead: committed === undefined ? undefined : store.countIn(topic, queueId, committed, queueOffset),
+      ahead: committed === undefined ? undefined : store.queue(topic, queueId).count(committed, queueOffset),
     }
   }
 
@@ -232,7 +232,7 @@ export class GroupStates {
     const { topic, group, queueId, queueOffset } = position
     // If the message has been removed, nothing can be concluded: it would get no retry even if it had failed, and a
     // read that covers its position may have found only a gap that compaction left.
-    const isRemoved = queueOffset < (store.queueBounds(topic, queueId)?.min ?? 0)
+    const isRemoved = queueOffset < store.queue(topic, queueId).min
     if (isRemoved || (latest === subject.message && subject.record === undefined)) return unknown('removed')
     const isGiven = witness && this.#isGiven(subject, position, witness)
     if (isGiven === undefined && offsets.isMoved(topic, group, queueId)) return unknown('reset')

@@ -99,7 +99,7 @@ function isOfThisQueue({ store, isQueueClosed }: StagesDeps, message: Found): bo
   const { topic, queueId, queueOffset, offset } = message
   const bounds = store.queueBounds(topic, queueId)
   if (bounds === undefined || queueOffset >= bounds.max || isQueueClosed(topic, queueId)) return false
-  if (store.afterGap(topic, queueId, queueOffset) > queueOffset) return false
+  if (store.queue(topic, queueId).afterGap(queueOffset) > queueOffset) return false
   if (isSurvivor(message) && queueOffset < store.localMin(topic, queueId)) return true
   return store.isQueued(topic, queueId, offset) || offset < store.logStart
 }
@@ -121,7 +121,7 @@ async function follow(deps: StagesDeps, search: Search, first: Found): Promise<L
   }
   if (!isOfThisQueue(deps, message)) return undefined
   const record = await deps.corruptMessages.recordAt(message)
-  const isRemoved = message.queueOffset < (deps.store.queueBounds(message.topic, message.queueId)?.min ?? 0)
+  const isRemoved = message.queueOffset < deps.store.queue(message.topic, message.queueId).min
   const stage = record !== undefined ? 'stored' : isRemoved ? 'removed' : 'compacted'
   const status = statusOf(deps, search, message, stage)
   return { status, message: await originalOf(search, message), record: record && Buffer.from(record) }

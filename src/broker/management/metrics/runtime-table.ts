@@ -100,7 +100,7 @@ export function runtimeTable(deps: RuntimeTableDeps, node: NodeRuntime): Map<str
     timerDequeueTps: '0.0',
   }
   for (const [level, next] of deps.delayOffsets.all()) {
-    const end = deps.store.queueBounds(SystemTopic.schedule, delayQueueId(level))?.max ?? 0
+    const end = deps.store.queue(SystemTopic.schedule, delayQueueId(level)).max
     rows[`scheduleMessageOffset_${level}`] = `${next},${end}`
   }
   const stock = Object.entries(rows).map(([key, value]) => [key, String(value)] as const)

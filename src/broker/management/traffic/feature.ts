@@ -90,9 +90,9 @@ export const trafficFeature = defineFeature({
             for (let queueId = 0; queueId < Math.max(config.writeQueueNums, config.readQueueNums); queueId++) {
               await spend(QUEUE_UNITS)
               if (deps.isQueueClosed(topic, queueId)) continue
-              const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+              const { min, max } = store.queue(topic, queueId)
               queues++
-              messages += store.countIn(topic, queueId, min, max)
+              messages += store.queue(topic, queueId).count()
               if (max > min) {
                 lastMs = Math.max(lastMs, (await store.timeOfQueueOffset(topic, queueId, max - 1, true)) ?? 0)
               }

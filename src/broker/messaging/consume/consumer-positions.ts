@@ -430,6 +430,6 @@ export class ConsumerPositions implements Lifecycle {
   }
 
   #boundsOf({ topic, queueId }: Omit<GroupQueue, 'group'>): { readonly min: number; readonly max: number } {
-    return this.#deps.store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    return this.#deps.store.queue(topic, queueId)
   }
 }

@@ -135,7 +135,7 @@ export class DeliveryHistory implements Lifecycle {
     } else row.reader = { address, from: read.from, next, atMs }
     // Messages below the group's offset are not recorded, because the offset cannot show whether this delivery of them
     // was consumed.
-    const from = Math.max(read.from, committed ?? 0, store.queueBounds(queue.topic, queue.queueId)?.min ?? 0)
+    const from = Math.max(read.from, committed ?? 0, store.queue(queue.topic, queue.queueId).min)
     if (from >= next) return
     truncate(row, from)
     if (subscription === undefined || subscription.data.subString.length > EXPRESSION_LENGTH_MAX) return

@@ -49,7 +49,7 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       }
       deps.deliveryHistory.interrupt({ topic, group, queueId })
       // After "not found", stock clients ask for the end of the queue and would skip messages that arrive in between.
-      const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+      const { min, max } = store.queue(topic, queueId)
       if (min === max) return max
       // A recently created queue is consumed from its start.
       if (await store.isRecentQueue(topic, queueId)) return min
@@ -135,7 +135,8 @@ export function queuePositionHandlers({ leadership, store, clock }: Foundation) 
 
     async getQueueBounds({ topic, queueId }) {
       await leadership.readBarrier()
-      return store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+      const { min, max } = store.queue(topic, queueId)
+      return { min, max }
     },
 
     async getEarliestStoreTime({ topic, queueId }) {

@@ -138,7 +138,7 @@ class Pulls {
     const { topic, queueId } = request
     const resetTo = redirectTo ?? resumeTarget(deps, request)
     if (resetTo !== undefined) {
-      const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+      const { min, max } = store.queue(topic, queueId)
       deps.truncatedQueues.observe(request)
       if (resetTo < request.queueOffset && deps.positions.ignoresRedirect(request, pull.context.session)) {
         return this.#run({ ...pull, request: { ...request, queueOffset: resetTo }, queueOffset: resetTo }, mayPark)
@@ -148,11 +148,11 @@ class Pulls {
     const wanted =
       pull.shared === undefined ? countFor(deps, request) : Math.min(request.maxCount, MEMBER_READ_MESSAGES_MAX)
     const limit = deps.positions.limitOf(request, pull.context.session)
-    const allowed = limit === Infinity ? limit : store.countIn(topic, queueId, pull.queueOffset, limit)
+    const allowed = limit === Infinity ? limit : store.queue(topic, queueId).count(pull.queueOffset, limit)
     if (allowed === 0 && pull.queueOffset >= limit && this.#holdBack(pull)) return
     const maxCount = Math.max(1, Math.min(wanted, allowed, options.maxTransferCountOnMessageInMemory))
     const grant = deps.deliveryThrottle.grant(request.group, maxCount)
-    if (grant?.messages === 0 && (store.queueBounds(topic, queueId)?.max ?? 0) > pull.queueOffset) {
+    if (grant?.messages === 0 && store.queue(topic, queueId).max > pull.queueOffset) {
       return this.#throttle(pull)
     }
     // Reads that wait for a script filter stay small, and do not use up the large reads of other groups.
@@ -225,7 +225,7 @@ class Pulls {
     const giveUp = (): void => {
       // A client without long polling gets an error, because it would take an empty result for the end of the queue.
       if (deadlineMs === undefined) return pull.done(deps.deliveryThrottle.rejection(group))
-      const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+      const { min, max } = store.queue(topic, queueId)
       complete(deps, pull, emptyResult('overflowOne', queueOffset, min, max), STATUSES.overflowOne)
     }
     const resume = (mayPark: boolean): void => {
@@ -281,7 +281,7 @@ class Pulls {
     if (deadlineMs === undefined || deadlineMs <= clock.monotonicMs()) return false
     // Releases the records that were read and did not match.
     pull.loan.end()
-    if ((store.queueBounds(request.topic, request.queueId)?.max ?? 0) > queueOffset) {
+    if (store.queue(request.topic, request.queueId).max > queueOffset) {
       this.#run(pull, false)
       return true
     }
@@ -318,7 +318,7 @@ function countFor(deps: PullDeps, request: PullRequest): number {
   if (consumers?.consumeType !== 'CONSUME_PASSIVELY') return maxCount
   // In a broadcasting group, the previous pull may have been another member's.
   const lastMax = consumers.messageModel === 'BROADCASTING' ? undefined : deps.pullOffsets.lastMaxQueueOffset(request)
-  const arrived = Math.max(0, (store.queueBounds(topic, queueId)?.max ?? 0) - (lastMax ?? 0))
+  const arrived = store.queue(topic, queueId).distance(lastMax ?? 0)
   return Math.min(BUSY_PUSH_COUNT, maxCount + 2 * arrived)
 }
 

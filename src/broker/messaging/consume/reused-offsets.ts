@@ -118,7 +118,7 @@ export class ReusedOffsets implements Lifecycle {
     const known = this.#ends.get(key)
     if (known !== undefined) return known
     if (this.#ends.size >= ENDS_MAX) this.#ends.clear()
-    const bounds = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    const bounds = store.queue(topic, queueId)
     // A node that rebuilds its queues from a snapshot knows the recovery before it has reached it.
     if (store.endOffset < recovery.offset) return bounds.max
     // The offset is exact, but only the time finds a message of a logical queue, or one that has left the log.

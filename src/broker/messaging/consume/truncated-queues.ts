@@ -40,9 +40,10 @@ export class TruncatedQueues {
   /** Records a consumer's position, and warns if the message before it is lost. */
   observe({ topic, queueId, queueOffset }: { topic: string; queueId: number; queueOffset: number }): void {
     const { isElectedUncleanly, store, log } = this.#deps
-    const end = Math.min(store.nextQueueOffset(topic, queueId), store.offsetAfter(topic, queueId, queueOffset, -1) + 1)
+    const stored = store.queue(topic, queueId)
+    const end = Math.min(store.nextQueueOffset(topic, queueId), stored.advance(queueOffset, -1) + 1)
     // A new consumer may be at the start of a queue, or at the end of a gap.
-    if (queueOffset <= end || queueOffset === store.offsetAfter(topic, queueId, end, 0) || !isElectedUncleanly()) return
+    if (queueOffset <= end || queueOffset === stored.afterGap(end) || !isElectedUncleanly()) return
     const consumedQueueOffset = queueOffset
     const queue = { topic, queueId, consumedQueueOffset, end }
     const key = `${topic}@${queueId}`

@@ -78,8 +78,7 @@ export class Outbox {
 
   /** The number of committed messages that `target` has yet to confirm. */
   backlogOf(target: string): number {
-    const { from, end } = this.#range(target)
-    return end - from
+    return this.#deps.store.queue(outboxTopic(target), 0).count(this.#range(target).from)
   }
 
   /** One for each group that has ever had an outbox here. Only a ready leader knows all of them. */
@@ -101,7 +100,7 @@ export class Outbox {
   }
 
   #range(target: string): { readonly min: number; readonly from: number; readonly end: number } {
-    const { min, max } = this.#deps.store.queueBounds(outboxTopic(target), 0) ?? { min: 0, max: 0 }
+    const { min, max } = this.#deps.store.queue(outboxTopic(target), 0)
     const next = this.#lanes.get(target)?.resendFrom ?? this.#deps.outboxTable.shipped(target)
     return { min, from: Math.min(max, Math.max(min, next)), end: max }
   }

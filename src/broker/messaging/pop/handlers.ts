@@ -407,9 +407,9 @@ async function peek(deps: PopHandlersDeps, request: RequestOf<typeof popOperatio
   let maxBytes = options.maxTransferBytesOnMessageInMemory
   let remaining = 0
   for (const queue of [...own, ...popRetryTopics(topic, group).flatMap((retry) => queuesOf(deps, retry))]) {
-    const { min, max } = store.queueBounds(queue.topic, queue.queueId) ?? { min: 0, max: 0 }
+    const { min, max } = store.queue(queue.topic, queue.queueId)
     const from = Math.max(min, offsets.get(queue.topic, group, queue.queueId) ?? min)
-    remaining += store.countIn(queue.topic, queue.queueId, from, max)
+    remaining += store.queue(queue.topic, queue.queueId).count(from, max)
     if (left <= 0) continue
     const accept = ownRetries(deps.groups, { topic: queue.topic, group })
     const result = await deps.reader.pull(group, { queueOffset: from, maxCount: left, maxBytes, accept, ...queue })

@@ -367,10 +367,8 @@ export class Pops {
 
   /** The number of messages from `from` on. It does not examine the pages of carried or compacted messages. */
   #remaining(queue: PopQueue, from = this.#deps.positions.offsetOf(queue) ?? 0): number {
-    const { topic, queueId } = queue
-    const { store } = this.#deps
-    const bounds = store.queueBounds(topic, queueId)
-    return bounds === undefined ? 0 : store.numberingOf(topic, queueId).count(Math.max(from, bounds.min), bounds.max)
+    const stored = this.#deps.store.queue(queue.topic, queue.queueId)
+    return stored.distance(Math.max(from, stored.min))
   }
 
   #remainingAfter(batches: readonly ClaimedBatch[]): number {
@@ -514,7 +512,7 @@ export class Pops {
       request.initMode === 'min' || topic !== request.topic || (await store.isRecentQueue(topic, queueId))
     // If the group inherits an offset now, the popped batch of this read is rejected and the pop reads again.
     const isUndecided = !isFromStart && (await this.#deps.inheritance.isUndecided(topic, queueId))
-    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    const { min, max } = store.queue(topic, queueId)
     return isFromStart || isUndecided ? min : Math.max(min, max - 1)
   }
 

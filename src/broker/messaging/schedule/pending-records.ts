@@ -42,7 +42,7 @@ async function* pendingOffsets(deps: PendingRecordsDeps, endOffset: number): Asy
     from = (offsets.at(-1) ?? endOffset) + 1
   }
   for (let level = highestLevel(delayLevels, store); level >= 1; level--) {
-    const { min, max } = store.queueBounds(SystemTopic.schedule, delayQueueId(level)) ?? { min: 0, max: 0 }
+    const { min, max } = store.queue(SystemTopic.schedule, delayQueueId(level))
     for (let from = min; ; from += PAGE_MESSAGES) {
       from = Math.max(from, delayOffsets.get(level))
       if (from >= max) break
@@ -50,7 +50,7 @@ async function* pendingOffsets(deps: PendingRecordsDeps, endOffset: number): Asy
       yield units.map(({ offset }) => offset)
     }
   }
-  const end = store.queueBounds(SystemTopic.transactionHalf, 0)?.max ?? 0
+  const end = store.queue(SystemTopic.transactionHalf, 0).max
   for (let at = halfMessages.next(0, end); at !== undefined; at = halfMessages.next(at + PAGE_MESSAGES, end)) {
     const from = at
     const units = await store.units(SystemTopic.transactionHalf, 0, { from, count: PAGE_MESSAGES })

@@ -33,15 +33,14 @@ export class ScheduleCounts {
 
   get transactions(): number {
     const { store, halfMessages } = this.#deps
-    return halfMessages.count(store.queueBounds(SystemTopic.transactionHalf, 0)?.max ?? 0)
+    return halfMessages.count(store.queue(SystemTopic.transactionHalf, 0).max)
   }
 
   get delayed(): number {
     const { store, delayLevels, delayOffsets } = this.#deps
     let delayed = 0
     for (let level = highestLevel(delayLevels, store); level >= 1; level--) {
-      const { min, max } = store.queueBounds(SystemTopic.schedule, delayQueueId(level)) ?? { min: 0, max: 0 }
-      delayed += Math.max(0, max - Math.max(min, delayOffsets.get(level)))
+      delayed += store.queue(SystemTopic.schedule, delayQueueId(level)).count(delayOffsets.get(level))
     }
     return delayed
   }

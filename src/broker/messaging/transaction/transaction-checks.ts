@@ -160,7 +160,7 @@ export class TransactionChecks {
   async #pass(tenure: Tenure, decide: Decide, until: number, observe?: (half: StoredMessage) => void): Promise<void> {
     const { halfMessages, store, clock } = this.#deps
     // Messages re-appended during this pass are left for the next one.
-    const end = store.queueBounds(SystemTopic.transactionHalf, 0)?.max ?? 0
+    const end = store.queue(SystemTopic.transactionHalf, 0).max
     this.#ages.observe(end, clock.monotonicMs())
     let at = halfMessages.next(0, end)
     while (at !== undefined) {

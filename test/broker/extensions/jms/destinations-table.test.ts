@@ -17,6 +17,7 @@ import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 import { testTasks } from '../../../support/tasks.ts'
 import type { InTerm } from '../../../../src/broker/foundation/tasks/terms.ts'
+import { QueueView } from '../../../../src/store/consumequeue/queue-view.ts'
 
 const topic = 'orders'
 const group = 'JMS_Q_orders'
@@ -145,7 +146,7 @@ test.each([
     featureLevel: { current: 1 },
     leadership: { isReady: true, term: 1 },
     topics: { get: (name: string) => (name === topic ? { readQueueNums: 1, attributes: {} } : undefined) },
-    store: { queueBounds: () => ({ min: count, max: count }) },
+    store: { queue: () => new QueueView(count, count) },
     polls: { wake: (name: string) => woken.add(name) },
     placements: { holdingOf: () => ({ state: 'held' }) },
   }

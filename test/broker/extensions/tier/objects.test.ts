@@ -23,10 +23,8 @@ import { recordQueueOffset } from '../../../../src/message/record.ts'
 import { recordLength, writeRecord } from '../../../../src/message/record-writer.ts'
 import { javaHashCode } from '../../../../src/message/tags-code.ts'
 import { MemoryStore } from '../../../../testkit/object-store/memory-store.ts'
-import { Numbering } from '../../../../src/store/index.ts'
+import { QueueView } from '../../../../src/store/consumequeue/queue-view.ts'
 import { fakeDeps } from '../../../support/fake-deps.ts'
-
-const numberingOf = (): Numbering => Numbering.PLAIN
 
 const host = { ip: Uint8Array.of(127, 0, 0, 1), port: 1 }
 const series = (queueId: number) => ({ topicId: 1, queueId, generation: 0 })
@@ -60,13 +58,13 @@ function group(store: MemoryStore, from?: { manifest: ManifestTable; tieredTopic
   const begin = () =>
     Session.begin(fakeDeps({ ...deps, leadership: { isReady: true, term: 1 }, identity: { brokerName: 'a' } }))
   const floors = new Map<number, number>()
-  const queueBounds = (_topic: string, queueId: number) => ({ min: floors.get(queueId) ?? 0, max: Infinity })
+  const queue = (_topic: string, queueId: number) => new QueueView(floors.get(queueId) ?? 0, Infinity)
   const pruner = new Pruner(
     fakeDeps({
       tieredTopics,
       remote,
       clock,
-      store: { queueBounds, numberingOf },
+      store: { queue },
       periodMs: () => Infinity,
     }),
   )
@@ -136,7 +134,12 @@ async function lookups() {
   )
   // Reads wait without a deadline, so that the result does not depend on the speed of the machine.
   const clock = { ...systemClock, after: () => ({ cancel() {} }) }
-  const deps = { ...tiered, clock, options: { tierCacheBytes: 2 ** 24 }, store: { logStart: Infinity, numberingOf } }
+  const deps = {
+    ...tiered,
+    clock,
+    options: { tierCacheBytes: 2 ** 24 },
+    store: { logStart: Infinity, queue: () => new QueueView(0, Infinity) },
+  }
   const reader = new TierReader(fakeDeps({ ...deps, cache: new PageCache(fakeDeps(deps)) }))
   const query = { topic: 'T', key: 'common', isTag: true, beginMs: 0, endMs: Infinity, maxCount: 64 }
   return (owner: string) => reader.byKey({ ...query, owner }, (record) => recordQueueOffset(record, 0) === 0)

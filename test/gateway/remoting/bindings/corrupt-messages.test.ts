@@ -4,6 +4,7 @@ import { silentLog } from '../../../../src/lib/log.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
 import { storeErrors } from '../../../../src/store/common/errors.ts'
 import { emptyResult, Numbering, type PullRequest } from '../../../../src/store/index.ts'
+import { QueueView } from '../../../../src/store/consumequeue/queue-view.ts'
 import { fakeDeps } from '../../../support/fake-deps.ts'
 import { type Harness, pullHeader, sendHeader, type TestReply } from './harness.ts'
 import { wait, withTopic } from './topic-harness.ts'
@@ -55,9 +56,7 @@ describe('corrupt messages', () => {
     const base = 3e12
     const numbering = new Numbering([[2, base]])
     const store = {
-      queueBounds: () => ({ min: 0, max: base + 3 }),
-      numberingOf: () => numbering,
-      afterGap: (_topic: string, _queueId: number, at: number) => numbering.afterGap(at),
+      queue: () => new QueueView(0, base + 3, numbering),
       pull: ({ queueOffset }: PullRequest) =>
         queueOffset < base + 2
           ? Promise.reject(storeErrors.create('STORE_LOST', 'lost'))

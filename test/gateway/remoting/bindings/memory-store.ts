@@ -4,10 +4,10 @@ import { decodeRecord, recordStoreTimestampMs, recordTopic } from '../../../../s
 import { tagsCode } from '../../../../src/message/tags-code.ts'
 import type { PullRequest, PullResult, PullStatus } from '../../../../src/store/consumequeue/consume-queue-pull.ts'
 import type { RecordsByOffset } from '../../../../src/store/consumequeue/record-reader.ts'
-import { Numbering } from '../../../../src/store/index.ts'
 import type { KeyQuery, KeyResult } from '../../../../src/store/indexes/key-query.ts'
 import { storeErrors } from '../../../../src/store/common/errors.ts'
 import type { LogicalQueues } from '../../../../src/store/logical/logical-queues.ts'
+import { QueueView } from '../../../../src/store/consumequeue/queue-view.ts'
 import type { MemoryLog } from './memory-log.ts'
 
 /** A fake message store that reads from a `MemoryLog`. */
@@ -81,25 +81,9 @@ export class MemoryStore {
     return { bytes: 0, end: from }
   }
 
-  numberingOf(): Numbering {
-    return Numbering.PLAIN
-  }
-
-  gapsIn(): number {
-    return 0
-  }
-
-  countIn(topic: string, queueId: number, from: number, to: number): number {
-    const { min, max } = this.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
-    return Math.max(0, Math.min(to, max) - Math.max(from, min))
-  }
-
-  afterGap(_topic: string, _queueId: number, queueOffset: number): number {
-    return queueOffset
-  }
-
-  offsetAfter(_topic: string, _queueId: number, from: number, count: number): number {
-    return from + count
+  queue(topic: string, queueId: number): QueueView {
+    const { min = 0, max = 0 } = this.queueBounds(topic, queueId) ?? {}
+    return new QueueView(min, max)
   }
 
   setFloors(): void {}
