@@ -18,7 +18,7 @@ export const NEXT_LEVEL = supportedLevelOf(features) + 1
 export const STAMPS = 'stamps'
 const stampCommands = defineCommands(STAMPS, {
   /** Returns the number of stamps. */
-  add: command<[], number>(),
+  add: command({}).returns<number>(),
 })
 const STAMP_PERIOD_MS = 500
 

@@ -14,9 +14,6 @@ import type { AppliedAt, Apply, Command, CommandFormat } from './ports.ts'
 
 type List = readonly unknown[]
 
-/** A guard for each argument. That of an optional argument must accept `undefined`. */
-export type Guards<Args extends List> = { [At in keyof Args]-?: Guard<Args[At]> }
-
 /** The guard of each argument by its name, in the order in which the log stores them. */
 export type Fields = Readonly<Record<string, Guard<unknown>>>
 
@@ -99,18 +96,10 @@ type ParamsOf<Declared> = [keyof Declared] extends [never]
  */
 export function command<Declared extends Fields>(
   fields: Declared,
-): CommandSpec<ParamsOf<Declared>, ShapeOf<Declared>, void>
-export function command<Args extends List = [], Result = void>(...guards: Guards<Args>): CommandSpec<Args, Args, Result>
-export function command(...given: readonly (Fields | Guard<unknown>)[]): unknown {
-  const [fields] = given
-  if (typeof fields !== 'object') {
-    const { accepts } = layoutOf(Object.fromEntries(given.map((guard, at) => [`at${at}`, trusted(guard)])))
-    const layout = { accepts, read: same, write: same }
-    return specOf({ featureLevel: MINIMUM_LEVEL, layout, encode: (...args) => args.slice(0, given.length) })
-  }
+): CommandSpec<ParamsOf<Declared>, ShapeOf<Declared>, void> {
   const layout = layoutOf(fields)
   const encode = Object.keys(fields).length === 1 ? (value: unknown) => [value] : layout.write
-  return specOf({ featureLevel: MINIMUM_LEVEL, layout, encode })
+  return trusted(specOf({ featureLevel: MINIMUM_LEVEL, layout, encode }))
 }
 
 const same = (list: List): never => trusted(list)
