@@ -8,7 +8,7 @@ import { present } from '../../src/lib/assert.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
 import { decodeRecord, decodeRecords, type StoredMessage } from '../../src/message/record.ts'
 import { MQTT_TOPIC } from '../../src/message/topic-name.ts'
-import { RequestCode } from '../../src/remoting/codes.ts'
+import { RaftmqCode, RequestCode } from '../../src/remoting/codes.ts'
 import type { OperationName, RequestOf } from '../../testkit/operations.ts'
 import { YEAR } from '../../testkit/tier.ts'
 import { from, gappedGroup, NEW, numbered, OLD, topic } from './gapped-group.ts'
@@ -64,6 +64,7 @@ describe('tiered storage', () => {
     expect(await read()).toEqual([...from(0, OLD), ...from(base, NEW)])
     expect(await read(OLD.length + 5)).toEqual(from(base, NEW))
     expect(await storageOf(group)).toMatchObject({ messages: 10, bytes, olderBytes: bytes })
+    expect((await group.request(RaftmqCode.OPEN_BACKUP, {})).fields.get('externalMessages')).toBe('10')
     await run(host.admin.createTopic({ topic, queues: 1, limits: { maxBytes: Math.ceil(0.75 * bytes) } }))
     await wait(3_000)
     expect(await read()).toEqual([[3, 'old3'], ...from(base, NEW)])

@@ -55,8 +55,7 @@ function group(store: MemoryStore, from?: { manifest: ManifestTable; tieredTopic
   }
   const replica = { clusterId: from === undefined ? 'original' : 'restored' }
   const deps = { manifest, remote, clock, replica, random: systemRandom, proposals: { command } }
-  const begin = () =>
-    Session.begin(fakeDeps({ ...deps, leadership: { isReady: true, term: 1 }, identity: { brokerName: 'a' } }))
+  const begin = () => Session.begin(fakeDeps({ ...deps, term: { isCurrent: true }, identity: { brokerName: 'a' } }))
   const floors = new Map<number, number>()
   const queue = (_topic: string, queueId: number) => new QueueView(floors.get(queueId) ?? 0, Infinity)
   const pruner = new Pruner(
