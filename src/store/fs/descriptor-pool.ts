@@ -35,10 +35,6 @@ export class DescriptorPool {
     this.#deps = deps
   }
 
-  get openCount(): number {
-    return this.#open.size
-  }
-
   /** Runs `work` with the open file. Also rejects if opening fails. */
   async use<T>(offset: number, work: (file: OpenFile) => Promise<T>): Promise<T> {
     const descriptor = this.#open.get(offset) ?? { file: this.#openFile(offset), users: 0, isEvicted: false }

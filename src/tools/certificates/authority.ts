@@ -42,7 +42,7 @@ export async function createKey(): Promise<KeyObject> {
 }
 
 /** PKCS #8, the only format that the Java client reads. */
-export const keyPem = (key: KeyObject): string => key.export({ type: 'pkcs8', format: 'pem' }).toString()
+export const keyPem = (key: KeyObject): string => key.export({ type: 'pkcs8', format: 'pem' })
 
 export async function createAuthority({ nowMs, days }: Validity): Promise<Authority> {
   const key = await createKey()
@@ -114,7 +114,7 @@ export function missingExtensions(ca: X509Certificate): string[] {
 const parse = (certificate: X509Certificate): x509.X509Certificate => new x509.X509Certificate(certificate.toString())
 const commonName = (name: string): x509.Name => new x509.Name([{ CN: [{ utf8String: name }] }])
 const spkiOf = (key: KeyObject): x509.PublicKey =>
-  new x509.PublicKey(key.export({ type: 'spki', format: 'pem' }).toString())
+  new x509.PublicKey(key.export({ type: 'spki', format: 'pem' }))
 
 const altNamesOf = (certificate: X509Certificate): x509.JsonGeneralName[] =>
   parse(certificate).getExtension(x509.SubjectAlternativeNameExtension)?.names.toJSON() ?? []

@@ -276,7 +276,8 @@ test('charts, scans and drains a topic in two broker groups', async () => {
   expect((await both.call('listTopics', { search: topic })).items).toMatchObject([
     { queues: 2, messages: 4, bytes: positive },
   ])
-  await both.call('resetOffsets', { group, topic, to: 'last' })
+  // The console takes each step of its clock for a pause, and refuses changes until it has found its sockets empty.
+  await expect.poll(() => both.status('resetOffsets', { group, topic, to: 'last' })).toBe(200)
   await expect.poll(latest, { timeout: 60_000 }).toMatchObject([{ lag: 0 }, { lag: 0, lagAgeMs: 0 }])
   for (const { points } of [
     await both.call('getTopicSeries', { topic }),
@@ -290,7 +291,7 @@ test('charts, scans and drains a topic in two broker groups', async () => {
   expect(await scan({ topic, filter: "$body <> 'c'", limit: 1 }, both)).toMatchObject({ found: 'abd', unavailable: [] })
   expect((await both.call('listMqttSessions', {})).total).toBe(0)
 
-  await both.call('createTopic', { topic: 'local', broker, queues: 1 })
+  await expect.poll(() => both.status('createTopic', { topic: 'local', broker, queues: 1 })).toBe(200)
   await both.call('updateTopic', { topic: 'local', limits: { maxAgeMs: 48 * 3_600_000 } })
   expect(await both.status('updateTopic', { topic: 'local', broker: 'broker-b', confirm: true })).toBe(404)
   expect(await both.status('createTopic', { topic: 'local', broker: 'broker-b' })).toBe(409)

@@ -256,10 +256,7 @@ interface LogWithTerms extends EntryLog {
 const REPAIR_WAIT_MS = 200
 
 /** Wraps `log` so that unrecoverable entries are read as empty entries. */
-export function skippingUnrecoverable(
-  log: LogWithTerms,
-  unrecoverable: UnrecoverableEntries,
-): EntryLog {
+export function skippingUnrecoverable(log: LogWithTerms, unrecoverable: UnrecoverableEntries): EntryLog {
   if (unrecoverable.ranges.length === 0) return log
   return {
     read(first, last, maxBytes, loan) {
