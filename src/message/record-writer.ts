@@ -4,9 +4,22 @@ import { Buffer } from 'node:buffer'
 import { assert } from '../lib/assert.ts'
 import { rememberLast } from '../lib/remember-last.ts'
 import { writeInt32, writeInt64 } from './int64.ts'
-import { bodyCrc, PROPERTIES_BYTES_MAX, RECORD_MAGIC_V1, RECORD_MAGIC_V2, recordBodyLength } from './record.ts'
-import { recordBodyStart, recordPropertiesStart, recordSysFlag, storeHostLength, storeTimestampAt } from './record.ts'
-import type { Host, RecordDraft, RecordHead, RecordStamp } from './record.ts'
+import {
+  bodyCrc,
+  type Host,
+  PROPERTIES_BYTES_MAX,
+  RECORD_MAGIC_V1,
+  RECORD_MAGIC_V2,
+  recordBodyLength,
+  recordBodyStart,
+  type RecordDraft,
+  type RecordHead,
+  recordPropertiesStart,
+  type RecordStamp,
+  recordSysFlag,
+  storeHostLength,
+  storeTimestampAt,
+} from './record.ts'
 import { SysFlag } from './sys-flag.ts'
 
 /** Maximum topic length of a V1 record: Java reads the length as a signed byte. */

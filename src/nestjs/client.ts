@@ -2,15 +2,16 @@ import { ClientProxy, type ReadPacket, type WritePacket } from '@nestjs/microser
 import { lastValueFrom, Subject, type Observable } from 'rxjs'
 import { integer } from '../lib/value-types.ts'
 import { checkArgument } from '../client/core/validation.ts'
-import { clientErrors, confirmed } from '../client/index.ts'
-import type {
-  ClientHealth,
-  AsyncCodec,
-  OutgoingMessage,
-  Producer,
-  ProducerOptions,
-  ReplyMessage,
-  SendResult,
+import {
+  type AsyncCodec,
+  clientErrors,
+  type ClientHealth,
+  confirmed,
+  type OutgoingMessage,
+  type Producer,
+  type ProducerOptions,
+  type ReplyMessage,
+  type SendResult,
 } from '../client/index.ts'
 import { resolveProducerOptions } from '../client/producer/producer-options.ts'
 import { errorMessage } from '../lib/errors.ts'

@@ -3,14 +3,16 @@ import { isObservable, lastValueFrom, of, ReplaySubject, Subject, takeUntil, thr
 import { resolveConsumerOptions } from '../client/consumer/consumer-options.ts'
 import { namespacedFields } from '../client/core/options.ts'
 import { checkArgument } from '../client/core/validation.ts'
-import { clientErrors, LiteConsumer, PushConsumer } from '../client/index.ts'
-import type {
-  ClientHealth,
-  AsyncCodec,
-  MessageContext,
-  Producer,
-  PushConsumerOptions,
-  ReceivedMessage,
+import {
+  type AsyncCodec,
+  clientErrors,
+  type ClientHealth,
+  LiteConsumer,
+  type MessageContext,
+  type Producer,
+  PushConsumer,
+  type PushConsumerOptions,
+  type ReceivedMessage,
 } from '../client/index.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorCode, errorMessage } from '../lib/errors.ts'

@@ -7,7 +7,6 @@
  */
 import { assert } from '../lib/assert.ts'
 import { type Clock, nextTurn, type Timer } from '../lib/clock.ts'
-import type { Log } from '../lib/log.ts'
 import {
   frameIndex,
   frameLength,
@@ -42,10 +41,8 @@ import { type ClockStep, Timeline } from './common/clock-steps.ts'
 import { emptyResult, type PullRequest, type PullResult, QueuePull } from './consumequeue/consume-queue-pull.ts'
 import { ConsumeQueueReader, type QueueUnit, type UnitRange } from './consumequeue/consume-queue-reader.ts'
 import type { ConsumeQueue } from './consumequeue/consume-queue.ts'
-import type { DerivedOptions } from './checkpoint/derived-options.ts'
-import { CheckpointWriter } from './checkpoint/checkpoint-writer.ts'
+import { CheckpointWriter, type CheckpointWriterDeps } from './checkpoint/checkpoint-writer.ts'
 import { Dispatcher, type DispatcherDeps, tagsCodeOf, type TouchedQueue } from './consumequeue/dispatcher.ts'
-import type { FileSystem } from './fs/file-system.ts'
 import {
   findByKey,
   type KeyCursor,
@@ -87,30 +84,10 @@ export interface StoreStats {
 /** File name prefix of outgoing snapshots, followed by a number. */
 const SNAPSHOT_FILE_PREFIX = 'reset-'
 
-export interface MessageStoreDeps {
-  readonly fileSystem: FileSystem
-  /** A directory used only by this store. */
-  readonly directory: string
-  readonly log: LogSource
-  readonly clock: Clock
-  readonly logger: Log
-  readonly options?: Partial<DerivedOptions>
-  /** See `CheckpointWriterDeps`. Captures the tables with every checkpoint. */
-  readonly captureCompanion?: () => () => Promise<void>
-  /** See `CheckpointWriterDeps`. */
-  readonly companionIndex?: () => number
-  /** The number of rows that `captureCompanion` would encode. */
-  readonly companionRows?: () => number
-  /** See `CheckpointWriterDeps`. */
+export interface MessageStoreDeps extends CheckpointWriterDeps {
   readonly timers?: TimerIndex
-  /** See `CheckpointWriterDeps`. */
-  readonly mayUseTimerBuckets?: () => boolean
-  /** See `CheckpointWriterDeps`. */
-  readonly reserve?: { readonly isReleased: boolean }
   /** Corrupt ranges that no replica can repair and that are skipped when applying (`unrecoverable-entries.ts`). */
   readonly unrecoverable?: readonly CorruptRange[]
-  /** Called after a disk failure; the node must stop. */
-  readonly fatal: (error: Error) => void
 }
 
 export class MessageStore {

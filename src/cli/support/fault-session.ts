@@ -31,7 +31,7 @@ import type { ClusterAccess } from '../../tools/load/topic-follower.ts'
 import { escapeControls } from '../../lib/printable.ts'
 import { argument, usageError } from './arguments.ts'
 import { type ClientIo, print, printStatus, processIo } from './client-io.ts'
-import { ask, confirming } from './confirm.ts'
+import { ask, type ConfirmFlags, confirming } from './confirm.ts'
 import { connectionOptionsFromEnv } from './environment.ts'
 
 export interface FaultSession {
@@ -55,13 +55,10 @@ export interface FaultSession {
   consent(plan: readonly string[], options?: { readonly alwaysAsk?: boolean }): Promise<boolean>
 }
 
-interface SessionFlags {
+interface SessionFlags extends ConfirmFlags {
   readonly target: string
   readonly namesrv: string
   readonly out: string
-  readonly dryRun?: boolean
-  readonly yes?: boolean
-  readonly json?: boolean
   readonly schedule?: string
 }
 

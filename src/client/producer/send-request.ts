@@ -45,16 +45,12 @@ export interface SendResult {
 
 export type SendDone = (error: Error | undefined, result: SendResult | undefined) => void
 
-export interface SendRequest {
+export interface SendRequest extends PreparedMessage {
   readonly topic: string
   /** For a batch, the ID of its first message. */
   readonly messageId: string
   /** Number of messages in the request. */
   readonly messages: number
-  readonly body: Buffer
-  readonly properties: string
-  readonly sysFlag: number
-  readonly flag: number
   readonly isBatch: boolean
   /** Whether it may be sent as part of a multi-queue request. */
   readonly isCombinable: boolean

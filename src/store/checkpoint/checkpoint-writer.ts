@@ -46,6 +46,7 @@ import { capturePages, pageOf, writePages } from '../consumequeue/page-writer.ts
 
 export interface CheckpointWriterDeps {
   readonly fileSystem: FileSystem
+  /** A directory used only by this store. */
   readonly directory: string
   readonly log: LogSource
   readonly clock: Clock
@@ -74,6 +75,7 @@ export interface CheckpointWriterDeps {
   readonly mayUseTimerBuckets?: () => boolean
   /** While it is released, the free space is needed elsewhere, and only requested checkpoints are written. */
   readonly reserve?: { readonly isReleased: boolean }
+  /** Called after a disk failure; the node must stop. */
   readonly fatal: (error: Error) => void
 }
 

@@ -20,17 +20,16 @@ import {
   writePlainEntry,
 } from '../../message/entry-frame.ts'
 import type { LostMessage } from '../../message/lost-entry.ts'
-import type { CorruptRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
+import type { CorruptRange } from '../segment/corrupt-ranges.ts'
 import { parseFrames, membershipOf } from '../segment/frame-parser.ts'
 import type { FlushMode, GroupCommit } from './group-commit.ts'
-import type { EntryId, LogOutline, MembershipBytes, TermRun } from '../segment/log-outline.ts'
+import type { EntryId, MembershipBytes, TermRun } from '../segment/log-outline.ts'
 import { type LogPosition, positionAfter } from '../common/log-position.ts'
-import type { EntryBytes, LogReader } from './log-reader.ts'
+import type { EntryBytes, LogContents, LogReader } from './log-reader.ts'
 import type { LogRepair } from './log-repair.ts'
 import type { LogSnapshotInstaller, SnapshotTarget } from './log-snapshot-installer.ts'
 import type { LogMaintenance } from './log-maintenance.ts'
 import type { PositionLookup } from './position-lookup.ts'
-import type { SegmentList } from '../segment/segment-list.ts'
 import type { TailCache } from '../segment/tail-cache.ts'
 
 /** The record offsets and store time of an appended entry. */
@@ -69,12 +68,9 @@ export interface RecoveryReport {
 }
 
 /** The components wired together by `open-log.ts`. */
-export interface CommitLogParts {
+export interface CommitLogParts extends LogContents {
   readonly clock: Clock
-  readonly outline: LogOutline
-  readonly segments: SegmentList
   readonly tail: TailCache
-  readonly corrupt: CorruptRanges
   readonly reader: LogReader
   readonly commit: GroupCommit
   readonly maintenance: LogMaintenance

@@ -3,30 +3,25 @@
  */
 import { errorCode, toError } from '../../lib/errors.ts'
 import { traced } from '../common/activities.ts'
-import type { CorruptRanges } from '../segment/corrupt-ranges.ts'
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { SparseIndex } from '../segment/sparse-index.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 import type { GroupCommit } from './group-commit.ts'
 import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
 import type { LogFiles } from './log-files.ts'
-import type { LogOutline } from '../segment/log-outline.ts'
 import type { LogPosition } from '../common/log-position.ts'
+import type { LogContents } from './log-reader.ts'
 import type { LogStartFile } from './log-start.ts'
 import { removeSegment, type Segment } from '../segment/segment.ts'
 import type { SegmentIndex } from '../segment/segment-index.ts'
 import type { SegmentIndexes } from '../segment/segment-indexes.ts'
-import type { SegmentList } from '../segment/segment-list.ts'
 import type { SyncMark } from './sync-mark.ts'
 import type { VerifiedChunks } from '../segment/verified-chunks.ts'
 
-export interface LogMaintenanceDeps {
+export interface LogMaintenanceDeps extends LogContents {
   readonly fileSystem: FileSystem
   /** The segment directory. */
   readonly directory: string
-  readonly outline: LogOutline
-  readonly segments: SegmentList
-  readonly corrupt: CorruptRanges
   readonly chunks: Pick<VerifiedChunks, 'dropBefore'>
   readonly commit: GroupCommit
   readonly files: LogFiles

@@ -24,12 +24,16 @@ export interface EntryBytes {
   readonly bytes: readonly Buffer[]
 }
 
-export interface LogReaderDeps {
+/** What the parts of the log know about its entries. */
+export interface LogContents {
   readonly outline: LogOutline
   readonly segments: SegmentList
+  readonly corrupt: CorruptRanges
+}
+
+export interface LogReaderDeps extends LogContents {
   readonly tail: TailCache
   readonly chunks: VerifiedChunks
-  readonly corrupt: CorruptRanges
   readonly loader: ChunkLoader
   /** Loads the sparse index of a cold segment. */
   readonly loadPoints: (segment: Segment) => Promise<SparseIndex>

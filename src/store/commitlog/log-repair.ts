@@ -3,23 +3,18 @@ import { present } from '../../lib/assert.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { frameIndex, framePreviousCrc, frameTerm, frameTimestampMs } from '../../message/entry-frame.ts'
 import type { LostMessage } from '../../message/lost-entry.ts'
-import type { CorruptRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
+import type { CorruptRange } from '../segment/corrupt-ranges.ts'
 import { storeErrors } from '../common/errors.ts'
 import { type FileSystem, readExactly } from '../fs/file-system.ts'
 import { parseFrames, splitFrames } from '../segment/frame-parser.ts'
-import type { LogOutline } from '../segment/log-outline.ts'
 import { type LogPosition, positionAfter } from '../common/log-position.ts'
-import type { EntryBytes, LogReader } from './log-reader.ts'
+import type { EntryBytes, LogContents, LogReader } from './log-reader.ts'
 import { lostFrames } from './lost-frames.ts'
 import { segmentName } from '../segment/segment.ts'
-import type { SegmentList } from '../segment/segment-list.ts'
 
-export interface LogRepairDeps {
+export interface LogRepairDeps extends LogContents {
   readonly fileSystem: FileSystem
   readonly directory: string
-  readonly outline: LogOutline
-  readonly segments: SegmentList
-  readonly corrupt: CorruptRanges
   readonly reader: LogReader
 }
 

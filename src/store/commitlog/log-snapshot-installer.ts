@@ -7,16 +7,14 @@
  * 3. `install` activates the snapshot, old segments are deleted, a new segment is created if needed, and the mark is
  *    cleared. After a crash, the next start repeats this step.
  */
-import type { CorruptRanges } from '../segment/corrupt-ranges.ts'
 import { storeErrors } from '../common/errors.ts'
 import type { GroupCommit } from './group-commit.ts'
 import { createLog, type LogFiles, type LogSetupDeps } from './log-files.ts'
-import type { LogOutline, MembershipBytes } from '../segment/log-outline.ts'
+import type { MembershipBytes } from '../segment/log-outline.ts'
 import type { LogPosition } from '../common/log-position.ts'
-import type { LogReader } from './log-reader.ts'
+import type { LogContents, LogReader } from './log-reader.ts'
 import type { LogMaintenance } from './log-maintenance.ts'
 import { Segment } from '../segment/segment.ts'
-import type { SegmentList } from '../segment/segment-list.ts'
 import type { TailCache } from '../segment/tail-cache.ts'
 
 export interface SnapshotTarget {
@@ -26,12 +24,9 @@ export interface SnapshotTarget {
   readonly install: () => Promise<void>
 }
 
-export interface LogSnapshotInstallerDeps {
+export interface LogSnapshotInstallerDeps extends LogContents {
   readonly setup: LogSetupDeps
-  readonly outline: LogOutline
-  readonly segments: SegmentList
   readonly tail: TailCache
-  readonly corrupt: CorruptRanges
   readonly reader: LogReader
   readonly commit: GroupCommit
   readonly files: LogFiles

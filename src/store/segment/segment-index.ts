@@ -17,21 +17,18 @@ import { arrayOf, type Guarded, isBoolean, isNumber, isString, shape, tupleOf } 
 import { readInt64, writeInt32, writeInt64 } from '../../message/int64.ts'
 import { SparseIndex } from './sparse-index.ts'
 import { type LogPosition, isPositionFields, positionFields, positionOf } from '../common/log-position.ts'
-import type { MembershipBytes, TermRun } from './log-outline.ts'
+import type { OutlineState } from './log-outline.ts'
 
 const MAGIC = 0x524d5158
 const VERSION = 1
 const FIXED_BYTES = 20
 const POINT_BYTES = 16
 
-export interface SegmentIndex {
-  readonly start: LogPosition
+export interface SegmentIndex extends OutlineState {
   /** The position after the last covered frame. */
   readonly end: LogPosition
   /** The frame before `end` is the last of its segment. */
   readonly isFull: boolean
-  readonly runs: readonly TermRun[]
-  readonly memberships: readonly MembershipBytes[]
   readonly points: SparseIndex
 }
 

@@ -11,18 +11,15 @@ import type { LocalCluster } from '../../local-cluster/local-cluster.ts'
 import type { ChaosController, ChaosEvent, ChaosLoad, ChaosState } from '../../http-api/api/chaos.ts'
 import type { BrokerView } from '../../http-api/core/broker-view.ts'
 import { present } from '../../lib/assert.ts'
-import type { Clock } from '../../lib/clock.ts'
 import { errorMessage, toError } from '../../lib/errors.ts'
 import { targetNodes } from '../faults/plan.ts'
 import { FaultedGroup, type FaultedGroupDeps } from '../faults/rounds.ts'
 import type { TargetNode } from '../faults/target.ts'
-import type { ClusterAccess } from '../load/topic-follower.ts'
+import type { ClusterDeps } from '../load/topic-follower.ts'
 import { type FaultEnd, PanelRun, TIMEOUT_MS } from './panel-run.ts'
 
-export interface ChaosEngineDeps {
-  readonly clock: Clock
+export interface ChaosEngineDeps extends ClusterDeps {
   readonly cluster: Pick<LocalCluster, 'dir' | 'namedFaults'>
-  readonly access: ClusterAccess
 }
 
 /** A fault that is in effect, or whose aftermath is still being measured. */

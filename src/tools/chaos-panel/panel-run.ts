@@ -4,22 +4,20 @@ import { BrokerStats } from '../../client/admin/brokers/broker-stats.ts'
 import { Admin } from '../../client/index.ts'
 import type { ChaosEvent, ChaosLoad, ChaosState } from '../../http-api/api/chaos.ts'
 import { present } from '../../lib/assert.ts'
-import type { Clock, Timer } from '../../lib/clock.ts'
+import type { Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { LossStatus } from '../../net/status/loss-status.ts'
 import { type Fault, type LossLimits, lossLimits } from '../faults/plan.ts'
 import type { ObservedRound } from '../faults/rounds.ts'
 import { temporaryHistory } from '../load/history.ts'
 import { chooseRate } from '../load/sustained-rate.ts'
-import { type ClusterAccess, createQueues } from '../load/topic-follower.ts'
+import { type ClusterDeps, createQueues } from '../load/topic-follower.ts'
 import { CheckedLoad, DEFAULT_PER_SECOND, MAX_MESSAGES, type Outcome } from '../verify/checked-load.ts'
 import { faultBound, type GroupFaults } from '../verify/round-results.ts'
 import type { Result } from '../verify/verdict.ts'
 import { RunSeries } from './run-series.ts'
 
-export interface PanelRunDeps {
-  readonly clock: Clock
-  readonly access: ClusterAccess
+export interface PanelRunDeps extends ClusterDeps {
   readonly request: ChaosLoad
   /** Replaced, and deleted after the run. */
   readonly historyPath: string

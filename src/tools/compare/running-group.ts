@@ -5,12 +5,12 @@
 import { shouldReroute } from '../../client/core/errors.ts'
 import { Admin } from '../../client/index.ts'
 import { maintenanceContracts } from '../../domain/contracts/maintenance.ts'
-import type { Clock, Timer } from '../../lib/clock.ts'
+import type { Timer } from '../../lib/clock.ts'
 import { errorMessage, toError } from '../../lib/errors.ts'
 import { retryTopic } from '../../message/topic-name.ts'
 import type { NodeStatus } from '../../net/status/node-status.ts'
 import { retryUntilSuccess } from '../load/retry-until.ts'
-import type { ClusterAccess } from '../load/topic-follower.ts'
+import type { ClusterAccess, ClusterDeps } from '../load/topic-follower.ts'
 import { present } from '../../lib/assert.ts'
 import { type FaultPlan, type PlanDeps, planFaults } from '../faults/plan.ts'
 import { type RoundsResult, runRounds } from '../faults/rounds.ts'
@@ -31,9 +31,7 @@ import {
   type Subject,
 } from './setups.ts'
 
-export interface RunningGroupsDeps {
-  readonly clock: Clock
-  readonly access: ClusterAccess
+export interface RunningGroupsDeps extends ClusterDeps {
   /** Distinguishes the topics and temporary modes of this comparison from those of others. */
   readonly run: string
   /** Whether to go on although the group has other producers. */

@@ -4,12 +4,11 @@ import { AdminConnection } from '../../client/admin/base/connection.ts'
 import { BrokerStats } from '../../client/admin/brokers/broker-stats.ts'
 import type { Mode } from '../../http-api/api/schemas.ts'
 import type { BrokerView } from '../../http-api/core/broker-view.ts'
-import type { Clock } from '../../lib/clock.ts'
 import { silentLog } from '../../lib/log.ts'
 import { EFFECTS, type Fault, FAULTS } from '../../domain/faults.ts'
 import { exposes } from '../../local-cluster/faults/catalog.ts'
 import { SILENT_AFTER_MS } from '../../net/status/group-view.ts'
-import type { ClusterAccess } from '../load/topic-follower.ts'
+import type { ClusterDeps } from '../load/topic-follower.ts'
 import { GroupWatcher } from './group-watcher.ts'
 import { type FaultAction, type FaultTarget, nodeName, SIMULATED, type TargetNode } from './target.ts'
 
@@ -46,9 +45,7 @@ export interface FaultPlan {
   readonly lines: readonly string[]
 }
 
-export interface PlanDeps {
-  readonly clock: Clock
-  readonly access: ClusterAccess
+export interface PlanDeps extends ClusterDeps {
   readonly target: FaultTarget
   /** May be undefined if the cluster has one broker group. */
   readonly broker: string | undefined

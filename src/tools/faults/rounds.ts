@@ -7,14 +7,14 @@ import { AdminConnection } from '../../client/admin/base/connection.ts'
 import type { Mode } from '../../http-api/api/schemas.ts'
 import type { BrokerView } from '../../http-api/core/broker-view.ts'
 import { present } from '../../lib/assert.ts'
-import { type Clock, sleep } from '../../lib/clock.ts'
+import { sleep } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
 import { DROPPED_ROWS, isClientFault } from '../../local-cluster/faults/node-faults.ts'
 import type { LossStatus } from '../../net/status/loss-status.ts'
 import type { NodeStatus } from '../../net/status/node-status.ts'
 import type { LoadMonitor, Watch } from '../load/load-monitor.ts'
-import type { ClusterAccess } from '../load/topic-follower.ts'
+import type { ClusterDeps } from '../load/topic-follower.ts'
 import type { ClockOffset } from './clock-offset.ts'
 import type { Schedule } from './schedule.ts'
 import { StallEvidence } from './stall-evidence.ts'
@@ -36,9 +36,7 @@ export interface Application {
   next(evidence: 'sent' | 'acknowledged', signal: AbortSignal): Promise<unknown>
 }
 
-export interface FaultedGroupDeps {
-  readonly clock: Clock
-  readonly access: ClusterAccess
+export interface FaultedGroupDeps extends ClusterDeps {
   readonly plan: Pick<FaultPlan, 'broker' | 'size'> & { readonly limits?: Pick<LossLimits, 'maxUnflushedMs'> }
   readonly target: Pick<FaultTarget, 'inject' | 'heal'>
   /** Undefined if there is no steady load. */

@@ -1,25 +1,26 @@
 /** The end of a verified load: reads the topic and its replicas back, and lets the live consumers catch up. */
 import type { MessageQueue, ReceivedMessage } from '../../client/index.ts'
 import { queueKey } from '../../client/core/message-queue.ts'
-import type { Clock } from '../../lib/clock.ts'
 import type { HistoryChecker } from '../history/checker.ts'
 import type { HistoryEvent } from '../history/events.ts'
 import { LiveGroup, waitUntilDrained } from './live-group.ts'
 import { type ReplicaRead, ReplicaReader } from './read-replicas.ts'
-import { type ClusterAccess, TopicFollower } from './topic-follower.ts'
+import { type ClusterDeps, TopicFollower } from './topic-follower.ts'
 import type { Workload } from './workload.ts'
 
-export interface AuditDeps {
-  readonly clock: Clock
-  readonly access: ClusterAccess
+/** Where a verified load runs. */
+export interface LoadTarget extends ClusterDeps {
   readonly topic: string
   readonly queues: readonly MessageQueue[]
-  /** Distinguishes this run's end markers from those of other runs. */
+  /** Distinguishes this run's messages and end markers from those of other runs. */
   readonly run: string
   /** Reads the topic back. It must have no committed offsets, and commits none. */
   readonly group: string
   /** Consumes during the load. */
   readonly liveGroup: string
+}
+
+export interface AuditDeps extends LoadTarget {
   readonly workload: Workload
   /** Must pass its events to `checker`. */
   readonly history: { append(event: HistoryEvent): void }

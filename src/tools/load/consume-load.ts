@@ -3,8 +3,7 @@ import type { Clock } from '../../lib/clock.ts'
 import type { PushConsumer } from '../../client/consumer/push-consumer.ts'
 import type { ReceivedMessage } from '../../client/core/received-message.ts'
 import { GapMeter } from './gap.ts'
-import { LatencyMeter } from './latency.ts'
-import type { LatencySummary } from './latency.ts'
+import { LatencyMeter, type LatencySummary } from './latency.ts'
 
 export interface ConsumeLoadDeps {
   readonly clock: Clock

@@ -14,12 +14,10 @@ import { LockBatchRequestBody } from '../../remoting/bodies/queue.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import type { HistoryChecker } from '../history/checker.ts'
 import type { HistoryEvent, MessageId } from '../history/events.ts'
-import type { ClusterAccess } from './topic-follower.ts'
+import type { ClusterDeps } from './topic-follower.ts'
 import { messageKey, type Workload } from './workload.ts'
 
-export interface LiveGroupDeps {
-  readonly clock: Clock
-  readonly access: ClusterAccess
+export interface LiveGroupDeps extends ClusterDeps {
   readonly topic: string
   readonly group: string
   readonly workload: Pick<Workload, 'delivered'>

@@ -4,11 +4,11 @@ import { pull } from '../../client/core/broker-client.ts'
 import { type MessageQueue, queueKey } from '../../client/core/message-queue.ts'
 import { type ReceivedMessage, receivedMessages } from '../../client/core/received-message.ts'
 import { subscriptionOf } from '../../client/core/subscription.ts'
-import { type Clock, sleep } from '../../lib/clock.ts'
+import { sleep } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
 import { retryUntilSuccess } from './retry-until.ts'
-import type { ClusterAccess } from './topic-follower.ts'
+import type { ClusterDeps } from './topic-follower.ts'
 
 /** From `from` up to, but excluding, `to`. */
 interface QueueRange {
@@ -17,9 +17,7 @@ interface QueueRange {
   to: number
 }
 
-export interface ReadReplicasDeps {
-  readonly clock: Clock
-  readonly access: ClusterAccess
+export interface ReadReplicasDeps extends ClusterDeps {
   readonly topic: string
   readonly group: string
   /** How long a node may return nothing, for example while it catches up. */

@@ -6,10 +6,8 @@ import type { OutgoingMessage } from '../../client/producer/outgoing-message.ts'
 import type { Producer } from '../../client/producer/producer.ts'
 import type { SendResult } from '../../client/producer/send-request.ts'
 import { GapMeter } from './gap.ts'
-import { LatencyMeter } from './latency.ts'
-import type { LatencySummary } from './latency.ts'
-import { closedLoop, openLoop } from './rate.ts'
-import type { Loop } from './rate.ts'
+import { LatencyMeter, type LatencySummary } from './latency.ts'
+import { closedLoop, type Loop, openLoop } from './rate.ts'
 
 type Sender = Pick<Producer, 'sendCallback'>
 

@@ -14,9 +14,13 @@ export type ClusterAccess = Pick<ClientOptions, 'tls' | 'accessKey' | 'secretKey
   readonly namesrv: string
 }
 
-export interface TopicFollowerDeps {
+/** What a tool needs to talk to a cluster. */
+export interface ClusterDeps {
   readonly clock: Clock
   readonly access: ClusterAccess
+}
+
+export interface TopicFollowerDeps extends ClusterDeps {
   readonly queues: readonly MessageQueue[]
   /** Must have no committed offsets in these queues; this class commits none. */
   readonly group: string

@@ -3,8 +3,7 @@
  *
  *     <run>/<producer>/<sequence>/ followed by padding up to the requested size
  */
-import { queueKey } from '../../client/core/message-queue.ts'
-import type { MessageQueue } from '../../client/core/message-queue.ts'
+import { type MessageQueue, queueKey } from '../../client/core/message-queue.ts'
 import type { OutgoingMessage } from '../../client/producer/outgoing-message.ts'
 import type { SendResult } from '../../client/producer/send-request.ts'
 import { mayBeStored } from '../../client/core/errors.ts'

@@ -25,7 +25,7 @@ import { checkDestination, checkSpace, Destination, isResumable, offlineTables, 
 import { migrationErrors, refused } from './errors.ts'
 import { describeFindings, type Finding, type FindingKind, Findings } from '../../domain/migration-findings.ts'
 import { StockStore } from './stock-store.ts'
-import { type DledgerTail, type Plan, Survey } from './survey.ts'
+import { type DledgerTail, type Plan, type QueuePlan, Survey } from './survey.ts'
 
 export type Phase = 'checking' | 'counting' | 'copying' | 'verifying'
 
@@ -68,14 +68,7 @@ export interface MigrationReport {
   readonly configuration: string
 }
 
-export interface QueueReport {
-  readonly topic: string
-  readonly queueId: number
-  readonly min: number
-  /** Exclusive. */
-  readonly max: number
-  readonly messages: number
-  readonly bytes: number
+export interface QueueReport extends Omit<QueuePlan, 'firstOffset' | 'survivors'> {
   readonly checksum: number
 }
 

@@ -1,6 +1,5 @@
 /** Renders self-contained HTML reports: one file with no scripts or external resources, in light and dark themes. */
-import type { Chart } from './chart.ts'
-import { seriesColor, renderChart } from './chart.ts'
+import { type Chart, renderChart, seriesColor } from './chart.ts'
 import { escapeHtml, type Rows } from './text.ts'
 
 const STYLE = `

@@ -3,17 +3,15 @@ import { setMaxListeners } from 'node:events'
 import { AdminConnection } from '../../client/admin/base/connection.ts'
 import type { MessageQueue } from '../../client/core/message-queue.ts'
 import { leaderOf, parseTopicRoute } from '../../client/core/topic-route.ts'
-import { type Clock, sleep } from '../../lib/clock.ts'
+import { sleep } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
 import { GapMeter } from '../load/gap.ts'
-import type { ClusterAccess } from '../load/topic-follower.ts'
+import type { ClusterDeps } from '../load/topic-follower.ts'
 import { isProbed, StockConsumer, StockProducer } from './stock-clients.ts'
 import { routeRequest } from './stock-instance.ts'
 
-export interface StockProbeDeps {
-  readonly clock: Clock
-  readonly access: ClusterAccess
+export interface StockProbeDeps extends ClusterDeps {
   readonly topic: string
   readonly queues: readonly MessageQueue[]
   /** The broker group that has the faults. If undefined, all groups are watched. */

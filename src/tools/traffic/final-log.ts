@@ -8,13 +8,12 @@ import type { MessageQueue } from '../../client/core/message-queue.ts'
 import { subscriptionOf } from '../../client/core/subscription.ts'
 import { leaderOf } from '../../client/core/topic-route.ts'
 import { GAP_STEP } from '../../domain/queue-gaps.ts'
-import type { Clock } from '../../lib/clock.ts'
 import { silentLog } from '../../lib/log.ts'
 import { storedMessages } from '../../local-cluster/recording/recorded-deliveries.ts'
 import type { StoredMessage } from '../../message/record.ts'
 import { TOOLS_GROUP, topicNameError } from '../../message/topic-name.ts'
 import { retryUntilSuccess } from '../load/retry-until.ts'
-import type { ClusterAccess } from '../load/topic-follower.ts'
+import type { ClusterDeps } from '../load/topic-follower.ts'
 
 export interface FinalLog {
   /** Visits the messages that the topic has now, if it exists. Resolves with what it has removed on purpose. */
@@ -32,9 +31,7 @@ export interface Removed {
 
 const PULL_MESSAGES = 4_096
 
-export interface GroupLogDeps {
-  readonly clock: Clock
-  readonly access: ClusterAccess
+export interface GroupLogDeps extends ClusterDeps {
   /** For each request, so that a long log is no reason to give up. */
   readonly readTimeoutMs: number
   readonly signal: AbortSignal

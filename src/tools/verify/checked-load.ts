@@ -2,11 +2,9 @@
  * The load of `raftmq verify`, the chaos panel and the faults of `raftmq compare`: recorded sends, live consumers, a
  * read of every replica afterwards, and the judgement. The callers differ only in how they inject faults.
  */
-import type { MessageQueue } from '../../client/index.ts'
-import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { HistoryChecker } from '../history/checker.ts'
-import { Audit } from '../load/audit.ts'
+import { Audit, type LoadTarget } from '../load/audit.ts'
 import type { History, HistoryWriter } from '../load/history.ts'
 import { LoadMonitor } from '../load/load-monitor.ts'
 import { LoadRecord } from '../load/load-record.ts'
@@ -14,23 +12,12 @@ import type { ReplicaRead } from '../load/read-replicas.ts'
 import { ORDERED_PER_SECOND, RecordedLoad } from '../load/recorded-load.ts'
 import type { Senders } from '../load/senders.ts'
 import type { RateChoice } from '../load/sustained-rate.ts'
-import type { ClusterAccess } from '../load/topic-follower.ts'
 import { Workload } from '../load/workload.ts'
 import { type Judgement, judgeRun, type RunEvidence } from './judge-run.ts'
 import { type AwaitRecovery, watchRecovery } from './recovery.ts'
 import { conclude } from './verdict.ts'
 
-export interface CheckedLoadDeps {
-  readonly clock: Clock
-  readonly access: ClusterAccess
-  readonly topic: string
-  readonly queues: readonly MessageQueue[]
-  /** Distinguishes this run's messages from others in the topic. */
-  readonly run: string
-  /** Reads the topic back. It must have no committed offsets. */
-  readonly group: string
-  /** Consumes during the load. */
-  readonly liveGroup: string
+export interface CheckedLoadDeps extends LoadTarget {
   /** If it has a problem, nothing is sent, and the verdict is inconclusive. */
   readonly rate: RateChoice
   readonly bodyBytes: number

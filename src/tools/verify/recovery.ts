@@ -2,15 +2,13 @@
 import { AdminConnection } from '../../client/admin/base/connection.ts'
 import { statusIn } from '../../client/admin/base/node-statuses.ts'
 import type { MessageQueue } from '../../client/index.ts'
-import { type Clock, sleep } from '../../lib/clock.ts'
+import { sleep } from '../../lib/clock.ts'
 import { silentLog } from '../../lib/log.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import type { LoadMonitor } from '../load/load-monitor.ts'
-import type { ClusterAccess } from '../load/topic-follower.ts'
+import type { ClusterDeps } from '../load/topic-follower.ts'
 
-export interface RecoveryDeps {
-  readonly clock: Clock
-  readonly access: ClusterAccess
+export interface RecoveryDeps extends ClusterDeps {
   /** The queues that the load sends to. */
   readonly queues: readonly MessageQueue[]
   readonly monitor: LoadMonitor

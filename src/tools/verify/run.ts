@@ -3,7 +3,7 @@ import { readNodes } from '../../client/admin/base/node-statuses.ts'
 import { Admin, type MessageQueue } from '../../client/index.ts'
 import { modeOf } from '../../http-api/core/broker-view.ts'
 import { commandWord } from '../../lib/command-word.ts'
-import { type Clock, sleep } from '../../lib/clock.ts'
+import { sleep } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { retryTopic } from '../../message/topic-name.ts'
 import { groupViews } from '../../net/status/group-view.ts'
@@ -11,7 +11,7 @@ import { type FaultRounds, runRounds } from '../faults/rounds.ts'
 import { historyFile } from '../load/history.ts'
 import { BODY_BYTES } from '../load/recorded-load.ts'
 import { chooseRate } from '../load/sustained-rate.ts'
-import { type ClusterAccess, createQueues } from '../load/topic-follower.ts'
+import { type ClusterDeps, createQueues } from '../load/topic-follower.ts'
 import { provenanceOf } from '../report/provenance.ts'
 import { formatNumber } from '../report/text.ts'
 import { StockProbe } from '../stock-probe/probe.ts'
@@ -19,9 +19,7 @@ import { CheckedLoad, DEFAULT_PER_SECOND, MAX_MESSAGES } from './checked-load.ts
 import type { GroupFaults } from './round-results.ts'
 import type { Verification } from './verification.ts'
 
-export interface VerifyDeps {
-  readonly clock: Clock
-  readonly access: ClusterAccess
+export interface VerifyDeps extends ClusterDeps {
   /** Of this command. */
   readonly version: string
   /** Distinguishes this run's messages, and its topic, from those of other runs. */

@@ -4,16 +4,13 @@
  */
 import { defineFeature } from '../../foundation/api/feature.ts'
 import { busy } from '../../foundation/common/errors.ts'
-import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import { logStartCommands, type LogStartTable } from '../../foundation/metadata/log-start-table.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { CarriedReader, type CarriedReaderDeps } from './reader.ts'
 import { CarriedTable } from './table.ts'
 import { CarryWriter, type CarryWriterDeps } from './writer.ts'
 
-export type CarryDeps = CarriedReaderDeps &
-  Omit<CarryWriterDeps, 'reader'> & {
-    readonly retention: RetentionService
-  }
+export type CarryDeps = CarriedReaderDeps & Omit<CarryWriterDeps, 'reader'> & Pick<Messaging, 'retention'>
 
 export const carryFeature = defineFeature({
   directory: 'extensions/carry',

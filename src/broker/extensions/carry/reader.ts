@@ -9,10 +9,11 @@ import { SysFlag } from '../../../message/sys-flag.ts'
 import type { OlderMessages } from '../../../store/index.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
 import { decodeCommand } from '../../foundation/metadata/command-codec.ts'
-import { PageReader, type PageReaderDeps } from '../compaction/survivors.ts'
+import type { DeliveryServices } from '../../messaging/delivery/services.ts'
+import { PageReader } from '../compaction/survivors.ts'
 import { type CarriedPage, type CarriedTable, carryCommands } from './table.ts'
 
-export interface CarriedReaderDeps extends PageReaderDeps {
+export interface CarriedReaderDeps extends DeliveryServices {
   readonly carriedTable: CarriedTable
 }
 

@@ -16,23 +16,21 @@ import { decodeRecord, recordOffset, recordQueueOffset, splitRecords } from '../
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { busy } from '../../foundation/common/errors.ts'
 import { type Command, RETENTION_OWNER } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { Carrier, CarryPlan } from '../../foundation/maintenance/log-holds.ts'
 import { HeldQueue } from '../../foundation/progress/queue-holds.ts'
 import { COPY_OWNER, type Queue, type QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import type { Term } from '../../foundation/tasks/term.ts'
+import type { DeliveryServices } from '../../messaging/delivery/services.ts'
 import { keyOf } from '../compaction/page-table.ts'
 import { PAGE_BYTES, QUEUE_UNITS } from '../compaction/rewriter.ts'
 import { type Survivor, survivorDraft } from '../compaction/table.ts'
 import type { CarriedReader } from './reader.ts'
 import { type CarriedPage, type CarriedTable, carryCommands, type Listings } from './table.ts'
 
-export interface CarryWriterDeps extends Foundation {
+export interface CarryWriterDeps extends DeliveryServices {
   readonly carriedTable: CarriedTable
   readonly reader: CarriedReader
-  readonly corruptMessages: CorruptMessages
 }
 
 /**

@@ -8,17 +8,12 @@ import { draftLength, type MessagesDraft, plainBatchOf } from '../../../message/
 import { decodeBatch } from '../../../message/batch.ts'
 import { isDeletionMarker } from '../../../message/compaction-keys.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import type { Budget } from '../../foundation/limits/ledger.ts'
 import { arrivalMs, ownerOfTopic } from '../../foundation/limits/topic-charges.ts'
 import { isCompacted, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { bytesFrom } from './queue-bytes.ts'
-import type { CompactionTable } from './table.ts'
-
-export interface CompactionBudgetDeps extends Foundation {
-  readonly compactionTable: CompactionTable
-}
+import type { CompactionBase } from './table.ts'
 
 interface Send {
   readonly topic: TopicConfig | undefined
@@ -52,14 +47,14 @@ const MARKER_MARGIN = 1 / 8
 const FULL_MEASUREMENT_EVERY = 5
 
 export class CompactionBudget {
-  readonly #deps: CompactionBudgetDeps
+  readonly #deps: CompactionBase
   readonly #accounts = new Map<string, Account>()
   /** Created with the first measurement, so that only groups with compacted topics report it. */
   #budget: Budget | undefined
   #diskBytes = 0
   #measurements = 0
 
-  constructor(deps: CompactionBudgetDeps) {
+  constructor(deps: CompactionBase) {
     this.#deps = deps
   }
 

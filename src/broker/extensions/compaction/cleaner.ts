@@ -12,7 +12,6 @@ import { recordBodyLength, recordProperties, recordQueueOffset } from '../../../
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
-import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { CompactionBudget } from './budget.ts'
 import { OffsetMap } from './offset-map.ts'
 import { bytesFrom } from './queue-bytes.ts'
@@ -29,7 +28,6 @@ import { keyOf } from './page-table.ts'
 
 export interface CleanerDeps extends RewriterDeps {
   readonly compactionBudget: CompactionBudget
-  readonly retention: RetentionService
 }
 
 /**

@@ -6,19 +6,15 @@ import { workMeter } from '../../../lib/pacing.ts'
 import { partitionPoint } from '../../../lib/partition-point.ts'
 import { recordQueueOffset, recordStoreTimestampMs, splitRecords } from '../../../message/record.ts'
 import type { QueueRange } from '../../../store/index.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { PAGE_BYTES, QUEUE_UNITS } from './rewriter.ts'
 import type { Survivors } from './survivors.ts'
 import type { Page } from './page-table.ts'
-import type { CompactionTable } from './table.ts'
+import type { CompactionBase } from './table.ts'
 
-export interface CompactedContentsDeps extends Foundation {
-  readonly compactionTable: CompactionTable
+export interface CompactedContentsDeps extends CompactionBase {
   readonly survivors: Survivors
-  readonly corruptMessages: CorruptMessages
 }
 
 /** The queue offsets `[min, max)` of a queue. */

@@ -8,31 +8,25 @@ import { isDlqTopic, isRetryTopic, MQTT_TOPIC } from '../../../message/topic-nam
 import { defineFeature } from '../../foundation/api/feature.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import type { LimitedTopic } from '../../foundation/metadata/topic-limits.ts'
 import { isCompacted } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { advancedQueue } from '../../foundation/replication/queue-restarts.ts'
-import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import { whileLeading } from '../../foundation/tasks/terms.ts'
-import { CompactionBudget, type CompactionBudgetDeps } from './budget.ts'
+import { CompactionBudget } from './budget.ts'
 import { Cleaner, type CleanerDeps } from './cleaner.ts'
 import { CompactedContents } from './contents.ts'
 import { Keeper, type KeeperDeps } from './keeper.ts'
 import { compactionOperations } from './operations.ts'
 import { bytesFrom } from './queue-bytes.ts'
-import { QUEUE_UNITS, Rewriter, type RewriterDeps } from './rewriter.ts'
-import { Survivors, type SurvivorsDeps } from './survivors.ts'
+import { QUEUE_UNITS, Rewriter } from './rewriter.ts'
+import { Survivors } from './survivors.ts'
 import { CompactionTable, type CompactionTableDeps } from './table.ts'
 
-export interface CompactionDeps
-  extends Omit<
-    SurvivorsDeps & RewriterDeps & CompactionBudgetDeps & CleanerDeps & KeeperDeps,
-    'survivors' | 'rewriter' | 'compactionBudget' | 'cleaner' | 'totals'
-  > {
-  readonly writeGuards: WriteGuards
-  readonly polls: LongPolls
-}
+export type CompactionDeps = Omit<
+  CleanerDeps & KeeperDeps,
+  'survivors' | 'rewriter' | 'compactionBudget' | 'cleaner' | 'totals'
+>
 
 export const compactionFeature = defineFeature({
   directory: 'extensions/compaction',

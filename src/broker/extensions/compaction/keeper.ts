@@ -4,20 +4,18 @@
  */
 import { workMeter } from '../../../lib/pacing.ts'
 import { RETENTION_OWNER } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { CompactedCopies, Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import type { RewrittenMessages, RewrittenSize } from '../../foundation/maintenance/log-holds.ts'
 import type { CompactionBudget } from './budget.ts'
 import type { Cleaner } from './cleaner.ts'
 import { QUEUE_UNITS, type Rewriter } from './rewriter.ts'
-import { type CompactionTable, type Survivor, survivorsEntry } from './table.ts'
+import { type CompactionBase, type Survivor, survivorsEntry } from './table.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import type { Leading } from '../../foundation/tasks/terms.ts'
 import { bytesFrom } from './queue-bytes.ts'
 
-export interface KeeperDeps extends Foundation {
-  readonly compactionTable: CompactionTable
+export interface KeeperDeps extends CompactionBase {
   readonly rewriter: Rewriter
   readonly cleaner: Leading<Cleaner>
   readonly compactionBudget: CompactionBudget

@@ -12,20 +12,16 @@ import {
 } from '../../../message/record.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { type Command, RETENTION_OWNER } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { Page } from './page-table.ts'
 import type { Survivors } from './survivors.ts'
-import { type CompactedQueue, compactionCommands, type CompactionTable, survivorDraft } from './table.ts'
+import { type CompactedQueue, type CompactionBase, compactionCommands, survivorDraft } from './table.ts'
 
-export interface RewriterDeps extends Foundation {
-  readonly compactionTable: CompactionTable
+export interface RewriterDeps extends CompactionBase {
   readonly survivors: Survivors
   /** Since this node started. */
   readonly totals: { passCount: number; failureCount: number; writtenBytes: number; removedCount: number }
-  readonly corruptMessages: CorruptMessages
 }
 
 export interface Rewrite {

@@ -5,21 +5,12 @@ import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { recordProperties, recordQueueOffset, recordSize, recordStoreTimestampMs } from '../../../message/record.ts'
 import { tagsCode } from '../../../message/tags-code.ts'
 import type { OlderMessages, OlderRead, PullRequest, QueueRange } from '../../../store/index.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
+import type { DeliveryServices } from '../../messaging/delivery/services.ts'
 import type { Page } from './page-table.ts'
-import type { CompactionTable } from './table.ts'
-
-export interface PageReaderDeps extends Foundation {
-  readonly corruptMessages: CorruptMessages
-}
-
-export interface SurvivorsDeps extends PageReaderDeps {
-  readonly compactionTable: CompactionTable
-}
+import type { CompactionBase, CompactionTable } from './table.ts'
 
 interface Pages {
   pages(queue: Queue): readonly Page[]
@@ -31,11 +22,11 @@ interface Pages {
  * because the log has those messages too.
  */
 export abstract class PageReader implements Omit<OlderMessages, 'keeps' | 'minQueueOffset' | 'recordAt'> {
-  readonly #deps: PageReaderDeps
+  readonly #deps: DeliveryServices
   readonly #table: Pages
   readonly #reportedLost = new WeakSet<Page>()
 
-  constructor(deps: PageReaderDeps, table: Pages) {
+  constructor(deps: DeliveryServices, table: Pages) {
     this.#deps = deps
     this.#table = table
   }
@@ -185,9 +176,9 @@ export abstract class PageReader implements Omit<OlderMessages, 'keeps' | 'minQu
 export class Survivors extends PageReader implements OlderMessages {
   readonly keeps: Scope
   readonly #table: CompactionTable
-  readonly #store: SurvivorsDeps['store']
+  readonly #store: CompactionBase['store']
 
-  constructor(deps: SurvivorsDeps) {
+  constructor(deps: CompactionBase) {
     super(deps, deps.compactionTable)
     this.#table = deps.compactionTable
     this.#store = deps.store

@@ -14,7 +14,13 @@ import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
 import { isCompacted, type Topics } from '../../foundation/metadata/topics.ts'
 import type { Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import { indexedUnder, type Scope } from '../../foundation/common/scopes.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { keyOf, type Page, pageFields, pageIn, PageTable } from './page-table.ts'
+
+/** What the services of compaction have in common. */
+export interface CompactionBase extends Messaging {
+  readonly compactionTable: CompactionTable
+}
 
 export interface Progress {
   /** No two messages before this queue offset have the same key. */

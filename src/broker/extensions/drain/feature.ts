@@ -1,11 +1,10 @@
 /** Draining a broker group: refusing its writes, moving its scheduled messages, what remains, and its removal. */
 import { defineFeature } from '../../foundation/api/feature.ts'
-import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import { whileEither } from '../../foundation/common/scopes.ts'
 import { whileLeading } from '../../foundation/tasks/terms.ts'
-import { DrainGuard, type DrainGuardDeps } from './guard.ts'
+import { DrainGuard } from './guard.ts'
 import { groupHandlers, type GroupHandlersDeps } from './group-handlers.ts'
-import { MovedTimers, type MovedTimersDeps } from './moved-timers.ts'
+import { MovedTimers } from './moved-timers.ts'
 import { Mover, type MoverDeps } from './mover.ts'
 import { drainOperations } from './operations.ts'
 import { stateHandlers, type StateHandlersDeps } from './state-handlers.ts'
@@ -13,11 +12,7 @@ import { Successors } from './successors.ts'
 import { DrainTable } from './table.ts'
 import { type UnreadDeps, soleSubscriptions, unreadMessages } from './unread.ts'
 
-export interface DrainDeps
-  extends Omit<DrainGuardDeps & MoverDeps & MovedTimersDeps & UnreadDeps, 'drainGuard' | 'successors' | 'moved'> {
-  readonly writeGuards: WriteGuards
-  readonly drainTable: DrainTable
-}
+export type DrainDeps = Omit<MoverDeps & UnreadDeps, 'drainGuard' | 'successors' | 'moved'>
 
 export const drainFeature = defineFeature({
   directory: 'extensions/drain',

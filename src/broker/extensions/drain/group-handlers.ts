@@ -5,7 +5,7 @@ import { topicKind } from '../../../message/topic-name.ts'
 import type { Remainder } from '../../foundation/api/feature.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { isWritable } from '../../foundation/metadata/topics.ts'
-import type { Outbox } from '../../messaging/outbox/outbox.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import type { Admission } from '../../foundation/replication/admission.ts'
 import type { MovedTimers } from './moved-timers.ts'
 import type { DrainHandlers } from './operations.ts'
@@ -13,9 +13,8 @@ import { drainCommands } from './table.ts'
 import { holdsClientMessages, isBroadcasting, type UnreadDeps } from './unread.ts'
 import { MESSAGE_TYPE } from '../../../domain/topic-flags.ts'
 
-export interface GroupHandlersDeps extends UnreadDeps {
+export interface GroupHandlersDeps extends Messaging, UnreadDeps {
   readonly movedTimers: MovedTimers
-  readonly outbox: Outbox
   /** Increases whenever a record is stored. */
   readonly arrivals: { readonly count: number }
   readonly admission: Admission

@@ -6,17 +6,12 @@ import { withoutStack } from '../../../lib/errors.ts'
 import { IS_DRAINING } from '../../../domain/draining.ts'
 import { isDlqTopic, isRetryTopic, MQTT_TOPIC, replyTopic, isTemporaryTopic } from '../../../message/topic-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { DrainTable } from './table.ts'
-
-export interface DrainGuardDeps extends Foundation {
-  readonly drainTable: DrainTable
-}
+import type { DrainBase } from './table.ts'
 
 export class DrainGuard {
-  readonly #deps: DrainGuardDeps
+  readonly #deps: DrainBase
 
-  constructor(deps: DrainGuardDeps) {
+  constructor(deps: DrainBase) {
     this.#deps = deps
   }
 

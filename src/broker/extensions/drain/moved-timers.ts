@@ -5,27 +5,19 @@
 import { sleep } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { Outbox } from '../../messaging/outbox/outbox.ts'
-import type { RecallTarget, TimerSchedule } from '../../messaging/schedule/timer-schedule.ts'
+import type { RecallTarget } from '../../messaging/schedule/timer-schedule.ts'
 import type { TimerLocator } from '../../foundation/metadata/queue-locations.ts'
 import { drainOperations } from './operations.ts'
-import type { DrainTable } from './table.ts'
-
-export interface MovedTimersDeps extends Foundation {
-  readonly drainTable: DrainTable
-  readonly timers: TimerSchedule
-  readonly outbox: Outbox
-}
+import type { DrainBase } from './table.ts'
 
 /** A recall usually asks the groups in two rounds, and both must fit within the 3 s timeout of a stock client. */
 const ASK_TIMEOUT_MS = 1_000
 const POLL_MS = 20
 
 export class MovedTimers implements TimerLocator {
-  readonly #deps: MovedTimersDeps
+  readonly #deps: DrainBase
 
-  constructor(deps: MovedTimersDeps) {
+  constructor(deps: DrainBase) {
     this.#deps = deps
   }
 

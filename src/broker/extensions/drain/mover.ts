@@ -8,28 +8,20 @@ import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { type Destination, draftFrom, realDestination } from '../../../message/real-destination.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import { isRetryTopic, RETRY_TOPIC_PREFIX } from '../../../message/topic-name.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { popRetryReaders, type RetryTables } from '../../messaging/consume/retry-topics.ts'
-import type { MessageHomes } from '../../messaging/outbox/homes.ts'
-import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { Pops } from '../../messaging/pop/pops.ts'
-import type { ScheduleServices } from '../../messaging/schedule/schedule-services.ts'
 import { KEEP } from '../../messaging/schedule/timer-schedule.ts'
 import type { DrainGuard } from './guard.ts'
 import type { Successors } from './successors.ts'
-import { drainCommands, type DrainTable } from './table.ts'
+import { type DrainBase, drainCommands } from './table.ts'
 import { subscribedTopicOf } from '../../../message/pop-retries.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
 
-export interface MoverDeps extends Foundation, RetryTables {
+export interface MoverDeps extends DrainBase, RetryTables {
   /** The scheduled messages that this node has proposed to move since it started. */
   readonly moved: { count: number }
-  readonly drainTable: DrainTable
   readonly drainGuard: DrainGuard
   readonly successors: Successors
-  readonly messageHomes: MessageHomes
-  readonly outbox: Outbox
-  readonly schedule: ScheduleServices
   readonly pops: Pops
 }
 

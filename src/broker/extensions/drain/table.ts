@@ -4,6 +4,12 @@ import { command, commandHandlers, defineCommands, isAnyNumber } from '../../fou
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { RowTable } from '../../foundation/metadata/table-rows.ts'
 import { whileNotEmpty } from '../../foundation/common/scopes.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
+
+/** What the services of a drain have in common. */
+export interface DrainBase extends Messaging {
+  readonly drainTable: DrainTable
+}
 
 const TABLE = 'drain'
 const EXEMPTION = { exempt: 'it has at most two rows' }

@@ -9,8 +9,7 @@ import {
 } from '../../../message/topic-name.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
+import type { DeliveryServices } from '../../messaging/delivery/services.ts'
 import { jmsOperations } from './operations.ts'
 import { scopedName } from '../../foundation/auth/scoped-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
@@ -23,11 +22,10 @@ import type { Placements } from '../protocol-state/placements.ts'
 import type { MessageHomes } from '../../messaging/outbox/homes.ts'
 import type { Leading } from '../../foundation/tasks/terms.ts'
 
-export interface DestinationHandlersDeps extends Foundation {
+export interface DestinationHandlersDeps extends DeliveryServices {
   readonly destinations: Leading<DestinationServices>
   readonly jmsTable: DestinationsTable
   readonly writePath: WritePath
-  readonly polls: LongPolls
   readonly inheritance: OffsetInheritance
   readonly placements: Placements
   readonly messageHomes: MessageHomes

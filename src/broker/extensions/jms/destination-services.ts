@@ -7,9 +7,8 @@ import { hasExpired, JmsProperty } from '../../../message/jms-properties.ts'
 import { decodeProperties, EditedProperties, PropertyName } from '../../../message/properties.ts'
 import { decodeRecord, type RecordDraft } from '../../../message/record.ts'
 import { deadLetterOf } from '../../messaging/delivery/dead-letters.ts'
-import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import { isTemporaryTopic } from '../../../message/topic-name.ts'
+import type { DeliveryServices } from '../../messaging/delivery/services.ts'
 import type { QueuePosition } from './shapes.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
 import type { LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
@@ -23,9 +22,7 @@ import type { Placements } from '../protocol-state/placements.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
 
-export interface DestinationServicesDeps extends JmsDispatcherDeps, LeaseWatcherDeps {
-  readonly corruptMessages: CorruptMessages
-  readonly polls: LongPolls
+export interface DestinationServicesDeps extends DeliveryServices, JmsDispatcherDeps, LeaseWatcherDeps {
   readonly placements: Placements
 }
 

@@ -10,11 +10,11 @@ import { dataBytes } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { whileLeading } from '../../foundation/tasks/terms.ts'
 import { DestinationServices, type DestinationServicesDeps } from './destination-services.ts'
-import { destinationCommands, DestinationsTable } from './destinations-table.ts'
+import { destinationCommands, DestinationsTable, type DestinationsTableDeps } from './destinations-table.ts'
 import { destinationHandlers } from './handlers.ts'
 import { jmsOperations } from './operations.ts'
 import type { Holdings } from '../protocol-state/placement-holdings.ts'
-import { movableJmsState, type MovableJmsStateDeps } from './movable-state.ts'
+import { movableJmsState } from './movable-state.ts'
 import { jmsConsumers } from './consumer-kind.ts'
 
 export interface JmsDeps extends Omit<DestinationServicesDeps, 'table'> {
@@ -22,7 +22,7 @@ export interface JmsDeps extends Omit<DestinationServicesDeps, 'table'> {
   readonly writeGuards: WriteGuards
 }
 
-export interface JmsTableDeps extends MovableJmsStateDeps {
+export interface JmsTableDeps extends DestinationsTableDeps {
   readonly holdings: Holdings
   readonly groupSubscriptions: GroupSubscriptions
   readonly topicDependents: TopicDependents

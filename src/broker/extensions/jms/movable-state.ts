@@ -16,8 +16,6 @@ import { decodeBindings, encodeBindings } from './message-groups.ts'
 import { applyTo, trusted } from '../../foundation/common/commands.ts'
 import { isTemporaryTopic, TEMPORARY_PREFIX } from '../../../message/topic-name.ts'
 
-export type MovableJmsStateDeps = DestinationsTableDeps
-
 /** The key prefixes of the exported rows. A row sorts after those that it depends on, so they are imported first. */
 const LEASE = '1'
 const TEMPORARY = '2'
@@ -27,7 +25,7 @@ const BACKLOG = '5'
 const BINDINGS = '6'
 const END = '7'
 
-export function movableJmsState(table: DestinationsTable, { topics, groups }: MovableJmsStateDeps): Movable {
+export function movableJmsState(table: DestinationsTable, { topics, groups }: DestinationsTableDeps): Movable {
   const { leases, temporaries, subscriptions, consumers, backlogs, messageGroups } = table
 
   function importLease(moved: ConnectionLease): void {

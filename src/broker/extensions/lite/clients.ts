@@ -1,7 +1,6 @@
 /**
  * Changes the subscriptions of lite consumers, and ends those of silent ones (RocketMQ LiteSubscriptionCtlProcessor).
  */
-import type { Foundation } from '../../foundation/foundation.ts'
 import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
 import { LiteAttribute } from '../../../domain/topic-flags.ts'
 import { liteKeyError, liteQueueName } from '../../../message/logical-queues.ts'
@@ -10,20 +9,10 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import { chargedTo } from '../../foundation/common/ports.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
 import { type Binding, checkedGroup, checkedParent, isWildcard, subscriptionRulesOf } from './groups.ts'
-import type { LiteKeys } from './keys.ts'
 import type { liteOperations, LiteStart } from './operations.ts'
-import {
-  type LiteSubscriptions,
-  type Subscriber,
-  SUBSCRIBERS_MAX,
-  subscriberId,
-  subscriptionCommands,
-} from './subscriptions.ts'
+import { type LiteBase, type Subscriber, SUBSCRIBERS_MAX, subscriberId, subscriptionCommands } from './subscriptions.ts'
 
-export interface LiteClientsDeps extends Foundation, LeaseWatcherDeps {
-  readonly liteSubscriptions: LiteSubscriptions
-  readonly liteKeys: LiteKeys
-}
+export type LiteClientsDeps = LiteBase & LeaseWatcherDeps
 
 const CHECK_PERIOD_MS = 1_000
 const EXPIRED_PER_CHECK = 1_000

@@ -8,21 +8,15 @@ import { errorCode, toError } from '../../../lib/errors.ts'
 import { forEachPaced } from '../../../lib/pacing.ts'
 import { liteQueueName } from '../../../message/logical-queues.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import type { PopProposer } from '../../messaging/pop/pop-proposer.ts'
-import type { LiteCursors } from './cursors.ts'
 import type { Binding } from './groups.ts'
 import { remainingMsOf } from '../../messaging/pop/flight.ts'
-import { type KeyRow, type LiteKeys, liteChanges, prefixOf, UNSCANNED } from './keys.ts'
-import { hasUnscanned, type LiteMessage, type ScanDeps, scan } from './scan.ts'
-import type { LiteSubscriptions, Subscriber } from './subscriptions.ts'
+import { type KeyRow, liteChanges, prefixOf, UNSCANNED } from './keys.ts'
+import { hasUnscanned, type LiteMessage, scan } from './scan.ts'
+import type { LiteBase, Subscriber } from './subscriptions.ts'
 
-export interface DispatcherDeps extends ScanDeps {
-  readonly liteKeys: LiteKeys
-  readonly liteCursors: LiteCursors
-  readonly liteSubscriptions: LiteSubscriptions
+export interface DispatcherDeps extends LiteBase {
   readonly liteProposer: PopProposer
-  readonly polls: LongPolls
 }
 
 /** What all groups of a node share. */

@@ -20,7 +20,7 @@ import { keyRouting, type KeyRoutingDeps } from './key-routing.ts'
 import { keyOfId, liteChanges, liteCommands, LiteKeys } from './keys.ts'
 import { liteOperations } from './operations.ts'
 import { LitePops, type LitePopsDeps } from './pops.ts'
-import { LiteProgress, type LiteProgressDeps } from './progress.ts'
+import { LiteProgress } from './progress.ts'
 import { type LiteReportsDeps, liteReports } from './reports.ts'
 import { LiteSubscriptions, subscriptionCommands } from './subscriptions.ts'
 
@@ -32,10 +32,7 @@ export interface LiteTableDeps extends TableDeps {
 
 type LiteDeps = KeyHomesDeps &
   KeyPlacementDeps &
-  Omit<
-    LitePopsDeps & LiteClientsDeps & LiteProgressDeps & ExpirationDeps,
-    'liteProposer' | 'liteProgress' | 'liteTotals'
-  > & {
+  Omit<LitePopsDeps & LiteClientsDeps & ExpirationDeps, 'liteProposer' | 'liteProgress' | 'liteTotals'> & {
     readonly writeGuards: WriteGuards
     /** Each confirms and renews one kind of ordered pop when a gateway reports its live consumers (`recipients.ts`). */
     readonly popKeepers: Keeper[]

@@ -5,9 +5,7 @@ import { fail } from '../../foundation/api/broker-api.ts'
 import { pollDeadline, type RequestContext } from '../../foundation/api/context.ts'
 import { type Callback, DEFERRED, intercept, type RequestOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
-import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
 import { checkPopAccess } from '../../messaging/pop/access.ts'
@@ -20,19 +18,17 @@ import type { Leading } from '../../foundation/tasks/terms.ts'
 import type { LiteClients } from './clients.ts'
 import type { Dispatcher } from './dispatcher.ts'
 import { checkedGroup, checkedParent, isWildcard } from './groups.ts'
-import { flightWith, liteChanges, type LiteKeys, PER_KEY_MAX, prefixOf } from './keys.ts'
+import { flightWith, liteChanges, PER_KEY_MAX, prefixOf } from './keys.ts'
 import type { LiteHandlers, liteOperations, LitePopResult } from './operations.ts'
 import type { LitePops, Popped } from './pops.ts'
 import type { LiteProgress } from './progress.ts'
-import { subscriberId } from './subscriptions.ts'
+import { type LiteBase, subscriberId } from './subscriptions.ts'
 
-export interface LiteHandlersDeps extends Foundation {
-  readonly liteKeys: LiteKeys
+export interface LiteHandlersDeps extends LiteBase {
   readonly litePops: Leading<LitePops>
   readonly liteClients: Leading<LiteClients>
   readonly liteProgress: LiteProgress
   readonly liteProposer: PopProposer
-  readonly polls: LongPolls
 }
 
 interface PendingPop {

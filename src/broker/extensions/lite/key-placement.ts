@@ -10,16 +10,14 @@ import { findProperty, PropertyName } from '../../../message/properties.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import { promised } from '../../foundation/api/broker-api.ts'
 import { intercept, type Interceptor, invoke, type ResultOf } from '../../foundation/api/operation.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { envelopesOf } from '../../messaging/outbox/envelope.ts'
-import type { MessageHomes } from '../../messaging/outbox/homes.ts'
 import { outboxOperations } from '../../messaging/outbox/operations.ts'
 import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import { transactionOperations } from '../../messaging/transaction/operations.ts'
 import type { Home, KeyHomes } from './key-homes.ts'
+import type { LiteBase } from './subscriptions.ts'
 
-export interface KeyPlacementDeps extends Foundation {
-  readonly messageHomes: MessageHomes
+export interface KeyPlacementDeps extends LiteBase {
   readonly outbox: Outbox
 }
 

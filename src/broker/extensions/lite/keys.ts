@@ -5,6 +5,7 @@
  * other group has a consumer offset for each key, as in RocketMQ, and a row only while messages are in flight or have
  * failed.
  */
+import type { Clock } from '../../../lib/clock.ts'
 import { liteQueueName, parseLiteQueueName } from '../../../message/logical-queues.ts'
 import { NO_GROWTH, sumOf, type TableBudget, totalGrowth } from '../../foundation/common/budgets.ts'
 import {
@@ -25,7 +26,6 @@ import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/cons
 import { RowTable, TableRows } from '../../foundation/metadata/table-rows.ts'
 import { isNumbers, listOf, numbersOf } from '../../messaging/pop/lists.ts'
 import { decodeRecipient, Flight, isRecipient } from '../../messaging/pop/flight.ts'
-import type { InvisibilityClock } from '../../messaging/pop/invisibility.ts'
 import type { PopRecipient } from '../../foundation/api/shapes.ts'
 import type { LiteCursors } from './cursors.ts'
 import type { Binding } from './groups.ts'
@@ -37,7 +37,7 @@ export interface LiteKeysDeps {
   readonly isKnown: (binding: Binding) => boolean
   readonly isFenced: TableDeps['isFenced']
   readonly applying: () => { readonly index: number }
-  readonly clock: InvisibilityClock
+  readonly clock: Clock
 }
 
 /** The state of one key for one group. */
@@ -496,7 +496,7 @@ function encode({ next, end, failures, flight }: KeyRow): unknown {
   ]
 }
 
-function decode(value: unknown, id: string, clock: InvisibilityClock): KeyRow {
+function decode(value: unknown, id: string, clock: Clock): KeyRow {
   const [topic = '', group = ''] = id.split('@')
   const [numbers, attemptId, offsets, visibleMs, ...hold] = listOf(value)
   const [next = 0, end = 0, failures = 0, popTimeMs, bits = 0, flightEnd = 0] = numbersOf(numbers)

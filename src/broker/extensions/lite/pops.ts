@@ -9,14 +9,11 @@ import type { PopRecipient } from '../../foundation/api/shapes.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { deadLetterOf } from '../../messaging/delivery/dead-letters.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
-import type { MessageHomes } from '../../messaging/outbox/homes.ts'
 import { encodeRecipient, remainingMsOf } from '../../messaging/pop/flight.ts'
 import { listOf, numbersOf } from '../../messaging/pop/lists.ts'
 import { hasCompressedRecord, plainResponse } from '../../messaging/pop/plain-response.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
-import type { GroupReader } from '../../messaging/script-filters/group-reader.ts'
 import { Dispatcher, type DispatcherDeps, type SharedLimits } from './dispatcher.ts'
 import { type Binding, isWildcard } from './groups.ts'
 import {
@@ -40,9 +37,6 @@ import type { InTerm } from '../../foundation/tasks/terms.ts'
 export interface LitePopsDeps extends DispatcherDeps {
   /** Since this node started. */
   readonly liteTotals: { deadLetters: number }
-  readonly corruptMessages: CorruptMessages
-  readonly reader: GroupReader
-  readonly messageHomes: MessageHomes
 }
 
 export interface Selection {

@@ -12,17 +12,13 @@ import type { MessageState } from '../../foundation/progress/consumer-kind.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
 import { isLiteTopic } from '../../foundation/metadata/topics.ts'
 import type { PopProposer } from '../../messaging/pop/pop-proposer.ts'
-import type { LiteCursors } from './cursors.ts'
 import { type Binding, boundTopicOf, isWildcard } from './groups.ts'
-import { failuresOf, keyOfId, type LiteKeys, liteChanges, prefixOf } from './keys.ts'
-import { keyIn, type ScanDeps } from './scan.ts'
-import type { LiteSubscriptions } from './subscriptions.ts'
+import { failuresOf, keyOfId, liteChanges, prefixOf } from './keys.ts'
+import { keyIn } from './scan.ts'
+import type { LiteBase } from './subscriptions.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 
-export interface LiteProgressDeps extends ScanDeps {
-  readonly liteKeys: LiteKeys
-  readonly liteCursors: LiteCursors
-  readonly liteSubscriptions: LiteSubscriptions
+export interface LiteProgressDeps extends LiteBase {
   readonly liteProposer: PopProposer
 }
 

@@ -6,13 +6,8 @@ import { BufferLoan } from '../../../lib/buffer-pool.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { listingsOf, liteQueueName } from '../../../message/logical-queues.ts'
 import { recordOffset, recordQueueId, recordQueueOffset, splitRecords } from '../../../message/record.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { DeliveryServices } from '../../messaging/delivery/services.ts'
 import { PER_KEY_MAX } from './keys.ts'
-
-export interface ScanDeps extends Foundation {
-  readonly corruptMessages: CorruptMessages
-}
 
 export interface LiteMessage {
   /** The message's position in its lite topic, not in the parent topic. */
@@ -52,12 +47,12 @@ export function keyIn(
   return listing && { key: listing.name.slice(prefix.length), queueOffset: listing.queueOffset }
 }
 
-export function hasUnscanned({ store }: ScanDeps, topic: string, cursor: readonly number[]): boolean {
+export function hasUnscanned({ store }: DeliveryServices, topic: string, cursor: readonly number[]): boolean {
   return store.queueIds(topic).some((queueId) => store.queue(topic, queueId).max > (cursor[queueId] ?? 0))
 }
 
 /** Scans a bounded number of messages after `cursor`. `to` is the new cursor. */
-export async function scan(deps: ScanDeps, topic: string, cursor: readonly number[], limits: ScanLimits) {
+export async function scan(deps: DeliveryServices, topic: string, cursor: readonly number[], limits: ScanLimits) {
   const { store, corruptMessages, clock } = deps
   const to = [...cursor]
   // The ends of all queues are read in the same turn. Every message that precedes one of these ends in the log is

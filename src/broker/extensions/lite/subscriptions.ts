@@ -10,8 +10,19 @@ import { command, commandGrowth, commandHandlers, defineCommands } from '../../f
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { RowTable, TableRows } from '../../foundation/metadata/table-rows.ts'
+import type { ConsumeServices } from '../../messaging/consume/services.ts'
+import type { MessageHomes } from '../../messaging/outbox/homes.ts'
+import type { LiteCursors } from './cursors.ts'
 import type { Binding } from './groups.ts'
 import { type LiteKeys, prefixOf } from './keys.ts'
+
+/** What the services of lite topics have in common. */
+export interface LiteBase extends ConsumeServices {
+  readonly liteKeys: LiteKeys
+  readonly liteCursors: LiteCursors
+  readonly liteSubscriptions: LiteSubscriptions
+  readonly messageHomes: MessageHomes
+}
 
 export interface Subscriber extends Binding {
   readonly id: string

@@ -7,10 +7,8 @@ import type { MessagesDraft } from '../../../message/batch-draft.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { Budget } from '../../foundation/limits/ledger.ts'
-import { arrivalMs, ownerOfTopic, type TopicOwnerDeps } from '../../foundation/limits/topic-charges.ts'
+import { arrivalMs, ownerOfTopic } from '../../foundation/limits/topic-charges.ts'
 import type { TopicConfig } from '../../foundation/metadata/topics.ts'
-
-export type NameBudgetDeps = Foundation & TopicOwnerDeps
 
 export interface ListedSend {
   readonly topic: TopicConfig | undefined
@@ -29,7 +27,7 @@ const DELETED_TOPICS = 'deleted topics'
 const IN_FLIGHT_MS = 2_048
 
 export class NameBudget {
-  readonly #deps: NameBudgetDeps
+  readonly #deps: Foundation
   /** Created on first use, so that only groups with logical queues report it. */
   #budget: Budget | undefined
   readonly #charged = new Map<string, { bytes: number; rows: number }>()
@@ -40,7 +38,7 @@ export class NameBudget {
   /** By topic: the bytes that the index held at the last `measure`. */
   #indexed = new Map<string, number>()
 
-  constructor(deps: NameBudgetDeps) {
+  constructor(deps: Foundation) {
     this.#deps = deps
   }
 

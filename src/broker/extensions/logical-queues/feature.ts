@@ -9,23 +9,17 @@ import { LiteAttribute } from '../../../domain/topic-flags.ts'
 import { isLiteQueue, isListable } from '../../../message/logical-queues.ts'
 import { isSystemGroup, MQTT_TOPIC } from '../../../message/topic-name.ts'
 import { defineFeature, type Remainder } from '../../foundation/api/feature.ts'
-import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import type { LimitedTopic } from '../../foundation/metadata/topic-limits.ts'
 import { isCompacted, isLiteTopic } from '../../foundation/metadata/topics.ts'
-import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
-import { NameBudget, type NameBudgetDeps } from './budget.ts'
-
-export interface LogicalQueueDeps extends NameBudgetDeps {
-  readonly polls: LongPolls
-  readonly writeGuards: WriteGuards
-}
+import type { Messaging } from '../../messaging/messaging.ts'
+import { NameBudget } from './budget.ts'
 
 const PERIOD_MS = 2_000
 const QUEUES_PER_PAGE = 1_000
 
 export const logicalQueueFeature = defineFeature({
   directory: 'extensions/logical-queues',
-  services(deps: LogicalQueueDeps) {
+  services(deps: Messaging) {
     const nameBudget = new NameBudget(deps)
     deps.retentionPolicy.addRule((topic, previous) => attributesProblem(deps, topic, previous))
     deps.writeGuards.chargeListings = (sends) => nameBudget.admit(sends)
@@ -50,7 +44,7 @@ export const logicalQueueFeature = defineFeature({
  * Periodically trims the logical queues to the floors of their parent topics, and updates the budget. The timer starts
  * with the first logical queue, so broker groups without any pay nothing.
  */
-function maintain(deps: LogicalQueueDeps, nameBudget: NameBudget): void {
+function maintain(deps: Messaging, nameBudget: NameBudget): void {
   const { store, machine, polls, tasks } = deps
   const task = tasks.every({ name: 'logical-queue-trimming', periodMs: PERIOD_MS, startsStopped: true }, () => {
     nameBudget.measure()
@@ -71,7 +65,7 @@ function maintain(deps: LogicalQueueDeps, nameBudget: NameBudget): void {
 }
 
 function attributesProblem(
-  { store }: LogicalQueueDeps,
+  { store }: Messaging,
   topic: LimitedTopic,
   previous: LimitedTopic | undefined,
 ): string | undefined {
@@ -92,7 +86,7 @@ function attributesProblem(
 }
 
 /** The messages of light message queues that their slowest consumer group has yet to read, by parent topic. */
-async function unreadMessages({ store, offsets, clock }: LogicalQueueDeps): Promise<Remainder[]> {
+async function unreadMessages({ store, offsets, clock }: Messaging): Promise<Remainder[]> {
   const counts = new Map<string, number>()
   const spend = workMeter(clock)
   for (let cursor: number | undefined = 0; cursor !== undefined;) {

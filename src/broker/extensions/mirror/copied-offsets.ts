@@ -19,12 +19,11 @@ import {
   growthIn,
 } from '../../foundation/common/commands.ts'
 import type { Command, ReplicatedTable } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { type ConsumerOffsets, offsetCommands, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts, RowTable } from '../../foundation/metadata/table-rows.ts'
 import { isLiteTopic, type Topics } from '../../foundation/metadata/topics.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
-import type { DeliveryHistory } from '../../messaging/consume/delivery-history.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { type ClosedTopics, isOpened, type Mirror, mirrorCommands } from './tables.ts'
 
 /** By queueId. */
@@ -206,9 +205,8 @@ export class CopiedOffsets extends RowTable<Row> implements ReplicatedTable {
 const markReaders = ({ id, name }: Mirror, keys: readonly string[]): Command =>
   mirrorCommands.close({ closure: { kind: 'mirror', id, name }, keys })
 
-export interface CopiedOffsetsServiceDeps extends Foundation {
+export interface CopiedOffsetsServiceDeps extends Messaging {
   readonly copiedOffsets: CopiedOffsets
-  readonly deliveryHistory: DeliveryHistory
 }
 
 const PRUNE_PERIOD_MS = 10_000

@@ -13,37 +13,25 @@ import { RETRY_TOPIC_PREFIX, retryTopic, SystemTopic } from '../../../message/to
 import type { RequestOf, ResultOf } from '../../foundation/api/operation.ts'
 import { dataBytes } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import { isRetryOf, type RetryTables } from '../../messaging/consume/retry-topics.ts'
 import { offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
-import { type DelayLevels, delayQueueId, highestLevel } from '../../messaging/schedule/delay-levels.ts'
-import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
-import type { ScheduleServices } from '../../messaging/schedule/schedule-services.ts'
+import { delayQueueId, highestLevel } from '../../messaging/schedule/delay-levels.ts'
 import { KEEP } from '../../messaging/schedule/timer-schedule.ts'
-import type { PendingHalfMessages } from '../../messaging/transaction/pending-half-messages.ts'
 import type { QueueHomes } from '../static-topics/queue-homes.ts'
 import { dueMsOfTimer } from './closed-topic-timers.ts'
 import type { mirrorOperations } from './operations.ts'
 import { isDestinedFor, type Pending, retriedTopicOf } from './pending.ts'
 import { reasonOf } from './session.ts'
-import { type ClosedTopics, mirrorCommands, MIRRORS_MAX, selects } from './tables.ts'
+import { type MirrorBase, mirrorCommands, MIRRORS_MAX, selects } from './tables.ts'
 import { poppedTopicOf } from '../../../message/pop-retries.ts'
-import { popChanges, type PoppedBatches, popCommands } from '../../messaging/pop/popped-batches.ts'
+import { popChanges, popCommands } from '../../messaging/pop/popped-batches.ts'
 import { orderChanges } from '../../messaging/pop/ordered-pops.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
 
-export interface FencedSourceDeps extends Foundation, RetryTables {
-  readonly poppedBatches: PoppedBatches
-  readonly closedTopics: ClosedTopics
+export interface FencedSourceDeps extends MirrorBase, RetryTables {
   readonly queueHomes: QueueHomes
-  readonly delayLevels: DelayLevels
-  readonly delayOffsets: DelayOffsets
-  readonly halfMessages: PendingHalfMessages
-  readonly schedule: ScheduleServices
-  readonly commits: OffsetCommits
 }
 
 const PAGE_BYTES = 1024 * 1024

@@ -18,13 +18,12 @@ import { Numbering } from '../../../store/index.ts'
 import { isCompacted, isLiteTopic } from '../../foundation/metadata/topics.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { type MirroredQueue, type QueueHistory, type Stop, stopOf } from './queue-history.ts'
-import { replaceQueue, type ReplaceQueueDeps } from './replace-queue.ts'
+import { replaceQueue } from './replace-queue.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import { numberingIn, type SourceBounds, type SourcePage, unreadable } from './source.ts'
 import { mirrorCommands } from './tables.ts'
-
-export interface FollowerDeps extends ReplaceQueueDeps {}
 
 /** How the source differs from the copy. The queue continues at `resumeAt` once its messages here are discarded. */
 interface Divergence {
@@ -68,7 +67,7 @@ export class QueueFollower {
   sourceEnd: number | undefined
   /** Since when messages may be missing here. Undefined while the copy is complete. */
   behindSinceMs: number | undefined
-  readonly #deps: FollowerDeps
+  readonly #deps: Messaging
   readonly #session: MirrorSession
   readonly #merged: { step(): Promise<boolean> }
   readonly #turns = new Semaphore(1)
@@ -81,7 +80,7 @@ export class QueueFollower {
 
   /** `merged` copies all queues of the topic instead, if that is a lite topic. */
   constructor(
-    deps: FollowerDeps,
+    deps: Messaging,
     session: MirrorSession,
     history: QueueHistory,
     queue: Queue,

@@ -14,9 +14,7 @@ import { consumeOperations } from '../../messaging/consume/operations.ts'
 import { popOperations } from '../../messaging/pop/operations.ts'
 import { produceOperations } from '../../messaging/produce/operations.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
-import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import type { Leading } from '../../foundation/tasks/terms.ts'
-import type { StaticTopics } from '../static-topics/static-topics.ts'
 import type { FencedSource } from './fenced-source.ts'
 import { type MirrorHandlers, mirrorOperations } from './operations.ts'
 import type { RunningMirror } from './running-mirror.ts'
@@ -24,18 +22,13 @@ import { reasonOf } from './session.ts'
 import { findingsOf, type SourceFindingsDeps } from './source-findings.ts'
 import { describeSource, MIRROR_GROUP, type MirrorSource, type SourceTopics } from './source.ts'
 import { stagingQueue } from './staging.ts'
-import { isOpened, type Mirror, mirrorCommands, type Mirrors, MIRRORS_MAX, selects } from './tables.ts'
-import { obstacleTo, type TopicSyncDeps } from './topic-sync.ts'
+import { isOpened, type Mirror, type MirrorBase, mirrorCommands, MIRRORS_MAX, selects } from './tables.ts'
+import { obstacleTo } from './topic-sync.ts'
 import { type MirrorRunner, progressOf } from './runner.ts'
 
-export interface MirrorHandlerDeps
-  extends Pick<TopicSyncDeps, 'closedTopics' | 'store' | 'topics'>,
-    Omit<SourceFindingsDeps, 'store' | 'topics'> {
-  readonly recoveries: Recoveries
-  readonly mirrors: Mirrors
+export interface MirrorHandlerDeps extends MirrorBase, SourceFindingsDeps {
   readonly mirrorRunner: Leading<MirrorRunner>
   readonly fencedSource: Leading<FencedSource>
-  readonly staticTopics: StaticTopics
 }
 
 const LISTED_MAX = 20

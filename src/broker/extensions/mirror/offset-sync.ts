@@ -17,11 +17,10 @@ import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { copiedOffsetCommands, type CopiedOffsets, planCopy } from './copied-offsets.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import type { SourceOffsets } from './source.ts'
-import { type ClosedTopics } from './tables.ts'
+import type { MirrorBase } from './tables.ts'
 import { includes, type TopicSync } from './topic-sync.ts'
 
-export interface OffsetSyncDeps extends LocalChangesDeps {
-  readonly closedTopics: ClosedTopics
+export interface OffsetSyncDeps extends MirrorBase, LocalChangesDeps {
   readonly copiedOffsets: CopiedOffsets
 }
 

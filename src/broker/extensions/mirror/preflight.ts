@@ -21,8 +21,6 @@ export interface PreflightSource {
 
 const ACCESS_KEYS = ['aclEnable', 'authenticationEnabled', 'authorizationEnabled'] as const
 
-export type PreflightDestination = BrokerOptions
-
 /**
  * The settings under which RocketMQ keeps pending state in RocksDB, where neither a request nor a migration can read
  * it.
@@ -35,7 +33,7 @@ const UNREADABLE = [
 
 const isEnabled = (setting: Setting, key: string): boolean => setting(key)?.toLowerCase() === 'true'
 
-export function preflight(source: PreflightSource, destination: PreflightDestination, findings: Findings): void {
+export function preflight(source: PreflightSource, destination: BrokerOptions, findings: Findings): void {
   const { setting, topics } = source
   const disabled = ACCESS_KEYS.filter((key) => isEnabled(setting, key) && !destination[key])
   findings.list('access-control', 'the destination does not enable', disabled)
@@ -76,7 +74,7 @@ export function preflight(source: PreflightSource, destination: PreflightDestina
  * Finds the credentials and TLS settings that only the destination requires. Applications are only known to meet the
  * source's requirements, so any further one may lock them out.
  */
-function findRejectedClients(setting: Setting, destination: PreflightDestination, findings: Findings): void {
+function findRejectedClients(setting: Setting, destination: BrokerOptions, findings: Findings): void {
   const enabled = ACCESS_KEYS.filter((key) => destination[key] && !isEnabled(setting, key))
   findings.list('credentials', 'applications may lack credentials, because only the destination enables', enabled)
   const demands = [

@@ -9,11 +9,7 @@ import { Semaphore } from '../../../lib/semaphore.ts'
 import { popRetryTopics } from '../../../message/pop-retries.ts'
 import { draftFrom, realDestination } from '../../../message/real-destination.ts'
 import { isRetryTopic, retryTopic } from '../../../message/topic-name.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
-import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { clampQueueCount, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
@@ -24,16 +20,9 @@ import { type MirrorSession, reasonOf } from './session.ts'
 import { describeSource, scan, type SourceOffsets } from './source.ts'
 import { Stager, stagingQueue, unstage } from './staging.ts'
 import { StockHandover } from './stock-handover.ts'
-import { type ClosedTopics, isOpened, mirrorCommands, type PendingCount } from './tables.ts'
+import { isOpened, type MirrorBase, mirrorCommands, type PendingCount } from './tables.ts'
 import type { TopicSync } from './topic-sync.ts'
 import { PropertyName, setPropertyIfFits } from '../../../message/properties.ts'
-
-export interface PromoterDeps extends Foundation {
-  readonly recoveries: Recoveries
-  readonly closedTopics: ClosedTopics
-  readonly positions: ConsumerPositions
-  readonly retention: RetentionService
-}
 
 /** The part of a running mirror that a promotion uses. */
 export interface Copy {
@@ -67,7 +56,7 @@ const RESETS_PER_COMMAND = 100
 const refusedCodes: ReadonlySet<unknown> = new Set(['BROKER_NO_PERMISSION', 'BROKER_ILLEGAL_OPERATION'])
 
 export class Promoter {
-  readonly #deps: PromoterDeps
+  readonly #deps: MirrorBase
   readonly #session: MirrorSession
   readonly #copy: Copy
   #handover: Handover | undefined
@@ -76,7 +65,7 @@ export class Promoter {
   /** The source keeps one preview for each mirror. */
   readonly #counts = new Semaphore(1)
 
-  constructor(deps: PromoterDeps, session: MirrorSession, copy: Copy) {
+  constructor(deps: MirrorBase, session: MirrorSession, copy: Copy) {
     this.#deps = deps
     this.#session = session
     this.#copy = copy

@@ -3,17 +3,12 @@
  * invalidated, because they would refer to different messages.
  */
 import { chunksOf } from '../../../lib/chunks.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { isLiteTopic } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
-import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import type { MirrorSession } from './session.ts'
 import { mirrorCommands } from './tables.ts'
-
-export interface ReplaceQueueDeps extends Foundation {
-  readonly positions: ConsumerPositions
-}
 
 const RESETS_PER_COMMAND = 1_000
 
@@ -23,7 +18,7 @@ const RESETS_PER_COMMAND = 1_000
  * resync can be repeated.
  */
 export async function replaceQueue(
-  deps: ReplaceQueueDeps,
+  deps: Messaging,
   session: MirrorSession,
   queue: Queue,
   queueOffset: number,

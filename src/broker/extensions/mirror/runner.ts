@@ -2,9 +2,6 @@
 import type { MirrorProgress } from '../../../domain/contracts/mirrors.ts'
 import { toError } from '../../../lib/errors.ts'
 import type { Command } from '../../foundation/common/ports.ts'
-import type { MessageHomes } from '../../messaging/outbox/homes.ts'
-import type { StaticTopics } from '../static-topics/static-topics.ts'
-import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
 import type { CopiedOffsetsServiceDeps } from './copied-offsets.ts'
 import type { FencedSourceDeps } from './fenced-source.ts'
@@ -14,11 +11,7 @@ import type { Mirror } from './tables.ts'
 
 export type MirrorDeps = Omit<RunningMirrorDeps, 'mirrorTask' | 'fencedSource'> &
   CopiedOffsetsServiceDeps &
-  FencedSourceDeps & {
-    readonly messageHomes: MessageHomes
-    readonly staticTopics: StaticTopics
-    readonly writeGuards: WriteGuards
-  }
+  FencedSourceDeps
 
 /** Runs each mirror while this node is the leader. */
 export class MirrorRunner {

@@ -4,13 +4,13 @@
  */
 import type { MirrorProblem, MirrorProgress } from '../../../domain/contracts/mirrors.ts'
 import { OffsetSync, type OffsetSyncDeps } from './offset-sync.ts'
-import { type Copy, Promoter, type PromoterDeps } from './promoter.ts'
+import { type Copy, Promoter } from './promoter.ts'
 import { isStop, QueueHistory, type QueueHistoryDeps } from './queue-history.ts'
 import { MirrorSession, reasonOf, type SessionDeps } from './session.ts'
 import { isOpened, type Mirror, selects } from './tables.ts'
 import { TopicSync, type TopicSyncDeps } from './topic-sync.ts'
 
-export type RunningMirrorDeps = SessionDeps & TopicSyncDeps & OffsetSyncDeps & PromoterDeps & QueueHistoryDeps
+export type RunningMirrorDeps = SessionDeps & TopicSyncDeps & OffsetSyncDeps & QueueHistoryDeps
 
 const STEP_MS = 100
 /** Definitions and offsets are compared this often, and less often if there are many. */

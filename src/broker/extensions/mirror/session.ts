@@ -7,14 +7,12 @@ import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import type { Command } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { MirrorSource, OpenSource } from './source.ts'
-import { type Mirror, type MirrorChange, mirrorCommands, type Mirrors } from './tables.ts'
+import { type Mirror, type MirrorBase, type MirrorChange, mirrorCommands } from './tables.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
-export interface SessionDeps extends Foundation {
-  readonly mirrors: Mirrors
+export interface SessionDeps extends MirrorBase {
   readonly openSource: OpenSource
   /** Shared by all mirrors. */
   readonly mirrorTask: Task

@@ -29,6 +29,7 @@ import { restartQueue, sealQueue, startOf } from '../../foundation/common/queue-
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { keyPart, keyParts, RowTable } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import type { PoppedBatches } from '../../messaging/pop/popped-batches.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { QueueRow, type QueueState } from '../../messaging/queue-state/queue-state.ts'
@@ -36,6 +37,14 @@ import { whileNotEmpty } from '../../foundation/common/scopes.ts'
 import { isLmq } from '../../../message/logical-queues.ts'
 import { poppedTopicOf } from '../../../message/pop-retries.ts'
 import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
+import type { StaticTopics } from '../static-topics/static-topics.ts'
+
+/** What the services of a mirror have in common. */
+export interface MirrorBase extends Messaging {
+  readonly mirrors: Mirrors
+  readonly closedTopics: ClosedTopics
+  readonly staticTopics: StaticTopics
+}
 
 const PendingCount = shape({ ...Carried.fields, atMs: isCount })
 export type PendingCount = Guarded<typeof PendingCount>

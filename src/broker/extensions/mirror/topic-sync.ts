@@ -18,21 +18,17 @@ import { canonicalRow } from '../../foundation/metadata/table-rows.ts'
 import { clampQueueCount, queuesOf, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Leading } from '../../foundation/tasks/terms.ts'
-import type { StaticTopics } from '../static-topics/static-topics.ts'
 import type { FencedSource } from './fenced-source.ts'
-import { type FollowerDeps, QueueFollower } from './follower.ts'
+import { QueueFollower } from './follower.ts'
 import { MergedCopy } from './merged-copy.ts'
 import { type QueueHistory, stopOf } from './queue-history.ts'
 import { type MirrorSession, reasonOf } from './session.ts'
 import { describeSource, type SourceTopics } from './source.ts'
-import { type ClosedTopics, isOpened, mirrorCommands, selects } from './tables.ts'
+import { isOpened, type MirrorBase, mirrorCommands, selects } from './tables.ts'
 
-export type TopicSyncDeps = FollowerDeps &
-  LocalChangesDeps & {
-    readonly closedTopics: ClosedTopics
-    readonly staticTopics: StaticTopics
-    readonly fencedSource: Leading<FencedSource>
-  }
+export interface TopicSyncDeps extends MirrorBase, LocalChangesDeps {
+  readonly fencedSource: Leading<FencedSource>
+}
 
 const TOPICS_AT_A_TIME = 64
 /** The search for the removed queues of a topic ends after this many that have never had a message. */

@@ -4,11 +4,10 @@
  * checked.
  */
 import { forEachPaced } from '../../../lib/pacing.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { MqttTable, Session } from './table.ts'
+import type { MqttBase } from './queue.ts'
+import type { Session } from './table.ts'
 
-export interface DueSessionsDeps extends Foundation {
-  readonly table: MqttTable
+export interface DueSessionsDeps extends MqttBase {
   readonly dueAtMs: (session: Session) => number
 }
 

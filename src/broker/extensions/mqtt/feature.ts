@@ -2,8 +2,6 @@
 import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
 import { MQTT_TOPIC } from '../../../message/topic-name.ts'
 import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
-import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
-import type { Placements } from '../protocol-state/placements.ts'
 import { MqttServices, type MqttServicesDeps } from './mqtt-services.ts'
 import { mqttOperations } from './operations.ts'
 import { MqttTable } from './table.ts'
@@ -13,8 +11,6 @@ import { receivableFilter } from './receivable.ts'
 
 export interface MqttDeps extends Omit<MqttServicesDeps, 'table'> {
   readonly mqttTable: MqttTable
-  readonly placements: Placements
-  readonly writeGuards: WriteGuards
 }
 
 function whyTopicIsNeeded({ placements, mqttTable }: MqttDeps): string | undefined {

@@ -2,15 +2,12 @@
  * On the leader: the gateways that hold MQTT connections. Each keeps a long poll open, which proves that it is alive
  * and carries events for its connections. A new leader answers the first poll with the full state.
  */
-import type { Foundation } from '../../foundation/foundation.ts'
 import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
-import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
+import type { MqttBase } from './queue.ts'
 import type { MqttEvents } from './shapes.ts'
-import type { MqttTable, Owner } from './table.ts'
+import type { Owner } from './table.ts'
 
-export interface GatewayRegistryDeps extends Foundation, LeaseWatcherDeps {
-  readonly table: MqttTable
-  readonly polls: LongPolls
+export interface GatewayRegistryDeps extends MqttBase, LeaseWatcherDeps {
   /** Called four times per second, with the gateways that hold sessions and have timed out. */
   readonly checked: (dead: readonly string[]) => void
 }

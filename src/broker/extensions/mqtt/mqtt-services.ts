@@ -10,11 +10,10 @@ import type { MqttHandlers, mqttOperations } from './operations.ts'
 import { hasIdempotencyKey, hasRecovered, type MqttAction } from './shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Admitted } from '../../messaging/produce/write-path.ts'
-import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import { DueSessions } from './expiry.ts'
 import { GatewayRegistry, type GatewayRegistryDeps } from './gateways.ts'
 import { listSessions } from './listing.ts'
-import { MqttQueue, type MqttQueueDeps } from './queue.ts'
+import { MqttQueue } from './queue.ts'
 import { type Entry, Sequencer, type SequencerDeps } from './sequencer.ts'
 import { checkAction, SessionRules, type SessionRulesDeps, takenOver } from './sessions.ts'
 import { ShareDispatcher } from './shares.ts'
@@ -25,12 +24,7 @@ import type { Command } from '../../foundation/common/ports.ts'
 import { holdingCommands } from '../protocol-state/placement-holdings.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
-export type MqttServicesDeps = MqttQueueDeps &
-  SequencerDeps &
-  Omit<GatewayRegistryDeps, 'checked'> &
-  Omit<SessionRulesDeps, 'queue'> & {
-    readonly recoveries: Recoveries
-  }
+export type MqttServicesDeps = SequencerDeps & Omit<GatewayRegistryDeps, 'checked'> & Omit<SessionRulesDeps, 'queue'>
 
 /**
  * Limits the jobs of one sweep, so that the failure of a node with many connections leaves room in the log for clients.

@@ -5,10 +5,8 @@ import { MQTT_TOPIC } from '../../../message/topic-name.ts'
 import type { PullResult } from '../../../store/index.ts'
 import { pollDeadline } from '../../foundation/api/context.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import { topicConfig } from '../../foundation/metadata/topics.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import type { MqttHandlers } from './operations.ts'
 import { recordsIn } from './records.ts'
 import type { MqttTable } from './table.ts'
@@ -16,10 +14,9 @@ import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 import { recordQueueOffset } from '../../../message/record.ts'
 
-export interface MqttQueueDeps extends Foundation {
+/** What the services of MQTT have in common. */
+export interface MqttBase extends Messaging {
   readonly table: MqttTable
-  readonly corruptMessages: CorruptMessages
-  readonly polls: LongPolls
   readonly placements: Placements
 }
 
@@ -34,7 +31,7 @@ const SEARCH_UNITS = 20
 const FILTER_UNITS = 3
 
 export class MqttQueue {
-  readonly #deps: MqttQueueDeps
+  readonly #deps: MqttBase
 
   readonly handlers: Pick<MqttHandlers, 'mqttRead' | 'mqttFetch' | 'mqttListRetained'> = {
     mqttRead: ({ queueOffset, waitMs = 0, filters }, context) =>
@@ -73,7 +70,7 @@ export class MqttQueue {
       }),
   }
 
-  constructor(deps: MqttQueueDeps) {
+  constructor(deps: MqttBase) {
     this.#deps = deps
   }
 

@@ -7,8 +7,6 @@ import type { RecordFilter } from '../../foundation/progress/queue-holds.ts'
 import type { MqttTable } from './table.ts'
 import { filterOfShare, FilterTree, isShared, plainFilter } from './topics.ts'
 
-type Tables = MqttTable
-
 /** The names of sessions and shared subscriptions as members of their reader (`IndependentMember`). */
 export const sessionMember = (clientId: string): string => `session ${clientId}`
 export const shareMember = (key: string): string => `share ${key}`
@@ -17,7 +15,7 @@ export const shareMember = (key: string): string => `share ${key}`
  * Matches the messages that some session or shared subscription can still be given. A device that is offline therefore
  * keeps only the messages that match its subscriptions from being deleted, not all messages of the topic.
  */
-export function receivableFilter(table: Tables, clock: Clock, includes = (_member: string) => true): RecordFilter {
+export function receivableFilter(table: MqttTable, clock: Clock, includes = (_member: string) => true): RecordFilter {
   const spend = workMeter(clock)
   let readers: ReturnType<typeof readersIn> | undefined
   return async (record) => {
@@ -34,7 +32,7 @@ export function receivableFilter(table: Tables, clock: Clock, includes = (_membe
  * Collects what the sessions and shared subscriptions still need. Both tables are read without an await, because a
  * message that moves from one to the other could otherwise be missed.
  */
-async function readersIn({ sessions, shares }: Tables, clock: Clock, includes: (member: string) => boolean) {
+async function readersIn({ sessions, shares }: MqttTable, clock: Clock, includes: (member: string) => boolean) {
   const unacknowledged = new Set<number>()
   /** The lowest cursor for each topic filter. */
   const cursors = new Map<string, number>()

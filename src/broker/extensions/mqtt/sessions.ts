@@ -1,5 +1,4 @@
 /** The rules of MQTT sessions (MQTT 5 §3.1, §4.1, §4.3): what each request adds to a log entry. */
-import type { Foundation } from '../../foundation/foundation.ts'
 import { SESSION_AGE_KEY } from '../../foundation/config/built-in-age.ts'
 import { assert } from '../../../lib/assert.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
@@ -20,12 +19,11 @@ import { lastProperty } from '../../messaging/produce/sent-properties.ts'
 import { bornHost } from '../../messaging/produce/born-host.ts'
 import type { PreparedSend } from '../../messaging/produce/prepared-send.ts'
 import type { WritePath } from '../../messaging/produce/write-path.ts'
-import type { MqttQueue } from './queue.ts'
+import type { MqttQueue, MqttBase } from './queue.ts'
 import { type EncodedMessage, encodeMessage, type Publisher } from './records.ts'
 import type { Entry } from './sequencer.ts'
 import {
   inflightBytes,
-  type MqttTable,
   NEVER,
   PACKET_ID_BYTES,
   SHARE_BYTES,
@@ -41,8 +39,7 @@ import { isReserved, isShared, isTopicFilter, isTopicName, matches, plainFilter 
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { TableRows } from '../../foundation/metadata/table-rows.ts'
 
-export interface SessionRulesDeps extends Foundation {
-  readonly table: MqttTable
+export interface SessionRulesDeps extends MqttBase {
   readonly queue: MqttQueue
   readonly writePath: WritePath
 }

@@ -4,16 +4,14 @@
  */
 import { nextTurn } from '../../../lib/clock.ts'
 import { forEachPaced, pace } from '../../../lib/pacing.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { MqttQueue } from './queue.ts'
+import type { MqttQueue, MqttBase } from './queue.ts'
 import { MqttRecord, recordsIn } from './records.ts'
 import type { Sequencer } from './sequencer.ts'
-import type { Change, MqttTable, Session, Share } from './table.ts'
+import type { Change, Session, Share } from './table.ts'
 import { filterOfShare, matches, matchUnits, plainFilter } from './topics.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
-export interface ShareDispatcherDeps extends Foundation {
-  readonly table: MqttTable
+export interface ShareDispatcherDeps extends MqttBase {
   readonly queue: MqttQueue
   readonly sequencer: Sequencer
   /** Whether this node leads the group that holds the MQTT state. */

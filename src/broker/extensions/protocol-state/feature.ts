@@ -8,21 +8,12 @@ import { PLACEMENT_TABLE, PlacementTable } from './placement-table.ts'
 import { Placements, type PlacementsDeps } from './placements.ts'
 import { PLACEMENT_NAMES } from './shapes.ts'
 
-export type ProtocolStateDeps = PlacementsDeps
-
 /**
  * Stops a leader whose cluster has MQTT shards. Startup checks only the stored tables, but shards can also arrive
  * through the log or from another group. A follower keeps running, because it may be replaying the history of shards
  * that have been closed since.
  */
-function refuseToLeadWithShards({
-  placementTable,
-  leadership,
-  cluster,
-  listen,
-  clock,
-  fatal,
-}: ProtocolStateDeps): void {
+function refuseToLeadWithShards({ placementTable, leadership, cluster, listen, clock, fatal }: PlacementsDeps): void {
   const check = (): void => {
     const error = leadership.isReady ? placementTable.unsupported() : undefined
     // Stop at the end of the turn, so that the other listeners get this event before they are closed.
@@ -35,7 +26,7 @@ function refuseToLeadWithShards({
 export const protocolStateFeature = defineFeature({
   directory: 'extensions/protocol-state',
   tables: (deps: HoldingsDeps) => ({ placementTable: new PlacementTable(), holdings: new Holdings(deps) }),
-  services(deps: ProtocolStateDeps) {
+  services(deps: PlacementsDeps) {
     const placements = new Placements(deps)
     deps.queueLocations.singleTopics = placements
     refuseToLeadWithShards(deps)

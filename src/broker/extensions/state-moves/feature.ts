@@ -4,7 +4,7 @@ import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Holdings } from '../protocol-state/placement-holdings.ts'
 import { type MoveTargetDeps, moveTargetHandlers } from './move-target.ts'
-import { Mover, type MoverDeps } from './mover.ts'
+import { Mover } from './mover.ts'
 import { stateMoveOperations } from './operations.ts'
 import { PLACEMENT_TABLE, placementCommands } from '../protocol-state/placement-table.ts'
 import { PLACEMENT_NAMES } from '../protocol-state/shapes.ts'
@@ -12,7 +12,7 @@ import { trusted } from '../../foundation/common/commands.ts'
 import { QueueState, type QueueStateDeps } from '../../messaging/queue-state/queue-state.ts'
 import { whileLeading } from '../../foundation/tasks/terms.ts'
 
-export type StateMoveDeps = Omit<MoverDeps, 'queueState'> & MoveTargetDeps & QueueStateDeps
+export type StateMoveDeps = MoveTargetDeps & QueueStateDeps
 
 function requireActive(brokerGroups: BrokerGroups, brokerName: string): void {
   const state = brokerGroups.get(brokerName)?.state

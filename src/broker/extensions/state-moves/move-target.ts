@@ -1,18 +1,16 @@
 /** The target's side of a move. It only stores what the source sends (`mover.ts`). */
 import { decodeRecords } from '../../../message/record.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import { chargedTo, type Command } from '../../foundation/common/ports.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { holdingCommands, type Holdings } from '../protocol-state/placement-holdings.ts'
 import type { StateMoveHandlers } from './operations.ts'
 import type { Placements } from '../protocol-state/placements.ts'
 import { type Attempt, compareAttempts, type HoldingState, type PlacementName } from '../protocol-state/shapes.ts'
 import type { PlacementTable } from '../protocol-state/placement-table.ts'
 
-export interface MoveTargetDeps extends Foundation {
-  readonly recoveries: Recoveries
+export interface MoveTargetDeps extends Messaging {
   readonly holdings: Holdings
   readonly placements: Placements
   readonly placementTable: PlacementTable

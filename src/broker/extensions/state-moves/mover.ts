@@ -13,16 +13,12 @@ import { dropExcessDependents } from '../../foundation/limits/dependents.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type Holding, holdingCommands } from '../protocol-state/placement-holdings.ts'
 import { stateMoveOperations } from './operations.ts'
-import { placementCommands, type PlacementTable } from '../protocol-state/placement-table.ts'
+import { placementCommands } from '../protocol-state/placement-table.ts'
 import { PLACEMENT_NAMES, type PlacementName } from '../protocol-state/shapes.ts'
 import { forEachTopic, StateCopy, type StateCopyDeps } from './state-copy.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
-
-export interface MoverDeps extends StateCopyDeps {
-  readonly placementTable: PlacementTable
-}
 
 interface Progress {
   isRunning: boolean
@@ -50,13 +46,13 @@ const DISCARDED_KEY_BYTES_MAX = 256 * 1024
 const FORCED_EPOCHS = 3
 
 export class Mover {
-  readonly #deps: InTerm<MoverDeps>
+  readonly #deps: InTerm<StateCopyDeps>
   readonly #alarm: Alarm
   readonly #task: Task
   readonly #progress = new Map(PLACEMENT_NAMES.map((name): [PlacementName, Progress] => [name, { isRunning: false }]))
   #attempts = 0
 
-  constructor(deps: InTerm<MoverDeps>) {
+  constructor(deps: InTerm<StateCopyDeps>) {
     this.#deps = deps
     this.#task = deps.tasks.define({ name: 'protocol-state-moves' })
     this.#alarm = deps.term.alarm(() => this.#progress.forEach((progress, name) => void this.#run(name, progress)))

@@ -3,20 +3,14 @@
  * pages.
  */
 import { Semaphore } from '../../../lib/semaphore.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
-import { holdingCommands, type Holdings, type MovedRow, QUEUE_ROW } from '../protocol-state/placement-holdings.ts'
+import { holdingCommands, type MovedRow, QUEUE_ROW } from '../protocol-state/placement-holdings.ts'
 import { stateMoveOperations } from './operations.ts'
-import type { Placements } from '../protocol-state/placements.ts'
-import type { Move } from './move-target.ts'
+import type { Move, MoveTargetDeps } from './move-target.ts'
 import type { QueueState } from '../../messaging/queue-state/queue-state.ts'
 
-export interface StateCopyDeps extends Foundation {
-  readonly recoveries: Recoveries
-  readonly holdings: Holdings
-  readonly placements: Placements
+export interface StateCopyDeps extends MoveTargetDeps {
   readonly queueState: QueueState
 }
 

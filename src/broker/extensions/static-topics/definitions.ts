@@ -8,11 +8,11 @@ import { SetMap } from '../../../lib/set-map.ts'
 import { reservedNameError } from '../../../message/logical-queues.ts'
 import { MQTT_TOPIC, topicKind, topicNameError } from '../../../message/topic-name.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { alterAttributes, checkAttributeChanges, topicAttributes } from '../../foundation/metadata/attributes.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import { type StaticTopicHandlers, staticTopicOperations as operations } from './operations.ts'
+import type { StaticTopicBase } from './queue-homes.ts'
 import { keyOfQueue, staticTopicCommands as commands, type StaticTopics } from './static-topics.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { chargedTo } from '../../foundation/common/ports.ts'
@@ -20,8 +20,7 @@ import { type TopicConfig, topicConfig } from '../../foundation/metadata/topics.
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import { MESSAGE_TYPE } from '../../../domain/topic-flags.ts'
 
-export interface DefinitionsDeps extends Foundation {
-  readonly staticTopics: StaticTopics
+export interface DefinitionsDeps extends StaticTopicBase {
   /** The groups that the name servers list for a topic; undefined if none responds. */
   readonly brokersOf: (topic: string) => Promise<readonly string[] | undefined>
 }

@@ -2,7 +2,6 @@
  * Static topics: a fixed number of queues, each of which can move between broker groups (docs/operations/scaling.md).
  */
 
-import type { Foundation } from '../../foundation/foundation.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
 import { callAsync } from '../../foundation/api/broker-api.ts'
 import { defineFeature } from '../../foundation/api/feature.ts'
@@ -15,15 +14,13 @@ import { Caretaker } from './caretaker.ts'
 import { definitionHandlers, type DefinitionsDeps, describe } from './definitions.ts'
 import { type InterceptorDeps, staticTopicInterceptors } from './interceptors.ts'
 import { staticTopicOperations, type StaticTopicHandlers } from './operations.ts'
-import { QueueHomes, type QueueHomesDeps } from './queue-homes.ts'
+import { QueueHomes, type QueueHomesDeps, type StaticTopicBase } from './queue-homes.ts'
 import { receiverHandlers, type ReceiverDeps } from './receiver.ts'
-import { Reconciler, type ReconcilerDeps } from './reconciler.ts'
-import { QueueRouter, type QueueRouterDeps } from './routing.ts'
+import { Reconciler } from './reconciler.ts'
+import { QueueRouter } from './routing.ts'
 import { STATIC_TOPICS_TABLE, StaticTopics } from './static-topics.ts'
 
-export type StaticTopicDeps = ReconcilerDeps & DefinitionsDeps & QueueRouterDeps
-
-export interface StatusDeps extends Foundation, Pick<ReconcilerDeps, 'staticTopics' | 'queueHomes' | 'topics'> {
+export interface StatusDeps extends StaticTopicBase {
   readonly staticReconciler: Leading<Reconciler>
 }
 
@@ -41,7 +38,7 @@ export const staticTopicFeature = defineFeature({
     deps.queueLocations.staticQueues = queueHomes
     return { staticTopics, queueHomes }
   },
-  services(deps: StaticTopicDeps) {
+  services(deps: DefinitionsDeps) {
     const { cluster } = deps
     const caretaker = whileLeading(deps, Caretaker)
     const reconciler = whileLeading(deps, Reconciler)

@@ -18,7 +18,8 @@ import { sendEach } from '../../messaging/produce/send-many.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import { decodeRecallHandle } from '../../messaging/schedule/recall-handle.ts'
 import { transactionOperations } from '../../messaging/transaction/operations.ts'
-import { keyOfQueue, staticTopicCommands, type StaticTopics, TARGETS_PER_ENTRY } from './static-topics.ts'
+import type { StaticTopicBase } from './queue-homes.ts'
+import { keyOfQueue, staticTopicCommands, TARGETS_PER_ENTRY } from './static-topics.ts'
 import { staticTopicOperations } from './operations.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
@@ -33,10 +34,9 @@ import {
 } from '../../foundation/api/operation.ts'
 import { callAsync, fail, promised } from '../../foundation/api/broker-api.ts'
 import { chunksOf } from '../../../lib/chunks.ts'
-import type { QueueRouter, QueueRouterDeps, RouteOptions } from './routing.ts'
+import type { QueueRouter, RouteOptions } from './routing.ts'
 
-export interface InterceptorDeps extends QueueRouterDeps {
-  readonly staticTopics: StaticTopics
+export interface InterceptorDeps extends StaticTopicBase {
   readonly queueRouter: QueueRouter
 }
 

@@ -6,23 +6,13 @@
 
 import { collectPaced } from '../../../lib/pacing.ts'
 import type { Operation, RequestOf } from '../../foundation/api/operation.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import { dataBytes } from '../../foundation/common/budgets.ts'
-import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import { ROWS_PER_PAGE, type Move, staticTopicOperations as operations } from './operations.ts'
-import { type Holding, type QueueHomes, queueHomeCommands } from './queue-homes.ts'
+import { type Holding, queueHomeCommands, type StaticTopicBase } from './queue-homes.ts'
 import type { OffsetRow, QueueRow } from '../../messaging/queue-state/queue-state.ts'
-import { keyOfQueue, type StaticTopics } from './static-topics.ts'
+import { keyOfQueue } from './static-topics.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
-
-export interface QueueMoveDeps extends Foundation {
-  readonly recoveries: Recoveries
-  readonly staticTopics: StaticTopics
-  readonly queueHomes: QueueHomes
-  readonly commits: OffsetCommits
-}
 
 /**
  * The queue is sealed once no more than this many messages are left to copy. If a page has reached what was the end of
@@ -44,7 +34,7 @@ export class QueueMove {
   /** The queue offset that the target needs next. */
   position = 0
   readonly target: string
-  readonly #deps: InTerm<QueueMoveDeps>
+  readonly #deps: InTerm<StaticTopicBase>
   readonly #move: Move
   /** The consumer groups whose settings the target has. */
   readonly #knownGroups = new Set<string>()
@@ -59,7 +49,7 @@ export class QueueMove {
   readonly #markersFrom: number
   #timeoutMs: number | undefined
 
-  constructor(deps: InTerm<QueueMoveDeps>, move: Move, target: string) {
+  constructor(deps: InTerm<StaticTopicBase>, move: Move, target: string) {
     this.#deps = deps
     this.#move = move
     this.target = target

@@ -15,8 +15,9 @@ import { applyTo, command, commandHandlers, defineCommands, isAnyNumber } from '
 import { restartQueue, sealQueue, startOf } from '../../foundation/common/queue-commands.ts'
 import type { AppliedAt, ReplicatedTable } from '../../foundation/common/ports.ts'
 import { keyPart, RowTable } from '../../foundation/metadata/table-rows.ts'
-import { topicCommands, type Topics, type TopicConfig } from '../../foundation/metadata/topics.ts'
+import { topicCommands, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { keyOfQueue, StaticTopic, type StaticTopics } from './static-topics.ts'
 import { allows } from '../../../domain/feature-levels.ts'
 import { NAMESPACE } from '../../../domain/topic-flags.ts'
@@ -29,8 +30,13 @@ import type {
   StaticQueueLocator,
 } from '../../foundation/metadata/queue-locations.ts'
 
+/** What the services of static topics have in common. */
+export interface StaticTopicBase extends Messaging {
+  readonly staticTopics: StaticTopics
+  readonly queueHomes: QueueHomes
+}
+
 export interface QueueHomesDeps extends QueueStateDeps {
-  readonly topics: Topics
   readonly staticTopics: StaticTopics
   readonly featureLevel: FeatureLevel
 }

@@ -3,24 +3,15 @@
 import { DEDUPLICATION_WINDOW } from '../../../domain/topic-flags.ts'
 import { decodeRecords } from '../../../message/record.ts'
 import { queueMoved } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { Recoveries } from '../../messaging/consume/recoveries.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
-import type { Deduplicator } from '../../messaging/deduplication/deduplicator.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
-import type { TimerSchedule } from '../../messaging/schedule/timer-schedule.ts'
 import type { DrainTable } from '../drain/table.ts'
 import type { Move, StaticTopicHandlers } from './operations.ts'
-import { type Holding, type QueueHomes, queueHomeCommands } from './queue-homes.ts'
-import { keyOfQueue, type StaticTopics } from './static-topics.ts'
+import { type Holding, queueHomeCommands, type StaticTopicBase } from './queue-homes.ts'
+import { keyOfQueue } from './static-topics.ts'
 
-export interface ReceiverDeps extends Foundation {
-  readonly recoveries: Recoveries
-  readonly staticTopics: StaticTopics
-  readonly queueHomes: QueueHomes
+export interface ReceiverDeps extends StaticTopicBase {
   readonly drainTable: DrainTable
-  readonly timers: TimerSchedule
-  readonly deduplicator: Deduplicator
 }
 
 type Steps = 'recallStaticMessage' | 'openQueueCopy' | 'copyQueueRecords' | 'copyQueueState' | 'activateQueue'

@@ -6,10 +6,9 @@
 import type { Alarm } from '../../../lib/alarm.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { MoveTurns } from './turns.ts'
-import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
-import { HERE, type Holding, queueHomeCommands } from './queue-homes.ts'
-import { QueueMove, type QueueMoveDeps } from './mover.ts'
+import { HERE, type Holding, queueHomeCommands, type StaticTopicBase } from './queue-homes.ts'
+import { QueueMove } from './mover.ts'
 import { staticTopicOperations } from './operations.ts'
 import { keyOfQueue, type StaticQueue } from './static-topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
@@ -17,13 +16,9 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
-import { deleteLocalTopic, type TopicDeletionDeps } from '../../management/admin/topics.ts'
+import { deleteLocalTopic } from '../../management/admin/topics.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { startOf } from '../../foundation/common/queue-commands.ts'
-
-export interface ReconcilerDeps extends QueueMoveDeps, TopicDeletionDeps {
-  readonly polls: LongPolls
-}
 
 type Step = () => Promise<unknown>
 
@@ -50,7 +45,7 @@ export class Reconciler {
   readonly moves = new Map<string, QueueMove>()
   /** Why the last step of a topic or queue failed. */
   readonly problems = new Map<string, string>()
-  readonly #deps: InTerm<ReconcilerDeps>
+  readonly #deps: InTerm<StaticTopicBase>
   readonly #task: Task
   readonly #due = new Set<string>()
   readonly #running = new Map<string, Promise<void>>()
@@ -63,7 +58,7 @@ export class Reconciler {
   readonly #alarm: Alarm
   readonly #retryAlarm: Alarm
 
-  constructor(deps: InTerm<ReconcilerDeps>) {
+  constructor(deps: InTerm<StaticTopicBase>) {
     this.#deps = deps
     this.#task = deps.tasks.define({ name: 'static-topics' })
     this.#alarm = deps.term.alarm(() => this.#run())

@@ -9,13 +9,12 @@ import { errorCode, toError } from '../../../lib/errors.ts'
 import { WorkShares } from '../../../lib/fair-shares.ts'
 import { isObject } from '../../../lib/guards.ts'
 import { RESPONSE_DEADLINE_MS } from '../../../domain/wait-limits.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { SenderTerms } from '../../foundation/cluster/sender-terms.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { Retrier } from '../../foundation/forwarding/retrier.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
-import { HERE, MOVING, QUEUE_HOMES_TABLE, type QueueHomes } from './queue-homes.ts'
+import { HERE, MOVING, QUEUE_HOMES_TABLE, type StaticTopicBase } from './queue-homes.ts'
 import { keyOfQueue, STATIC_TOPICS_TABLE } from './static-topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import { queueMoved } from '../../foundation/common/errors.ts'
@@ -30,10 +29,6 @@ import {
   needsLeader,
   type Operation,
 } from '../../foundation/api/operation.ts'
-
-export interface QueueRouterDeps extends Foundation {
-  readonly queueHomes: QueueHomes
-}
 
 export interface RouteOptions<Request, Result> {
   /**
@@ -55,13 +50,13 @@ const PASSED_ON_MAX = { count: 16_384, bytes: 64 * 1024 * 1024 }
 const WAIT = notLeader('the queue is moving')
 
 export class QueueRouter implements Lifecycle {
-  readonly #deps: QueueRouterDeps
+  readonly #deps: StaticTopicBase
   readonly #retrier: Retrier
   readonly #retry: () => void
   readonly #passedOn = new WorkShares(PASSED_ON_MAX)
   readonly #senders: SenderTerms
 
-  constructor(deps: QueueRouterDeps) {
+  constructor(deps: StaticTopicBase) {
     this.#deps = deps
     this.#senders = new SenderTerms(deps.clock)
     this.#retrier = new Retrier({ ...deps, holdMs: RESPONSE_DEADLINE_MS, limits: HELD_MAX })

@@ -8,12 +8,12 @@ import { manifestCommands, ManifestTable, TieredTopics } from './manifest.ts'
 import { tierOperations } from './operations.ts'
 import { PageCache } from './page-cache.ts'
 import { TierReader } from './reader.ts'
-import { Remote, type RemoteDeps } from './remote.ts'
+import { Remote, type RemoteDeps, type TierBase } from './remote.ts'
 import { TierService } from './service.ts'
-import { type TierServiceDeps, wantsTier } from './worker.ts'
+import { wantsTier } from './worker.ts'
 import { beginCommand } from './session.ts'
 
-export interface TierDeps extends Omit<TierServiceDeps & RemoteDeps, 'remote'> {
+export interface TierDeps extends Omit<TierBase & RemoteDeps, 'remote'> {
   readonly backups: Backups
 }
 

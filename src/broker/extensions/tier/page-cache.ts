@@ -4,13 +4,8 @@
  */
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { busy } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { type ObjectRef, PAGE_BYTES, pageCount } from './objects.ts'
-import type { Remote } from './remote.ts'
-
-export interface PageCacheDeps extends Foundation {
-  readonly remote: Remote
-}
+import type { TierBase } from './remote.ts'
 
 /** Consecutive pages that are fetched, and evicted, together. */
 interface Run {
@@ -29,7 +24,7 @@ const PAGES_PER_RUN = 16
 const RUN_BYTES = 1_024
 
 export class PageCache {
-  readonly #deps: PageCacheDeps
+  readonly #deps: TierBase
   /** By the key of the object, then by page. It includes the runs that are being fetched. */
   readonly #pages = new Map<string, Map<number, Run>>()
   /** The fetched runs and their sizes, least recently used first. */
@@ -41,7 +36,7 @@ export class PageCache {
   #bytes = 0
   #fetches = 0
 
-  constructor(deps: PageCacheDeps) {
+  constructor(deps: TierBase) {
     this.#deps = deps
   }
 

@@ -4,18 +4,15 @@
  * writes new ones up to the root, and leaves the old ones to the garbage collection (`claims.ts`).
  */
 import { recordOffset, recordSize } from '../../../message/record.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { catalogOf } from './catalog.ts'
-import { seriesOf, type TieredTopics } from './manifest.ts'
+import { seriesOf } from './manifest.ts'
 import { bodyStart, CHILDREN_MAX, type Entry, type ObjectRef } from './objects.ts'
-import { isDamagedObject, type Remote } from './remote.ts'
+import { isDamagedObject, type TierBase } from './remote.ts'
 import type { Session } from './session.ts'
 import { childrenOf, directoryOf, type Read } from './tree.ts'
 
-export interface PrunerDeps extends Foundation {
-  readonly tieredTopics: TieredTopics
+export interface PrunerDeps extends TierBase {
   readonly periodMs: (topic: string) => number
-  readonly remote: Remote
 }
 
 /** A sweep commits what it has after this many rewritten packs. */

@@ -41,10 +41,9 @@ import {
   keyMatchUnits,
 } from '../../../store/index.ts'
 import { brokerError, busy } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type Scope, within } from '../../foundation/common/scopes.ts'
-import { type ManifestTable, seriesOf, type TieredTopics } from './manifest.ts'
+import { seriesOf } from './manifest.ts'
 import {
   bodyStart,
   type Entry,
@@ -56,7 +55,7 @@ import {
   seriesKey,
 } from './objects.ts'
 import type { PageCache } from './page-cache.ts'
-import type { Remote } from './remote.ts'
+import type { TierBase } from './remote.ts'
 import {
   blocksSince,
   childrenWithKey,
@@ -68,11 +67,8 @@ import {
   type Read,
 } from './tree.ts'
 
-export interface TierReaderDeps extends Foundation {
-  readonly manifest: ManifestTable
-  readonly tieredTopics: TieredTopics
+export interface TierReaderDeps extends TierBase {
   readonly cache: PageCache
-  readonly remote: Remote
 }
 
 /** One queue, as the manifest had it when a read began. */

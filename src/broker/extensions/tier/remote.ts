@@ -11,6 +11,7 @@ import { pace, workMeter } from '../../../lib/pacing.ts'
 import type { ByteRange, ObjectStore, ObjectStoreDeps } from '../../../object-store/object-store.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import type { ManifestTable, TieredTopics } from './manifest.ts'
 import {
   claimsDirectory,
@@ -23,6 +24,13 @@ import {
   unsealPages,
 } from './objects.ts'
 import { decodeClaim } from './stored-claim.ts'
+
+/** What the services of the tier have in common. */
+export interface TierBase extends Messaging {
+  readonly manifest: ManifestTable
+  readonly tieredTopics: TieredTopics
+  readonly remote: Remote
+}
 
 export const tierErrors = defineErrors({
   TIER_CORRUPT: {

@@ -7,14 +7,10 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import { catalogOf } from './catalog.ts'
 import { CHILDREN_MAX, type ObjectRef } from './objects.ts'
 import { rewritePack } from './pruner.ts'
-import { isDamagedObject, type Remote } from './remote.ts'
+import { isDamagedObject } from './remote.ts'
 import type { Session } from './session.ts'
 import { childrenOf, directoryOf, type Read } from './tree.ts'
 import { stepBytes, type UploaderDeps, writePacks } from './uploader.ts'
-
-export interface RepairDeps extends UploaderDeps {
-  readonly remote: Remote
-}
 
 /**
  * Uploads again the last part of the log range that the `missing` objects held, at most `stepBytes`. Resolves with what
@@ -22,7 +18,7 @@ export interface RepairDeps extends UploaderDeps {
  * that part, so that consumers stop there instead of skipping messages.
  */
 export async function repairStep(
-  deps: RepairDeps,
+  deps: UploaderDeps,
   session: Session,
   missing: readonly ObjectRef[],
 ): Promise<ObjectRef[]> {

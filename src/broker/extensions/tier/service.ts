@@ -7,10 +7,11 @@ import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { otherClaims } from './claims.ts'
 import { claimsDirectory } from './objects.ts'
+import type { TierBase } from './remote.ts'
 import { sealedOffset } from './uploader.ts'
 import { Verifier } from './verifier.ts'
 import { type Leading, whileLeading } from '../../foundation/tasks/terms.ts'
-import { oldestOffset, TICK_MS, type TierServiceDeps, TierWorker, untrackedTopics } from './worker.ts'
+import { oldestOffset, TICK_MS, TierWorker, untrackedTopics } from './worker.ts'
 
 /**
  * A claim younger than this is taken to belong to a running group. A group publishes its claim every hour, unless a
@@ -20,11 +21,11 @@ const CLAIM_FRESH_MS = 3 * 3_600_000
 
 export class TierService implements Lifecycle {
   readonly worker: Leading<TierWorker>
-  readonly #deps: TierServiceDeps
+  readonly #deps: TierBase
   readonly #verifier: Verifier
   #collections: Promise<unknown> | undefined
 
-  constructor(deps: TierServiceDeps) {
+  constructor(deps: TierBase) {
     this.#deps = deps
     this.#verifier = new Verifier({ ...deps, onMissing: (end) => this.worker.current?.suspect(end) })
     const onCollecting = (collecting: Promise<void>): void => {

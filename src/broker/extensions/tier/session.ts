@@ -6,20 +6,14 @@ import type { Random } from '../../../lib/prng.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import { fixedLimits } from '../../foundation/config/fixed-limits.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
 import { chunksOf } from '../../../lib/chunks.ts'
 import { claimOf, writeClaim } from './claims.ts'
-import { type Change, type Manifest, manifestCommands, type ManifestTable } from './manifest.ts'
+import { type Change, type Manifest, manifestCommands } from './manifest.ts'
 import { objectKey, type ObjectRef, storedLength } from './objects.ts'
 import { type Draft, PackBuilder, type Spend } from './pack-builder.ts'
-import type { Remote } from './remote.ts'
+import type { TierBase } from './remote.ts'
 import type { Claim } from './stored-claim.ts'
-
-export interface SessionDeps extends Foundation {
-  readonly manifest: ManifestTable
-  readonly remote: Remote
-}
 
 /**
  * Background work is metered at this multiple of its cost. It then yields after about a millisecond, and hardly delays
@@ -33,7 +27,7 @@ const randomId = (random: Random): string =>
   [0, 1].map(() => random.integer(0, 0xffff_ffff).toString(16).padStart(8, '0')).join('')
 
 /** Starts an epoch, and creates the manifest if the group has none. */
-export function beginCommand({ replica, identity, random }: Omit<SessionDeps, 'remote'>): Command<number> {
+export function beginCommand({ replica, identity, random }: Omit<TierBase, 'remote'>): Command<number> {
   const prefix = `tier/${identity.brokerName.replaceAll(/[^\w-]/g, '_').slice(0, 127)}-${randomId(random)}`
   return manifestCommands.begin({ logId: replica.clusterId ?? '', prefix, writer: randomId(random) })
 }
@@ -42,14 +36,14 @@ export class Session {
   /** The objects that this group needed when the epoch began, together with all that it writes from then on. */
   readonly claim: Claim
   readonly spend: Spend
-  readonly #deps: InTerm<SessionDeps>
+  readonly #deps: InTerm<TierBase>
   readonly #epoch: number
   readonly #pool = new BufferPool(fixedLimits.tierPackBytes)
   #output: Buffer | undefined
   #isPublished = false
   #isEnded = false
 
-  private constructor(deps: InTerm<SessionDeps>, manifest: Manifest) {
+  private constructor(deps: InTerm<TierBase>, manifest: Manifest) {
     this.#deps = deps
     this.#epoch = manifest.epoch
     this.claim = claimOf(manifest, deps.identity.brokerName, deps.clock.nowMs())
@@ -58,7 +52,7 @@ export class Session {
   }
 
   /** Ends all earlier sessions, of any node. Whatever they proposed is applied by then, or never will be. */
-  static async begin(deps: InTerm<SessionDeps>): Promise<Session> {
+  static async begin(deps: InTerm<TierBase>): Promise<Session> {
     const { proposals, manifest } = deps
     const epoch = await proposals.command(beginCommand(deps))
     const { current } = manifest

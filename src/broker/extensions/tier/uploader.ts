@@ -9,17 +9,14 @@ import { isLost } from '../../../message/lost-entry.ts'
 import { recordOffset, recordQueueId, recordSize, recordSysFlag, recordTopic } from '../../../message/record.ts'
 import { takesQueueOffset } from '../../../message/sys-flag.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import { type Change, seriesOf, type TieredTopics } from './manifest.ts'
+import { type Change, seriesOf } from './manifest.ts'
 import { CHILDREN_MAX, type ObjectRef } from './objects.ts'
 import type { PackBuilder } from './pack-builder.ts'
+import type { TierBase } from './remote.ts'
 import type { Session } from './session.ts'
 import { messagesInRecord, plainRecordSize } from '../../../message/batch-record.ts'
 
-export interface UploaderDeps extends Foundation {
-  readonly tieredTopics: TieredTopics
-  readonly corruptMessages: CorruptMessages
+export interface UploaderDeps extends TierBase {
   /** How long the messages of a topic are kept. */
   readonly periodMs: (topic: string) => number
 }

@@ -5,16 +5,12 @@
  * A scan reads the objects completely, in the order of the log. It can take long, so each answer covers what has been
  * read so far, after a quick check that those objects are still there.
  */
-import type { Foundation } from '../../foundation/foundation.ts'
 import { sleep } from '../../../lib/clock.ts'
-import type { ManifestTable } from './manifest.ts'
 import { type ObjectRef, pageCount } from './objects.ts'
-import { isDamagedObject, type Remote } from './remote.ts'
+import { isDamagedObject, type TierBase } from './remote.ts'
 import { childrenOf } from './tree.ts'
 
-export interface VerifierDeps extends Foundation {
-  readonly manifest: ManifestTable
-  readonly remote: Remote
+export interface VerifierDeps extends TierBase {
   /** Called when objects with messages before `end` are missing or corrupt. */
   readonly onMissing: (end: number) => void
 }

@@ -11,12 +11,12 @@ import { type LimitedTopic, limitsOf } from '../../foundation/metadata/topic-lim
 import { isCompacted, isLiteTopic } from '../../foundation/metadata/topics.ts'
 import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
 import { collectGarbage, otherClaims } from './claims.ts'
-import type { Change, TieredTopics } from './manifest.ts'
+import type { Change } from './manifest.ts'
 import type { ObjectRef } from './objects.ts'
 import { Pruner } from './pruner.ts'
-import { isDamagedObject } from './remote.ts'
-import { type RepairDeps, repairStep } from './repair.ts'
-import { Session, type SessionDeps, TOPICS_PER_CHANGE } from './session.ts'
+import { isDamagedObject, type TierBase } from './remote.ts'
+import { repairStep } from './repair.ts'
+import { Session, TOPICS_PER_CHANGE } from './session.ts'
 import type { Claim } from './stored-claim.ts'
 import { nextUpload, type UploaderDeps, uploadStep } from './uploader.ts'
 import type { Verifier } from './verifier.ts'
@@ -24,11 +24,7 @@ import type { Task } from '../../foundation/tasks/task.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 
-export interface TierServiceDeps extends SessionDeps, Pick<UploaderDeps, 'state' | 'corruptMessages'> {
-  readonly tieredTopics: TieredTopics
-}
-
-interface WorkerDeps extends TierServiceDeps {
+interface WorkerDeps extends TierBase {
   readonly verifier: Verifier
   /** A collection may outlast its term, and a node that closes waits for it. */
   readonly onCollecting: (collecting: Promise<void>) => void
@@ -86,12 +82,12 @@ export function wantsTier({ options, retentionPolicy }: Foundation, topic: Limit
   return !isSystemTopic(topic.topicName) && !isCompacted(topic) && !isLiteTopic(topic)
 }
 
-export const untrackedTopics = (deps: TierServiceDeps): Promise<string[]> =>
+export const untrackedTopics = (deps: TierBase): Promise<string[]> =>
   collectPaced(deps.clock, deps.topics.all(), (topic) =>
     wantsTier(deps, topic) && deps.tieredTopics.get(topic.topicName) === undefined ? topic.topicName : undefined,
   )
 
-export const oldestOffset = ({ store }: TierServiceDeps, topic: string): number =>
+export const oldestOffset = ({ store }: TierBase, topic: string): number =>
   store.queueIds(topic).reduce((low, queueId) => Math.min(low, store.oldestOffset(topic, queueId)), Infinity)
 
 /** It begins with a sweep and a collection, because the last leader may have left objects behind. */
@@ -101,7 +97,7 @@ export class TierWorker {
   /** How many objects of the manifest the store lacked at the last collection. */
   missingObjects = 0
   readonly #deps: InTerm<WorkerDeps>
-  readonly #uploader: RepairDeps
+  readonly #uploader: UploaderDeps
   readonly #pruner: Pruner
   readonly #task: Task
   readonly #sweep = new Chore()

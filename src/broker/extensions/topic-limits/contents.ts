@@ -5,11 +5,19 @@ import { sumOf } from '../../foundation/common/budgets.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import type { CompactedContents } from '../compaction/contents.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import { restartedQueue } from '../../foundation/replication/queue-restarts.ts'
 import { READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
+import type { Floors } from './floors.ts'
+
+/** What the services of topic limits have in common. */
+export interface LimitBase extends Messaging {
+  readonly floors: Floors
+  readonly contents: Contents
+}
 
 export interface ContentsDeps extends Foundation {
   readonly compactedContents: CompactedContents

@@ -10,21 +10,17 @@ import type { PullRequest, PullResult } from '../../../store/index.ts'
 import { callAsync } from '../../foundation/api/broker-api.ts'
 import { ForwardedSession } from '../../foundation/api/context.ts'
 import type { Condition } from '../../foundation/common/scopes.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import { firstStoreMs, type Read, type RetryFilter } from '../../messaging/delivery/retry-ages.ts'
 import type { Leading } from '../../foundation/tasks/terms.ts'
-import type { Floors } from './floors.ts'
+import type { LimitBase } from './contents.ts'
 import { COUNTED_RETRIES_MAX, topicLimitOperations } from './operations.ts'
 import { type Remover, unsettledStep } from './remover.ts'
 
-export interface ExpiredRetriesDeps extends Foundation {
-  readonly floors: Floors
+export interface ExpiredRetriesDeps extends Omit<LimitBase, 'contents'> {
   readonly remover: Leading<Remover>
-  readonly retention: RetentionService
 }
 
 const REPORT_PERIOD_MS = 2_000

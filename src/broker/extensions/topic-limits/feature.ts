@@ -3,11 +3,9 @@ import { Cause, CAUSES } from '../../../domain/contracts/retention.ts'
 import { assert } from '../../../lib/assert.ts'
 import { tupleOf } from '../../../lib/guards.ts'
 import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
-import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import type { LogStartTable } from '../../foundation/metadata/log-start-table.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { RetryExpiry } from '../../messaging/delivery/retry-ages.ts'
-import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
 import type { QueueFloors } from '../../foundation/metadata/queue-floors.ts'
 import { whileLeading } from '../../foundation/tasks/terms.ts'
 import { Contents, type ContentsDeps } from './contents.ts'
@@ -18,23 +16,20 @@ import { ExpiredRetries, type ExpiredRetriesDeps } from './expired-retries.ts'
 import { Floors } from './floors.ts'
 import { Gates, type GatesDeps } from './gates.ts'
 import { topicLimitHandlers, type TopicLimitHandlersDeps, topicLimitInterceptors } from './handlers.ts'
-import { LogGuard, type LogGuardDeps } from './log-guard.ts'
+import { LogGuard } from './log-guard.ts'
 import { topicLimitOperations } from './operations.ts'
-import { PendingCounts, type PendingCountsDeps } from './pending.ts'
+import { PendingCounts } from './pending.ts'
 import { guardRejectingLimits, type LimitPermissionsDeps } from './permissions.ts'
 import { Remover, type RemoverDeps } from './remover.ts'
 import { Reports, type ReportsDeps } from './reports.ts'
 
 export type TopicLimitDeps = ContentsDeps &
   LimitPermissionsDeps &
-  PendingCountsDeps &
   Omit<
-    RemoverDeps & GatesDeps & LogGuardDeps & ReportsDeps & ExpiredRetriesDeps,
+    RemoverDeps & GatesDeps & ReportsDeps & ExpiredRetriesDeps,
     'contents' | 'gates' | 'logGuard' | 'pendingCounts' | 'remover'
   > & {
     readonly retryExpiry: RetryExpiry
-    readonly retention: RetentionService
-    readonly writeGuards: WriteGuards
   }
 
 const isLogDeletion = tupleOf<[Cause, Unconsumed]>(Cause, Unconsumed)

@@ -16,7 +16,7 @@ import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { type Deletions, Unconsumed } from './deletions.ts'
 import { type Condition, indexedUnder, keysOf, type Scope, whileIndexed } from '../../foundation/common/scopes.ts'
-import type { FloorProvider } from '../../foundation/metadata/queue-floors.ts'
+import type { FloorProvider, QueueFloor } from '../../foundation/metadata/queue-floors.ts'
 
 const QueueFloors = arrayOf(tupleOf<[queueId: number, queueOffset: number]>(isCount, isCount))
 type QueueFloors = Guarded<typeof QueueFloors>
@@ -38,12 +38,6 @@ interface Row {
 export interface FloorsDeps extends Pick<TableDeps, 'applying' | 'isQueueClosed'> {
   readonly topics: Topics
   readonly deletions: Deletions
-}
-
-interface QueueStart {
-  readonly topic: string
-  readonly queueId: number
-  readonly queueOffset: number
 }
 
 const TABLE = 'floors'
@@ -106,11 +100,11 @@ export class Floors extends RowTable<Row> implements ReplicatedTable, FloorProvi
   })
 
   /** Sets the floor that comes with a queue from another broker group. */
-  restore({ topic, queueId, queueOffset }: QueueStart): void {
+  restore({ topic, queueId, queueOffset }: QueueFloor): void {
     this.#change(topic)?.set(queueId, queueOffset)
   }
 
-  queueRestarted({ topic, queueId, queueOffset }: QueueStart): void {
+  queueRestarted({ topic, queueId, queueOffset }: QueueFloor): void {
     if (!this.stored.has(topic)) return
     const floors = this.#change(topic)
     if (this.get(topic, queueId) > queueOffset) floors?.set(queueId, queueOffset)

@@ -8,25 +8,19 @@ import { withoutStack } from '../../../lib/errors.ts'
 import { TOPIC_IS_FULL } from '../../../domain/topic-flags.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { Claim } from '../../messaging/deduplication/deduplicator.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import { type Release, releaseWhenApplied, type RoomGuard } from '../../messaging/produce/write-guards.ts'
 import { keysOf, type Scope } from '../../foundation/common/scopes.ts'
-import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
-import type { Contents } from './contents.ts'
+import type { LimitBase } from './contents.ts'
 import type { Amount, PendingCounts } from './pending.ts'
-import type { Floors } from './floors.ts'
 import { protectedGroups } from './unconsumed.ts'
 import type { TopicUsage } from '../../foundation/quotas/write-throttle.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 
-export interface GatesDeps extends Foundation {
-  readonly floors: Floors
-  readonly contents: Contents
+export interface GatesDeps extends LimitBase {
   readonly pendingCounts: PendingCounts
-  readonly retention: RetentionService
 }
 
 type Limit = 'age' | 'bytes' | 'backlog'

@@ -7,7 +7,6 @@ import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
 import { decodeRecord, recordQueueId, recordQueueOffset, recordTopic } from '../../../message/record.ts'
 import { isSendForbidden, SystemTopic } from '../../../message/topic-name.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
 import { callAsync, promised } from '../../foundation/api/broker-api.ts'
 import { AGE_KEY, inFileSyntax } from '../../foundation/config/built-in-age.ts'
@@ -19,7 +18,7 @@ import { retriesOfTopic, retryReaders } from '../../messaging/consume/retry-topi
 import { hoursOf } from '../../foundation/metadata/topic-limits.ts'
 import { queuesOf } from '../../foundation/metadata/topics.ts'
 import type { StaticTopics } from '../static-topics/static-topics.ts'
-import type { Contents } from './contents.ts'
+import type { LimitBase } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import { largestCounts } from './deletions.ts'
 import type { LogGuard } from './log-guard.ts'
@@ -30,9 +29,8 @@ import { countUnconsumed } from './unconsumed.ts'
 import type { Remover } from './remover.ts'
 import type { Reports } from './reports.ts'
 
-export interface TopicLimitHandlersDeps extends Foundation {
+export interface TopicLimitHandlersDeps extends LimitBase {
   readonly staticTopics: StaticTopics
-  readonly contents: Contents
   readonly remover: Leading<Remover>
   readonly logGuard: LogGuard
   readonly reports: Reports

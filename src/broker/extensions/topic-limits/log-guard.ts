@@ -4,27 +4,20 @@
  */
 import type { Cause } from '../../../domain/contracts/retention.ts'
 import { workMeter } from '../../../lib/pacing.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { readerKey } from '../../foundation/maintenance/held-messages.ts'
 import type { LogDeletion } from '../../foundation/maintenance/retention-service.ts'
-import type { Contents } from './contents.ts'
+import type { LimitBase } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import { largestCounts, type Unconsumed } from './deletions.ts'
-import type { Floors } from './floors.ts'
 import { READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import { countUnconsumed, protectedGroups } from './unconsumed.ts'
 import { HeldQueue, type Hold, type HoldQuery } from '../../foundation/progress/queue-holds.ts'
 
-export interface LogGuardDeps extends Foundation {
-  readonly floors: Floors
-  readonly contents: Contents
-}
-
 export class LogGuard {
-  readonly #deps: LogGuardDeps
+  readonly #deps: LimitBase
   #longest = { version: -1, ageMs: 0 }
 
-  constructor(deps: LogGuardDeps) {
+  constructor(deps: LimitBase) {
     this.#deps = deps
   }
 

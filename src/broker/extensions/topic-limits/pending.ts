@@ -13,16 +13,13 @@ import type { Command } from '../../foundation/common/ports.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import { delayQueueId } from '../../messaging/schedule/delay-levels.ts'
-import { delayCommands, type DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
-import { pendingMessages, type PendingRecordsDeps } from '../../messaging/schedule/pending-records.ts'
+import { delayCommands } from '../../messaging/schedule/delay-offsets.ts'
+import { pendingMessages } from '../../messaging/schedule/pending-records.ts'
 import { timerCommands } from '../../messaging/schedule/timer-removals.ts'
 import { halfMessageCommands } from '../../messaging/transaction/pending-half-messages.ts'
-import type { Floors } from './floors.ts'
+import type { LimitBase } from './contents.ts'
 
-export interface PendingCountsDeps extends PendingRecordsDeps {
-  readonly floors: Floors
-  readonly delayOffsets: DelayOffsets
-}
+export type PendingCountsDeps = Omit<LimitBase, 'contents'>
 
 export interface Amount {
   messages: number

@@ -4,23 +4,20 @@ import type { Alarm } from '../../../lib/alarm.ts'
 import { collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { CLOCK_SKEW_MS, type MessageStore } from '../../../store/index.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
-import type { Contents, Tail } from './contents.ts'
+import type { LimitBase, Tail } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
 import type { Unconsumed } from './deletions.ts'
-import { floorCommands, type Floors, type Raise } from './floors.ts'
+import { floorCommands, type Raise } from './floors.ts'
 import { READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import { countUnconsumed, protectedGroups } from './unconsumed.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
 
-export interface RemoverDeps extends Foundation {
-  readonly floors: Floors
-  readonly contents: Contents
+export interface RemoverDeps extends LimitBase {
   /** Its time does not follow a wall clock that jumps ahead. */
   readonly retention: RetentionService
 }

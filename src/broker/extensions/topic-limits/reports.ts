@@ -2,11 +2,9 @@
 import { CAUSES, type RetentionReport, type TopicStorage } from '../../../domain/contracts/retention.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { pace } from '../../../lib/pacing.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import { limitsOf } from '../../foundation/metadata/topic-limits.ts'
 import type { TopicConfig } from '../../foundation/metadata/topics.ts'
-import type { Contents } from './contents.ts'
+import type { LimitBase } from './contents.ts'
 import type { Span } from '../../foundation/progress/subscription-matches.ts'
 import type { Deleted, Deletions } from './deletions.ts'
 import type { Gates } from './gates.ts'
@@ -16,13 +14,11 @@ import type { PendingCounts } from './pending.ts'
 import { protectedGroups } from './unconsumed.ts'
 import type { DiskForecast } from '../../foundation/maintenance/disk-forecast.ts'
 
-export interface ReportsDeps extends Foundation {
+export interface ReportsDeps extends LimitBase {
   readonly deletions: Deletions
-  readonly contents: Contents
   readonly gates: Gates
   readonly pendingCounts: PendingCounts
   readonly logGuard: LogGuard
-  readonly retention: RetentionService
   readonly diskForecast: DiskForecast
 }
 

@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { controlsAccess } from '../config/options-access.ts'
 import { brokerError } from '../common/errors.ts'
-import { brokerGroupCommands, type BrokerGroups } from './broker-groups.ts'
+import { brokerGroupCommands } from './broker-groups.ts'
 import { clusterCommands } from './cluster-state.ts'
 import { decide, type Holder, holdersIn } from './founding.ts'
 import { GroupContacts, NOTIFY_TIMEOUT_MS, type Statuses } from './group-contacts.ts'
@@ -22,7 +22,6 @@ export interface GroupListing {
 }
 
 export interface ClusterMembershipDeps extends MetadataCopierDeps, OwnAddressesDeps {
-  readonly brokerGroups: BrokerGroups
   readonly listGroups: () => Promise<GroupListing>
 }
 

@@ -4,7 +4,7 @@
  */
 import type { Scope } from '../common/scopes.ts'
 
-interface QueueFloor {
+export interface QueueFloor {
   readonly topic: string
   readonly queueId: number
   readonly queueOffset: number

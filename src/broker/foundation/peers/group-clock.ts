@@ -19,8 +19,6 @@ export interface GroupClockDeps {
   readonly log: Log
 }
 
-type ClockPeers = Peers
-
 /** The range in which the offset of a peer's clock lies, given the delay of the network. */
 interface Reading {
   readonly minMs: number
@@ -53,7 +51,7 @@ export class GroupClock {
   readonly #deps: GroupClockDeps
   readonly #readings = new Map<string, Reading>()
   readonly #steps = new ClockSteps()
-  #peers: ClockPeers | undefined
+  #peers: Peers | undefined
   #timer: Timer | undefined
   /** Empty until the log is open. */
   #voters: readonly string[] = []
@@ -104,7 +102,7 @@ export class GroupClock {
   }
 
   /** Must be called before `peers` starts. */
-  attach(peers: ClockPeers): void {
+  attach(peers: Peers): void {
     const { local } = this.#deps
     this.#peers = peers
     peers.handle(METHOD, (from, hasJumped) => {

@@ -6,10 +6,8 @@ import { formatAddress, parseAddress } from '../config/options-values.ts'
 import type { PeerAddress } from './peer-link.ts'
 import type { PeerMembers } from './peers.ts'
 
-type AddressOptions = BrokerOptions
-
 export class PeerAddresses {
-  readonly #options: AddressOptions
+  readonly #options: BrokerOptions
   /** Addresses that override both the configuration file and the log. */
   readonly #overrides = new Map<string, PeerAddress>()
   /** The committed and the latest membership. Empty until the log provides them. */
@@ -18,7 +16,7 @@ export class PeerAddresses {
   #inherited: Readonly<Record<string, string>> | undefined
   #own: string | undefined
 
-  constructor(options: AddressOptions) {
+  constructor(options: BrokerOptions) {
     this.#options = options
     this.#own = configuredPeerAddresses(options).get(options.nodeId)
   }

@@ -3,19 +3,15 @@
  * `proposals.ts` lists the outcomes.
  */
 import { assert } from '../../../lib/assert.ts'
-import type { Clock } from '../../../lib/clock.ts'
 import { Histogram } from '../../../lib/histogram.ts'
 import { TransitMap } from '../../../lib/transit-map.ts'
 import type { EntryId } from '../../../raft/protocol/types.ts'
 import { EarlyAcks, type EarlyAcksDeps } from './early-acks.ts'
-import type { Leadership } from './leadership.ts'
 import { type InFlightEntry, type ProposalItem, storedOf, failItem } from './proposal-flight.ts'
 import { notLeader, outcomeUnknown } from './proposal-outcomes.ts'
 import { CommitAcks } from './commit-acks.ts'
 
 export interface ProposalCompletionDeps extends Omit<EarlyAcksDeps, 'flights' | 'bounds'> {
-  readonly leadership: Leadership
-  readonly clock: Clock
   readonly options: EarlyAcksDeps['bounds']
 }
 

@@ -8,23 +8,17 @@ import { intercept } from '../../foundation/api/operation.ts'
 import { consumeOperations } from '../../messaging/consume/operations.ts'
 import { type ClientAdminDeps, clientAdminHandlers } from './clients.ts'
 import { groupProgressHandlers } from './group-progress.ts'
-import { type GroupAdminDeps, groupAdminHandlers } from './groups.ts'
+import { groupAdminHandlers } from './groups.ts'
 import { listDeletionHandlers } from './list-deletions.ts'
 import { lookupByPull, type MessageAdminDeps, messageAdminHandlers } from './messages.ts'
 import { type NodeAdminDeps, nodeAdminHandlers } from './node.ts'
-import { type OffsetAdminDeps, offsetReportHandlers, offsetResetHandlers } from './offsets.ts'
+import { offsetReportHandlers, offsetResetHandlers } from './offsets.ts'
 import { adminOperations } from './operations.ts'
-import { pendingMessageHandlers, type PendingMessagesDeps } from './pending-messages.ts'
-import { type TopicAdminDeps, topicChangeHandlers, topicReportHandlers } from './topics.ts'
+import { pendingMessageHandlers } from './pending-messages.ts'
+import { topicChangeHandlers, topicReportHandlers } from './topics.ts'
 import { usageAdminHandlers } from './usage.ts'
 
-type AdminDeps = ClientAdminDeps &
-  TopicAdminDeps &
-  GroupAdminDeps &
-  OffsetAdminDeps &
-  MessageAdminDeps &
-  PendingMessagesDeps &
-  NodeAdminDeps
+type AdminDeps = ClientAdminDeps & MessageAdminDeps & NodeAdminDeps
 
 const { commitOffset } = consumeOperations
 

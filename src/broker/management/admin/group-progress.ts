@@ -5,26 +5,19 @@ import { isLightQueue } from '../../../message/logical-queues.ts'
 import { onSubscription } from '../../foundation/api/permissions.ts'
 import type { GroupProgress } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
-import type { PullOffsets } from '../../messaging/consume/pull-offsets.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
 import { consumableTopic } from '../../foundation/metadata/topics.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { consumedTopics, lagsOf, queueCountOf } from './group-lags.ts'
 import { QUEUE_UNITS } from './listing.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
-
-export interface GroupProgressDeps extends Foundation {
-  readonly pullOffsets: PullOffsets
-  readonly commits: OffsetCommits
-}
 
 /** Groups examined per turn of the event loop. There may be thousands. */
 const GROUPS_PER_TURN = 50
 /** The number of queues in one progress report. A larger report would not fit in a frame. */
 const REPORTED_QUEUES_MAX = 150_000
 
-export function groupProgressHandlers(deps: GroupProgressDeps) {
+export function groupProgressHandlers(deps: Messaging) {
   const { topics, groups, leadership } = deps
   return {
     async getGroupProgress({ group, topic, topics: listed }, context) {
@@ -75,7 +68,7 @@ export function groupProgressHandlers(deps: GroupProgressDeps) {
 }
 
 async function progressOf(
-  deps: GroupProgressDeps,
+  deps: Messaging,
   group: string,
   names: readonly string[],
   spend: ReturnType<typeof workMeter>,
@@ -116,7 +109,7 @@ async function progressOf(
   return { consumeTps, offsetTable }
 }
 
-function offsetsAhead(deps: GroupProgressDeps, { topic, group, queueId }: GroupQueue, from: number, committed: number) {
+function offsetsAhead(deps: Messaging, { topic, group, queueId }: GroupQueue, from: number, committed: number) {
   const { store } = deps
   // A light message queue has no bounds once its last message is deleted, so the consumer offset stands in for its
   // end.

@@ -6,10 +6,6 @@ import { withChanges } from '../../foundation/api/edits.ts'
 import { onGroup } from '../../foundation/api/permissions.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { chargedTo } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
-import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
-import type { PullOffsets } from '../../messaging/consume/pull-offsets.ts'
 import { retriesOfGroup } from '../../messaging/consume/retry-topics.ts'
 import { checkAttributeChanges, groupAttributes } from '../../foundation/metadata/attributes.ts'
 import { forbiddenCommands } from '../../foundation/metadata/group-forbidden.ts'
@@ -18,14 +14,9 @@ import { checkQueueCount } from '../../foundation/metadata/topics.ts'
 import { Underway } from '../../foundation/replication/underway.ts'
 import { dropExcessDependents } from '../../foundation/limits/dependents.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { pageOf, dataVersion } from './listing.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
-
-export interface GroupAdminDeps extends Foundation {
-  readonly pullOffsets: PullOffsets
-  readonly positions: ConsumerPositions
-  readonly commits: OffsetCommits
-}
 
 /** The budgets whose rows remain when a group is deleted without its offsets. */
 const PROGRESS = ['offsets', 'popCheckpoints', 'orderedPops'] as const
@@ -33,7 +24,7 @@ const PROGRESS = ['offsets', 'popCheckpoints', 'orderedPops'] as const
 /** One request can change many groups, so all of them share a key in `Underway`. */
 const GROUPS = 'the table of consumer groups'
 
-export function groupAdminHandlers(deps: GroupAdminDeps) {
+export function groupAdminHandlers(deps: Messaging) {
   const { groups, offsets, clients, proposals, leadership } = deps
   const underway = new Underway()
 

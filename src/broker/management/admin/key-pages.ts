@@ -9,13 +9,9 @@ import type { KeyCursor, KeyPage, KeyQuery } from '../../../store/index.ts'
 import type { RequestContext } from '../../foundation/api/context.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { PendingHalfMessages } from '../../messaging/transaction/pending-half-messages.ts'
-import { idOf, SCHEDULE_TOPICS, Search, type SearchDeps } from '../message-status/search.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
+import { idOf, SCHEDULE_TOPICS, Search } from '../message-status/search.ts'
 import { adminOperations } from './operations.ts'
-
-export interface KeyPageDeps extends SearchDeps {
-  readonly halfMessages: PendingHalfMessages
-}
 
 type Page = KeyPage<KeyCursor>
 
@@ -35,7 +31,7 @@ function decodeCursor(cursor: string, endOffset: number): KeyCursor {
 }
 
 /** @param from is `first`, or one of the `cursors` of a page. */
-export async function keyPageOf(deps: KeyPageDeps, context: RequestContext, query: KeyQuery, from: string) {
+export async function keyPageOf(deps: Messaging, context: RequestContext, query: KeyQuery, from: string) {
   const cursor = decodeCursor(from, deps.store.endOffset)
   const waiting: Page[] = []
   // The topic is searched last, so that a message that arrives there meanwhile is not missed in both places.
@@ -64,7 +60,7 @@ export async function keyPageOf(deps: KeyPageDeps, context: RequestContext, quer
 }
 
 async function waitingPage(
-  deps: KeyPageDeps,
+  deps: Messaging,
   context: RequestContext,
   query: KeyQuery,
   topic: string,
@@ -86,14 +82,14 @@ async function waitingPage(
   )
 }
 
-async function storedPage(deps: KeyPageDeps, query: KeyQuery, cursor: KeyCursor): Promise<Page> {
+async function storedPage(deps: Messaging, query: KeyQuery, cursor: KeyCursor): Promise<Page> {
   const accept = (record: Buffer): boolean => !deps.isQueueClosed(query.topic, recordQueueId(record, 0))
   const page = await deps.store.pageByKey({ ...query, accept }, cursor)
   return cursor.older === undefined ? filtered(page, (message) => isFirstCopy(deps, query, message)) : page
 }
 
 /** Compaction, carrying and the return of a static queue write a message again, at the same place in its queue. */
-async function isFirstCopy({ store }: KeyPageDeps, query: KeyQuery, message: StoredMessage): Promise<boolean> {
+async function isFirstCopy({ store }: Messaging, query: KeyQuery, message: StoredMessage): Promise<boolean> {
   const { queueId, queueOffset, storeTimestampMs, offset } = message
   const id = idOf(message)
   if (id === undefined) return true

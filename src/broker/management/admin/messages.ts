@@ -13,11 +13,12 @@ import { onTopic } from '../../foundation/api/permissions.ts'
 import { originalTopic } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { isAbandoned } from '../../foundation/api/context.ts'
-import { keyPageOf, type KeyPageDeps } from './key-pages.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
+import { keyPageOf } from './key-pages.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 
-export interface MessageAdminDeps extends KeyPageDeps {
+export interface MessageAdminDeps extends Messaging {
   /** The address that routes list as the master of this group, if it is known. */
   readonly masterHost: () => Promise<Host | undefined>
 }

@@ -7,24 +7,13 @@ import type { RequestOf } from '../../foundation/api/operation.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { chargedTo } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { DeliveryHistory } from '../../messaging/consume/delivery-history.ts'
-import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import { offsetTableOf, type QueueOffsets } from '../../messaging/consume/offset-reset-notifier.ts'
-import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
 import { offsetCommands, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
 import { consumableTopic, topicConfig, type TopicConfig } from '../../foundation/metadata/topics.ts'
-import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { QUEUE_UNITS } from './listing.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
-
-export interface OffsetAdminDeps extends Foundation {
-  readonly delayOffsets: DelayOffsets
-  readonly commits: OffsetCommits
-  readonly deliveryHistory: DeliveryHistory
-  readonly positions: ConsumerPositions
-}
 
 type Reset = RequestOf<typeof adminOperations.resetOffsets> & { readonly ticket: Ticket | undefined }
 
@@ -48,7 +37,7 @@ function partsOf(topics: readonly string[], offsetsOf: (topic: string) => number
   return parts
 }
 
-export function offsetResetHandlers(deps: OffsetAdminDeps) {
+export function offsetResetHandlers(deps: Messaging) {
   const { topics, groups, offsets, clients, store, leadership, identity, positions, options } = deps
   const reset = (rows: readonly OffsetCommit[], owner: string): Promise<void> =>
     positions.reset(rows, (command) => deps.proposals.command(chargedTo(owner, command)))
@@ -143,7 +132,7 @@ export function offsetResetHandlers(deps: OffsetAdminDeps) {
   }
 }
 
-export function offsetReportHandlers(deps: OffsetAdminDeps) {
+export function offsetReportHandlers(deps: Messaging) {
   const { topics, offsets, store, leadership, identity } = deps
   return {
     listConsumerOffsets: () =>

@@ -5,19 +5,11 @@ import { SystemTopic } from '../../../message/topic-name.ts'
 import { isCorruption } from '../../../store/index.ts'
 import type { ResultOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import { type DelayLevels, delayQueueId, highestLevel } from '../../messaging/schedule/delay-levels.ts'
-import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
+import { delayQueueId, highestLevel } from '../../messaging/schedule/delay-levels.ts'
 import { checkTimesOf, beginMsOf } from '../../messaging/transaction/half-messages.ts'
-import type { PendingHalfMessages } from '../../messaging/transaction/pending-half-messages.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
-
-export interface PendingMessagesDeps extends Foundation {
-  readonly delayLevels: DelayLevels
-  readonly delayOffsets: DelayOffsets
-  readonly halfMessages: PendingHalfMessages
-}
 
 /** The place of a message in the list: a time, and the CommitLog offset. */
 type Position = readonly [ms: number, offset: number]
@@ -53,7 +45,7 @@ function positionOf(text: string): Position {
   throw brokerError('BROKER_INVALID_PARAMETER', `after must be a position of the list, got ${JSON.stringify(text)}`)
 }
 
-export function pendingMessageHandlers(deps: PendingMessagesDeps) {
+export function pendingMessageHandlers(deps: Messaging) {
   const { store, authorizer } = deps
 
   return {
@@ -124,7 +116,7 @@ function skipCorruption(error: unknown): undefined {
   return undefined
 }
 
-function scheduledSources({ store, timerIndex, delayLevels, delayOffsets }: PendingMessagesDeps): Source[] {
+function scheduledSources({ store, timerIndex, delayLevels, delayOffsets }: Messaging): Source[] {
   const dueTimes = new Map<number, number>()
   const timers: Source = {
     async offsets(count, after) {
@@ -153,7 +145,7 @@ function scheduledSources({ store, timerIndex, delayLevels, delayOffsets }: Pend
   return [timers, ...Array.from({ length: highestLevel(delayLevels, store) }, (_, at) => ofLevel(at + 1))]
 }
 
-function transactionSource({ store, halfMessages }: PendingMessagesDeps): Source {
+function transactionSource({ store, halfMessages }: Messaging): Source {
   return {
     async offsets(count, after) {
       const end = store.queue(SystemTopic.transactionHalf, 0).max

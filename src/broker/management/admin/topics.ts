@@ -11,27 +11,19 @@ import {
 import { brokerError } from '../../foundation/common/errors.ts'
 import { chargedTo } from '../../foundation/common/ports.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
-import type { ConsumerPositions } from '../../messaging/consume/consumer-positions.ts'
-import type { OffsetCommits } from '../../messaging/consume/offset-commits.ts'
 import { retriesOfTopic } from '../../messaging/consume/retry-topics.ts'
 import { alterAttributes, checkAttributeChanges, topicAttributes } from '../../foundation/metadata/attributes.ts'
 import { checkQueueCount, consumableTopic, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { dropExcessDependents } from '../../foundation/limits/dependents.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
 import type { AdminHandlers } from './operations.ts'
 import { MESSAGE_TYPE } from '../../../domain/topic-flags.ts'
 
-export interface TopicAdminDeps extends Foundation {
-  readonly commits: OffsetCommits
-  readonly positions: ConsumerPositions
-}
-
-export type TopicDeletionDeps = Foundation & Pick<TopicAdminDeps, 'positions'>
-
 /** Deletes a topic and its POP retry topics in this group. `check` may throw at the last moment. */
 export async function deleteLocalTopic(
-  deps: TopicDeletionDeps,
+  deps: Messaging,
   topic: string,
   owner: string,
   check?: () => void,
@@ -45,7 +37,7 @@ export async function deleteLocalTopic(
   await Promise.all(retries.map((name) => proposals.command(positions.deletionCommand(name))))
 }
 
-export function topicChangeHandlers(deps: TopicAdminDeps) {
+export function topicChangeHandlers(deps: Messaging) {
   const { topics, proposals, identity, options } = deps
   function requireUnneeded(topic: string, rule: string): void {
     const reason = deps.topicDependents.ask('whyNeeded', topic)

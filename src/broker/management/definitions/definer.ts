@@ -20,8 +20,6 @@ import { definitionOperations, type Outcome } from './operations.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { Leading } from '../../foundation/tasks/terms.ts'
 
-export type DefinerDeps = ApplierDeps
-
 export interface Defined {
   readonly config: object
   readonly changes?: AttributeChanges
@@ -42,12 +40,12 @@ const SWEEP_MS = 5_000
 const KEYS_MAX = 1_000
 
 export class Definer implements Lifecycle {
-  readonly #deps: DefinerDeps
+  readonly #deps: ApplierDeps
   readonly #applier: Leading<DefinitionApplier>
   readonly #task: PeriodicTask
   readonly #underway = new Underway()
 
-  constructor(deps: DefinerDeps, applier: Leading<DefinitionApplier>) {
+  constructor(deps: ApplierDeps, applier: Leading<DefinitionApplier>) {
     this.#deps = deps
     this.#applier = applier
     const spec = { name: 'definition-cleanup', periodMs: SWEEP_MS, isLeaderOnly: true, startsStopped: true }

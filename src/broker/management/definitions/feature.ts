@@ -13,8 +13,8 @@ import { alterAttributes } from '../../foundation/metadata/attributes.ts'
 import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import { type Leading, whileLeading } from '../../foundation/tasks/terms.ts'
 import { AppliedDefinitions } from './applied-table.ts'
-import { DefinitionApplier } from './applier.ts'
-import { Definer, type DefinerDeps, type Holdings } from './definer.ts'
+import { type ApplierDeps, DefinitionApplier } from './applier.ts'
+import { Definer, type Holdings } from './definer.ts'
 import {
   definitionCommands,
   Definitions,
@@ -29,14 +29,14 @@ import {
 import { configOf, unaudited } from './local-changes.ts'
 import { definitionOperations } from './operations.ts'
 
-type HandlerDeps = DefinerDeps & { readonly definer: Definer; readonly definitionApplier: Leading<DefinitionApplier> }
+type HandlerDeps = ApplierDeps & { readonly definer: Definer; readonly definitionApplier: Leading<DefinitionApplier> }
 type DefinitionHandlers = Partial<Handlers<typeof definitionOperations>>
 
 export const definitionFeature = defineFeature({
   directory: 'management/definitions',
   operations: definitionOperations,
   tables: () => ({ definitions: new Definitions(), appliedDefinitions: new AppliedDefinitions() }),
-  services(deps: DefinerDeps) {
+  services(deps: ApplierDeps) {
     const definitionApplier = whileLeading(deps, DefinitionApplier)
     deps.cluster.watch(deps.definitions.name, (keys) => definitionApplier.current?.changed(keys ?? []))
     deps.cluster.beforeServing(async () => definitionApplier.require().settle())

@@ -16,19 +16,17 @@ import { isSystemGroup, RESEND_GROUP } from '../../../message/topic-name.ts'
 import { isAbandoned, type RequestContext } from '../../foundation/api/context.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import { onGroup, onSubscription } from '../../foundation/api/permissions.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import { READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import type { MemberOffsets } from '../../messaging/broadcasting/member-offsets.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { unlessBug } from '../message-status/witnesses.ts'
 import { decide } from './decide.ts'
 import type { FactFinder, Inquiry } from './facts.ts'
 import { diagnosisOperations } from './operations.ts'
 
-export interface DiagnoserDeps extends Foundation {
+export interface DiagnoserDeps extends Messaging {
   readonly memberOffsets: MemberOffsets
-  readonly corruptMessages: CorruptMessages
 }
 
 const LISTED_MAX = 100

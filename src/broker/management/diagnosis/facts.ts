@@ -3,12 +3,10 @@ import { LiteAttribute, Perm } from '../../../domain/topic-flags.ts'
 import type { workMeter } from '../../../lib/pacing.ts'
 import { isRetryTopic } from '../../../message/topic-name.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
 import { type Backlog, READ_UNITS } from '../../foundation/progress/consumer-progress.ts'
 import { mismatchesAmong } from '../../foundation/sessions/subscription-mismatch.ts'
-import type { DeliveryHistory } from '../../messaging/consume/delivery-history.ts'
-import type { PoppedBatches } from '../../messaging/pop/popped-batches.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { unlessBug, type Witnesses } from '../message-status/witnesses.ts'
 import { oldestMsOf } from '../metrics/consumer-lag.ts'
 import type { TrafficHistory } from '../traffic/traffic-history.ts'
@@ -16,9 +14,7 @@ import type { Arrivals } from './arrivals.ts'
 import type { AttemptHistory } from './attempt-history.ts'
 import type { GroupFacts, QueueFacts, StallFacts } from './decide.ts'
 
-export interface FactsDeps extends Foundation {
-  readonly poppedBatches: PoppedBatches
-  readonly deliveryHistory: DeliveryHistory
+export interface FactsDeps extends Messaging {
   readonly witnesses: Witnesses
   readonly trafficHistory: TrafficHistory
 }

@@ -15,18 +15,17 @@ import { defineFeature } from '../../foundation/api/feature.ts'
 import type { Handlers } from '../../foundation/api/operation.ts'
 import { onGroup, onTopic, type Permission } from '../../foundation/api/permissions.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { GroupStates, type GroupStatesDeps } from './group-states.ts'
 import { statusOperations } from './operations.ts'
-import { Search, type SearchDeps } from './search.ts'
-import { type KeySearch, locate, type StagesDeps } from './stages.ts'
-import { Witnesses, type WitnessesDeps } from './witnesses.ts'
-
-type StatusDeps = SearchDeps & StagesDeps & GroupStatesDeps
+import { Search } from './search.ts'
+import { type KeySearch, locate } from './stages.ts'
+import { Witnesses } from './witnesses.ts'
 
 /** The work of checking a permission (`pacing.ts`). */
 const CHECK_UNITS = 5
 
-function statusHandlers(deps: StatusDeps): Handlers<typeof statusOperations> {
+function statusHandlers(deps: GroupStatesDeps): Handlers<typeof statusOperations> {
   const { authorizer, topics, offsets, clients, leadership, clock } = deps
   const states = new GroupStates(deps)
   const operation = statusOperations.getMessageStatus
@@ -103,6 +102,6 @@ function statusHandlers(deps: StatusDeps): Handlers<typeof statusOperations> {
 export const messageStatusFeature = defineFeature({
   directory: 'management/message-status',
   operations: statusOperations,
-  services: (deps: WitnessesDeps) => ({ witnesses: new Witnesses(deps) }),
+  services: (deps: Messaging) => ({ witnesses: new Witnesses(deps) }),
   handlers: statusHandlers,
 })

@@ -19,22 +19,17 @@ import {
   RESEND_HELD_GROUP,
   retryTopic,
 } from '../../../message/topic-name.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import type { MessageState } from '../../foundation/progress/consumer-kind.ts'
 import { parseSubscription } from '../../foundation/sessions/subscription.ts'
-import type { DeliveryHistory, Witness } from '../../messaging/consume/delivery-history.ts'
+import type { Witness } from '../../messaging/consume/delivery-history.ts'
 import { FilterCache } from '../../messaging/consume/filter-cache.ts'
 import { isRetryOf } from '../../messaging/consume/retry-topics.ts'
-import type { MessageHomes } from '../../messaging/outbox/homes.ts'
-import type { PoppedBatches } from '../../messaging/pop/popped-batches.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { type Found, idOf, isSurvivor, retryIdOf, SCHEDULE_TOPICS, type Search } from './search.ts'
 import { type Position, unlessBug, type Witnesses } from './witnesses.ts'
 
-export interface GroupStatesDeps extends Foundation {
-  readonly poppedBatches: PoppedBatches
-  readonly deliveryHistory: DeliveryHistory
+export interface GroupStatesDeps extends Messaging {
   readonly witnesses: Witnesses
-  readonly messageHomes: MessageHomes
 }
 
 /**

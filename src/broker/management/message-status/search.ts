@@ -6,15 +6,8 @@ import { decodeRecord, type StoredMessage } from '../../../message/record.ts'
 import { SysFlag } from '../../../message/sys-flag.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import { isAbandoned, type RequestContext } from '../../foundation/api/context.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
-import type { DelayLevels } from '../../messaging/schedule/delay-levels.ts'
-import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
-
-export interface SearchDeps extends Foundation {
-  readonly delayLevels: DelayLevels
-  readonly delayOffsets: DelayOffsets
-}
+import type { Messaging } from '../../messaging/messaging.ts'
 
 export interface Lookup {
   readonly topic: string
@@ -51,11 +44,11 @@ export const isSurvivor = ({ sysFlag }: Found): boolean => (sysFlag & SysFlag.su
 
 export class Search {
   readonly owner: string
-  readonly #deps: SearchDeps
+  readonly #deps: Messaging
   readonly #context: RequestContext
   readonly #endMs: number
 
-  constructor(deps: SearchDeps, context: RequestContext) {
+  constructor(deps: Messaging, context: RequestContext) {
     this.#deps = deps
     this.#context = context
     this.#endMs = deps.clock.monotonicMs() + TIME_LIMIT_MS

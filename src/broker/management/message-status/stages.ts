@@ -8,16 +8,9 @@ import { realDestination } from '../../../message/real-destination.ts'
 import type { MessageStatus } from '../../../message/status.ts'
 import { SysFlag, transactionType } from '../../../message/sys-flag.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { beginMsOf, checkTimesOf } from '../../messaging/transaction/half-messages.ts'
-import type { PendingHalfMessages } from '../../messaging/transaction/pending-half-messages.ts'
 import { type Found, idOf, isSurvivor, SCHEDULE_TOPICS, type Search } from './search.ts'
-
-export interface StagesDeps extends Foundation {
-  readonly corruptMessages: CorruptMessages
-  readonly halfMessages: PendingHalfMessages
-}
 
 export interface Located {
   readonly status: Omit<MessageStatus, 'groups' | 'omittedGroups'>
@@ -43,7 +36,7 @@ const isStaged = ({ topic }: Found): boolean => STAGING_TOPICS.includes(topic)
 const destinationOf = (message: Found) => (isStaged(message) ? realDestination(message) : undefined) ?? message
 
 /** The newest messages, newest first. Those that have `key` as their ID come first, so that keys cannot hide them. */
-export async function locate(deps: StagesDeps, search: Search, { key, topics, maxCount, mayRead }: KeySearch) {
+export async function locate(deps: Messaging, search: Search, { key, topics, maxCount, mayRead }: KeySearch) {
   const wanted = new Set(topics)
   const mayBeId = /^[0-9A-F]{32,}$/i.test(key)
   const hasId = (message: Found): number => Number(idOf(message) === key)
@@ -95,7 +88,7 @@ const newestFirst = (messages: Found[]): Found[] => messages.sort((a, b) => b.of
 const identityOf = (message: Found): string => `${destinationOf(message).topic} ${idOf(message) ?? message.offset}`
 
 /** False for a record of a deleted topic with the same name, or of a queue that has moved to another broker group. */
-function isOfThisQueue({ store, isQueueClosed }: StagesDeps, message: Found): boolean {
+function isOfThisQueue({ store, isQueueClosed }: Messaging, message: Found): boolean {
   const { topic, queueId, queueOffset, offset } = message
   const bounds = store.queueBounds(topic, queueId)
   if (bounds === undefined || queueOffset >= bounds.max || isQueueClosed(topic, queueId)) return false
@@ -104,7 +97,7 @@ function isOfThisQueue({ store, isQueueClosed }: StagesDeps, message: Found): bo
   return store.isQueued(topic, queueId, offset) || offset < store.logStart
 }
 
-async function follow(deps: StagesDeps, search: Search, first: Found): Promise<Located | undefined> {
+async function follow(deps: Messaging, search: Search, first: Found): Promise<Located | undefined> {
   const { halfMessages } = deps
   let message = first
   for (let step = 0; isStaged(message); step++) {
@@ -158,11 +151,7 @@ async function successorOf(search: Search, message: Found): Promise<Found | 'unk
 }
 
 /** What has become of a record that has ended without a successor in this broker group. */
-function endOf(
-  { queueLocations, identity, clock }: StagesDeps,
-  search: Search,
-  message: Found,
-): MessageStatus['stage'] {
+function endOf({ queueLocations, identity, clock }: Messaging, search: Search, message: Found): MessageStatus['stage'] {
   const { topic, queueId } = destinationOf(message)
   if (queueLocations.homeOf(topic, queueId) !== undefined || queueLocations.activeSuccession !== undefined) {
     return 'unknown'
@@ -173,7 +162,7 @@ function endOf(
   return message.topic === SystemTopic.timer && timer.dueMs > clock.nowMs() ? 'recalled' : 'dropped'
 }
 
-function statusOf(deps: StagesDeps, search: Search, message: Found, stage: MessageStatus['stage']): Located['status'] {
+function statusOf(deps: Messaging, search: Search, message: Found, stage: MessageStatus['stage']): Located['status'] {
   const { topic, queueId } = destinationOf(message)
   const isHalf = message.topic === transactionHalf || message.topic === transactionCheckMax
   const wasDueAtMs = Number(findProperty(message.properties, PropertyName.TIMER_OUT_MS)) || undefined

@@ -14,13 +14,9 @@ import {
   shape,
   tupleOf,
 } from '../../../lib/guards.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import type { DeliveryHistory, Witness } from '../../messaging/consume/delivery-history.ts'
-
-export interface WitnessesDeps extends Foundation {
-  readonly deliveryHistory: DeliveryHistory
-}
+import type { Witness } from '../../messaging/consume/delivery-history.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 
 export interface Position extends GroupQueue {
   readonly queueOffset: number
@@ -47,9 +43,9 @@ const isAnswer = arrayOf(
 )
 
 export class Witnesses {
-  readonly #deps: WitnessesDeps
+  readonly #deps: Messaging
 
-  constructor(deps: WitnessesDeps) {
+  constructor(deps: Messaging) {
     this.#deps = deps
     deps.peers.handle(METHOD, (_from, meta) => {
       const isCurrent =

@@ -7,11 +7,9 @@ import { BOUNDS_MS, quantileMs } from '../../../lib/histogram.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import { statusRows, type StatusReport, type StockStatus } from '../../../net/status/node-status.ts'
 import { type DiskSpace, usedRatio } from '../../../store/index.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { LongPolls } from '../../messaging/delivery/long-polls.ts'
 import type { Admission } from '../../foundation/replication/admission.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import { delayQueueId } from '../../messaging/schedule/delay-levels.ts'
-import type { DelayOffsets } from '../../messaging/schedule/delay-offsets.ts'
 import type { BrokerStats, CounterName } from '../../foundation/stats/broker-stats.ts'
 
 /** Node state supplied by the server. */
@@ -33,10 +31,8 @@ export interface NodeRuntime {
   readonly status: StatusReport
 }
 
-export interface RuntimeTableDeps extends Foundation {
+export interface RuntimeTableDeps extends Messaging {
   readonly admission: Admission
-  readonly polls: LongPolls
-  readonly delayOffsets: DelayOffsets
 }
 
 const VERSION = 'V5_3_3'

@@ -10,17 +10,12 @@ import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { RequestOf, ResultOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { isModeCommand, modeCommands } from '../../foundation/metadata/group-mode.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
-import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
+import type { Messaging } from '../../messaging/messaging.ts'
 import type { Term } from '../../foundation/tasks/term.ts'
 import type { temporaryModeOperations } from './operations.ts'
-
-export interface ModeKeeperDeps extends Foundation {
-  readonly writeGuards: WriteGuards
-}
 
 type Operations = typeof temporaryModeOperations
 type Outcome = ResultOf<Operations['renewTemporaryMode']>
@@ -52,11 +47,11 @@ const outcomeOf = (endedBecause: string | undefined): Outcome => ({
 })
 
 export class ModeKeeper implements Lifecycle {
-  readonly #deps: ModeKeeperDeps
+  readonly #deps: Messaging
   readonly #task: PeriodicTask
   #grant: Grant | undefined
 
-  constructor(deps: ModeKeeperDeps) {
+  constructor(deps: Messaging) {
     this.#deps = deps
     const spec = { name: 'temporary-mode', periodMs: CHECK_PERIOD_MS, isLeaderOnly: true, startsStopped: true }
     this.#task = deps.tasks.every(spec, () => this.#returnIfEnded())

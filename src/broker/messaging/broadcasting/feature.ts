@@ -2,16 +2,14 @@
 import { defineFeature } from '../../foundation/api/feature.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { whileLeading } from '../../foundation/tasks/terms.ts'
-import { MemberOffsets, type MemberOffsetsDeps } from './member-offsets.ts'
+import { MemberOffsets } from './member-offsets.ts'
 import { BroadcastMembers, type BroadcastMembersDeps, recordedMembers } from './members.ts'
 import { broadcastCommands, BroadcastTable } from './table.ts'
-
-export type BroadcastingDeps = BroadcastMembersDeps & MemberOffsetsDeps
 
 export const broadcastingFeature = defineFeature({
   directory: 'messaging/broadcasting',
   tables: ({ topics }: { readonly topics: Topics }) => ({ broadcastTable: new BroadcastTable(topics) }),
-  services(deps: BroadcastingDeps) {
+  services(deps: BroadcastMembersDeps) {
     const members = whileLeading(deps, BroadcastMembers)
     deps.clients.onGroupChanged((group) => members.current?.groupChanged(group))
     const memberOffsets = deps.listen(new MemberOffsets(deps))

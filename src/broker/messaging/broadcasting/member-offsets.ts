@@ -5,17 +5,10 @@
 import type { MemberLag } from '../../../domain/group-diagnosis.ts'
 import { workMeter } from '../../../lib/pacing.ts'
 import { isRetryTopic, isSystemGroup, STATIC_BROKER_NAME } from '../../../message/topic-name.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import type { GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
 import type { Member } from '../../foundation/sessions/member.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
-import type { PullOffsets } from '../consume/pull-offsets.ts'
-import type { BroadcastTable } from './table.ts'
-
-export interface MemberOffsetsDeps extends Foundation {
-  readonly broadcastTable: BroadcastTable
-  readonly pullOffsets: PullOffsets
-}
+import type { BroadcastMembersDeps } from './members.ts'
 
 interface Answer {
   /** Where the member had pulled to when it was asked. */
@@ -32,13 +25,13 @@ const QUERIES_AT_A_TIME = 64
 const keyOf = (topic: string, clientId: string): string => `${topic}@${clientId}`
 
 export class MemberOffsets {
-  readonly #deps: MemberOffsetsDeps
+  readonly #deps: BroadcastMembersDeps
   readonly #task: PeriodicTask
   /** By group, then by `keyOf`. */
   readonly #answers = new Map<string, Map<string, Answer>>()
   readonly #refreshing = new Map<string, Promise<void>>()
 
-  constructor(deps: MemberOffsetsDeps) {
+  constructor(deps: BroadcastMembersDeps) {
     this.#deps = deps
     const { clients, tasks, clock } = deps
     const spec = { name: 'broadcasting-offsets', periodMs: PERIOD_MS, isLeaderOnly: true, startsStopped: true }

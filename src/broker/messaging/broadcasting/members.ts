@@ -7,10 +7,9 @@ import { collectPaced, workMeter } from '../../../lib/pacing.ts'
 import { isSystemGroup } from '../../../message/topic-name.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { chargedTo } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import type { IndependentMember } from '../../foundation/progress/consumer-kind.ts'
 import { chunksOf } from '../../../lib/chunks.ts'
-import type { PullOffsets } from '../consume/pull-offsets.ts'
+import type { ConsumeServices } from '../consume/services.ts'
 import {
   broadcastCommands,
   type BroadcastTable,
@@ -20,9 +19,8 @@ import {
   type Positions,
 } from './table.ts'
 
-export interface BroadcastMembersDeps extends Foundation {
+export interface BroadcastMembersDeps extends ConsumeServices {
   readonly broadcastTable: BroadcastTable
-  readonly pullOffsets: PullOffsets
 }
 
 /** A member that is connected, or has left since it was last recorded. */

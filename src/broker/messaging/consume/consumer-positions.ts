@@ -11,13 +11,12 @@ import { TOOLS_GROUP } from '../../../message/topic-name.ts'
 import type { ClientSession, RequestContext } from '../../foundation/api/context.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Command, TopicQueueCount } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { BROKER_OWNER, ownerOf } from '../../foundation/limits/owner.ts'
 import { type GroupQueue, offsetCommands, type OffsetCommit } from '../../foundation/metadata/consumer-offsets.ts'
 import { fromPeer } from '../../foundation/peers/peer-wire.ts'
 import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Member } from '../../foundation/sessions/member.ts'
-import type { LongPolls } from '../delivery/long-polls.ts'
+import type { DeliveryServices } from '../delivery/services.ts'
 import { type Caller, committerOf, type Fence, limitOf, mayCommit, mayPull, type Reader } from './fences.ts'
 import { GroupQueueMap } from './group-queue-map.ts'
 import type { GroupOffset, OffsetCommits, OwnedOffset } from './offset-commits.ts'
@@ -28,14 +27,13 @@ import type { ReusedOffsets } from './reused-offsets.ts'
 import type { DeletedQueues } from './stale-range-table.ts'
 import { queueKey, RANGES_MAX, type StaleRanges, topicKey } from './stale-ranges.ts'
 
-export interface ConsumerPositionsDeps extends Foundation {
+export interface ConsumerPositionsDeps extends DeliveryServices {
   readonly deletedQueues: DeletedQueues
   readonly ranges: StaleRanges
   readonly recoveries: Recoveries
   readonly reused: ReusedOffsets
   readonly commits: OffsetCommits
   readonly pullOffsets: PullOffsets
-  readonly polls: LongPolls
 }
 
 type Connection = Pick<ClientSession, 'remoteHost' | 'remotePort'>

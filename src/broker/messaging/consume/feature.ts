@@ -1,6 +1,5 @@
 /** Pull consumers: pulls, offsets and their resets, queue locks and assignments. */
 import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
-import type { LongPolls } from '../delivery/long-polls.ts'
 import { offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
@@ -21,8 +20,8 @@ import { PullOffsets, type PullOffsetsDeps } from './pull-offsets.ts'
 import { pullHandlers, SUBSCRIPTIONS } from './pull.ts'
 import { Recoveries, type RecoveriesDeps } from './recoveries.ts'
 import { RecoveryTable } from './recovery-table.ts'
-import { ReusedOffsets, type ReusedOffsetsDeps } from './reused-offsets.ts'
-import { StaleRanges, type StaleRangesDeps } from './stale-ranges.ts'
+import { ReusedOffsets } from './reused-offsets.ts'
+import { StaleRanges } from './stale-ranges.ts'
 import { TopicQueues, type TopicQueuesDeps } from './topic-queues.ts'
 import { TruncatedQueues } from './truncated-queues.ts'
 import { pullConsumers, type PullConsumersDeps } from './consumer-kind.ts'
@@ -30,15 +29,11 @@ import { GroupSubscriptions } from './group-subscriptions.ts'
 
 type ConsumeDeps = OffsetInheritanceDeps &
   DeliveryHistoryDeps &
-  StaleRangesDeps &
-  ReusedOffsetsDeps &
   Omit<RecoveriesDeps, 'ranges' | 'reused'> &
   Omit<ConsumerPositionsDeps, 'commits' | 'pullOffsets' | 'recoveries' | 'ranges' | 'reused'> &
   Omit<PullConsumersDeps, 'commits' | 'pullOffsets'> &
   Omit<OffsetCommitsDeps, 'limits'> &
-  Omit<TopicQueuesDeps, 'brokerName'> & {
-    readonly polls: LongPolls
-  }
+  Omit<TopicQueuesDeps, 'brokerName'>
 
 const OFFSET_COMMIT_LIMITS = { periodMs: 200, maxPending: 200_000 }
 

@@ -9,27 +9,18 @@ import { DEFERRED } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import { TOPIC_QUEUES_MAX } from '../../foundation/metadata/topics.ts'
-import type { ConsumerPositions } from './consumer-positions.ts'
-import type { DeliveryHistory } from './delivery-history.ts'
-import type { OffsetCommits } from './offset-commits.ts'
-import type { OffsetInheritance } from './offset-inheritance.ts'
 import type { ConsumeHandlers } from './operations.ts'
 import type { ReusedOffsets } from './reused-offsets.ts'
-import type { TruncatedQueues } from './truncated-queues.ts'
+import type { ConsumeServices } from './services.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { GroupSubscriptions } from './group-subscriptions.ts'
 
 /** Keeps a response well below the frame limit and the timeout of a relayed call. */
 const CONSUMERS_PER_PAGE = 2_000
 
-export interface OffsetHandlersDeps extends Foundation {
-  readonly commits: OffsetCommits
-  readonly inheritance: OffsetInheritance
+export interface OffsetHandlersDeps extends ConsumeServices {
   readonly groupSubscriptions: GroupSubscriptions
-  readonly deliveryHistory: DeliveryHistory
-  readonly positions: ConsumerPositions
   readonly reusedOffsets: ReusedOffsets
-  readonly truncatedQueues: TruncatedQueues
 }
 
 export function offsetHandlers(deps: OffsetHandlersDeps) {

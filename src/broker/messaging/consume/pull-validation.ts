@@ -7,8 +7,6 @@ import { type RequestContext, pollDeadline } from '../../foundation/api/context.
 import type { Callback } from '../../foundation/api/operation.ts'
 import type { PullRequest, PullResult } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { LongPolls } from '../delivery/long-polls.ts'
 import type { SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
 import { consumableTopic, isReadable, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
@@ -21,27 +19,13 @@ import {
 } from '../../foundation/sessions/subscription.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { GroupServices } from '../../foundation/group/group-services.ts'
-import type { ConsumerPositions } from './consumer-positions.ts'
-import type { DeliveryHistory } from './delivery-history.ts'
 import { FilterCache } from './filter-cache.ts'
-import type { GroupReader } from '../script-filters/group-reader.ts'
 import { type MemberRead, memberRead } from './member-read.ts'
-import type { OffsetCommits } from './offset-commits.ts'
-import type { PullOffsets } from './pull-offsets.ts'
-import type { Recoveries } from './recoveries.ts'
 import { ownRetries } from './retry-topics.ts'
-import type { TruncatedQueues } from './truncated-queues.ts'
+import type { ConsumeServices } from './services.ts'
 
-export interface PullDeps extends Foundation {
+export interface PullDeps extends ConsumeServices {
   readonly group: GroupServices
-  readonly polls: LongPolls
-  readonly pullOffsets: PullOffsets
-  readonly deliveryHistory: DeliveryHistory
-  readonly positions: ConsumerPositions
-  readonly recoveries: Recoveries
-  readonly truncatedQueues: TruncatedQueues
-  readonly commits: OffsetCommits
-  readonly reader: GroupReader
 }
 
 /** A validated pull that is running or parked. */

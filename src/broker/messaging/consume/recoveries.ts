@@ -11,18 +11,16 @@ import { isLiteQueue } from '../../../message/logical-queues.ts'
 import { isBookkeepingTopic } from '../../../message/topic-name.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Command } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { topicCommands } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import { type Recovery, recoveryCommands, type RecoveryTable } from './recovery-table.ts'
 import type { ReusedOffsets } from './reused-offsets.ts'
-import { deletedQueueCommands, type DeletedQueues, RESTORED_KEY } from './stale-range-table.ts'
-import { type StaleRanges, topicKey } from './stale-ranges.ts'
+import { deletedQueueCommands, RESTORED_KEY } from './stale-range-table.ts'
+import { type StaleRanges, type StaleRangesDeps, topicKey } from './stale-ranges.ts'
 
-export interface RecoveriesDeps extends Foundation {
+export interface RecoveriesDeps extends StaleRangesDeps {
   readonly recoveryTable: RecoveryTable
-  readonly deletedQueues: DeletedQueues
   readonly ranges: StaleRanges
   readonly reused: ReusedOffsets
 }

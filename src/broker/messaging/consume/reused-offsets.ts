@@ -9,23 +9,18 @@ import { allows } from '../../../domain/feature-levels.ts'
 import { isLmq } from '../../../message/logical-queues.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Command } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { lossCommands } from '../../foundation/metadata/losses.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { Recovery } from './recovery-table.ts'
 import {
   deletedQueueCommands,
-  type DeletedQueues,
   type KeyedRange,
   type PositionRange,
   RECOVERY_PREFIX,
   RETURN_PREFIX,
 } from './stale-range-table.ts'
-
-export interface ReusedOffsetsDeps extends Foundation {
-  readonly deletedQueues: DeletedQueues
-}
+import type { StaleRangesDeps } from './stale-ranges.ts'
 
 const HOUR_MS = 3_600_000
 /** A recovery is remembered for this long, or for as long as messages are retained. */
@@ -46,7 +41,7 @@ const returnKey = ({ term }: Recovery, consumer: string): string => `${RETURN_PR
 const termOf = (key: string): number => Number.parseInt(key.slice(key.indexOf(' ')), 10)
 
 export class ReusedOffsets implements Lifecycle {
-  readonly #deps: ReusedOffsetsDeps
+  readonly #deps: StaleRangesDeps
   readonly #task: PeriodicTask
   readonly #unrecorded = new Map<string, PositionRange>()
   /** The results of `#findEnd`. */
@@ -57,7 +52,7 @@ export class ReusedOffsets implements Lifecycle {
   /** The version of the table from which `#known` was derived. */
   #version: number | undefined
 
-  constructor(deps: ReusedOffsetsDeps) {
+  constructor(deps: StaleRangesDeps) {
     this.#deps = deps
     this.#task = deps.tasks.every({ ...RECORDING, isDue: () => this.#isDue }, () => this.#record())
   }

@@ -19,20 +19,14 @@ export interface Failure {
   readonly popTimeMs?: number | undefined
 }
 
-type TopicCreator = AutoCreate
-
 /** The group's dead-letter topic, which is created if necessary. */
-export function deadLetterTopic(
-  autoCreate: TopicCreator,
-  group: string,
-  owner: string,
-): ReturnType<AutoCreate['topic']> {
+export function deadLetterTopic(autoCreate: AutoCreate, group: string, owner: string): ReturnType<AutoCreate['topic']> {
   return autoCreate.topic(topicConfig(dlqTopic(group), { readQueueNums: 1, writeQueueNums: 1 }), owner)
 }
 
 /** A copy of a stored message for its group's dead-letter topic. Rejects if the topic cannot be created. */
 export async function deadLetterOf(
-  autoCreate: TopicCreator,
+  autoCreate: AutoCreate,
   message: StoredMessage,
   { group, owner, reconsumeTimes, popTimeMs }: Failure,
 ): Promise<RecordDraft> {

@@ -1,13 +1,12 @@
 /** Hands messages that the broker writes itself to another broker group, exactly once and in order. */
 import { defineFeature } from '../../foundation/api/feature.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { MessageHomes } from './homes.ts'
-import { Inbox, type InboxDeps } from './inbox.ts'
+import { Inbox } from './inbox.ts'
 import { outboxOperations } from './operations.ts'
 import { Outbox, type OutboxDeps } from './outbox.ts'
 import { OutboxTable } from './table.ts'
 
-export type OutboxFeatureDeps = Foundation & Omit<OutboxDeps & InboxDeps, 'messageHomes'>
+export type OutboxFeatureDeps = Omit<OutboxDeps, 'messageHomes'>
 
 export const outboxFeature = defineFeature({
   directory: 'messaging/outbox',

@@ -7,28 +7,22 @@ import type { RecordDraft } from '../../../message/record.ts'
 import { isRetryTopic, SystemTopic } from '../../../message/topic-name.ts'
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import { busy } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type Envelope, envelopesOf, isAfter } from './envelope.ts'
-import type { MessageHomes } from './homes.ts'
 import { OneProposalEach } from './one-proposal-each.ts'
 import type { outboxOperations } from './operations.ts'
-import { outboxCommands, type OutboxTable } from './table.ts'
+import type { OutboxDeps } from './outbox.ts'
+import { outboxCommands } from './table.ts'
 import { popOriginOf } from '../../../message/pop-retries.ts'
 import type { Leading } from '../../foundation/tasks/terms.ts'
-
-export interface InboxDeps extends Foundation {
-  readonly outboxTable: OutboxTable
-  readonly messageHomes: MessageHomes
-}
 
 export class Inbox {
   /** The messages that this node has stored or passed on since it started. */
   receivedCount = 0
-  readonly #deps: InboxDeps
+  readonly #deps: OutboxDeps
   readonly #proposals: Leading<OneProposalEach>
 
-  constructor(deps: InboxDeps) {
+  constructor(deps: OutboxDeps) {
     this.#deps = deps
     this.#proposals = deps.terms.local(() => new OneProposalEach())
   }

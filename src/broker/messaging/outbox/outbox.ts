@@ -5,8 +5,8 @@
  */
 import { errorMessage } from '../../../lib/errors.ts'
 import { busy } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
+import type { ConsumeServices } from '../consume/services.ts'
 import { type Envelope, envelopesOf, outboxTopic, targetOf } from './envelope.ts'
 import type { MessageHomes } from './homes.ts'
 import { OneProposalEach } from './one-proposal-each.ts'
@@ -16,10 +16,9 @@ import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { Hold } from '../../foundation/progress/queue-holds.ts'
 import type { Leading } from '../../foundation/tasks/terms.ts'
 
-export interface OutboxDeps extends Foundation {
+export interface OutboxDeps extends ConsumeServices {
   readonly outboxTable: OutboxTable
   readonly messageHomes: MessageHomes
-  readonly corruptMessages: CorruptMessages
 }
 
 export interface OutboxBacklog {

@@ -12,37 +12,25 @@ import {
 import type { RequestOf } from '../../foundation/api/operation.ts'
 import type { Receipt } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { Recoveries } from '../consume/recoveries.ts'
-import type { TruncatedQueues } from '../consume/truncated-queues.ts'
-import type { LongPolls } from '../delivery/long-polls.ts'
 import { consumableTopic } from '../../foundation/metadata/topics.ts'
 import { pace, workMeter } from '../../../lib/pacing.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import type { DeliveryHistory } from '../consume/delivery-history.ts'
-import type { AcksInFlight } from './acks-in-flight.ts'
 import type { PopProposer } from './pop-proposer.ts'
-import { type PoppedBatches, poppedBatchKey, popChanges } from './popped-batches.ts'
+import { poppedBatchKey, popChanges } from './popped-batches.ts'
 import type { PopHandlers, popOperations } from './operations.ts'
 import { orderChanges } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
-import { orderedAckKey, type PopPositions } from './positions.ts'
+import { orderedAckKey, type PopBase, type PopPositions } from './positions.ts'
 import type { Prefetch } from './prefetch.ts'
 import { newVisibility } from './invisibility.ts'
 import type { PopRenewals } from './renewals.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 
-export interface AckDeps extends Foundation {
-  readonly poppedBatches: PoppedBatches
+export interface AckDeps extends PopBase {
   readonly proposer: PopProposer
-  readonly acks: AcksInFlight
   readonly popPositions: PopPositions
   readonly popRenewals: PopRenewals
   readonly prefetch: Prefetch
-  readonly deliveryHistory: DeliveryHistory
-  readonly polls: LongPolls
-  readonly recoveries: Recoveries
-  readonly truncatedQueues: TruncatedQueues
 }
 
 /** Entries in one batch. */

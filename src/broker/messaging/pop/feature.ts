@@ -2,6 +2,7 @@
 import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
 import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
 import { Claims } from '../../foundation/replication/claims.ts'
+import type { ConsumeServices } from '../consume/services.ts'
 import { type AckDeps, ackHandlers, invisibilityHandler } from './ack.ts'
 import { AcksInFlight } from './acks-in-flight.ts'
 import { PopProposer } from './pop-proposer.ts'
@@ -9,22 +10,17 @@ import { popChanges, popCommands, PoppedBatches } from './popped-batches.ts'
 import { popHandlers, type PopHandlersDeps } from './handlers.ts'
 import { popOperations } from './operations.ts'
 import { keyOf, orderChanges } from './ordered-pops.ts'
-import { PopRetention, type PopRetentionDeps } from './pop-retention.ts'
+import { PopRetention } from './pop-retention.ts'
 import { Pops, type PopsDeps } from './pops.ts'
-import { PopPositions, type PopPositionsDeps } from './positions.ts'
+import { PopPositions } from './positions.ts'
 import { Prefetch } from './prefetch.ts'
 import { PopRevival, type PopRevivalDeps } from './revival.ts'
 import { type Keeper, keeperOf } from './recipients.ts'
 import { PopRenewals, type PopRenewalsDeps } from './renewals.ts'
 import type { IsPopClosed } from './pop-queue.ts'
 
-type PopDeps = PopRetentionDeps &
-  Omit<
-    PopsDeps & PopPositionsDeps & PopRevivalDeps & PopRenewalsDeps,
-    'isPopClosed' | 'proposer' | 'claims' | 'acks' | 'positions'
-  > & {
-    readonly polls: PopHandlersDeps['polls']
-  }
+type PopDeps = ConsumeServices &
+  Omit<PopsDeps & PopRevivalDeps & PopRenewalsDeps, 'isPopClosed' | 'proposer' | 'claims' | 'acks' | 'positions'>
 
 const PENDING_CHANGES_MAX = 100_000
 const CHANGES_PER_ENTRY = 1_000

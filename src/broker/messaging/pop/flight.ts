@@ -3,9 +3,10 @@
  * or visible again. The tables of ordered pops and of lite keys change a flight during apply, and each stores it in an
  * encoding of its own.
  */
+import type { Clock } from '../../../lib/clock.ts'
 import { isString, tupleOf } from '../../../lib/guards.ts'
 import type { PopRecipient } from '../../foundation/api/shapes.ts'
-import { Invisibility, type InvisibilityClock, type NewVisibility } from './invisibility.ts'
+import { Invisibility, type NewVisibility } from './invisibility.ts'
 import { listOf, numbersOf } from './lists.ts'
 
 type EncodedRecipient = readonly [response: string, consumer: string]
@@ -54,7 +55,7 @@ export class Flight implements FlightState {
    * @param countedUntil Limits the wall-clock time until which this node hides a message.
    */
   constructor(
-    clock: InvisibilityClock,
+    clock: Clock,
     state: FlightState,
     [recipient, releasedMs, storedMs]: readonly unknown[],
     countedUntil = (visibleMs: number): number => visibleMs,
@@ -75,7 +76,7 @@ export class Flight implements FlightState {
   }
 
   static start(
-    clock: InvisibilityClock,
+    clock: Clock,
     pop: Pick<FlightState, 'popTimeMs' | 'invisibleMs' | 'attemptId'>,
     { offsets, end }: Pick<FlightState, 'offsets' | 'end'>,
     holder: PopRecipient | undefined,

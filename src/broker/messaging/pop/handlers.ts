@@ -14,31 +14,26 @@ import type { PopResult, PopRequest } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import { FilterCache } from '../consume/filter-cache.ts'
-import type { LongPoll, LongPolls } from '../delivery/long-polls.ts'
-import type { GroupReader } from '../script-filters/group-reader.ts'
-import type { PullOffsets } from '../consume/pull-offsets.ts'
+import type { LongPoll } from '../delivery/long-polls.ts'
 import { ownRetries } from '../consume/retry-topics.ts'
 import { consumableTopic } from '../../foundation/metadata/topics.ts'
 import { type Subscription, parseSubscription } from '../../foundation/sessions/subscription.ts'
 import { checkPopAccess } from './access.ts'
 import { checkInvisibleTime } from './ack.ts'
 import { LatestAttempts } from './attempts.ts'
-import { poppedBatchKey, type PoppedBatches } from './popped-batches.ts'
+import { poppedBatchKey } from './popped-batches.ts'
 import { MemberPop, STOPPED_WAIT_MS } from './member-pop.ts'
 import type { PopHandlers, popOperations } from './operations.ts'
 import type { PopQueue } from './pop-queue.ts'
 import { type PopRequest as Selection, type PopResult as Popped, type Pops, retryTopicsOf } from './pops.ts'
+import type { PopBase } from './positions.ts'
 import { CONSUMER_EVENT, EXTRA_POP_EVENT, NEXT_POP_MS, type Prefetch, type PrefetchingConsumer } from './prefetch.ts'
 import { ownerOf, type OwnerSource } from '../../foundation/limits/owner.ts'
 import { WaitingConsumers, type WaitingPop } from './waiting-consumers.ts'
 
-export interface PopHandlersDeps extends Foundation {
+export interface PopHandlersDeps extends PopBase {
   readonly pops: Pops
   readonly prefetch: Prefetch
-  readonly poppedBatches: PoppedBatches
-  readonly polls: LongPolls
-  readonly pullOffsets: PullOffsets
-  readonly reader: GroupReader
 }
 
 /** Immediate retries of a pop that reads messages but finds none to deliver. */

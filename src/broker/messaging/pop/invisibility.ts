@@ -19,8 +19,6 @@ export interface NewVisibility {
   readonly invisibleMs?: number | undefined
 }
 
-export type InvisibilityClock = Clock
-
 /** The change that hides a message of the pop at `popTimeMs` for `invisibleMs` from now. */
 export function newVisibility(deps: Foundation, popTimeMs: number, invisibleMs: number): NewVisibility {
   return { visibleMs: Math.max(deps.clock.nowMs(), popTimeMs) + invisibleMs, invisibleMs }
@@ -36,7 +34,7 @@ export const RECOUNTED_MAX_MS = 300_000
 const NOT_STORED = -1
 
 export class Invisibility {
-  readonly #clock: InvisibilityClock
+  readonly #clock: Clock
   readonly #popTimeMs: number
   readonly #sinceMs: number
   /** The monotonic time at which each message becomes visible; -Infinity once it is settled. */
@@ -47,7 +45,7 @@ export class Invisibility {
    * @param visibleMs The wall-clock time of each message; -Infinity if it is settled.
    * @param storedMs What `storedMs` returned when the row was saved.
    */
-  constructor(clock: InvisibilityClock, popTimeMs: number, visibleMs: readonly number[], storedMs?: readonly number[]) {
+  constructor(clock: Clock, popTimeMs: number, visibleMs: readonly number[], storedMs?: readonly number[]) {
     this.#clock = clock
     this.#popTimeMs = popTimeMs
     this.#sinceMs = clock.monotonicMs()

@@ -3,9 +3,10 @@
  * acknowledged or visible again; delivery then resumes at the first unacknowledged message. There is at most one row
  * per queue and group. The rows belong to the table in `popped-batches.ts`.
  */
+import type { Clock } from '../../../lib/clock.ts'
 import { TableRows } from '../../foundation/metadata/table-rows.ts'
 import { decodeRecipient, Flight, type FlightState, isRecipient } from './flight.ts'
-import { type InvisibilityClock, type NewVisibility, RECOUNTED_MAX_MS } from './invisibility.ts'
+import { type NewVisibility, RECOUNTED_MAX_MS } from './invisibility.ts'
 import { isNumbers, listOf, numbersOf } from './lists.ts'
 import { type PoppedBatchesDeps, type PopQueue, queueKey } from './pop-queue.ts'
 import { type BudgetedRows, textBytes } from '../../foundation/common/budgets.ts'
@@ -316,7 +317,7 @@ function encodeState(state: Omit<MovedPop, 'counts'>, counts: readonly number[])
 
 const encode = ({ flight, counts }: Row): unknown => [...encodeState(flight, counts), ...flight.encodeHold()]
 
-function decode(key: string, value: unknown, clock: InvisibilityClock): Row {
+function decode(key: string, value: unknown, clock: Clock): Row {
   const [topic = '', group = '', queueId] = key.slice(PREFIX.length).split('@')
   const [popTime, invisible, attemptId, offsets, counts, visibleMs, acked, uncounted, ...hold] = listOf(value)
   const [popTimeMs = 0, invisibleMs = 0] = numbersOf([popTime, invisible])

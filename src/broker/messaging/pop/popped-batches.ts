@@ -4,6 +4,7 @@
  * (`consumer-offsets.ts`), which advances in the same entry.
  */
 import { assert } from '../../../lib/assert.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import {
   type ArgsOf,
   command,
@@ -17,7 +18,7 @@ import {
 import { arrayOf, isString, maybe, tupleOf } from '../../../lib/guards.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { TableRows } from '../../foundation/metadata/table-rows.ts'
-import { type InvisibilityClock, RECOUNTED_MAX_MS } from './invisibility.ts'
+import { RECOUNTED_MAX_MS } from './invisibility.ts'
 import { isNumbers, numbersOf } from './lists.ts'
 import { orderChanges, OrderedPops } from './ordered-pops.ts'
 import { type PoppedBatchesDeps, type PopQueue, queueKey } from './pop-queue.ts'
@@ -385,7 +386,7 @@ export function poppedBatchKey(queue: PopQueue, start: number, popTimeMs: number
 function rowOf(
   queue: PopQueue,
   { start, popTimeMs, invisibleMs, isUncounted, offsets }: Delivery,
-  clock: InvisibilityClock,
+  clock: Clock,
   durationMs = invisibleMs,
 ): Row {
   const remainingMs = popTimeMs + invisibleMs - clock.nowMs()
@@ -413,7 +414,7 @@ function encode({ invisibleMs, isUncounted, pending }: Row): unknown {
   return [invisibleMs, Number(isUncounted), ...sorted.map((offset, at) => offset - (sorted[at - 1] ?? 0))]
 }
 
-function decode(key: string, value: unknown, clock: InvisibilityClock): Row {
+function decode(key: string, value: unknown, clock: Clock): Row {
   const [topic = '', group = '', queueId, start, popTimeMs] = key.split('@')
   const [invisibleMs = 0, uncounted, ...deltas] = numbersOf(value)
   const offsets: number[] = []

@@ -14,11 +14,9 @@ import { recordQueueOffset, recordSize, splitRecords } from '../../../message/re
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { PullRequest } from '../../../store/index.ts'
 import type { PopRecipient, PoppedQueue } from '../../foundation/api/shapes.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { GroupReader } from '../script-filters/group-reader.ts'
-import type { DeliveryHistory, Reader } from '../consume/delivery-history.ts'
+import type { ConsumeServices } from '../consume/services.ts'
+import type { Reader } from '../consume/delivery-history.ts'
 import { MEMBER_READ_MESSAGES_MAX } from '../consume/member-read.ts'
-import type { OffsetInheritance } from '../consume/offset-inheritance.ts'
 import { ownRetries } from '../consume/retry-topics.ts'
 import { rethrowBug } from '../../foundation/leases/lease-watcher.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
@@ -31,19 +29,16 @@ import type { MemberPop } from './member-pop.ts'
 import { orderChanges } from './ordered-pops.ts'
 import { hasCompressedRecord, plainResponse } from './plain-response.ts'
 import { type IsPopClosed, type PopQueue, queueKey } from './pop-queue.ts'
-import type { PopPositions } from './positions.ts'
+import type { Advance, PopPositions } from './positions.ts'
 import { errorCode, toError } from '../../../lib/errors.ts'
 
-export interface PopsDeps extends Foundation {
+export interface PopsDeps extends Omit<ConsumeServices, 'positions'> {
   readonly poppedBatches: PoppedBatches
   readonly positions: PopPositions
   readonly proposer: PopProposer
-  readonly deliveryHistory: DeliveryHistory
   readonly isPopClosed: IsPopClosed
-  readonly inheritance: OffsetInheritance
   /** Queues that a pop is currently reading, by `queueKey`. */
   readonly claims: Claims<string>
-  readonly reader: GroupReader
 }
 
 export interface PopRequest {
@@ -97,14 +92,11 @@ export interface PopResult {
   readonly neededBytes?: number
 }
 
-interface ClaimedBatch {
+interface ClaimedBatch extends Advance {
   readonly queue: PopQueue
   readonly release: () => void
-  readonly from: number | undefined
   /** Where the read began. */
   readonly first: number
-  readonly next: number
-  readonly offsets: readonly number[]
   readonly slices: readonly Buffer[]
   readonly bytes: number
 }

@@ -4,19 +4,20 @@
  * has the offset that it expects, so after a wrong forecast it is rejected, and delivers nothing.
  */
 import { assert } from '../../../lib/assert.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
+import type { ConsumeServices } from '../consume/services.ts'
 import type { AcksInFlight } from './acks-in-flight.ts'
 import type { PoppedBatches } from './popped-batches.ts'
 import { keyOf } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
 
-export interface PopPositionsDeps extends Foundation {
+/** What the services of POP have in common. */
+export interface PopBase extends ConsumeServices {
   readonly poppedBatches: PoppedBatches
   readonly acks: AcksInFlight
 }
 
 /** An unordered pop of one queue. */
-interface Advance {
+export interface Advance {
   readonly from: number | undefined
   readonly next: number
   readonly offsets: readonly number[]
@@ -30,11 +31,11 @@ const NO_ADVANCES: readonly Advance[] = []
 export const orderedAckKey = (queue: PopQueue, popTimeMs: number): string => `${keyOf(queue)}@${popTimeMs}`
 
 export class PopPositions {
-  readonly #deps: PopPositionsDeps
+  readonly #deps: PopBase
   /** By `queueKey`, in the order of their proposal. */
   readonly #advances = new Map<string, readonly Advance[]>()
 
-  constructor(deps: PopPositionsDeps) {
+  constructor(deps: PopBase) {
     this.#deps = deps
   }
 

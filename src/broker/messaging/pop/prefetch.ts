@@ -10,15 +10,10 @@ import { evictFairly } from '../../../lib/evict-oldest.ts'
 import { FIXED_SIZES } from '../../../lib/fixed-sizes.ts'
 import { EXTRA_POP_QUEUE_IDS, STOCK_POP_MESSAGES_MAX } from '../../../message/pop-limits.ts'
 import type { ClientSession, RequestContext } from '../../foundation/api/context.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
-import type { LongPolls } from '../delivery/long-polls.ts'
+import type { DeliveryServices } from '../delivery/services.ts'
 import type { PoppedBatch } from './popped-batches.ts'
 import type { PopQueue } from './pop-queue.ts'
-
-export interface PrefetchDeps extends Foundation {
-  readonly polls: LongPolls
-}
 
 /** The unsettled messages that a consumer received in one period. */
 interface Held {
@@ -122,14 +117,14 @@ export class PrefetchingConsumer {
 }
 
 export class Prefetch {
-  readonly #deps: PrefetchDeps
+  readonly #deps: DeliveryServices
   /** The least recently used comes first. */
   readonly #consumers = new Map<string, PrefetchingConsumer>()
   /** By subscription: the consumers to which others may have to yield. */
   readonly #candidates = new Map<string, Set<PrefetchingConsumer>>()
   readonly #held = new WeakMap<PoppedBatch, { readonly held: Held; readonly isExtra: boolean }>()
 
-  constructor(deps: PrefetchDeps) {
+  constructor(deps: DeliveryServices) {
     this.#deps = deps
   }
 

@@ -9,23 +9,18 @@ import { lruCache } from '../../../lib/lru-cache.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { poppedTopicOf } from '../../../message/pop-retries.ts'
 import type { Receipt } from '../../foundation/api/shapes.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { DeliveryHistory } from '../consume/delivery-history.ts'
-import type { AcksInFlight } from './acks-in-flight.ts'
 import type { PopProposer } from './pop-proposer.ts'
-import { type PoppedBatch, poppedBatchKey, type PoppedBatches, popChanges } from './popped-batches.ts'
+import { type PoppedBatch, poppedBatchKey, popChanges } from './popped-batches.ts'
 import { newVisibility } from './invisibility.ts'
 import { remainingMsOf } from './flight.ts'
 import { orderChanges } from './ordered-pops.ts'
 import type { PopQueue } from './pop-queue.ts'
+import type { PopBase } from './positions.ts'
 import { isRenewalDue, RENEWALS_PER_INVISIBLE_TIME } from './recipients.ts'
 import { rethrowBug } from '../../foundation/leases/lease-watcher.ts'
 
-export interface PopRenewalsDeps extends Foundation {
-  readonly poppedBatches: PoppedBatches
+export interface PopRenewalsDeps extends PopBase {
   readonly proposer: PopProposer
-  readonly acks: AcksInFlight
-  readonly deliveryHistory: DeliveryHistory
 }
 
 interface Renewal {

@@ -12,29 +12,26 @@ import { incrementReconsumeTimes } from '../../../message/reconsume-times.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
 import { withRequiredProperty } from '../../../message/retry-properties.ts'
 import { isRetryTopic } from '../../../message/topic-name.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { popRetryDestination, type RetryTables } from '../consume/retry-topics.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { MessageHomes } from '../outbox/homes.ts'
 import { type Claims, whileClaimed } from '../../foundation/replication/claims.ts'
 import { withRetryTopic } from '../delivery/dead-letters.ts'
 import { withAge } from '../delivery/retry-ages.ts'
 import type { AcksInFlight } from './acks-in-flight.ts'
-import { type PoppedBatch, type PoppedBatches, popCommands } from './popped-batches.ts'
+import { type PoppedBatch, popCommands } from './popped-batches.ts'
 import { PopExpiryTracker } from './pop-expiry-tracker.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { Proposals } from '../../foundation/common/ports.ts'
 import type { IsPopClosed } from './pop-queue.ts'
+import type { PopBase } from './positions.ts'
 
-export interface PopRevivalDeps extends Foundation, RetryTables {
-  readonly poppedBatches: PoppedBatches
+export interface PopRevivalDeps extends PopBase, RetryTables {
   /** The popped batches of a closed queue are redelivered by its next home. */
   readonly isPopClosed: IsPopClosed
   /** Redeliveries that this leader has proposed, by `messageKey`. */
   readonly claims: Claims<string>
   /** Messages with an acknowledgement in flight are not redelivered. */
   readonly acks: AcksInFlight
-  readonly corruptMessages: CorruptMessages
   readonly messageHomes: MessageHomes
 }
 

@@ -15,7 +15,7 @@ import { isBatchQueue, type TopicConfig } from '../../foundation/metadata/topics
 import { encodeRecallHandle } from '../schedule/recall-handle.ts'
 import type { Succession } from '../../foundation/metadata/queue-locations.ts'
 import { type ProduceHandlers, produceOperations } from './operations.ts'
-import { isFromConsumer, isReturn } from './returned-messages.ts'
+import { isFromConsumer, isReturn, withAuthorizedOrigin } from './returned-messages.ts'
 import { withReplyAddress } from './reply-address.ts'
 import { bornHost } from './born-host.ts'
 import type { WritePath } from './write-path.ts'
@@ -23,7 +23,6 @@ import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { WriteGuards } from './write-guards.ts'
 import { withUser } from '../transaction/half-messages.ts'
 import type { PreparedSend } from './prepared-send.ts'
-import { withAuthorizedOrigin } from './returned-messages.ts'
 
 export interface SendDeps extends Foundation {
   readonly writePath: WritePath

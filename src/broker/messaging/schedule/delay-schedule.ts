@@ -10,20 +10,15 @@ import { decodeRecord, type RecordDraft, recordSize, type StoredMessage } from '
 import { SystemTopic } from '../../../message/topic-name.ts'
 import { MessageAgeTracker, type PullRequest, type PullResult } from '../../../store/index.ts'
 import { RETENTION_OWNER } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import type { MessageHomes } from '../outbox/homes.ts'
 import { deliveredDraft, delayQueueId, type DelayLevels, highestLevel } from './delay-levels.ts'
-import { delayCommands, type DelayOffsets } from './delay-offsets.ts'
+import { delayCommands } from './delay-offsets.ts'
+import type { ScheduleBase } from './pending-records.ts'
 import { timerDraft } from './timer-messages.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
 
-export interface DelayScheduleDeps extends Foundation {
-  readonly delayOffsets: DelayOffsets
-  readonly messageHomes: MessageHomes
+export interface DelayScheduleDeps extends ScheduleBase {
   readonly levels: DelayLevels
-  readonly corruptMessages: CorruptMessages
   /** Called with the size of each message that `rewriteBefore` writes. */
   readonly onRewritten: (bytes: number) => void
 }

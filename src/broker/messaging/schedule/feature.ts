@@ -3,14 +3,12 @@
  */
 import { defineFeature } from '../../foundation/api/feature.ts'
 import { DelayOffsets } from './delay-offsets.ts'
-import { ScheduleServices, type ScheduleServicesDeps } from './schedule-services.ts'
+import { ScheduleServices } from './schedule-services.ts'
 import { TimerRemovals } from './timer-removals.ts'
-import { PendingBudgets, type PendingBudgetsDeps } from './pending-budgets.ts'
+import { PendingBudgets } from './pending-budgets.ts'
 import { ScheduleCounts, type ScheduleCountsDeps } from './schedule-counts.ts'
 
-type ScheduleDeps = ScheduleServicesDeps &
-  Omit<PendingBudgetsDeps, 'delayLevels'> &
-  Omit<ScheduleCountsDeps, 'delayLevels' | 'timers'>
+type ScheduleDeps = Omit<ScheduleCountsDeps, 'delayLevels' | 'timers'>
 
 export const scheduleFeature = defineFeature({
   directory: 'messaging/schedule',

@@ -13,12 +13,10 @@ import type { RecordDraft } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Budget } from '../../foundation/limits/ledger.ts'
-import { ownerOfTopic, type TopicOwnerDeps } from '../../foundation/limits/topic-charges.ts'
+import { ownerOfTopic } from '../../foundation/limits/topic-charges.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { Term } from '../../foundation/tasks/term.ts'
 import { pendingMessages, type PendingRecordsDeps } from './pending-records.ts'
-
-export interface PendingBudgetsDeps extends TopicOwnerDeps, PendingRecordsDeps {}
 
 type Kind = 'scheduledMessages' | 'openTransactions'
 
@@ -62,7 +60,7 @@ function kindsOf({ topic, properties }: RecordDraft): readonly Kind[] {
 }
 
 export class PendingBudgets implements Lifecycle {
-  readonly #deps: PendingBudgetsDeps
+  readonly #deps: PendingRecordsDeps
   readonly #task: PeriodicTask
   /** Created on first use, so that only groups with such messages report them. */
   #budgets: Readonly<Record<Kind, Budget>> | undefined
@@ -75,7 +73,7 @@ export class PendingBudgets implements Lifecycle {
   #isNearLimit = false
   #diskBytes = 0
 
-  constructor(deps: PendingBudgetsDeps) {
+  constructor(deps: PendingRecordsDeps) {
     this.#deps = deps
     const spec = { name: 'pending-message-budgets', periodMs: PERIOD_MS, isLeaderOnly: true, startsStopped: true }
     this.#task = deps.tasks.every({ ...spec, isDue: () => this.#isDue() }, () => this.#measure())

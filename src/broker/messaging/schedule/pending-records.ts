@@ -3,15 +3,21 @@ import { workMeter } from '../../../lib/pacing.ts'
 import { decodeRecord, type StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import { isCorruption } from '../../../store/index.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
+import type { ConsumeServices } from '../consume/services.ts'
+import type { MessageHomes } from '../outbox/homes.ts'
 import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
 import { type DelayLevels, delayQueueId, highestLevel } from './delay-levels.ts'
 import type { DelayOffsets } from './delay-offsets.ts'
 
-export interface PendingRecordsDeps extends Foundation {
-  readonly delayLevels: DelayLevels
+/** What the services of scheduled messages have in common. */
+export interface ScheduleBase extends ConsumeServices {
   readonly delayOffsets: DelayOffsets
   readonly halfMessages: PendingHalfMessages
+  readonly messageHomes: MessageHomes
+}
+
+export interface PendingRecordsDeps extends ScheduleBase {
+  readonly delayLevels: DelayLevels
 }
 
 const PAGE_MESSAGES = 1_024

@@ -4,21 +4,13 @@
  */
 import { recordOffset } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import { delayQueueId, type DelayLevels, highestLevel } from './delay-levels.ts'
-import type { DelayOffsets } from './delay-offsets.ts'
-import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
-
-export interface PinnedOffsetsDeps extends Foundation {
-  readonly delayOffsets: DelayOffsets
-  readonly delayLevels: DelayLevels
-  readonly halfMessages: PendingHalfMessages
-}
+import { delayQueueId, highestLevel } from './delay-levels.ts'
+import type { PendingRecordsDeps } from './pending-records.ts'
 
 export class PinnedOffsets {
-  readonly #deps: PinnedOffsetsDeps
+  readonly #deps: PendingRecordsDeps
 
-  constructor(deps: PinnedOffsetsDeps) {
+  constructor(deps: PendingRecordsDeps) {
     this.#deps = deps
   }
 

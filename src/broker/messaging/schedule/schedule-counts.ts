@@ -1,17 +1,12 @@
 /** Counts the messages that wait for their time, or for the outcome of their transaction. */
 import { SystemTopic } from '../../../message/topic-name.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { Term } from '../../foundation/tasks/term.ts'
-import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
 import { delayQueueId, highestLevel } from './delay-levels.ts'
 import type { PendingRecordsDeps } from './pending-records.ts'
 import type { TimerSchedule } from './timer-schedule.ts'
 
-export interface ScheduleCountsDeps
-  extends Foundation,
-    Pick<PendingRecordsDeps, 'store' | 'delayLevels' | 'delayOffsets'> {
-  readonly halfMessages: PendingHalfMessages
+export interface ScheduleCountsDeps extends PendingRecordsDeps {
   readonly timers: TimerSchedule
 }
 

@@ -1,27 +1,14 @@
 /** The leader's time-driven services: delayed and timer message delivery, and transaction status checks. */
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import type { MessageHomes } from '../outbox/homes.ts'
-import type { Recoveries } from '../consume/recoveries.ts'
 import { Claims } from '../../foundation/replication/claims.ts'
 import { type Leading, whileLeading } from '../../foundation/tasks/terms.ts'
-import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
 import { TransactionChecks } from '../transaction/transaction-checks.ts'
 import { Transactions } from '../transaction/transactions.ts'
 import { delayLevels } from './delay-levels.ts'
-import type { DelayOffsets } from './delay-offsets.ts'
 import { DelaySchedule } from './delay-schedule.ts'
+import type { ScheduleBase } from './pending-records.ts'
 import { PinnedOffsets } from './pinned-offsets.ts'
 import { ScheduledMessages } from './scheduled-messages.ts'
 import { TimerSchedule, type TimerMove } from './timer-schedule.ts'
-
-export interface ScheduleServicesDeps extends Foundation {
-  readonly delayOffsets: DelayOffsets
-  readonly halfMessages: PendingHalfMessages
-  readonly messageHomes: MessageHomes
-  readonly recoveries: Recoveries
-  readonly corruptMessages: CorruptMessages
-}
 
 export class ScheduleServices {
   readonly scheduled: ScheduledMessages
@@ -36,7 +23,7 @@ export class ScheduleServices {
   #checks: TransactionChecks | undefined
   #rewrittenDelayedBytes = 0
 
-  constructor(deps: ScheduleServicesDeps) {
+  constructor(deps: ScheduleBase) {
     const { options, identity } = deps
     this.levels = delayLevels(options)
     const scheduled = new ScheduledMessages({ delayLevels: this.levels, clock: deps.clock, options })

@@ -14,18 +14,11 @@ import { isCorruption, type PendingTimer, type RemovalWatch, timerKeyHash } from
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { type SendReceipt, RETENTION_OWNER } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
-import type { MessageHomes } from '../outbox/homes.ts'
 import { Claims, whileClaimed } from '../../foundation/replication/claims.ts'
+import type { ScheduleBase } from './pending-records.ts'
 import { deliveredTimer, rolledTimer, timerSetMs } from './timer-messages.ts'
 import { timerCommands } from './timer-removals.ts'
 import type { Term } from '../../foundation/tasks/term.ts'
-
-export interface TimerScheduleDeps extends Foundation {
-  readonly messageHomes: MessageHomes
-  readonly corruptMessages: CorruptMessages
-}
 
 interface LoadedTimer {
   readonly timer: PendingTimer
@@ -91,13 +84,13 @@ const CLAIMED_WAIT_MS = 20
 const CLAIMED_WAITS = 100
 
 export class TimerSchedule {
-  readonly #deps: TimerScheduleDeps
+  readonly #deps: ScheduleBase
   /** Offsets of the timers that an in-flight entry removes. */
   readonly #claims: Claims<number>
   #rewrittenBytes = 0
   #sweep: Sweep | undefined
 
-  constructor(deps: TimerScheduleDeps) {
+  constructor(deps: ScheduleBase) {
     this.#deps = deps
     this.#claims = new Claims(deps.leadership)
     deps.tasks.every({ name: 'timer-delivery', periodMs: TICK_MS, isLeaderOnly: true }, () =>

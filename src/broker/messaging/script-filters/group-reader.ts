@@ -8,14 +8,12 @@ import { sandboxMessages } from '../../../filter/script/script-input.ts'
 import { recordQueueOffset, splitRecords } from '../../../message/record.ts'
 import { pacedPull, type PullRequest, type PullResult, SCAN_UNITS } from '../../../store/index.ts'
 import { brokerError, busy } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import type { Read, RetryExpiry } from '../delivery/retry-ages.ts'
+import type { DeliveryServices } from '../delivery/services.ts'
 import type { ScriptFilter, ScriptFilters } from './table.ts'
 
-export interface GroupReaderDeps extends Foundation {
+export interface GroupReaderDeps extends DeliveryServices {
   readonly scriptFilters: ScriptFilters
-  readonly corruptMessages: CorruptMessages
   readonly retryExpiry: RetryExpiry
   readonly createSandbox: () => Sandbox
 }

@@ -17,11 +17,10 @@ import { isCorruption, MessageAgeTracker, type PullResult, RetentionClock, times
 import { onTopic } from '../../foundation/api/permissions.ts'
 import { originalTopic } from '../../foundation/auth/authorizer.ts'
 import { type Stored, RETENTION_OWNER } from '../../foundation/common/ports.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { CorruptMessages } from '../../foundation/maintenance/corrupt-messages.ts'
 import { topicConfig } from '../../foundation/metadata/topics.ts'
 import { type Claims, whileClaimed } from '../../foundation/replication/claims.ts'
 import type { Member } from '../../foundation/sessions/member.ts'
+import type { ConsumeServices } from '../consume/services.ts'
 import {
   checkTimesOf,
   discardedDraft,
@@ -40,11 +39,10 @@ import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { Term } from '../../foundation/tasks/term.ts'
 import type { Leading } from '../../foundation/tasks/terms.ts'
 
-export interface TransactionChecksDeps extends Foundation {
+export interface TransactionChecksDeps extends ConsumeServices {
   readonly halfMessages: PendingHalfMessages
   readonly claims: Claims<number>
   readonly brokerName: string
-  readonly corruptMessages: CorruptMessages
 }
 
 /** The action to take for a pending half message. */

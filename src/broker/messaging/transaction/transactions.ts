@@ -12,18 +12,16 @@ import { recordLength } from '../../../message/record-writer.ts'
 import { decodeRecord, type Host, type RecordDraft, type StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
-import type { Recoveries } from '../consume/recoveries.ts'
+import type { ConsumeServices } from '../consume/services.ts'
 import type { MessageHomes } from '../outbox/homes.ts'
 import type { Claims } from '../../foundation/replication/claims.ts'
 import { committedDraft, immunityMs, opDraft, originalQueueOffset, beginMsOf } from './half-messages.ts'
 import { halfMessageCommands, type PendingHalfMessages } from './pending-half-messages.ts'
 
-export interface TransactionsDeps extends Foundation {
+export interface TransactionsDeps extends ConsumeServices {
   readonly halfMessages: PendingHalfMessages
   /** The queueOffsets of half messages that an in-flight entry ends or re-appends. */
   readonly claims: Claims<number>
-  readonly recoveries: Recoveries
   readonly messageHomes: MessageHomes
   /** Routes a message to its topic or, if it is delayed, to a schedule topic. */
   readonly schedule: (draft: RecordDraft) => RecordDraft

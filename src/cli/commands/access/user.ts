@@ -1,7 +1,5 @@
-import { Option } from 'commander'
-import type { Command } from 'commander'
-import { Access } from '../../../client/admin/access/access.ts'
-import type { UserSettings } from '../../../client/admin/access/access.ts'
+import { type Command, Option } from 'commander'
+import { Access, type UserSettings } from '../../../client/admin/access/access.ts'
 import type { BrokerSelector } from '../../../client/admin/base/connection.ts'
 import { isTerminal, promptSecrets, readSecret } from '../../support/secret-input.ts'
 import {

@@ -1,7 +1,5 @@
-import { Argument } from 'commander'
-import type { Command } from 'commander'
-import { clean, cleanupTargets } from '../../../client/admin/brokers/cleanup.ts'
-import type { CleanupTarget } from '../../../client/admin/brokers/cleanup.ts'
+import { Argument, type Command } from 'commander'
+import { clean, type CleanupTarget, cleanupTargets } from '../../../client/admin/brokers/cleanup.ts'
 import {
   clientCommand,
   type ClientFlags,

@@ -1,5 +1,4 @@
-import { Option } from 'commander'
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import type { Admin } from '../../../client/admin/admin.ts'
 import { groupModes, setGroupMode, type GroupModeChange } from '../../../client/admin/group-modes.ts'
 import { usageError } from '../../support/arguments.ts'

@@ -10,16 +10,16 @@ import type { FollowerStatus } from '../../../net/status/node-status.ts'
 import type { NamesrvReport } from '../../../remoting/bodies/namesrv.ts'
 import { truncatedQueuesText, lossesText, corruptMessagesText } from './data-loss-report.ts'
 import {
+  type ClientIo,
+  formatTable,
   jsonOption,
   namesrvOption,
-  print,
-  processIo,
-  formatTable,
-  withConnection,
   pluralize,
+  print,
   printReport,
+  processIo,
+  withConnection,
 } from '../../support/client-io.ts'
-import type { ClientIo } from '../../support/client-io.ts'
 import { tierFindings, tierMembers } from '../../../tools/doctor/tier.ts'
 import { LEADER_ID } from '../../../domain/rocketmq-constants.ts'
 import { fitnessFindings } from '../../../tools/doctor/fitness.ts'

@@ -1,7 +1,6 @@
 import type { Command } from 'commander'
 import { AdminConnection } from '../../../client/admin/base/connection.ts'
-import { compareQueues } from '../../../client/core/message-queue.ts'
-import type { MessageQueue } from '../../../client/core/message-queue.ts'
+import { compareQueues, type MessageQueue } from '../../../client/core/message-queue.ts'
 import { confirmed } from '../../../client/core/errors.ts'
 import { Producer } from '../../../client/producer/producer.ts'
 import { errorMessage } from '../../../lib/errors.ts'

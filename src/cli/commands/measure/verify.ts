@@ -11,8 +11,15 @@ import { verificationPage } from '../../../tools/verify/page.ts'
 import { verifyCluster } from '../../../tools/verify/run.ts'
 import { briefTables, lossNote, resultsText, sendsText, verdictText } from '../../../tools/verify/verification.ts'
 import { directoryArgument, integerArgument, usageError } from '../../support/arguments.ts'
-import { formatTable, jsonOption, namesrvOption, pluralize, print, printStatus } from '../../support/client-io.ts'
-import type { ClientIo } from '../../support/client-io.ts'
+import {
+  type ClientIo,
+  formatTable,
+  jsonOption,
+  namesrvOption,
+  pluralize,
+  print,
+  printStatus,
+} from '../../support/client-io.ts'
 import {
   addTargetOptions,
   faultIo,

@@ -1,6 +1,5 @@
 import type { Command } from 'commander'
-import { DeadLetters, RESEND_GROUP } from '../../../client/admin/dead-letters.ts'
-import type { DeadLetter } from '../../../client/admin/dead-letters.ts'
+import { type DeadLetter, DeadLetters, RESEND_GROUP } from '../../../client/admin/dead-letters.ts'
 import { Producer } from '../../../client/producer/producer.ts'
 import { integerArgument } from '../../support/arguments.ts'
 import {

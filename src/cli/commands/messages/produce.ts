@@ -5,8 +5,7 @@ import { Producer, type SendCallback } from '../../../client/producer/producer.t
 import { errorMessage } from '../../../lib/errors.ts'
 import { PRIORITY_MAX } from '../../../message/message-type.ts'
 import { integerArgument } from '../../support/arguments.ts'
-import { pluralize, findTopic, namesrvOption, printStatus, processIo } from '../../support/client-io.ts'
-import type { ClientIo } from '../../support/client-io.ts'
+import { type ClientIo, findTopic, namesrvOption, pluralize, printStatus, processIo } from '../../support/client-io.ts'
 
 interface ProduceFlags {
   readonly namesrv: string

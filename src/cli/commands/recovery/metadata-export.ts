@@ -7,8 +7,7 @@ import { Access } from '../../../client/admin/access/access.ts'
 import { exportUsers } from '../../../client/admin/migration/user-transfer.ts'
 import { exportTables } from '../../../client/admin/migration/table-export.ts'
 import { makeDirectory, syncDirectory } from '../../../lib/directories.ts'
-import { namesrvOption, pluralize, printStatus, withConnection } from '../../support/client-io.ts'
-import type { ClientIo } from '../../support/client-io.ts'
+import { type ClientIo, namesrvOption, pluralize, printStatus, withConnection } from '../../support/client-io.ts'
 import { withOneBroker } from '../../support/broker-option.ts'
 
 interface ExportFlags {
