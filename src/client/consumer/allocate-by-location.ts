@@ -76,15 +76,11 @@ export function fixedQueues(...queues: readonly MessageQueue[]): AllocateQueues 
 
 /** @throws `CLIENT_OPTION` if an item has no machine room. */
 function byRoom<T>(items: readonly T[], roomOf: (item: T) => string): Map<string, T[]> {
-  const found = new Map<string, T[]>()
-  for (const item of items) {
+  return Map.groupBy(items, (item) => {
     const room = roomOf(item)
     if (typeof room !== 'string' || room === '') {
       throw clientErrors.create('CLIENT_OPTION', `machineRoomNearby: no machine room for ${JSON.stringify(item)}`)
     }
-    const members = found.get(room)
-    if (members === undefined) found.set(room, [item])
-    else members.push(item)
-  }
-  return found
+return room
+})
 }

@@ -195,12 +195,6 @@ export class InitialOffset {
   #queuesByBroker(topic: string): Map<string, MessageQueue[]> {
     const { routes } = this.#deps.core
     const route = routes.get(topic)
-    const byBroker = new Map<string, MessageQueue[]>()
-    for (const queue of route === undefined ? [] : consumedQueues(route)) {
-      const queues = byBroker.get(routes.groupOf(queue)) ?? []
-      queues.push(queue)
-      byBroker.set(routes.groupOf(queue), queues)
-    }
-    return byBroker
+    return Map.groupBy(route === undefined ? [] : consumedQueues(route), (queue) => routes.groupOf(queue))
   }
 }

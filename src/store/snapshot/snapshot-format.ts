@@ -80,8 +80,7 @@ export async function* readSnapshot(fileSystem: FileSystem, path: string): Async
 }
 
 async function* readParts(fileSystem: FileSystem, path: string): AsyncGenerator<SnapshotPart> {
-  const file = await fileSystem.open(path, 'read')
-  try {
+  await using file = await fileSystem.open(path, 'read')
     let position = 0
     for (let parts = 0; ; parts++) {
       const payload = await readPart(tolerantReader(file), position)
@@ -96,9 +95,6 @@ async function* readParts(fileSystem: FileSystem, path: string): AsyncGenerator<
       if ((part.kind === 'start') !== (parts === 0)) throw corruptSnapshot('the header is missing or misplaced')
       yield part
     }
-  } finally {
-    await file.close()
-  }
 }
 
 /** Writes, verifies and atomically renames a snapshot to `path`. On failure, an existing file is unchanged. */

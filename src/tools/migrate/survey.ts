@@ -321,8 +321,7 @@ export class Survey {
     const behind: string[] = []
     const rows = new Map(this.#deps.definitions.offsets.map((row) => [`${row.topic}@${row.group}`, row]))
     for (const { topic, group, queueId, start } of pops) {
-      const row = rows.get(`${topic}@${group}`) ?? { topic, group, offsets: new Map<number, number>() }
-      rows.set(`${topic}@${group}`, row)
+      const row = rows.getOrInsert(`${topic}@${group}`, { topic, group, offsets: new Map<number, number>() })
       // After a crash, a group's first offset may not have been saved.
       if (!row.offsets.has(queueId)) row.offsets.set(queueId, start)
     }

@@ -2,6 +2,7 @@
 import { isUtf8 as isValidUtf8 } from 'node:buffer'
 import { arrayOf, isString, tupleOf } from '../../../lib/guards.ts'
 import { decompressBody } from '../../../message/compression.ts'
+import { isStorable } from '../../../message/jms-properties.ts'
 import {
   MQTT_AFTER_PROPERTY,
   MQTT_CLIENT_ID_PROPERTY,
@@ -51,7 +52,6 @@ const USER_VALUES_MAX = 3 * 4_096
 
 const isUserName = (name: string): boolean =>
   !SYSTEM_NAMES.has(name) && !name.startsWith('MQTT_') && !name.startsWith('_')
-const isStorable = (text: string): boolean => text !== '' && !text.includes('\u0001') && !text.includes('\u0002')
 const pair = (name: string, value: string): string => `${name}\u0001${value}\u0002`
 const isPairs = arrayOf(tupleOf(isString, isString))
 

@@ -85,12 +85,9 @@ export class AuditTable extends RowTable<AuditRow> implements ReplicatedTable {
       if (row.pool !== pool) continue
       const name = auditedOwner(row)
       const kind = `${row.action} ${row.outcome}`
-      const owner = owners.get(name) ?? { length: 0, kinds: new Map<string, string[]>() }
-      const ids = owner.kinds.get(kind) ?? []
-      owners.set(name, owner)
-      owner.kinds.set(kind, ids)
-      owner.length++
-      ids.push(id)
+      const owner = owners.getOrInsert(name, { length: 0, kinds: new Map<string, string[]>() })
+owner.length++
+owner.kinds.getOrInsert(kind, []).push(id)
     }
     for (let count = 0; count < EVICTED_AT_ONCE; count++) {
       const owner = longest(owners.values())

@@ -245,9 +245,7 @@ export class ClusterState extends RowTable<State> implements ReplicatedTable {
   }
 
   #changed(table: string, key: string): void {
-    const keys = this.#changedKeys?.get(table)
-    if (keys === undefined) this.#changedKeys?.set(table, [key])
-    else keys.push(key)
+    this.#changedKeys?.getOrInsert(table, []).push(key)
     const state = this.#state
     if (state === undefined || !isSource(state)) return
     const ids = this.#step?.index === this.#applying().index ? this.#step.ids : this.#advance(state, {})

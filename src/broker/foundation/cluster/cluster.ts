@@ -11,6 +11,7 @@ import type { Lifecycle } from '../api/feature.ts'
 import type { Operation } from '../api/operation.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Condition } from '../common/scopes.ts'
+import { rethrowBug } from '../leases/lease-watcher.ts'
 import { ClusterMembership, type ClusterMembershipDeps, unavailable } from './cluster-membership.ts'
 import { NOTIFY_TIMEOUT_MS } from './group-contacts.ts'
 import { comparePositions } from './metadata-copier.ts'
@@ -208,7 +209,7 @@ export class Cluster implements Lifecycle {
     const { clusterState, flushBarrier, identity } = this.#deps
     if (this.#firstContact !== undefined && (this.#hasOthers || !this.isMetadataGroup)) await this.#firstContact.promise
     // The sender may know before this group that the metadata has moved here.
-    if (!this.isMetadataGroup && context.principal.isPassedOn === true) await this.sync().catch(rethrowAssertion)
+    if (!this.isMetadataGroup && context.principal.isPassedOn === true) await this.sync().catch(rethrowBug)
     const { position } = clusterState
     if (position === undefined || this.problem !== undefined) throw unavailable(this.problem ?? 'there is no cluster')
     if (!this.isMetadataGroup) {
@@ -358,7 +359,7 @@ export class Cluster implements Lifecycle {
   }
 
   async #prepare(): Promise<void> {
-    for (const prepare of this.#preparations) await prepare().catch(rethrowAssertion)
+    for (const prepare of this.#preparations) await prepare().catch(rethrowBug)
   }
 
   #failed(error: unknown): void {
@@ -382,6 +383,3 @@ export class Cluster implements Lifecycle {
   }
 }
 
-function rethrowAssertion(error: unknown): void {
-  if (errorCode(error) === 'RMQ_ASSERTION') throw error
-}

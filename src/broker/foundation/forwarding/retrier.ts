@@ -202,8 +202,7 @@ export class Retrier {
         const isRetry = pending.failure !== QUEUED
         const nowMs = isRetry || patience !== undefined || pending.release !== undefined ? clock.monotonicMs() : startMs
         let current = request
-        // A spread that adds a field would give every request a hidden class of its own.
-        if (sequence !== undefined) current = Object.assign({}, request, { sendId: this.#sequences().idOf(sequence) })
+        if (sequence !== undefined) current = { ...request, sendId: this.#sequences().idOf(sequence) }
         else if (isRetry && isPoll(request)) {
           current = { ...request, waitMs: Math.max(0, Math.round(pollEndMs - nowMs)) }
         } else if (isRetry) current = policy.repeated?.(request, Math.floor(nowMs - startMs)) ?? request

@@ -4,7 +4,7 @@
  * peer link, since the leader may have no route to the address that clients use.
  */
 import { errorMessage } from '../../../lib/errors.ts'
-import { arrayOf, isString, struct } from '../../../lib/guards.ts'
+import { arrayOf, type Guarded, isString, shape } from '../../../lib/guards.ts'
 import type { CertificateFiles } from '../../../net/tls/certificate-files.ts'
 import { serverCertificateError } from '../../../net/tls/chain.ts'
 import { certificateOf } from '../../../net/tls/pem.ts'
@@ -18,14 +18,14 @@ export interface PromotionCheckDeps extends Base {
   readonly certificates: CertificateFiles | undefined
 }
 
-interface ClientPort {
-  /** The certificate and its intermediate certificates, as PEM. */
-  readonly chain: readonly string[]
-  /** The names under which clients reach the node. */
-  readonly hosts: readonly string[]
-}
 
-const isClientPort = struct<ClientPort>({ chain: arrayOf(isString), hosts: arrayOf(isString) })
+const isClientPort = shape({
+  /** The certificate and its intermediate certificates, as PEM. */
+  chain: arrayOf(isString),
+  /** The names under which clients reach the node. */
+  hosts: arrayOf(isString),
+})
+type ClientPort = Guarded<typeof isClientPort>
 const METHOD = 'clientPort'
 const TIMEOUT_MS = 1_000
 

@@ -5,7 +5,7 @@
  * (`NodeHealth.unrepairableIndex`). Entries that no other node ever had are handled by `lost-entries.ts`.
  */
 import { errorMessage } from '../../../lib/errors.ts'
-import { isCount, struct } from '../../../lib/guards.ts'
+import { type Guarded, isCount, shape } from '../../../lib/guards.ts'
 import type { CorruptRange } from '../../../store/index.ts'
 import type { Base } from '../base/base.ts'
 import { peerErrors } from '../peers/peer-errors.ts'
@@ -24,15 +24,12 @@ const PERIOD_MS = 500
 const TIMEOUT_MS = 5_000
 const MAX_BYTES = 4 * 1024 * 1024
 
-interface EntryRange {
-  readonly first: number
-  readonly last: number
-}
 
 /** The result of asking a peer for corrupt entries: repaired, unavailable for now, or its log ends before them. */
 type FetchResult = 'repaired' | 'unavailable' | 'endsBefore'
 
-const isEntryRange = struct<EntryRange>({ first: isCount, last: isCount })
+const isEntryRange = shape({ first: isCount, last: isCount })
+type EntryRange = Guarded<typeof isEntryRange>
 
 export class CorruptionRepair {
   readonly #deps: CorruptionRepairDeps

@@ -3,21 +3,21 @@
  * only when a quorum is running out of space, so one follower's full disk does not cost messages that the others can
  * store.
  */
-import { isCount, isNumber, struct } from '../../../lib/guards.ts'
+import { type Guarded, isCount, isNumber, shape, struct } from '../../../lib/guards.ts'
 import { hasQuorum, quorumValue } from '../../../raft/membership/quorum.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import { type DiskSpace, usedRatio } from '../../../store/index.ts'
 
-/** Disk usage reported by a node. The log and the other data may be on different disks. */
-export interface NodeDisks {
-  readonly data: DiskSpace
-  readonly log: DiskSpace
-  /** The start offset of the node's log. */
-  readonly startOffset: number
-}
 
 const isDiskSpace = struct<DiskSpace>({ totalBytes: isNumber, freeBytes: isNumber })
-export const isNodeDisks = struct<NodeDisks>({ data: isDiskSpace, log: isDiskSpace, startOffset: isCount })
+/** Disk usage reported by a node. The log and the other data may be on different disks. */
+export const isNodeDisks = shape({
+  data: isDiskSpace,
+  log: isDiskSpace,
+  /** The start offset of the node's log. */
+  startOffset: isCount,
+})
+export type NodeDisks = Guarded<typeof isNodeDisks>
 
 /**
  * The disk usage that the node will have once it has deleted everything before `startOffset`. Deciding on this usage

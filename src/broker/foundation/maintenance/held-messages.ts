@@ -154,9 +154,8 @@ export class HeldMessages {
             this.bytesOf([new HeldQueue(held, [part])], this.#deps.store.endOffset),
           ),
         )
-        const reader = readers.get(readerKey(hold)) ?? { topic: hold.topic, group: hold.group, bytes: 0 }
-        reader.bytes += Math.max(0, all - recent)
-        readers.set(readerKey(hold), reader)
+        const reader = readers.getOrInsert(readerKey(hold), { topic: hold.topic, group: hold.group, bytes: 0 })
+reader.bytes += Math.max(0, all - recent)
         await spend(READ_UNITS)
       }
     }

@@ -3,7 +3,7 @@
  * them. The leader decides the log start (`retention-service.ts`).
  */
 import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
-import { isBoolean, isCount, struct } from '../../../lib/guards.ts'
+import { type Guarded, isBoolean, isCount, shape } from '../../../lib/guards.ts'
 import { EXHAUSTION_CODES } from '../../../store/index.ts'
 import type { Base } from '../base/base.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
@@ -19,12 +19,9 @@ export interface LogStartMoverDeps extends Base {
 const METHOD = 'logStart'
 const TIMEOUT_MS = 2_000
 
-interface LogStartResponse {
-  readonly offset: number
-  readonly isSpared: boolean
-}
 
-const isLogStartResponse = struct<LogStartResponse>({ offset: isCount, isSpared: isBoolean })
+const isLogStartResponse = shape({ offset: isCount, isSpared: isBoolean })
+type LogStartResponse = Guarded<typeof isLogStartResponse>
 
 export class LogStartMover {
   readonly #deps: LogStartMoverDeps

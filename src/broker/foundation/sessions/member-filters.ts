@@ -203,9 +203,8 @@ export class MemberFilters {
     const byVariant = new Map<Variant, Peers & { readonly clientIds: string[] }>()
     const byClient = new Map<string, Peers>()
     for (const { clientId, variant } of latest.values()) {
-      const peers = byVariant.get(variant) ?? { subscribed: variant.subscribed, clientIds: [] }
-      peers.clientIds.push(clientId)
-      byVariant.set(variant, peers)
+      const peers = byVariant.getOrInsert(variant, { subscribed: variant.subscribed, clientIds: [] })
+peers.clientIds.push(clientId)
       byClient.set(clientId, peers)
     }
     for (const { clientIds } of byVariant.values()) clientIds.sort()

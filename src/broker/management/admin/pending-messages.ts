@@ -2,11 +2,11 @@
 import { realDestination } from '../../../message/real-destination.ts'
 import { decodeRecord, type StoredMessage } from '../../../message/record.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
-import { isCorruption } from '../../../store/index.ts'
 import type { ResultOf } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Messaging } from '../../messaging/messaging.ts'
 import { delayQueueId, highestLevel } from '../../messaging/schedule/delay-levels.ts'
+import { skipCorruption } from '../../messaging/schedule/pending-records.ts'
 import { checkTimesOf, beginMsOf } from '../../messaging/transaction/half-messages.ts'
 import { onTopic } from '../../foundation/api/permissions.ts'
 import { type AdminHandlers, adminOperations } from './operations.ts'
@@ -111,10 +111,6 @@ function keepEarliest(messages: Pending[], limit: number): Position | undefined 
   return messages.at(-1)?.position
 }
 
-function skipCorruption(error: unknown): undefined {
-  if (!isCorruption(error)) throw error
-  return undefined
-}
 
 function scheduledSources({ store, timerIndex, delayLevels, delayOffsets }: Messaging): Source[] {
   const dueTimes = new Map<number, number>()

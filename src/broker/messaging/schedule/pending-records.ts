@@ -64,7 +64,7 @@ async function* pendingOffsets(deps: PendingRecordsDeps, endOffset: number): Asy
   }
 }
 
-function skipCorruption(error: unknown): undefined {
+export function skipCorruption(error: unknown): undefined {
   if (!isCorruption(error)) throw error
   return undefined
 }
