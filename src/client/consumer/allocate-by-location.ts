@@ -81,6 +81,6 @@ function byRoom<T>(items: readonly T[], roomOf: (item: T) => string): Map<string
     if (typeof room !== 'string' || room === '') {
       throw clientErrors.create('CLIENT_OPTION', `machineRoomNearby: no machine room for ${JSON.stringify(item)}`)
     }
-return room
-})
+    return room
+  })
 }

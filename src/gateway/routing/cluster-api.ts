@@ -19,8 +19,6 @@ export interface ClusterApi {
   route(topic: string): Promise<TopicRouteData | undefined>
   /** Like `route`, for hot paths. Undefined if the route is not cached. */
   cachedRoute(topic: string): TopicRouteData | undefined
-  /** Calls `listener` when a cached route changes. Returns a function that unsubscribes. */
-  onRouteChange(listener: (topic: string) => void): () => void
   /** The names of all broker groups. */
   brokerNames(): Promise<readonly string[]>
 

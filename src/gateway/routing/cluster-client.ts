@@ -125,10 +125,6 @@ export class ClusterClient implements ClusterApi {
     return this.#directory.cached(topic)
   }
 
-  onRouteChange(listener: (topic: string) => void): () => void {
-    return this.#directory.onChange(listener)
-  }
-
   async brokerNames(): Promise<readonly string[]> {
     if (this.#directory.groups.size === 0 && !this.groups.some(({ isConnected }) => isConnected)) {
       await this.#directory.refreshGroups()

@@ -44,7 +44,6 @@ export class RouteDirectory {
   readonly #deps: RouteDirectoryDeps
   readonly #entries = lruCache<string, Entry>(TOPICS_MAX)
   readonly #queries = new Map<string, Promise<TopicRouteData | undefined>>()
-  readonly #listeners = new Set<(topic: string) => void>()
   readonly #timers: readonly Timer[]
   #groups: ReadonlyMap<string, BrokerData> = new Map()
   #groupsQuery: Promise<void> | undefined
@@ -74,11 +73,6 @@ export class RouteDirectory {
       this.refresh(topic).catch(() => undefined)
     }
     return entry.route
-  }
-
-  onChange(listener: (topic: string) => void): () => void {
-    this.#listeners.add(listener)
-    return () => void this.#listeners.delete(listener)
   }
 
   /** @throws `BROKER_BUSY` */
@@ -129,7 +123,6 @@ export class RouteDirectory {
     const nowMs = this.#deps.clock.monotonicMs()
     const encoded = Buffer.from(found.encoded)
     this.#entries.set(topic, { route: found.route, encoded, queriedMs: nowMs, usedMs: known?.usedMs ?? nowMs })
-    if (known !== undefined) for (const listener of this.#listeners) listener(topic)
     return found.route
   }
 
@@ -150,7 +143,6 @@ export class RouteDirectory {
       return route
     }
     this.#entries.delete(topic)
-    for (const listener of this.#listeners) listener(topic)
     return undefined
   }
 

@@ -29,7 +29,6 @@ export class Scrub {
   readonly #stopped = new AbortController()
   #work: Promise<void> | undefined
   #rounds = 0
-  #verifiedBytes = 0
 
   constructor(deps: ScrubDeps) {
     this.#deps = deps
@@ -38,10 +37,6 @@ export class Scrub {
   /** The number of completed passes. */
   get rounds(): number {
     return this.#rounds
-  }
-
-  get verifiedBytes(): number {
-    return this.#verifiedBytes
   }
 
   start(): void {
@@ -71,7 +66,6 @@ export class Scrub {
     while (at !== undefined && at.offset < segment.end.offset && segments.all.includes(segment)) {
       const next: IndexPoint | undefined = await this.#verify(reader, segment, at)
       const bytes: number = next === undefined ? 0 : next.offset - at.offset
-      this.#verifiedBytes += bytes
       at = next
       await sleep(clock, (bytes * 1000) / options.scrubBytesPerSecond, this.#stopped.signal)
     }

@@ -56,10 +56,6 @@ export class ConsumeQueues {
     return this.#topics.get(topic)?.queues.get(queueId)
   }
 
-  byNumber(number: number): ConsumeQueue | undefined {
-    return this.#byNumber.get(number)
-  }
-
   all(): IterableIterator<ConsumeQueue> {
     return this.#byNumber.values()
   }

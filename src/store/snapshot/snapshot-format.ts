@@ -81,20 +81,20 @@ export async function* readSnapshot(fileSystem: FileSystem, path: string): Async
 
 async function* readParts(fileSystem: FileSystem, path: string): AsyncGenerator<SnapshotPart> {
   await using file = await fileSystem.open(path, 'read')
-    let position = 0
-    for (let parts = 0; ; parts++) {
-      const payload = await readPart(tolerantReader(file), position)
-      position += PART_HEADER_BYTES + payload.length
-      const fields = decodePart(payload)
-      if (!Array.isArray(fields)) throw corruptSnapshot('a part is not an array')
-      const part = asPart(fields)
-      if (part === undefined) {
-        if (fields[0] === 'end' && fields[1] === parts && position === (await file.size())) return
-        throw corruptSnapshot(`part ${parts} is invalid`)
-      }
-      if ((part.kind === 'start') !== (parts === 0)) throw corruptSnapshot('the header is missing or misplaced')
-      yield part
+  let position = 0
+  for (let parts = 0; ; parts++) {
+    const payload = await readPart(tolerantReader(file), position)
+    position += PART_HEADER_BYTES + payload.length
+    const fields = decodePart(payload)
+    if (!Array.isArray(fields)) throw corruptSnapshot('a part is not an array')
+    const part = asPart(fields)
+    if (part === undefined) {
+      if (fields[0] === 'end' && fields[1] === parts && position === (await file.size())) return
+      throw corruptSnapshot(`part ${parts} is invalid`)
     }
+    if ((part.kind === 'start') !== (parts === 0)) throw corruptSnapshot('the header is missing or misplaced')
+    yield part
+  }
 }
 
 /** Writes, verifies and atomically renames a snapshot to `path`. On failure, an existing file is unchanged. */

@@ -17,14 +17,9 @@ import {
   unchecked,
 } from '../../foundation/common/commands.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
-import type { ConsumerOffsets, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
-import {
-  groupCommands,
-  subscriptionGroup,
-  type SubscriptionGroups,
-} from '../../foundation/metadata/subscription-groups.ts'
+import type { ConsumerTables, GroupQueue } from '../../foundation/metadata/consumer-offsets.ts'
+import { groupCommands, subscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
 import { TableRows } from '../../foundation/metadata/table-rows.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
 import { Backlogs, DEAD, encodeBacklog, type QueueTake, REFUSAL_BYTES } from './backlogs.ts'
 import { groupOf } from './names.ts'
 import { dataBytes, sumOf, type TableBudget, textBytes } from '../../foundation/common/budgets.ts'
@@ -76,12 +71,6 @@ interface Attempt {
   readonly consumer: string
   readonly attempt: number
   readonly received: number
-}
-
-export interface DestinationsTableDeps {
-  readonly topics: Topics
-  readonly groups: SubscriptionGroups
-  readonly offsets: ConsumerOffsets
 }
 
 const TABLE = 'destinations'
@@ -169,9 +158,9 @@ export class DestinationsTable implements ReplicatedTable {
   onChange: (group: string) => void = () => {}
   /** Called when the table may have gained its first row. */
   onUse: () => void = () => {}
-  readonly #deps: DestinationsTableDeps
+  readonly #deps: ConsumerTables
 
-  constructor(deps: DestinationsTableDeps) {
+  constructor(deps: ConsumerTables) {
     this.#deps = deps
     this.subscriptions.drop = (group) => {
       if (this.subscriptions.has(group)) this.#deleteGroup(group)

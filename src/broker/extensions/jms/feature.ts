@@ -1,6 +1,6 @@
 /** JMS queues, subscriptions and transactions, for the AMQP gateway (docs/client/jms.md). */
 import { defineFeature } from '../../foundation/api/feature.ts'
-import { offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
+import { type ConsumerTables, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import type { TopicDependents } from '../../foundation/metadata/topic-dependents.ts'
 import type { WriteGuards } from '../../messaging/produce/write-guards.ts'
@@ -10,7 +10,7 @@ import { dataBytes } from '../../foundation/common/budgets.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { whileLeading } from '../../foundation/tasks/terms.ts'
 import { DestinationServices, type DestinationServicesDeps } from './destination-services.ts'
-import { destinationCommands, DestinationsTable, type DestinationsTableDeps } from './destinations-table.ts'
+import { destinationCommands, DestinationsTable } from './destinations-table.ts'
 import { destinationHandlers } from './handlers.ts'
 import { jmsOperations } from './operations.ts'
 import type { Holdings } from '../protocol-state/placement-holdings.ts'
@@ -22,7 +22,7 @@ export interface JmsDeps extends Omit<DestinationServicesDeps, 'table'> {
   readonly writeGuards: WriteGuards
 }
 
-export interface JmsTableDeps extends DestinationsTableDeps {
+export interface JmsTableDeps extends ConsumerTables {
   readonly holdings: Holdings
   readonly groupSubscriptions: GroupSubscriptions
   readonly topicDependents: TopicDependents

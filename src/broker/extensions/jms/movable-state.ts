@@ -5,11 +5,12 @@
  * A lease may end at the source during the copy, so the import skips a row whose parent is missing, such as a consumer
  * without its lease.
  */
+import type { ConsumerTables } from '../../foundation/metadata/consumer-offsets.ts'
 import { groupCommands, type SubscriptionGroup } from '../../foundation/metadata/subscription-groups.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { inKeyOrder, type Movable } from '../protocol-state/placement-holdings.ts'
 import { encodeBacklog } from './backlogs.ts'
-import type { ConnectionLease, Consumer, DestinationsTable, DestinationsTableDeps } from './destinations-table.ts'
+import type { ConnectionLease, Consumer, DestinationsTable } from './destinations-table.ts'
 import type { SubscriptionDefinition } from './shapes.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { decodeBindings, encodeBindings } from './message-groups.ts'
@@ -25,7 +26,7 @@ const BACKLOG = '5'
 const BINDINGS = '6'
 const END = '7'
 
-export function movableJmsState(table: DestinationsTable, { topics, groups }: DestinationsTableDeps): Movable {
+export function movableJmsState(table: DestinationsTable, { topics, groups }: ConsumerTables): Movable {
   const { leases, temporaries, subscriptions, consumers, backlogs, messageGroups } = table
 
   function importLease(moved: ConnectionLease): void {

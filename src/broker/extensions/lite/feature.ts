@@ -1,9 +1,7 @@
 /** Consuming lite topics (RIP-83): one ordered queue for each key of a parent topic. */
 import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import type { SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
+import type { ConsumerTables } from '../../foundation/metadata/consumer-offsets.ts'
 import { PopProposer } from '../../messaging/pop/pop-proposer.ts'
 import { newVisibility } from '../../messaging/pop/invisibility.ts'
 import { type Keeper, keeperOf } from '../../messaging/pop/recipients.ts'
@@ -24,13 +22,7 @@ import { LiteProgress } from './progress.ts'
 import { type LiteReportsDeps, liteReports } from './reports.ts'
 import { LiteSubscriptions, subscriptionCommands } from './subscriptions.ts'
 
-export interface LiteTableDeps extends TableDeps {
-  readonly topics: Topics
-  readonly groups: SubscriptionGroups
-  readonly offsets: ConsumerOffsets
-}
-
-type LiteDeps = KeyHomesDeps &
+export type LiteDeps = KeyHomesDeps &
   KeyPlacementDeps &
   Omit<LitePopsDeps & LiteClientsDeps & ExpirationDeps, 'liteProposer' | 'liteProgress' | 'liteTotals'> & {
     readonly writeGuards: WriteGuards
@@ -45,7 +37,7 @@ const CHANGES_PER_ENTRY = 32
 export const liteFeature = defineFeature({
   directory: 'extensions/lite',
   operations: liteOperations,
-  tables({ topics, groups, offsets, isFenced, applying, clock }: LiteTableDeps) {
+  tables({ topics, groups, offsets, isFenced, applying, clock }: TableDeps & ConsumerTables) {
     const isKnown = ({ topic, group }: Binding): boolean => topics.has(topic) && groups.has(group)
     const cursors = new LiteCursors()
     const keys = new LiteKeys({ cursors, offsets, isKnown, isFenced, applying, clock })

@@ -32,7 +32,6 @@ export function subscriptionRulesOf({ attributes }: SubscriptionGroup) {
     quota: quota < 0 ? 2 ** 31 : Math.min(quota, 2 ** 31),
   }
 }
-export type SubscriptionRules = ReturnType<typeof subscriptionRulesOf>
 
 /** Throws unless `name` is the parent of lite topics. The texts begin like RocketMQ's. */
 export function checkedParent(topics: Topics, name: string): TopicConfig {

@@ -86,8 +86,8 @@ export class AuditTable extends RowTable<AuditRow> implements ReplicatedTable {
       const name = auditedOwner(row)
       const kind = `${row.action} ${row.outcome}`
       const owner = owners.getOrInsert(name, { length: 0, kinds: new Map<string, string[]>() })
-owner.length++
-owner.kinds.getOrInsert(kind, []).push(id)
+      owner.length++
+      owner.kinds.getOrInsert(kind, []).push(id)
     }
     for (let count = 0; count < EVICTED_AT_ONCE; count++) {
       const owner = longest(owners.values())

@@ -382,4 +382,3 @@ export class Cluster implements Lifecycle {
     for (const listener of this.#servingListeners) listener()
   }
 }
-

@@ -18,7 +18,6 @@ export interface PromotionCheckDeps extends Base {
   readonly certificates: CertificateFiles | undefined
 }
 
-
 const isClientPort = shape({
   /** The certificate and its intermediate certificates, as PEM. */
   chain: arrayOf(isString),

@@ -24,7 +24,6 @@ const PERIOD_MS = 500
 const TIMEOUT_MS = 5_000
 const MAX_BYTES = 4 * 1024 * 1024
 
-
 /** The result of asking a peer for corrupt entries: repaired, unavailable for now, or its log ends before them. */
 type FetchResult = 'repaired' | 'unavailable' | 'endsBefore'
 

@@ -8,7 +8,6 @@ import { hasQuorum, quorumValue } from '../../../raft/membership/quorum.ts'
 import type { ReplicaStatus } from '../../../raft/core/status.ts'
 import { type DiskSpace, usedRatio } from '../../../store/index.ts'
 
-
 const isDiskSpace = struct<DiskSpace>({ totalBytes: isNumber, freeBytes: isNumber })
 /** Disk usage reported by a node. The log and the other data may be on different disks. */
 export const isNodeDisks = shape({

@@ -155,7 +155,7 @@ export class HeldMessages {
           ),
         )
         const reader = readers.getOrInsert(readerKey(hold), { topic: hold.topic, group: hold.group, bytes: 0 })
-reader.bytes += Math.max(0, all - recent)
+        reader.bytes += Math.max(0, all - recent)
         await spend(READ_UNITS)
       }
     }

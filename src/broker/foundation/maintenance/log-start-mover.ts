@@ -19,7 +19,6 @@ export interface LogStartMoverDeps extends Base {
 const METHOD = 'logStart'
 const TIMEOUT_MS = 2_000
 
-
 const isLogStartResponse = shape({ offset: isCount, isSpared: isBoolean })
 type LogStartResponse = Guarded<typeof isLogStartResponse>
 

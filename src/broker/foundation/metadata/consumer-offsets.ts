@@ -14,7 +14,9 @@ import { restartQueue } from '../common/queue-commands.ts'
 import type { ReplicatedTable, TopicReaders } from '../common/ports.ts'
 import { type Growth, sumOf, type TableBudget } from '../common/budgets.ts'
 import { MovedOffsets, QUEUES_KEPT } from './moved-offsets.ts'
+import type { SubscriptionGroups } from './subscription-groups.ts'
 import { keyPart, RowTable, TableRows } from './table-rows.ts'
+import type { Topics } from './topics.ts'
 
 /** One group's committed offsets for the queues of one topic. */
 export interface OffsetCommit {
@@ -27,6 +29,13 @@ export interface GroupQueue {
   readonly topic: string
   readonly group: string
   readonly queueId: number
+}
+
+/** The tables that say who consumes what, for the tables of features that keep state about it. */
+export interface ConsumerTables {
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly offsets: ConsumerOffsets
 }
 
 export interface ConsumerOffsetsDeps {

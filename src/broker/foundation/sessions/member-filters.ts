@@ -204,7 +204,7 @@ export class MemberFilters {
     const byClient = new Map<string, Peers>()
     for (const { clientId, variant } of latest.values()) {
       const peers = byVariant.getOrInsert(variant, { subscribed: variant.subscribed, clientIds: [] })
-peers.clientIds.push(clientId)
+      peers.clientIds.push(clientId)
       byClient.set(clientId, peers)
     }
     for (const { clientIds } of byVariant.values()) clientIds.sort()

@@ -50,7 +50,7 @@ export function mismatchesAmong(
       const filter = subscribed.filters.get(topic)
       const key = canonicalFilter(filter)
       const variant = byFilter.getOrInsert(key, { expression: filter?.subString.slice(0, TEXT_MAX), ids: [] })
-for (const id of clientIds) variant.ids.push(id)
+      for (const id of clientIds) variant.ids.push(id)
     }
     if (byFilter.size === 1) continue
     const common = [...byFilter.values()].sort((a, b) => b.ids.length - a.ids.length).slice(0, VARIANTS_MAX)

@@ -111,7 +111,6 @@ function keepEarliest(messages: Pending[], limit: number): Position | undefined 
   return messages.at(-1)?.position
 }
 
-
 function scheduledSources({ store, timerIndex, delayLevels, delayOffsets }: Messaging): Source[] {
   const dueTimes = new Map<number, number>()
   const timers: Source = {

@@ -19,17 +19,13 @@ import {
   growthIn,
 } from '../../foundation/common/commands.ts'
 import type { ReplicatedTable, TopicQueueCount } from '../../foundation/common/ports.ts'
-import type { ConsumerOffsets } from '../../foundation/metadata/consumer-offsets.ts'
-import { groupCommands, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
+import type { ConsumerTables } from '../../foundation/metadata/consumer-offsets.ts'
+import { groupCommands } from '../../foundation/metadata/subscription-groups.ts'
 import { RowTable } from '../../foundation/metadata/table-rows.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
 import { type Growth, NO_GROWTH, sumOf, type TableBudget, totalGrowth } from '../../foundation/common/budgets.ts'
 import type { GroupSubscriptions } from './group-subscriptions.ts'
 
-export interface AddedQueuesDeps {
-  readonly topics: Topics
-  readonly groups: SubscriptionGroups
-  readonly offsets: ConsumerOffsets
+export interface AddedQueuesDeps extends ConsumerTables {
   readonly groupSubscriptions: GroupSubscriptions
 }
 

@@ -2,7 +2,6 @@
 import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
 import { offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
 import { whileLeading } from '../../foundation/tasks/terms.ts'
 import type { PullDeps } from './pull-validation.ts'
 import { addedQueueCommands, AddedQueues, type AddedQueuesDeps } from './added-queues.ts'
@@ -71,7 +70,7 @@ export const consumeFeature = defineFeature({
   directory: 'messaging/consume',
   operations: consumeOperations,
   extensionPoints: () => ({ groupSubscriptions: new GroupSubscriptions() }),
-  tables: (deps: AddedQueuesDeps & Pick<TableDeps, 'applying'> & { readonly topics: Topics }) => ({
+  tables: (deps: AddedQueuesDeps & Pick<TableDeps, 'applying'>) => ({
     addedQueues: new AddedQueues(deps),
     deletedQueues: new DeletedQueues(deps),
     recoveryTable: new RecoveryTable(deps),

@@ -4,10 +4,10 @@ import { Admission } from '../../foundation/replication/admission.ts'
 import type { RetentionService } from '../../foundation/maintenance/retention-service.ts'
 import { produceOperations } from './operations.ts'
 import { type RecallDeps, recallHandlers } from './recall.ts'
-import { type ReplyDeps, replyHandlers } from './reply.ts'
+import { replyHandlers } from './reply.ts'
 import { type SendBackDeps, sendBackHandlers } from './send-back.ts'
 import { sendManyHandlers } from './send-many.ts'
-import { type SendDeps, sendHandlers } from './send.ts'
+import { sendHandlers } from './send.ts'
 import { WritePath, type WritePathDeps } from './write-path.ts'
 import { WriteGuards } from './write-guards.ts'
 
@@ -25,7 +25,7 @@ export const produceFeature = defineFeature({
     const admission = new Admission({ max: options.maxWaitingSends, label: 'sends', isClosed })
     return { admission, writePath: new WritePath({ ...deps, admission, appliedIndex: () => machine.appliedIndex }) }
   },
-  handlers: (deps: SendDeps & ReplyDeps & RecallDeps & SendBackDeps) => ({
+  handlers: (deps: RecallDeps & SendBackDeps) => ({
     ...sendHandlers(deps),
     ...sendManyHandlers(deps),
     ...replyHandlers(deps),

@@ -1,15 +1,13 @@
 /** Cancels a timer message before it is due (RocketMQ RecallMessageProcessor). */
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import type { Deduplicator } from '../deduplication/deduplicator.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 import { decodeRecallHandle } from '../schedule/recall-handle.ts'
 import type { TimerSchedule } from '../schedule/timer-schedule.ts'
 import type { ProduceHandlers } from './operations.ts'
-import type { WritePath } from './write-path.ts'
+import type { SendDeps } from './send.ts'
 
-export interface RecallDeps extends Foundation {
-  readonly writePath: WritePath
+export interface RecallDeps extends SendDeps {
   readonly timers: TimerSchedule
   readonly deduplicator: Deduplicator
 }

@@ -10,17 +10,12 @@ import type { ClientSession, RequestContext } from '../../foundation/api/context
 import { toSend } from '../../foundation/api/permissions.ts'
 import type { SendRequest } from '../../foundation/api/shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { removeUntrusted } from '../../../message/trust.ts'
 import { type ProduceHandlers, produceOperations } from './operations.ts'
 import { parseReplyAddress } from './reply-address.ts'
 import { bornHost } from './born-host.ts'
-import type { WritePath } from './write-path.ts'
+import type { SendDeps } from './send.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
-
-export interface ReplyDeps extends Foundation {
-  readonly writePath: WritePath
-}
 
 /** A reply is delivered at once, so its stored copy is neither delayed nor transactional. */
 const IGNORED_PROPERTIES: ReadonlySet<string> = new Set([
@@ -34,7 +29,7 @@ const IGNORED_PROPERTIES: ReadonlySet<string> = new Set([
 /** RocketMQ Broker2Client.callClient. */
 const PUSH_TIMEOUT_MS = 10_000
 
-export function replyHandlers(deps: ReplyDeps): Pick<ProduceHandlers, 'sendReply'> {
+export function replyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendReply'> {
   const { writePath, identity, clock, options } = deps
   const { validator } = writePath
   const messageId = offsetMessageIds(identity.storeHost)

@@ -14,7 +14,6 @@ import type { RequestOf } from '../../foundation/api/operation.ts'
 import { toConsume, onTopic } from '../../foundation/api/permissions.ts'
 import { consumedTopic } from '../../foundation/auth/authorizer.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { deadLetterOf, deadLetterTopic, failureProperties } from '../delivery/dead-letters.ts'
 import { withAge } from '../delivery/retry-ages.ts'
 import { retryTopicConfig } from '../../foundation/metadata/auto-create.ts'
@@ -25,12 +24,11 @@ import type { PoppedBatches } from '../pop/popped-batches.ts'
 import { isDlqTopic, retryTopic } from '../../../message/topic-name.ts'
 import type { Requester } from '../../foundation/api/context.ts'
 import { type ProduceHandlers, produceOperations } from './operations.ts'
-import type { WritePath } from './write-path.ts'
+import type { SendDeps } from './send.ts'
 import { ownerOf } from '../../foundation/limits/owner.ts'
 
-export interface SendBackDeps extends Foundation {
+export interface SendBackDeps extends SendDeps {
   readonly poppedBatches: PoppedBatches
-  readonly writePath: WritePath
   readonly delayLevels: DelayLevels
 }
 

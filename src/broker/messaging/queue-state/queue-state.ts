@@ -25,18 +25,14 @@ import type { SendsTable } from '../deduplication/sends-table.ts'
 import { IN_OTHER_LOG } from '../deduplication/topic-windows.ts'
 import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import type { RowOwners } from '../../foundation/limits/row-owners.ts'
-import { type ConsumerOffsets, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
+import { type ConsumerTables, offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { lockCommands, type QueueLocks } from '../../foundation/metadata/queue-locks.ts'
-import { groupCommands, type SubscriptionGroups } from '../../foundation/metadata/subscription-groups.ts'
-import type { Topics } from '../../foundation/metadata/topics.ts'
+import { groupCommands } from '../../foundation/metadata/subscription-groups.ts'
 import type { PoppedBatches } from '../pop/popped-batches.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { QueueFloors } from '../../foundation/metadata/queue-floors.ts'
 
-export interface QueueStateDeps {
-  readonly topics: Topics
-  readonly groups: SubscriptionGroups
-  readonly offsets: ConsumerOffsets
+export interface QueueStateDeps extends ConsumerTables {
   readonly queueFloors: QueueFloors
   readonly locks: QueueLocks
   readonly poppedBatches: PoppedBatches
