@@ -34,9 +34,13 @@ import { rethrowBug } from '../../foundation/leases/lease-watcher.ts'
 import { evictFairly } from '../../../lib/evict-oldest.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
 
+/** Since this node started. */
+interface LiteTotals {
+  deadLetters: number
+}
+
 export interface LitePopsDeps extends DispatcherDeps {
-  /** Since this node started. */
-  readonly liteTotals: { deadLetters: number }
+  readonly liteTotals: LiteTotals
 }
 
 export interface Selection {
