@@ -195,7 +195,11 @@ export const families: readonly Family[] = [
     'Whether this node has completed its initial sync. Until then its vote cannot complete a quorum',
     'initial_sync_complete',
   ),
-  raft('trusted', '0 if the log may lack acknowledged entries after a power failure with async flush', 'log_trusted'),
+  raft(
+    'trusted',
+    '0 if the log may lack acknowledged entries, after a power loss with async flush or damage to its end',
+    'log_trusted',
+  ),
   gauge(
     'raftmq_loss_term',
     'Raft term of the last election that may have lost acknowledged messages (see `raftmq status`), or 0',
