@@ -4,7 +4,8 @@
  *
  * - Its deadline is brought forward by the pauses of this process since its socket was last found empty. Only pauses
  *   count, because a client that keeps its socket full may have short waits. For a new connection, the listen backlog
- *   stands in for the socket.
+ *   stands in for the socket. A socket that was full has made its client keep more back, which arrives in bursts, so it
+ *   counts as empty only after a round trip, or after a second with little input.
  * - Its term is that of its connection. When this node is deposed, a connection stays in the old term until it has
  *   made a round trip, because all that the client had sent before is then ahead of the answer.
  */
@@ -32,6 +33,7 @@ export interface Input {
   readonly waitingBytes: number
   /** Changes whenever reading stops or continues. */
   readonly flowChanges: number
+  readonly isPaused: boolean
 }
 
 const TICK_MS = 200
@@ -134,7 +136,19 @@ export class Arrivals {
   }
 }
 
-const NO_INPUT: Input = { parsedBytes: 0, waitingBytes: 0, flowChanges: 0 }
+const NO_INPUT: Input = { parsedBytes: 0, waitingBytes: 0, flowChanges: 0, isPaused: false }
+
+/** The reading of the input that has arrived during the pauses that add up to `pausedMs`. */
+interface Drain {
+  readonly pausedMs: number
+  /** At the last tick. */
+  parsedBytes: number
+  /** How much longer it can take. */
+  leftMs: number
+  /** How long the client has sent little. */
+  quietMs: number
+  hasAsked: boolean
+}
 
 export class ConnectionArrivals {
   /** Set by the protocol. Resolves with whether the client has answered something that was written after the call. */
@@ -146,10 +160,9 @@ export class ConnectionArrivals {
   #term: number
   #catchingUpTerm = 0
   #pausedMs: number
-  /** The input after `parsedBytes` has arrived after the pauses that add up to `pausedMs`. */
-  #fresh: { readonly parsedBytes: number; readonly pausedMs: number } | undefined
-  /** The pauses whose input is being read, and for how much longer that can take. */
-  #drain: { readonly pausedMs: number; parsedBytes: number; leftMs: number } | undefined
+  /** The bytes that were parsed before the pauses that still count. */
+  #timelyBytes = 0
+  #drain: Drain | undefined
 
   constructor(shared: Arrivals, backlog: { readonly term: number; readonly pausedMs: number }) {
     this.#shared = shared
@@ -159,10 +172,6 @@ export class ConnectionArrivals {
 
   /** The value of `Arrivals.pausedMs` before the input that is parsed now has arrived. */
   get pausedMs(): number {
-    if (this.#fresh !== undefined && this.input.parsedBytes >= this.#fresh.parsedBytes) {
-      this.#pausedMs = Math.max(this.#pausedMs, this.#fresh.pausedMs)
-      this.#fresh = undefined
-    }
     return this.#pausedMs
   }
 
@@ -180,7 +189,8 @@ export class ConnectionArrivals {
       clock.after(CATCH_UP_MS, () => this.#advance(term))
     }
     const nowMs = clock.monotonicMs()
-    const waitedMs = this.#shared.pausedMs(nowMs) - this.pausedMs
+    const waitedMs = this.#shared.pausedMs(nowMs) - this.#pausedMs
+    if (waitedMs === 0) this.#timelyBytes = this.input.parsedBytes
     return { term: this.#term, deadlineMs: nowMs - waitedMs + timeoutMs, hasWaited: waitedMs > 0 }
   }
 
@@ -190,28 +200,38 @@ export class ConnectionArrivals {
 
   /** Looks for the end of the input that has arrived during `pausedMs`. Call the result after the next poll. */
   probe(pausedMs: number): () => void {
-    const { parsedBytes, flowChanges } = this.input
-    this.#limitDrain(pausedMs)
+    const { flowChanges } = this.input
+    const drain = this.#drainAtTick(pausedMs)
     return () => {
       const { input } = this
-      const receivedBytes = input.parsedBytes + input.waitingBytes
-      // Even a paused socket takes all input from the kernel, until its own buffer is full.
-      const hadRoom = receivedBytes - parsedBytes < SHORT_READ_BYTES
-      const hasKeptUp = input.flowChanges === flowChanges && input.waitingBytes === 0
-      if ((hadRoom || hasKeptUp) && this.pausedMs < pausedMs) this.#fresh ??= { parsedBytes: receivedBytes, pausedMs }
+      const isEmpty = !input.isPaused && input.flowChanges === flowChanges && input.waitingBytes === 0
+      const wasFull = input.parsedBytes - this.#timelyBytes >= SHORT_READ_BYTES
+      if (isEmpty && !wasFull) return this.#caughtUp(pausedMs)
+      if (isEmpty && drain.quietMs >= CATCH_UP_MS) return this.#caughtUp(drain.pausedMs)
+      if (drain.hasAsked) return
+      drain.hasAsked = true
+      void this.roundTrip?.().then((isAnswered) => isAnswered && this.#caughtUp(drain.pausedMs))
     }
   }
 
-  /** Called once per tick. Only the ticks in which the connection was read count. */
-  #limitDrain(pausedMs: number): void {
-    const { parsedBytes } = this.input
-    if (this.#drain === undefined || this.#drain.pausedMs <= this.pausedMs) {
-      this.#drain = { pausedMs, parsedBytes, leftMs: DRAIN_MS }
+  /** Only the ticks in which the connection was read count towards `DRAIN_MS`. */
+  #drainAtTick(pausedMs: number): Drain {
+    const { parsedBytes, isPaused } = this.input
+    if (this.#drain === undefined || this.#drain.pausedMs <= this.#pausedMs) {
+      this.#drain = { pausedMs, parsedBytes, leftMs: DRAIN_MS, quietMs: 0, hasAsked: false }
+      return this.#drain
     }
     const drain = this.#drain
-    if (parsedBytes > drain.parsedBytes) drain.leftMs -= TICK_MS
+    const readBytes = parsedBytes - drain.parsedBytes
+    if (readBytes > 0) drain.leftMs -= TICK_MS
+    drain.quietMs = !isPaused && readBytes < SHORT_READ_BYTES ? drain.quietMs + TICK_MS : 0
     drain.parsedBytes = parsedBytes
-    if (drain.leftMs <= 0) this.#pausedMs = drain.pausedMs
+    if (drain.leftMs <= 0) this.#caughtUp(drain.pausedMs)
+    return drain
+  }
+
+  #caughtUp(pausedMs: number): void {
+    this.#pausedMs = Math.max(this.#pausedMs, pausedMs)
   }
 
   #advance(term: number): void {

@@ -82,6 +82,10 @@ export class Intake implements BufferHolder, Input, Reader {
     return this.#splitter.assemblyBytes + unread + this.#deps.otherBytes()
   }
 
+  get isPaused(): boolean {
+    return this.#isPaused
+  }
+
   get waitingBytes(): number {
     return this.#deps.socket.readableLength
   }

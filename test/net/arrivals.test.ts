@@ -50,7 +50,7 @@ test('pauses add up until the socket is found empty, and only then', () => {
 
 test.each([100, 1_000_000])('a pause counts until the %i bytes that a blocked connection has are read', (bytes) => {
   const { clock, accept, leftMs } = leader()
-  const input = { parsedBytes: 0, waitingBytes: bytes, flowChanges: 1 }
+  const input = { parsedBytes: 0, waitingBytes: bytes, flowChanges: 1, isPaused: true }
   const connection = Object.assign(accept(), { input })
   clock.stall(10_000)
   clock.advance(60_000)
@@ -58,14 +58,44 @@ test.each([100, 1_000_000])('a pause counts until the %i bytes that a blocked co
   Object.assign(input, { parsedBytes: bytes - 1, waitingBytes: 1 })
   clock.advance(1_000)
   expect(leftMs(connection)).toBeLessThan(0)
-  Object.assign(input, { parsedBytes: bytes, waitingBytes: 0 })
-  clock.advance(300)
+  Object.assign(input, { parsedBytes: bytes, waitingBytes: 0, flowChanges: 2, isPaused: false })
+  clock.advance(1_500)
+  expect(leftMs(connection)).toBe(3_000)
+})
+
+test('a pause counts while a client refills a socket that was full, although each poll empties it', () => {
+  const { clock, accept, leftMs } = leader()
+  const input = { parsedBytes: 0, waitingBytes: 0, flowChanges: 0, isPaused: false }
+  const connection = Object.assign(accept(), { input })
+  clock.stall(10_000)
+  for (let burst = 0; burst < 10; burst++) {
+    input.parsedBytes += 100_000
+    clock.advance(500)
+    expect(leftMs(connection)).toBeLessThan(0)
+  }
+  clock.advance(1_000)
+  expect(leftMs(connection)).toBe(3_000)
+})
+
+test('a pause stops counting against a busy client when it has made a round trip', async () => {
+  const { clock, accept, leftMs } = leader()
+  const answer = Promise.withResolvers<boolean>()
+  const input = { parsedBytes: 0, waitingBytes: 0, flowChanges: 0, isPaused: false }
+  const connection = Object.assign(accept(), { input, roundTrip: () => answer.promise })
+  clock.every(10, () => {
+    input.parsedBytes += 100_000
+  })
+  clock.stall(10_000)
+  clock.advance(2_000)
+  expect(leftMs(connection)).toBeLessThan(0)
+  answer.resolve(true)
+  await answer.promise
   expect(leftMs(connection)).toBe(3_000)
 })
 
 test('a client that always has a backlog loses only the time of a pause, and only for a while', () => {
   const { clock, accept, leftMs } = leader()
-  const input = { parsedBytes: 0, waitingBytes: 100_000, flowChanges: 0 }
+  const input = { parsedBytes: 0, waitingBytes: 100_000, flowChanges: 0, isPaused: false }
   const connection = Object.assign(accept(), { input })
   clock.every(10, () => {
     input.parsedBytes += 1_000

@@ -127,6 +127,17 @@ describe.skipIf(process.platform === 'win32').each(['leader', 'follower'] as con
     expect(await retry(() => admin.topicStats(topic))).toMatchObject([{ maxOffset: MESSAGES }])
   })
 
+  test('deletes no topic for a client that has kept the request back behind large ones', async () => {
+    const topic = `behind-${role}`
+    const { address, admin, patient, resume } = await pause(role, topic)
+    const large = { code: RequestCode.GET_BROKER_CONFIG, body: Buffer.alloc(100_000) }
+    for (let count = 0; count < 120; count++) ignore(patient.invoke(address, large, WAIT_MS))
+    const response = patient.invoke(address, deletionOf(topic), WAIT_MS)
+    await resume(CLIENT_TIMEOUT_MS + 2 * PROCESS_PAUSE_MS)
+    expect((await response).remark).toMatch(/^BROKER_EXPIRED/)
+    expect(await retry(() => admin.topicStats(topic))).toMatchObject([{ maxOffset: MESSAGES }])
+  })
+
   test('deletes no recreated topic for a client that stays connected, and whose connection it has not read yet', async () => {
     const topics = Array.from({ length: 80 }, (_, at) => `recreated-${role}-${at}`)
     const { address, admin, invoke, atLeader, resume } = await pause(role, `other-${role}`)
