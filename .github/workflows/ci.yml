@@ -63,6 +63,7 @@ jobs:
           - cli
           - docs
           - packages
+          - store
           - simulation
           - seeds
           - mutants

@@ -166,7 +166,7 @@ test('delivers a key in the order of the log, whatever queues it uses, and block
   await held.ack()
   expect(await group.consume({ maxPerKey: 3 })).toEqual(numbered('a', 8).slice(1))
   expect(await rowsOf('liteKeys', topic)).toEqual([])
-  await poll(group.offset).toBe(4)
+  await poll(() => group.offset()).toBe(4)
 })
 
 test('serves a key that follows a large backlog of another within a few pops', async () => {
@@ -255,7 +255,7 @@ test('delivers only subscribed keys, from the requested start, within the quota'
     maxQueueOffset: 1,
     subscribers: [{ clientId: 'one' }],
   })
-  await poll(group.offset).toBe(5)
+  await poll(() => group.offset()).toBe(5)
   await expect(group.pop({ topic: (await createParent()).topic })).rejects.toThrow('bind topic not match')
 })
 
