@@ -1,6 +1,6 @@
 /** Opens the CommitLog of a data directory: runs recovery and wires the components together. */
 import { allows } from '../../domain/feature-levels.ts'
-import { unreachable } from '../../lib/assert.ts'
+import { present } from '../../lib/assert.ts'
 import { BufferPool } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { CorruptRange } from '../segment/corrupt-ranges.ts'
@@ -17,13 +17,12 @@ import { LOG_ORIGIN, type LogPosition } from '../common/log-position.ts'
 import { LogReader } from '../commitlog/log-reader.ts'
 import { LogRepair } from '../commitlog/log-repair.ts'
 import { LogSnapshotInstaller } from '../commitlog/log-snapshot-installer.ts'
-import { LogStartFile } from '../commitlog/log-start.ts'
+import { type LogStart, LogStartFile } from '../commitlog/log-start.ts'
 import { LogMaintenance } from '../commitlog/log-maintenance.ts'
 import { Padding } from '../segment/padding.ts'
 import { PositionLookup } from '../commitlog/position-lookup.ts'
 import { type RecoveredLog, recoverLog } from './recovery.ts'
 import { listSegments, segmentName } from '../segment/segment.ts'
-import { decide, DIRECTORY_CASES } from './recovery-table.ts'
 import { Scrub, type ScrubOptions } from '../commitlog/scrub.ts'
 import { SegmentIndexes } from '../segment/segment-indexes.ts'
 import { type MarkContent, markContent, SyncMark, SyncMarkFile } from '../commitlog/sync-mark.ts'
@@ -99,7 +98,7 @@ interface LogDirectory extends LogSetupDeps {
   readonly cleanEnd: LogPosition | undefined
 }
 
-/** Opens or creates the log. Rejects with a store error (see `recovery-table.ts`) or a file system error. */
+/** Opens or creates the log. Rejects with a store error or a file system error. */
 export async function openCommitLog(deps: OpenLogDeps): Promise<CommitLog> {
   const directory = await openLogDirectory(deps)
   try {
@@ -151,11 +150,8 @@ async function recover(deps: OpenLogDeps, opened: LogDirectory): Promise<Recover
     await manifest.save()
   }
   const offsets = await prepare(deps, opened)
-  const start = startFile.value
-  const mark = markFile.content
-  if (start === undefined || mark === undefined) {
-    throw storeErrors.create('STORE_FILE_MISSING', `${deps.directory.path} is incomplete`)
-  }
+  const start = present(startFile.value, 'the log start')
+  const mark = present(markFile.content, 'the sync mark')
   const { position } = mark
   const isClean = cleanEnd !== undefined && cleanEnd.offset === position.offset && cleanEnd.crc === position.crc
   const recovered = await recoverLog({ ...opened, manifest, start, mark, isClean, onCorruptTail }, offsets)
@@ -236,45 +232,28 @@ async function prepare({ directory, hooks }: OpenLogDeps, setup: LogDirectory): 
     await hooks.installSnapshot()
     await startFile.save({ ...startFile.value, replacing: false })
   }
+  const missing = (name: string): Error =>
+    storeErrors.create('STORE_FILE_MISSING', `${directory.path}/${name} is missing or empty`)
+  // Nothing was acknowledged from a directory without an identity, so an interrupted initialization starts over.
+  if (directory.isNew) return emptyLog(setup, { position: LOG_ORIGIN, membership: undefined, replacing: false })
   const start = startFile.value
-  const mark = markFile.content
-  const startOffset = start?.position.offset ?? 0
-  const offsets =
-    directory.isNew || start?.replacing === true
-      ? []
-      : await listSegments({ fileSystem, directory: setup.directory, startOffset })
-  const action = decide(DIRECTORY_CASES, {
-    directory: directory.isNew ? 'new' : 'initialized',
-    start: start === undefined ? 'none' : start.replacing === true ? 'replacing' : 'valid',
-    mark: mark === undefined ? 'none' : 'valid',
-    // Gaps between segments are detected later, from their lengths.
-    segments: offsets.length === 0 ? 'none' : offsets[0] === startOffset ? 'complete' : 'gap',
-  })
-  switch (action) {
-    case 'create': {
-      const file = await createLog(setup, { position: LOG_ORIGIN, membership: undefined, replacing: false })
-      await file.close()
-      return [LOG_ORIGIN.offset]
-    }
-    case 'finishSnapshot': {
-      await hooks.installSnapshot()
-      const position = start?.position ?? LOG_ORIGIN
-      const file = await createLog(setup, { position, membership: start?.membership, replacing: false })
-      await file.close()
-      return [position.offset]
-    }
-    case 'open':
-      return offsets
-    case 'rejectFileMissing':
-      throw storeErrors.create(
-        'STORE_FILE_MISSING',
-        `${directory.path}/${start === undefined ? 'log-start' : 'sync-mark'} is missing or empty`,
-      )
-    case 'rejectSegmentMissing':
-      throw await missingSegment(setup, startOffset)
-    default:
-      return unreachable(action)
+  if (start === undefined) throw missing('log-start')
+  // Once a snapshot installation is recorded, the old log is invalid whatever state its files are in.
+  if (start.replacing === true) {
+    await hooks.installSnapshot()
+    return emptyLog(setup, start)
   }
+  if (markFile.content === undefined) throw missing('sync-mark')
+  const startOffset = start.position.offset
+  const offsets = await listSegments({ fileSystem, directory: setup.directory, startOffset })
+  // Gaps between segments are detected later, from their lengths.
+  if (offsets[0] !== startOffset) throw await missingSegment(setup, startOffset)
+  return offsets
+}
+
+async function emptyLog(setup: LogDirectory, start: LogStart): Promise<readonly number[]> {
+  await (await createLog(setup, start)).close()
+  return [start.position.offset]
 }
 
 /**

@@ -1,6 +1,6 @@
 /**
- * Log recovery: checks the segments against `recovery-table.ts`. The recovered log is fully durable, because the part
- * beyond the sync mark is rewritten and fsynced.
+ * Log recovery: checks the segments against each other and the sync mark. The recovered log is fully durable, because
+ * the part beyond the sync mark is rewritten and fsynced.
  */
 import { basename, dirname } from 'node:path'
 import { assert, present } from '../../lib/assert.ts'
@@ -25,7 +25,6 @@ import { replayJournal } from '../journal/replay-journal.ts'
 import { LogOutline, type TermRun } from '../segment/log-outline.ts'
 import type { LogPosition } from '../common/log-position.ts'
 import type { LogStart } from '../commitlog/log-start.ts'
-import { decide, FRAME_CASES, SEGMENT_CASES } from './recovery-table.ts'
 import type { SegmentIndex } from '../segment/segment-index.ts'
 import type { SegmentIndexes } from '../segment/segment-indexes.ts'
 import { SegmentList } from '../segment/segment-list.ts'
@@ -139,20 +138,13 @@ class Recovery {
     const index = await this.#indexOf(offset)
     const segment = this.#addSegment(offset)
     const length = { path, expected: next - offset, by: segmentName(next) }
-    const action = decide(SEGMENT_CASES, {
-      position: 'inner',
-      length: size < next - offset ? 'shorter' : size > next - offset ? 'longer' : 'right',
-      index: index === undefined || index.end.offset > next ? 'none' : index.end.offset === next ? 'all' : 'part',
-    })
-    if (action === 'rejectLength') throw lengthError({ ...length, size, index })
-    if (index !== undefined && action !== 'scan') this.#loadIndex(segment, index)
-    if (action !== 'trustIndex') {
-      this.#indexedOffset ??= offset
-      await descriptors.use(offset, (file) => this.#scan(segment, tolerantReader(file), next, next))
-      if (this.#outline.end.offset !== next) throw lengthError({ ...length, size: this.#outline.end.offset - offset })
-    }
+    if (size !== length.expected) throw lengthError({ ...length, size, index })
+    this.#loadIndex(segment, index, next)
     // Indexes loaded from disk may be evicted. Scanned ones stay in memory until they are saved.
-    if (action === 'trustIndex') indexes.markUsed(segment)
+    if (segment.end.offset === next) return indexes.markUsed(segment)
+    this.#indexedOffset ??= offset
+    await descriptors.use(offset, (file) => this.#scan(segment, tolerantReader(file), next, next))
+    if (this.#outline.end.offset !== next) throw lengthError({ ...length, size: this.#outline.end.offset - offset })
   }
 
   async #recoverLast(offset: number, file: OpenFile, journalDamage: string | undefined): Promise<Segment> {
@@ -163,24 +155,14 @@ class Recovery {
     const index = await this.#indexOf(offset)
     const segment = this.#addSegment(offset)
     const path = `${directory}/${segmentName(offset)}`
-    const action = decide(SEGMENT_CASES, {
-      position: 'last',
-      length: offset + size < durableEnd ? 'shorter' : offset + size > durableEnd ? 'longer' : 'right',
-      index:
-        index === undefined || index.end.offset > durableEnd
-          ? 'none'
-          : index.end.offset === durableEnd
-            ? 'all'
-            : 'part',
-    })
-    if (action === 'rejectLength') {
+    if (offset + size < durableEnd) {
       const { segment: journaled } = this.#deps.manifest.journal
       const cause = journaled === offset ? `it or ${path}${JOURNAL_SUFFIX} has lost synced writes` : undefined
       throw lengthError({ path, size, expected: durableEnd - offset, by: 'sync-mark', index }, journalDamage ?? cause)
     }
-    if (index !== undefined && action !== 'scan') this.#loadIndex(segment, index)
+    this.#loadIndex(segment, index, durableEnd)
     const reader = tolerantReader(file)
-    if (action !== 'trustIndex') await this.#scan(segment, reader, offset + size, durableEnd)
+    await this.#scan(segment, reader, offset + size, durableEnd)
     this.#checkMark()
     const end = segment.end.offset
     if (end < offset + size) {
@@ -224,7 +206,9 @@ class Recovery {
     return isNext ? index : undefined
   }
 
-  #loadIndex(segment: Segment, index: SegmentIndex): void {
+  /** An index is trusted only for the durable part of its segment. */
+  #loadIndex(segment: Segment, index: SegmentIndex | undefined, durableEnd: number): void {
+    if (index === undefined || index.end.offset > durableEnd) return
     segment.load(index.end, index.isFull, index.points)
     this.#outline.addRuns(index.end, index.runs, index.memberships)
   }
@@ -244,10 +228,10 @@ class Recovery {
           return !segment.isFull
         },
       })
-      if (end.problem === undefined) break
-      const at = segment.end.offset
-      const action = decide(FRAME_CASES, { zone: at < durableEnd ? 'durable' : 'open', frame: 'invalid' })
-      if (action === 'end') break
+      // Beyond the durable part, an invalid frame is a torn tail that was never reported as stable.
+      if (end.problem === undefined || segment.end.offset >= durableEnd) break
+      // The entry may have been acknowledged, so truncating it could let a leader be elected without it. A peer repairs
+      // it.
       await this.#skipCorruption(segment, file, durableEnd)
     }
     this.#scannedBytes += segment.end.offset - from
