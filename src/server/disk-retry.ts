@@ -3,9 +3,9 @@
  * files are preallocated, but on a copy-on-write file system an overwrite needs free space too.
  */
 import type { Clock } from '../lib/clock.ts'
-import { errorCode, toError } from '../lib/errors.ts'
+import { toError } from '../lib/errors.ts'
 import {
-  EXHAUSTION_CODES,
+  isExhaustion,
   RESOURCE_RETRY_MS,
   ResourceRetry,
   type SpaceReserve,
@@ -81,7 +81,7 @@ export class DiskRetry {
    */
   #releaseSpace(): void {
     this.#deps.reserve.releaseStep().catch((error: unknown) => {
-      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) this.#deps.fatal(toError(error))
+      if (!isExhaustion(error)) this.#deps.fatal(toError(error))
     })
   }
 }

@@ -4,7 +4,7 @@
  */
 import { errorCode, errorMessage } from '../lib/errors.ts'
 import { raftErrors } from '../raft/protocol/errors.ts'
-import { type FileSystem, EXHAUSTION_CODES, type SnapshotHeader, stageSnapshot } from '../store/index.ts'
+import { type FileSystem, isExhaustion, type SnapshotHeader, stageSnapshot } from '../store/index.ts'
 
 export interface StagedSnapshotDeps {
   readonly fileSystem: FileSystem
@@ -23,9 +23,9 @@ export async function stageReceivedSnapshot(
     await deps.saveUncommitted(start)
     return start
   } catch (error) {
-    const code = errorCode(error) ?? ''
+    const code = errorCode(error)
     if (code === 'STORE_SNAPSHOT_CORRUPT') throw raftErrors.create('RAFT_BAD_ENTRIES', errorMessage(error), error)
-    if (EXHAUSTION_CODES.has(code)) throw raftErrors.create('RAFT_LOG_FULL', errorMessage(error), error)
+    if (isExhaustion(error)) throw raftErrors.create('RAFT_LOG_FULL', errorMessage(error), error)
     throw error
   }
 }

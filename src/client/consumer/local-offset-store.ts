@@ -6,7 +6,7 @@
  * No broker can reset this file when a topic is recreated, so `storedMs` serves to detect that: a queue whose messages
  * are all newer is read from its start. That is also right if the older ones have expired.
  */
-import { open, readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { dirname } from 'node:path'
 import { performance } from 'node:perf_hooks'
@@ -232,13 +232,7 @@ async function load(path: string): Promise<OffsetFile | undefined> {
 async function replace(path: string, clientId: string, text: string): Promise<void> {
   const temporary = `${path}.${clientId.replaceAll(/[^\w.-]/g, '_')}.tmp`
   try {
-    const file = await open(temporary, 'w', PRIVATE_FILE)
-    try {
-      await file.writeFile(text)
-      await file.datasync()
-    } finally {
-      await file.close()
-    }
+    await writeFile(temporary, text, { mode: PRIVATE_FILE, flush: true })
     await rename(temporary, path)
   } catch (error) {
     await rm(temporary, { force: true }).catch(() => undefined)

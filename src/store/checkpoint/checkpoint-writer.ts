@@ -17,7 +17,7 @@
  */
 import { BufferPool } from '../../lib/buffer-pool.ts'
 import { type Clock, nextTurn } from '../../lib/clock.ts'
-import { errorCode, errorMessage, toError } from '../../lib/errors.ts'
+import { errorMessage, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { isLmq } from '../../message/logical-queues.ts'
@@ -35,7 +35,7 @@ import type { FileSystem } from '../fs/file-system.ts'
 import { KeyIndex } from '../indexes/key-index.ts'
 import { decodeKeyParts } from '../indexes/key-index-state.ts'
 import type { DueSoon } from '../indexes/timer-index.ts'
-import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
+import { isExhaustion } from '../fs/resource-retry.ts'
 import type { LogSource } from '../consumequeue/log-source.ts'
 import { PageFiles } from '../pages/page-files.ts'
 import { PAGE_BYTES, pageIndexOf, UNITS_PER_PAGE } from '../pages/page-layout.ts'
@@ -373,7 +373,7 @@ export class CheckpointWriter {
     try {
       await last
     } catch (error) {
-      if (withCheckpoint && !EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
+      if (withCheckpoint && !isExhaustion(error)) throw error
     } finally {
       this.#isClosed = true
       await this.#closeFiles()
@@ -478,7 +478,7 @@ export class CheckpointWriter {
 
   #failed(error: unknown): void {
     if (this.#isClosed) return
-    if (EXHAUSTION_CODES.has(errorCode(error) ?? '')) {
+    if (isExhaustion(error)) {
       this.#isOutOfSpace = true
       this.#warnings.warn(
         { error: errorMessage(error) },

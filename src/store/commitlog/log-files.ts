@@ -6,7 +6,7 @@ import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { syncOrFail } from '../common/errors.ts'
 import type { FileSystem, OpenFile } from '../fs/file-system.ts'
 import type { CommitTarget } from './commit-target.ts'
-import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
+import { throwUnlessExhausted } from '../fs/resource-retry.ts'
 import type { LogPosition } from '../common/log-position.ts'
 import { type Flush, Journal } from '../journal/journal.ts'
 import type { Padding } from '../segment/padding.ts'
@@ -167,10 +167,6 @@ export class LogFiles implements CommitTarget {
   get #current(): number {
     return present(this.#starts.at(-1), 'active segment')
   }
-}
-
-function throwUnlessExhausted(error: unknown): void {
-  if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
 }
 
 /**

@@ -1,13 +1,13 @@
 /**
  * Background work after flushes: the sync mark, segment indexes and the log start. Acknowledgements never wait for it.
  */
-import { errorCode, toError } from '../../lib/errors.ts'
+import { toError } from '../../lib/errors.ts'
 import { traced } from '../common/activities.ts'
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { SparseIndex } from '../segment/sparse-index.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 import type { GroupCommit } from './group-commit.ts'
-import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
+import { isExhaustion } from '../fs/resource-retry.ts'
 import type { LogFiles } from './log-files.ts'
 import type { LogPosition } from '../common/log-position.ts'
 import type { LogContents } from './log-reader.ts'
@@ -56,15 +56,11 @@ export class LogMaintenance {
     if (!isSegmentDone && position.offset - this.#indexedOffset < indexEveryBytes) return
     if (this.#isIndexing) return
     this.#isIndexing = true
-    traced('segmentIndex', () => this.#saveIndexes()).then(
-      () => {
+    void traced('segmentIndex', () => this.#saveIndexes())
+      .catch((error: unknown) => this.#deps.onFailed(toError(error)))
+      .then(() => {
         this.#isIndexing = false
-      },
-      (error: unknown) => {
-        this.#isIndexing = false
-        this.#deps.onFailed(toError(error))
-      },
-    )
+      })
   }
 
   /** Durably removes the index files of the affected segments before a truncation. */
@@ -132,7 +128,7 @@ export class LogMaintenance {
       }
     } catch (error) {
       // Indexes are derived data: without them the next start scans the log.
-      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
+      if (!isExhaustion(error)) throw error
     }
   }
 

@@ -6,11 +6,11 @@
  * with the JSON value {"at":[offset,index,term,crc,timestampMs],"runs":…,"memberships":…}.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
-import { errorCode, toError } from '../../lib/errors.ts'
+import { toError } from '../../lib/errors.ts'
 import { shape } from '../../lib/guards.ts'
 import { storeErrors } from '../common/errors.ts'
 import type { FileSystem } from '../fs/file-system.ts'
-import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
+import { throwUnlessExhausted } from '../fs/resource-retry.ts'
 import type { LogOutline, MembershipBytes, TermRun } from '../segment/log-outline.ts'
 import { type LogPosition, isPositionFields, positionFields, positionOf } from '../common/log-position.ts'
 import { isOutlineFields, outlineFields, outlineOf } from '../segment/segment-index.ts'
@@ -156,14 +156,8 @@ export class SyncMark {
       return
     }
     if (content.position.offset === this.offset && this.#file.isInBothCopies) return
-    await this.#exclusively(async () => {
-      try {
-        await this.#file.advance(content)
-      } catch (error) {
-        // The old mark remains a valid lower bound; the next flush retries.
-        if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
-      }
-    })
+    // On a full disk, the old mark remains a valid lower bound; the next flush retries.
+    await this.#exclusively(() => this.#file.advance(content).catch(throwUnlessExhausted))
   }
 
   #exclusively(work: () => Promise<void>): Promise<void> {

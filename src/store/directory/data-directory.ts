@@ -12,18 +12,17 @@
 import { crc32 } from 'node:zlib'
 import { allows, MINIMUM_LEVEL } from '../../domain/feature-levels.ts'
 import { assert } from '../../lib/assert.ts'
-import { errorCode } from '../../lib/errors.ts'
-import { isCount, maybe, shape } from '../../lib/guards.ts'
+import { either, type Guarded, isCount, isString, literal, maybe, shape } from '../../lib/guards.ts'
 import { storeErrors, withRemedy } from '../common/errors.ts'
 import { type DiskSpace, type FileSystem, type DirectoryLock, readFile, writeFile } from '../fs/file-system.ts'
 import { isMarkedForArchiving, markForArchiving, archiveIfMarked } from './archived-data.ts'
 import { Manifest } from './manifest.ts'
 import { rejectRocketMqStore } from '../fs/rocketmq-store.ts'
 import { tolerantReader } from '../fs/tolerant-read.ts'
-import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
+import { throwUnlessExhausted } from '../fs/resource-retry.ts'
 import { type LogPosition, isPositionFields, positionFields, positionOf } from '../common/log-position.ts'
 import { segmentOffset } from '../segment/segment.ts'
-import { SlotFile } from '../fs/slot-file.ts'
+import { parseSlot, SlotFile } from '../fs/slot-file.ts'
 import { withSlashes } from '../../lib/platform.ts'
 
 /** Changes belong to a feature level, which the identity records. */
@@ -48,13 +47,14 @@ export interface DataDirectoryDeps {
   readonly isMigrating?: boolean | undefined
 }
 
-interface Identity {
-  readonly format: number
-  readonly nodeId: string
-  readonly group: string
-  readonly clusterId: string | null
-  readonly featureLevel: number
-}
+const isIdentity = shape({
+  format: isCount,
+  nodeId: isString,
+  group: isString,
+  clusterId: either(isString, literal(null)),
+  featureLevel: isCount,
+})
+type Identity = Guarded<typeof isIdentity>
 
 export class DataDirectory {
   readonly fileSystem: FileSystem
@@ -202,11 +202,7 @@ export class DataDirectory {
    * log.
    */
   async markCleanShutdown(end: LogPosition): Promise<void> {
-    try {
-      await this.#writeCleanMarker(end)
-    } catch (error) {
-      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
-    }
+    await this.#writeCleanMarker(end).catch(throwUnlessExhausted)
   }
 
   /** Makes the next start archive the data and begin with an empty directory (`archived-data.ts`). */
@@ -276,9 +272,8 @@ function decodeIdentity(value: Buffer, { path, owner, supportedLevel = MINIMUM_L
         `${supportedLevel}, and left it unchanged. A finalized upgrade cannot be rolled back: run the newer build`,
     )
   }
-  const nodeId = String(field(fields, 'nodeId'))
-  const group = String(field(fields, 'group'))
-  const clusterId = field(fields, 'clusterId')
+  const identity = parseSlot(value, isIdentity, path)
+  const { nodeId, group, clusterId } = identity
   if (nodeId !== owner.nodeId) {
     const hint =
       clusterId === null
@@ -290,13 +285,7 @@ function decodeIdentity(value: Buffer, { path, owner, supportedLevel = MINIMUM_L
     const source = 'dLegerGroup, brokerName or by default the host name, which may have changed'
     throw wrongOwnerError(path, 'group', group, `${owner.group} (${source})`)
   }
-  return {
-    format: DIRECTORY_FORMAT,
-    featureLevel,
-    nodeId,
-    group,
-    clusterId: typeof clusterId === 'string' ? clusterId : null,
-  }
+  return identity
 }
 
 /** Rejects a directory that this node must not use. Only reads. */

@@ -2,8 +2,15 @@
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 
-/** Transient resource exhaustion errors. */
-export const EXHAUSTION_CODES: ReadonlySet<string> = new Set(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENFILE'])
+const TRANSIENT_CODES: ReadonlySet<unknown> = new Set(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENFILE'])
+
+/** Whether disk space or descriptors have run out, which is transient. */
+export const isExhaustion = (error: unknown): boolean => TRANSIENT_CODES.has(errorCode(error))
+
+/** For work that can be left out while resources are exhausted. */
+export function throwUnlessExhausted(error: unknown): void {
+  if (!isExhaustion(error)) throw error
+}
 
 export const RESOURCE_RETRY_MS = 500
 
@@ -18,7 +25,7 @@ export async function retryWhileExhausted(clock: Clock, step: () => Promise<void
     try {
       return await step()
     } catch (error) {
-      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
+      if (!isExhaustion(error)) throw error
       await sleep(clock, RESOURCE_RETRY_MS)
     }
   }
@@ -69,7 +76,7 @@ export class ResourceRetry {
         this.#setExhausted(false)
         return
       } catch (error) {
-        if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
+        if (!isExhaustion(error)) throw error
         this.#setExhausted(true)
         await new Promise<void>((resolve, reject) => {
           this.#wake = resolve

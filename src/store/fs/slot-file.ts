@@ -17,12 +17,11 @@
 import { crc32 } from 'node:zlib'
 import { assert } from '../../lib/assert.ts'
 import { readInt64, writeInt32, writeInt64 } from '../../message/int64.ts'
-import { errorCode } from '../../lib/errors.ts'
 import type { Guard } from '../../lib/guards.ts'
 import { isDamage, storeErrors, syncOrFail } from '../common/errors.ts'
 import { type FileSystem, type OpenFile, readFile } from './file-system.ts'
 import { tolerantReader } from './tolerant-read.ts'
-import { EXHAUSTION_CODES } from './resource-retry.ts'
+import { isExhaustion } from './resource-retry.ts'
 
 const MAGIC = 0x524d5153
 const HEADER_BYTES = 24
@@ -97,7 +96,7 @@ export class SlotFile {
     return this.#value
   }
 
-  /** Resolves when both copies are durable. Calls must not overlap. Failures are sticky, except `EXHAUSTION_CODES`. */
+  /** Resolves when both copies are durable. Calls must not overlap. Failures are sticky, except exhaustion. */
   async save(value: Buffer): Promise<void> {
     await this.advance(value)
     // The first copy is durable, so the floor can follow it while the second is written, and a vote takes no longer.
@@ -124,7 +123,7 @@ export class SlotFile {
       await syncOrFail(this.#path, () => this.#file.fdatasync())
     } catch (error) {
       // The other slot is intact, so a write that found no space can be retried.
-      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) this.#failure = { error }
+      if (!isExhaustion(error)) this.#failure = { error }
       throw error
     } finally {
       this.#busy = false

@@ -8,10 +8,9 @@
  * for the writes that free space (`owedBytes`), and the last step is kept for startup and for deleting segments.
  */
 import { createCipheriv } from 'node:crypto'
-import { errorCode } from '../../lib/errors.ts'
 import { traced } from '../common/activities.ts'
 import type { FileSystem } from './file-system.ts'
-import { EXHAUSTION_CODES } from './resource-retry.ts'
+import { isExhaustion } from './resource-retry.ts'
 
 const NAME = 'reserve'
 /** Bytes per write, which bounds the delay for the log's own writes. */
@@ -128,7 +127,7 @@ export class SpaceReserve {
       this.#wholeBytes = this.#length
       return step > 0
     } catch (error) {
-      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
+      if (!isExhaustion(error)) throw error
       return false
     }
   }

@@ -11,11 +11,10 @@
  * manifest lists the journal while it is in use, because no other file would show that it is missing.
  */
 import { present } from '../../lib/assert.ts'
-import { errorCode } from '../../lib/errors.ts'
 import { syncOrFail } from '../common/errors.ts'
 import type { Manifest } from '../directory/manifest.ts'
 import type { FileSystem, OpenFile } from '../fs/file-system.ts'
-import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
+import { isExhaustion } from '../fs/resource-retry.ts'
 import { PADDING_BYTE } from '../segment/padding.ts'
 import { JOURNAL_SUFFIX, NEW_JOURNAL_SUFFIX } from '../segment/segment.ts'
 import { encodedBytes, encodeHeader, encodeRecord, PAGE_BYTES } from './journal-format.ts'
@@ -117,7 +116,7 @@ export class Journal {
       await file.writevDurable([pages], position)
     } catch (error) {
       // A copy-on-write file system needs space for an overwrite too.
-      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
+      if (!isExhaustion(error)) throw error
       await this.#syncSegment()
     } finally {
       this.#idle.push(file)

@@ -6,7 +6,7 @@
 import { hash } from 'node:crypto'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { storeErrors } from '../common/errors.ts'
-import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
+import { isExhaustion } from '../fs/resource-retry.ts'
 import { PageCache } from '../pages/page-cache.ts'
 import { PAGE_BYTES } from '../pages/page-layout.ts'
 import type { IndexFiles } from './index-files.ts'
@@ -243,8 +243,7 @@ export class Runs {
       .catch((error: unknown) => {
         this.#deps.files.retire('merged', number)
         // The next checkpoint starts another merge. Corruption has been reported.
-        const code = errorCode(error) ?? ''
-        const isHandled = error instanceof ReplacedRun || EXHAUSTION_CODES.has(code) || code === 'STORE_UNREADABLE'
+        const isHandled = error instanceof ReplacedRun || isExhaustion(error) || errorCode(error) === 'STORE_UNREADABLE'
         if (!isHandled && !this.#isClosed) this.#deps.fatal(toError(error))
       })
       .finally(() => {

@@ -18,7 +18,7 @@ import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { storeErrors } from '../common/errors.ts'
 import type { GapEnd } from '../consumequeue/numbering.ts'
 import { readExactly, type FileSystem, type OpenFile, type ReadableFile } from '../fs/file-system.ts'
-import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
+import { isExhaustion } from '../fs/resource-retry.ts'
 import { tolerantReader } from '../fs/tolerant-read.ts'
 import { isPositionFields, positionOf, positionFields, type LogPosition } from '../common/log-position.ts'
 import type { TableRow, TablesSnapshot } from '../metadata/table-store.ts'
@@ -115,7 +115,7 @@ export async function stageSnapshot(
     await file.fdatasync()
   } catch (error) {
     // Free the space taken by the partial snapshot.
-    if (EXHAUSTION_CODES.has(errorCode(error) ?? '')) await fileSystem.unlink(tempPath)
+    if (isExhaustion(error)) await fileSystem.unlink(tempPath)
     throw error
   } finally {
     await file.close()

@@ -4,7 +4,7 @@
  */
 import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
 import { type Guarded, isBoolean, isCount, shape } from '../../../lib/guards.ts'
-import { EXHAUSTION_CODES } from '../../../store/index.ts'
+import { isExhaustion } from '../../../store/index.ts'
 import type { Base } from '../base/base.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 
@@ -42,7 +42,7 @@ export class LogStartMover {
 
   /** Whether deletion is blocked because there is no space for the writes that must precede it. */
   get isOutOfSpace(): boolean {
-    return EXHAUSTION_CODES.has(this.#lastErrorCode ?? '')
+    return isExhaustion({ code: this.#lastErrorCode })
   }
 
   /** Whether the leader reported that the group can write without this node, which can then keep its space reserve. */
@@ -96,7 +96,7 @@ export class LogStartMover {
         }
         await state.store.moveLogStart(offset).catch(async (error: unknown) => {
           // What the last checkpoint covers can be deleted without a write, which makes room for the next attempt.
-          if (EXHAUSTION_CODES.has(errorCode(error) ?? '')) await dropBefore(state.store.deletableOffset)
+          if (isExhaustion(error)) await dropBefore(state.store.deletableOffset)
           throw error
         })
         await dropBefore(offset)
@@ -107,7 +107,7 @@ export class LogStartMover {
       .catch((error: unknown) => {
         const code = errorCode(error) ?? ''
         // Finding a queue's new minimum may read the log. Corruption there is repaired from a peer.
-        if (code !== 'STORE_CORRUPT' && !EXHAUSTION_CODES.has(code)) return fatal(toError(error))
+        if (code !== 'STORE_CORRUPT' && !isExhaustion(error)) return fatal(toError(error))
         // Log once: the move is retried every second, possibly for days.
         if (this.#lastErrorCode !== code) log.warn({ error: errorMessage(error) }, 'cannot delete old segments yet')
         this.#lastErrorCode = code

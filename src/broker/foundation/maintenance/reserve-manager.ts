@@ -3,8 +3,8 @@
  * full disk the reserve is released for a deletion. Until there is one, it is released in steps, so that
  * consumers can make segments deletable and an administrator can shorten the retention.
  */
-import { errorCode, toError } from '../../../lib/errors.ts'
-import { EXHAUSTION_CODES } from '../../../store/index.ts'
+import { toError } from '../../../lib/errors.ts'
+import { isExhaustion } from '../../../store/index.ts'
 import type { Base } from '../base/base.ts'
 import type { LogStartMover } from './log-start-mover.ts'
 
@@ -69,7 +69,7 @@ export class ReserveManager {
       }
     } catch (error) {
       // Out of file descriptors, or no space even to unlink a file. The next check retries.
-      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) fatal(toError(error))
+      if (!isExhaustion(error)) fatal(toError(error))
     }
   }
 

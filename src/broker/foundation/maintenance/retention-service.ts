@@ -8,7 +8,7 @@ import { sleep } from '../../../lib/clock.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import {
   datedSegments,
-  EXHAUSTION_CODES,
+  isExhaustion,
   RetentionClock,
   retentionOffset,
   SegmentAgeTracker,
@@ -258,7 +258,7 @@ export class RetentionService {
       this.#isOutOfSpace = false
       this.#decisions.succeeded()
     } catch (error) {
-      this.#isOutOfSpace = EXHAUSTION_CODES.has(errorCode(error) ?? '')
+      this.#isOutOfSpace = isExhaustion(error)
       this.#decisions.failed(error)
     }
   }
