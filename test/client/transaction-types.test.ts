@@ -35,10 +35,9 @@ test('TypeScript 5 infers transaction states and rejects a misspelled one', () =
     strict: true,
     skipLibCheck: true,
     noEmit: true,
-    allowImportingTsExtensions: true,
     types: ['node'],
     typeRoots: [join(root, 'node_modules/@types')],
-    paths: { '@raftmq/client': [join(root, 'src/client/index.ts')] },
+    paths: { '@raftmq/client': [join(root, 'dist/types/client/index.d.ts')] },
   }
   writeFileSync(join(dir, 'tsconfig.json'), JSON.stringify({ compilerOptions, include: ['*.mts'] }))
   writeFileSync(join(dir, 'sample.mts'), sample)

@@ -35,7 +35,7 @@ afterEach(() => void vi.unstubAllEnvs())
 /** A store whose server gives these answers in turn, and then repeats the last. */
 const answering = (...answers: RequestListener[]): Promise<ObjectStore> => retrying(1_000, answers)
 
-async function retrying(retryMs: number, answers: RequestListener[]): Promise<ObjectStore> {
+async function retrying(retryMs: number, answers: RequestListener[], timeoutMs = 500): Promise<ObjectStore> {
   const server = createServer((request, response) => {
     const answer = answers.length > 1 ? answers.shift() : answers[0]
     request.resume().on('end', () => answer?.(request, response))
@@ -43,7 +43,7 @@ async function retrying(retryMs: number, answers: RequestListener[]): Promise<Ob
   const port = await freePorts(1)
   await new Promise<void>((resolve) => server.listen(port, '127.0.0.1', resolve))
   const url = `s3://bucket/p?endpoint=http://127.0.0.1:${port}`
-  const store = await openObjectStore(url, { timeoutMs: 500, retryMs })
+  const store = await openObjectStore(url, { timeoutMs, retryMs })
   onTestFinished(() => {
     store.close()
     server.close().closeAllConnections()
@@ -175,7 +175,8 @@ test.each([true, false])(
       (request.method === 'HEAD'
         ? reply(200, '', { etag: '"1"', 'x-amz-meta-upload': upload })
         : failure(404, 'NoSuchUpload'))(request, response)
-    const store = await answering(create, stored, stored, reset, after)
+    // No request may time out, or the parts would get the wrong answers.
+    const store = await retrying(isStored ? 60_000 : 1_000, [create, stored, stored, reset, after], 60_000)
     const [{ status }] = await Promise.allSettled([store.put('a', [Buffer.alloc(9 * 1024 * 1024)])])
     expect(status).toBe(isStored ? 'fulfilled' : 'rejected')
   },

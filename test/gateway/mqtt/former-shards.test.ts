@@ -47,7 +47,7 @@ async function asEarlierRelease(steps: () => Promise<void>): Promise<void> {
 /** Leaves out what must be opened to find the shards, because opening rewrites the same content. */
 const checksumsOf = (directory: string): string[] =>
   readdirSync(directory, { recursive: true, encoding: 'utf8' })
-    .filter((name) => !/^(?:lock|identity|tables)/.test(name) && statSync(join(directory, name)).isFile())
+    .filter((name) => !/^(?:lock|identity|manifest|tables)/.test(name) && statSync(join(directory, name)).isFile())
     .map((name) => `${name} ${crc32(readFileSync(join(directory, name)))}`)
     .toSorted()
 
