@@ -113,8 +113,7 @@ export function missingExtensions(ca: X509Certificate): string[] {
 
 const parse = (certificate: X509Certificate): x509.X509Certificate => new x509.X509Certificate(certificate.toString())
 const commonName = (name: string): x509.Name => new x509.Name([{ CN: [{ utf8String: name }] }])
-const spkiOf = (key: KeyObject): x509.PublicKey =>
-  new x509.PublicKey(key.export({ type: 'spki', format: 'pem' }))
+const spkiOf = (key: KeyObject): x509.PublicKey => new x509.PublicKey(key.export({ type: 'spki', format: 'pem' }))
 
 const altNamesOf = (certificate: X509Certificate): x509.JsonGeneralName[] =>
   parse(certificate).getExtension(x509.SubjectAlternativeNameExtension)?.names.toJSON() ?? []
