@@ -153,7 +153,8 @@ test.each([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12])(
       // A period that divides a second could coincide with every release.
       cluster.scheduler.after(19, takeFreeSpace)
     }
-    const invoke = (code: number, header: Header, body: Buffer): Promise<unknown> =>
+    // A full leader hands over, so there may be none for a moment.
+    const invoke = async (code: number, header: Header, body: Buffer): Promise<unknown> =>
       host
         .invoke(addressOf(present(cluster.leader, 'a leader')), { code, header, body })
         .then((response) => expect(response.code).toBe(0))

@@ -82,10 +82,12 @@ test('a late purge removes only the messages from before it', async () => {
 })
 
 test('a late purge removes nothing if its tool has disconnected', async () => {
-  const { tool, run, sendMany, deliver, stored } = await group()
+  const { cluster, tool, run, sendMany, deliver, stored } = await group()
   await sendMany(7)
   expect(await run(tool.abandon((connection) => new Admin(connection).purgeTopic(topic), 'killed'))).toBe(true)
   await sendMany(50)
+  // The end of the connection follows the request, and counts only if it has arrived before the purge is proposed.
+  cluster.leader?.process?.clock.stall(100)
   await deliver()
   expect(await stored()).toBe(57)
 })
