@@ -57,9 +57,8 @@ export function checkInvisibleTime(invisibleMs: number, minMs: number): void {
 }
 
 export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'> {
-  const { poppedBatches, proposer, leadership, clock } = deps
-  /** The number of messages in unfinished acknowledgements, by queue key. */
-  const acknowledging = new Map<string, number>()
+  const { clock } = deps
+  const acknowledge = acknowledger(deps)
   /** Stock clients acknowledge messages one by one. Those of a popped batch that arrive together share one change. */
   const singleAcks = new Batches<number>(POPPED_BATCH_MESSAGES_MAX)
 
@@ -100,6 +99,14 @@ export function ackHandlers(deps: AckDeps): Pick<PopHandlers, 'ack' | 'ackBatch'
       await Promise.all(outcomes)
     },
   }
+}
+
+/** Returns the function that acknowledges messages of one receipt. */
+function acknowledger(deps: AckDeps) {
+  const { poppedBatches, proposer, leadership, clock } = deps
+  /** The number of messages in unfinished acknowledgements, by queue key. */
+  const acknowledging = new Map<string, number>()
+  return acknowledge
 
   /**
    * Proposes changes only for the messages that are still in flight. However many offsets a client lists, its receipt

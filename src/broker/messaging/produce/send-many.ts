@@ -81,81 +81,83 @@ export function sendManyHandlers(deps: SendDeps): Pick<ProduceHandlers, 'sendMan
         checkBatchWork(work)
       }
       // If all parts fail together, the whole request fails and can be retried elsewhere like any send.
-      store(requester, prepared, id, results, prepared.length === parts.length ? done : undefined)
+      store(deps, requester, prepared, id, results, prepared.length === parts.length ? done : undefined)
       if (unresolved.length > 0) {
         timeout = clock.after(options.proposalTimeoutMs, () =>
           results.settleRest(
             failedPart(brokerError('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for the outcome of this part')),
           ),
         )
-        void resolveAndStore(request, requester, unresolved, results)
+        void resolveAndStore(deps, request, requester, unresolved, results)
       }
       return DEFERRED
     },
   }
+}
 
-  function store(
-    requester: RequestContext,
-    sends: readonly PreparedSend[],
-    id: SendId | undefined,
-    results: PartResults,
-    failRequest?: (error: Error) => void,
-  ): void {
-    if (sends.length === 0) return
-    // Parts that a guard may refuse are written separately, for two reasons. A refusal tells the producer that no
-    // earlier attempt was stored either, which may be true of only some parts. And a full topic or a refused logical
-    // queue must not fail the parts for other topics.
-    const hasTopics = hasSeveralTopics(sends)
-    const isLimited = (send: PreparedSend): boolean =>
-      (hasTopics && send.names !== undefined) || deps.writeGuards.mayRefuseNew(send)
-    if (sends.length > 1 && sends.some(isLimited)) {
-      for (const send of sends.filter(isLimited)) store(requester, [send], id, results)
-      return store(
-        requester,
-        sends.filter((send) => !isLimited(send)),
-        id,
-        results,
-      )
-    }
-    // The callbacks must not capture the drafts, which would stay in memory until the entry commits.
-    const positions = sends.map(({ part }) => part)
-    const failParts = (error: Error): void => {
-      for (const at of positions) results.settle(at, failedPart(error))
-    }
-    writePath.write({ requester, sends, id }, failRequest ?? failParts, (outcomes, status, isIdempotent) => {
-      results.isIdempotent &&= isIdempotent
-      outcomes.forEach(({ queueId, queueOffset, offsets }, n) =>
-        results.settle(positions[n] ?? 0, { status, queueId, queueOffset, offsets }),
-      )
-    })
-  }
-
-  /** Stores the parts whose topics must be created first. They keep their order, because they may share a queue. */
-  async function resolveAndStore(
-    request: RequestOf<typeof produceOperations.sendMany>,
-    requester: RequestContext,
-    unresolved: readonly { readonly at: number; readonly part: SendPart }[],
-    results: PartResults,
-  ): Promise<void> {
-    const topics = await Promise.allSettled(
-      unresolved.map(({ part }) =>
-        validator.resolveTopic(select(batchRequest(request), part), ownerOf(requester), part),
-      ),
+function store(
+  deps: SendDeps,
+  requester: RequestContext,
+  sends: readonly PreparedSend[],
+  id: SendId | undefined,
+  results: PartResults,
+  failRequest?: (error: Error) => void,
+): void {
+  if (sends.length === 0) return
+  // Parts that a guard may refuse are written separately, for two reasons. A refusal tells the producer that no
+  // earlier attempt was stored either, which may be true of only some parts. And a full topic or a refused logical
+  // queue must not fail the parts for other topics.
+  const hasTopics = hasSeveralTopics(sends)
+  const isLimited = (send: PreparedSend): boolean =>
+    (hasTopics && send.names !== undefined) || deps.writeGuards.mayRefuseNew(send)
+  if (sends.length > 1 && sends.some(isLimited)) {
+    for (const send of sends.filter(isLimited)) store(deps, requester, [send], id, results)
+    return store(
+      deps,
+      requester,
+      sends.filter((send) => !isLimited(send)),
+      id,
+      results,
     )
-    const prepared: PreparedSend[] = []
-    for (const [n, { at, part }] of unresolved.entries()) {
-      const topic = topics[n]
-      try {
-        if (topic?.status !== 'fulfilled') throw topic?.reason
-        prepared.push(
-          validator.prepare(select(batchRequest(request), part), bornHost(requester.session), topic.value, part, at),
-        )
-      } catch (error) {
-        results.settle(at, failedPart(error))
-      }
-    }
-    store(requester, prepared, sendIdOf(request, requester), results)
   }
+  // The callbacks must not capture the drafts, which would stay in memory until the entry commits.
+  const positions = sends.map(({ part }) => part)
+  const failParts = (error: Error): void => {
+    for (const at of positions) results.settle(at, failedPart(error))
+  }
+  deps.writePath.write({ requester, sends, id }, failRequest ?? failParts, (outcomes, status, isIdempotent) => {
+    results.isIdempotent &&= isIdempotent
+    outcomes.forEach(({ queueId, queueOffset, offsets }, n) =>
+      results.settle(positions[n] ?? 0, { status, queueId, queueOffset, offsets }),
+    )
+  })
+}
+
+/** Stores the parts whose topics must be created first. They keep their order, because they may share a queue. */
+async function resolveAndStore(
+  deps: SendDeps,
+  request: RequestOf<typeof produceOperations.sendMany>,
+  requester: RequestContext,
+  unresolved: readonly { readonly at: number; readonly part: SendPart }[],
+  results: PartResults,
+): Promise<void> {
+  const { validator } = deps.writePath
+  const topics = await Promise.allSettled(
+    unresolved.map(({ part }) => validator.resolveTopic(select(batchRequest(request), part), ownerOf(requester), part)),
+  )
+  const prepared: PreparedSend[] = []
+  for (const [n, { at, part }] of unresolved.entries()) {
+    const topic = topics[n]
+    try {
+      if (topic?.status !== 'fulfilled') throw topic?.reason
+      prepared.push(
+        validator.prepare(select(batchRequest(request), part), bornHost(requester.session), topic.value, part, at),
+      )
+    } catch (error) {
+      results.settle(at, failedPart(error))
+    }
+  }
+  store(deps, requester, prepared, sendIdOf(request, requester), results)
 }
 
 /** Executes each part of a `sendMany` as a separate send, with the send id that the part has within the request. */

@@ -49,7 +49,7 @@ export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {
       const topic = validator.existingTopic(request)
       if (topic !== undefined) store(request, sendId, context, topic, done)
       else {
-        resolveTopic(request, context).then(
+        resolveTopic(deps, request, context).then(
           (resolved) => {
             try {
               store(request, sendId, context, resolved, done)
@@ -64,17 +64,6 @@ export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {
     },
   }
 
-  /** A topic that the send creates is claimed before it has the message. */
-  function resolveTopic(request: SendRequest, context: RequestContext): Promise<TopicConfig> {
-    const { namespace } = context.principal
-    const resolving = validator.resolveTopic(request, ownerOf(context))
-    if (namespace === undefined) return resolving
-    return resolving.then(async (topic) => {
-      await deps.namespaces.admit(namespace, toSend(request.topic))
-      return topic
-    })
-  }
-
   function store(
     request: SendRequest,
     sendId: SendId | undefined,
@@ -86,7 +75,7 @@ export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {
     // Only `onDraining` may keep the request, and with it the body, in memory. It exists only for a one-way send during
     // a drain.
     const succession = requester.isOneway === true ? deps.queueLocations.activeSuccession : undefined
-    const onDraining = succession && passOn(succession, request, requester, done)
+    const onDraining = succession && passOn(deps, succession, request, requester, done)
     const onError = (error: Error): void => {
       if (onDraining !== undefined && errorCode(error) === 'BROKER_DRAINING') void onDraining(error)
       else done(unknownOutcomes.errorFor(name, properties, error, ownerOf(requester)))
@@ -115,30 +104,52 @@ export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {
         queueOffset,
         uniqueKey,
         batchKey,
-        recallHandle: recallHandleOf(name, timerMs, uniqueKey),
+        recallHandle: recallHandleOf(deps, name, timerMs, uniqueKey),
         isIdempotent: isIdempotent || undefined,
         isDuplicate: outcome.isDuplicate || undefined,
         messages: isBatch ? outcome.messages : undefined,
       })
     })
   }
+}
 
-  /** The producer of a one-way send learns of no refusal, so the message goes to another group that has its topic. */
-  function passOn(succession: Succession, request: SendRequest, requester: RequestContext, done: Callback<SendResult>) {
-    const copy = { ...request, queueId: -1, body: Buffer.from(request.body) }
-    return async (refusal: Error): Promise<void> => {
-      await succession.lookUp([copy.topic])
-      const target = succession.successorOf(copy.topic, request.queueId)
-      if (target === undefined) done(refusal)
-      else deps.otherGroups.onBehalf(target).call(produceOperations.send, requester, copy, done)
-    }
-  }
+/** A topic that the send creates is claimed before it has the message. */
+function resolveTopic(deps: SendDeps, request: SendRequest, context: RequestContext): Promise<TopicConfig> {
+  const { namespace } = context.principal
+  const resolving = deps.writePath.validator.resolveTopic(request, ownerOf(context))
+  if (namespace === undefined) return resolving
+  return resolving.then(async (topic) => {
+    await deps.namespaces.admit(namespace, toSend(request.topic))
+    return topic
+  })
+}
 
-  /** RocketMQ attachRecallHandle. */
-  function recallHandleOf(topic: string, timerMs: number, uniqueKey: string | undefined): string | undefined {
-    if (timerMs === 0 || uniqueKey === undefined || isRetryTopic(topic)) return undefined
-    return encodeRecallHandle({ topic, brokerName: deps.identity.brokerName, timestampMs: timerMs + 1, uniqueKey })
+/** The producer of a one-way send learns of no refusal, so the message goes to another group that has its topic. */
+function passOn(
+  deps: SendDeps,
+  succession: Succession,
+  request: SendRequest,
+  requester: RequestContext,
+  done: Callback<SendResult>,
+) {
+  const copy = { ...request, queueId: -1, body: Buffer.from(request.body) }
+  return async (refusal: Error): Promise<void> => {
+    await succession.lookUp([copy.topic])
+    const target = succession.successorOf(copy.topic, request.queueId)
+    if (target === undefined) done(refusal)
+    else deps.otherGroups.onBehalf(target).call(produceOperations.send, requester, copy, done)
   }
+}
+
+/** RocketMQ attachRecallHandle. */
+function recallHandleOf(
+  deps: SendDeps,
+  topic: string,
+  timerMs: number,
+  uniqueKey: string | undefined,
+): string | undefined {
+  if (timerMs === 0 || uniqueKey === undefined || isRetryTopic(topic)) return undefined
+  return encodeRecallHandle({ topic, brokerName: deps.identity.brokerName, timestampMs: timerMs + 1, uniqueKey })
 }
 
 /**
