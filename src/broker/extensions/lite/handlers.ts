@@ -56,6 +56,7 @@ interface TakingRound extends Round {
   readonly attemptId: string
   /** The name under which a repeated request waits for this one, if any. */
   readonly name: string | undefined
+  readonly taking: Map<string, Promise<unknown>>
 }
 
 interface IdleRound extends Round {
@@ -189,7 +190,7 @@ function popAttempts(deps: LiteHandlersDeps) {
       if (pop.isSuperseded()) {
         dispatcher.wake(id)
         // Unlike an empty result, this ends the receive in its gateway.
-        return completeEmpty(pop, 'tooManyWaiters', [])
+        return completeEmpty(deps, pop, 'tooManyWaiters', [])
       }
       liteClients.require().heardFrom(id)
       consumed(deps, topic)
@@ -207,7 +208,7 @@ function popAttempts(deps: LiteHandlersDeps) {
       if (repeated !== undefined) {
         dispatcher.wake(id)
         const popped = await repeated
-        if (popped.count > 0 || holder === undefined) return complete(pop, popped)
+        if (popped.count > 0 || holder === undefined) return complete(deps, pop, popped)
         continue
       }
       // A fenced topic delivers nothing, because a standby cluster is taking over its consumers.
@@ -220,9 +221,9 @@ function popAttempts(deps: LiteHandlersDeps) {
         if (request.onlyWaits === true) {
           // This request may have been woken instead of a pop, and its caller may never pop.
           dispatcher.wake(id)
-          return completeEmpty(pop, 'empty', [])
+          return completeEmpty(deps, pop, 'empty', [])
         }
-        if (await take(pop, { dispatcher, config, id, owner, attemptId, name, ready })) return
+        if (await take(deps, pop, { dispatcher, config, id, owner, attemptId, name, taking, ready })) return
         continue
       }
       const shouldWait = mayWait && pop.deadlineMs > clock.monotonicMs()
@@ -235,43 +236,6 @@ function popAttempts(deps: LiteHandlersDeps) {
     }
   }
 
-  /** Takes the keys that are ready, within the group's quota. Resolves with true if that has completed the pop. */
-  async function take(pop: PendingPop, round: TakingRound): Promise<boolean> {
-    const { request } = pop
-    const { group, maxCount, invisibleMs, holder } = request
-    const { dispatcher, config, id, owner, attemptId, name, ready } = round
-    const grant = deliveryThrottle.grant(group, maxCount)
-    const popping = litePops.require().pop({
-      dispatcher,
-      subscriberId: id,
-      owner,
-      // The other waiting pops get their share of a burst.
-      maxKeys: Math.ceil(ready / (1 + dispatcher.competitorsOf(id))),
-      maxCount: grant?.messages ?? maxCount,
-      maxPerKey: request.maxPerKey ?? (config.consumeMessageOrderly ? PER_KEY_MAX : 1),
-      maxBytes: grant?.bytes ?? Infinity,
-      roomBytes: request.roomBytes,
-      decompresses: request.decompresses,
-      invisibleMs,
-      attemptId,
-      holder,
-      retryMaxTimes: config.retryMaxTimes,
-    })
-    if (name !== undefined) {
-      const end = (): boolean => taking.delete(name)
-      taking.set(name, popping.then(end, end))
-    }
-    if (dispatcher.readyFor(id) > 0) dispatcher.wake(id)
-    const popped = await popping.catch((error: unknown) => {
-      grant?.settle()
-      throw error
-    })
-    grant?.settle(popped)
-    const isComplete = popped.count > 0 || popped.neededBytes !== undefined
-    if (isComplete) complete(pop, popped)
-    return isComplete
-  }
-
   /** Holds a pop that can take nothing now as a long poll, or ends it without messages. */
   function waitOrEnd(pop: PendingPop, { dispatcher, id, ready, place, delayMs, shouldWait }: IdleRound): void {
     const { scanError } = dispatcher
@@ -279,29 +243,68 @@ function popAttempts(deps: LiteHandlersDeps) {
       throw scanError
     }
     const unsubscribed = liteClients.require().takeUnsubscribed(id, pop.request.onlyWaits)
-    if (!shouldWait || unsubscribed.length > 0) return completeEmpty(pop, 'empty', unsubscribed)
+    if (!shouldWait || unsubscribed.length > 0) return completeEmpty(deps, pop, 'empty', unsubscribed)
     // There is no await between the checks and parking, so a key cannot be missed.
     const retryAtMs = ready > 0 ? clock.monotonicMs() + delayMs : dispatcher.retryAtMs
     const poll = { ...place, deadlineMs: pop.deadlineMs, retryAtMs, resume: (again: boolean) => start(pop, again) }
-    return polls.hold(poll, pop.context) ? undefined : completeEmpty(pop, 'tooManyWaiters', [])
+    return polls.hold(poll, pop.context) ? undefined : completeEmpty(deps, pop, 'tooManyWaiters', [])
   }
+}
 
-  function complete(pop: PendingPop, popped: Popped): void {
-    const { request, context, done } = pop
-    const { popTimeMs, deliveries, slices } = popped
-    const unsubscribed = liteClients.current?.takeUnsubscribed(subscriberId(request)) ?? []
-    if (popped.count === 0) return completeEmpty(pop, 'empty', unsubscribed, popped.neededBytes)
-    deps.stats.got(request.topic, request.group, popped, context)
-    done(undefined, { outcome: 'found', popTimeMs, deliveries, slices, unsubscribed })
+/** Takes the keys that are ready, within the group's quota. Resolves with true if that has completed the pop. */
+async function take(deps: LiteHandlersDeps, pop: PendingPop, round: TakingRound): Promise<boolean> {
+  const { litePops, deliveryThrottle } = deps
+  const { request } = pop
+  const { group, maxCount, invisibleMs, holder } = request
+  const { dispatcher, config, id, owner, attemptId, name, taking, ready } = round
+  const grant = deliveryThrottle.grant(group, maxCount)
+  const popping = litePops.require().pop({
+    dispatcher,
+    subscriberId: id,
+    owner,
+    // The other waiting pops get their share of a burst.
+    maxKeys: Math.ceil(ready / (1 + dispatcher.competitorsOf(id))),
+    maxCount: grant?.messages ?? maxCount,
+    maxPerKey: request.maxPerKey ?? (config.consumeMessageOrderly ? PER_KEY_MAX : 1),
+    maxBytes: grant?.bytes ?? Infinity,
+    roomBytes: request.roomBytes,
+    decompresses: request.decompresses,
+    invisibleMs,
+    attemptId,
+    holder,
+    retryMaxTimes: config.retryMaxTimes,
+  })
+  if (name !== undefined) {
+    const end = (): boolean => taking.delete(name)
+    taking.set(name, popping.then(end, end))
   }
+  if (dispatcher.readyFor(id) > 0) dispatcher.wake(id)
+  const popped = await popping.catch((error: unknown) => {
+    grant?.settle()
+    throw error
+  })
+  grant?.settle(popped)
+  const isComplete = popped.count > 0 || popped.neededBytes !== undefined
+  if (isComplete) complete(deps, pop, popped)
+  return isComplete
+}
 
-  function completeEmpty(
-    { done }: PendingPop,
-    outcome: LitePopResult['outcome'],
-    unsubscribed: string[],
-    neededBytes?: number,
-  ): void {
-    deps.stats.getMissed()
-    done(undefined, { outcome, popTimeMs: clock.nowMs(), deliveries: [], slices: [], unsubscribed, neededBytes })
-  }
+function complete(deps: LiteHandlersDeps, pop: PendingPop, popped: Popped): void {
+  const { request, context, done } = pop
+  const { popTimeMs, deliveries, slices } = popped
+  const unsubscribed = deps.liteClients.current?.takeUnsubscribed(subscriberId(request)) ?? []
+  if (popped.count === 0) return completeEmpty(deps, pop, 'empty', unsubscribed, popped.neededBytes)
+  deps.stats.got(request.topic, request.group, popped, context)
+  done(undefined, { outcome: 'found', popTimeMs, deliveries, slices, unsubscribed })
+}
+
+function completeEmpty(
+  deps: LiteHandlersDeps,
+  { done }: PendingPop,
+  outcome: LitePopResult['outcome'],
+  unsubscribed: string[],
+  neededBytes?: number,
+): void {
+  deps.stats.getMissed()
+  done(undefined, { outcome, popTimeMs: deps.clock.nowMs(), deliveries: [], slices: [], unsubscribed, neededBytes })
 }

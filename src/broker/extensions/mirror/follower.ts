@@ -15,7 +15,7 @@ import { Semaphore } from '../../../lib/semaphore.ts'
 import { DELETE_RETENTION, DELETE_RETENTION_DEFAULT_MS } from '../../../domain/topic-flags.ts'
 import { decodeRecord, type StoredMessage } from '../../../message/record.ts'
 import { Numbering } from '../../../store/index.ts'
-import { isCompacted, isLiteTopic } from '../../foundation/metadata/topics.ts'
+import { isCompacted, isLiteTopic, type TopicConfig } from '../../foundation/metadata/topics.ts'
 import { busy, notLeader } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Queue, QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import type { Messaging } from '../../messaging/messaging.ts'
@@ -347,6 +347,25 @@ export class QueueFollower {
       return true
     }
     this.sourceEnd = Math.max(end, page.max)
+    const copyable = this.#copyable(page, { min, max: end }, numbering, config, readAtMs)
+    if ('kind' in copyable) return copyable
+    const { messages, next } = copyable
+    // The next leader must know which gaps may be copied.
+    if (!isCompactedTopic && messages.length < numbering.count(end, next)) await this.#history.save()
+    return { messages, from: end, next, min: page.min, max: page.max, isConfirmed, readAtMs }
+  }
+
+  /** The part of a compared page that continues the copy, up to the first message that the copy has missed. */
+  #copyable(
+    page: SourcePage,
+    { min, max: end }: SourceBounds,
+    numbering: Numbering,
+    config: TopicConfig | undefined,
+    readAtMs: number,
+  ): Pick<Fetched, 'messages' | 'next'> | Divergence {
+    const { queue } = this
+    const from = numbering.afterGap(end)
+    const isCompactedTopic = config !== undefined && isCompacted(config)
     const messages = page.messages.filter(({ queueOffset }) => queueOffset >= end)
     let missedAt = isCompactedTopic ? Infinity : Math.max(end, this.#history.get(queue)?.gapsBefore ?? 0)
     for (const { queueOffset } of messages) if (queueOffset === numbering.afterGap(missedAt)) missedAt = queueOffset + 1
@@ -368,10 +387,7 @@ export class QueueFollower {
       return { kind: 'expired', reason, resumeAt: page.min }
     }
     if (next === end && page.max > from) throw unreadable(queue, end)
-    const kept = messages.filter(({ queueOffset }) => queueOffset < next)
-    // The next leader must know which gaps may be copied.
-    if (!isCompactedTopic && kept.length < numbering.count(end, next)) await this.#history.save()
-    return { messages: kept, from: end, next, min: page.min, max: page.max, isConfirmed, readAtMs }
+    return { messages: messages.filter(({ queueOffset }) => queueOffset < next), next }
   }
 
   async #restart(queueOffset: number, isOtherQueue: boolean): Promise<void> {
