@@ -5,7 +5,9 @@ import { parseSync } from 'oxc-parser'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { features } from '../src/broker/features.ts'
 import { type Directory, type Located, mayUse } from '../src/broker/foundation/api/layers.ts'
+import { isObject } from '../src/lib/guards.ts'
 import { parseNodeStatus } from '../src/net/status/node-status.ts'
+import { operationsByName } from '../testkit/operations.ts'
 import { createHarness } from './gateway/remoting/bindings/harness.ts'
 
 interface Import {
@@ -268,6 +270,23 @@ describe('src', () => {
     const defined = sources.filter((path) => /= defineFeature\(/.test(read(path)))
     expect(defined.toSorted()).toEqual(features.map(({ directory }) => `src/broker/${directory}/feature.ts`).sort())
     for (const path of defined) expect(path).toBe(`src/broker/${/directory: '(.+)'/.exec(read(path))?.[1]}/feature.ts`)
+  })
+
+  test('declares every public operation, and no other, with a contract of src/domain/contracts', async () => {
+    const modules: object[] = await Promise.all(
+      filesIn('src/domain/contracts').map((path) => import(new URL(path, root).href)),
+    )
+    const contracts = modules
+      .flatMap((module) => Object.values(module).filter(isObject))
+      .flatMap((table) => Object.values(table).filter(isObject))
+      .filter(({ isPublic }) => isPublic === true)
+    const operations = [...operationsByName.values()].filter(({ isPublic }) => isPublic)
+    const isDeclaredBy = (operation: (typeof operations)[number], { name, request, result }: Record<string, unknown>) =>
+      operation.name === name && operation.request === request && operation.result === result
+    const undeclared = operations.filter((operation) => !contracts.some((one) => isDeclaredBy(operation, one)))
+    const unserved = contracts.filter((one) => !operations.some((operation) => isDeclaredBy(operation, one)))
+    expect(undeclared.map(({ name }) => name)).toEqual([])
+    expect(unserved.map(({ name }) => name)).toEqual([])
   })
 
   test('types a table or service by its provider or its interface, so that "go to definition" reaches it', () => {

@@ -4,11 +4,10 @@
  * subscriptions, retained messages and wills.
  */
 import { connect, type IClientOptions, type MqttClient } from 'mqtt'
-import { type HoldingState, PlacementStatus } from '../../src/broker/extensions/protocol-state/shapes.ts'
+import { type HoldingState, placementContracts, type PlacementStatus } from '../../src/domain/contracts/placements.ts'
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
-import { arrayOf, shape } from '../../src/lib/guards.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { HOST } from '../../src/local-cluster/cluster-plan.ts'
 import { bodyOf, idFor, idOf } from '../../testkit/workloads/bodies.ts'
@@ -26,7 +25,6 @@ const MESSAGES = 5
 const BODY_BYTES = 100
 const WILL = idFor('will', 0, BODY_BYTES)
 const MOVE_BEGINS_WITHIN_MS = 30_000
-const Placements = shape({ placements: arrayOf(PlacementStatus) })
 
 class DrainRound {
   readonly #context: FaultContext
@@ -92,7 +90,7 @@ class DrainRound {
 
   async #placement(broker: string): Promise<PlacementStatus> {
     const result = await this.#admin.call(broker, 'listPlacements')
-    const placements = Placements(result) ? result.placements : []
+    const placements = placementContracts.listPlacements.result(result) ? result.placements : []
     return present(
       placements.find(({ name }) => name === 'mqtt'),
       'the placement of MQTT',

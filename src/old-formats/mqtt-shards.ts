@@ -2,14 +2,16 @@
  * MQTT *shards*: groups that stored MQTT messages besides the holder, at feature levels 1 and 2. Their commands are
  * still applied when an old log is replayed, but a cluster in which a shard is open cannot be served.
  */
-import { type Guarded, isCount, isString, literal, shape } from '../lib/guards.ts'
 
 /** How many shards a cluster could have: at a time, and in its life. */
 export const SHARDS_MAX = 15
 export const SHARD_ID_MAX = 1_023
 
-export const Shard = shape({ id: isCount, brokerName: isString, state: literal('open', 'closing', 'consumed') })
-export type Shard = Guarded<typeof Shard>
+export interface Shard {
+  readonly id: number
+  readonly brokerName: string
+  readonly state: 'open' | 'closing' | 'consumed'
+}
 
 /** The row of a placement. */
 interface Sharded {

@@ -47,7 +47,7 @@ import { floorCommands } from '../../src/broker/extensions/topic-limits/floors.t
 import { timerCommands } from '../../src/broker/messaging/schedule/timer-removals.ts'
 import { scriptFilterCommands } from '../../src/broker/messaging/script-filters/table.ts'
 import { queueHomeCommands } from '../../src/broker/extensions/static-topics/queue-homes.ts'
-import type { QueueRow } from '../../src/broker/messaging/queue-state/queue-state.ts'
+import type { QueueRow } from '../../src/domain/contracts/queue-rows.ts'
 import { staticTopicCommands } from '../../src/broker/extensions/static-topics/static-topics.ts'
 import { manifestCommands } from '../../src/broker/extensions/tier/manifest.ts'
 import { systemClock } from '../../src/lib/clock.ts'

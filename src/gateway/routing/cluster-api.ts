@@ -8,7 +8,7 @@ import type {
   SignedCredentials,
 } from '../../broker/foundation/api/context.ts'
 import type { TopicRouteData } from '../../remoting/bodies/route.ts'
-import type { PlacementName } from '../../broker/extensions/protocol-state/shapes.ts'
+import type { PlacementName } from '../../domain/contracts/placements.ts'
 
 export interface ClusterApi {
   /**

@@ -22,7 +22,7 @@ import type { ClusterApi } from './cluster-api.ts'
 import type { LinkDeps } from './member-link.ts'
 import { RemoteBroker } from './remote-broker.ts'
 import { RouteDirectory } from './route-directory.ts'
-import type { PlacementName } from '../../broker/extensions/protocol-state/shapes.ts'
+import type { PlacementName } from '../../domain/contracts/placements.ts'
 import { gatewayContext, HolderClient } from './holder-client.ts'
 import { stateMoveOperations } from '../../broker/extensions/state-moves/operations.ts'
 

@@ -4,7 +4,7 @@ import { ForwardedSession, type RequestContext } from '../../broker/foundation/a
 import { brokerError } from '../../broker/foundation/common/errors.ts'
 import type { Retrier } from '../../broker/foundation/forwarding/retrier.ts'
 import { stateMoveOperations } from '../../broker/extensions/state-moves/operations.ts'
-import type { Holder, PlacementName } from '../../broker/extensions/protocol-state/shapes.ts'
+import type { Holder, PlacementName } from '../../domain/contracts/placements.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 

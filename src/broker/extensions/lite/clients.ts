@@ -1,6 +1,7 @@
 /**
  * Changes the subscriptions of lite consumers, and ends those of silent ones (RocketMQ LiteSubscriptionCtlProcessor).
  */
+import type { LiteStart } from '../../../domain/contracts/lite.ts'
 import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
 import { LiteAttribute } from '../../../domain/topic-flags.ts'
 import { liteKeyError, liteQueueName } from '../../../message/logical-queues.ts'
@@ -9,7 +10,7 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import { chargedTo } from '../../foundation/common/ports.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
 import { type Binding, checkedGroup, checkedParent, isWildcard, subscriptionRulesOf } from './groups.ts'
-import type { liteOperations, LiteStart } from './operations.ts'
+import type { liteOperations } from './operations.ts'
 import { type LiteBase, type Subscriber, SUBSCRIBERS_MAX, subscriberId, subscriptionCommands } from './subscriptions.ts'
 
 export type LiteClientsDeps = LiteBase & LeaseWatcherDeps

@@ -1,4 +1,5 @@
 /** The data behind the lite commands of `mqadmin` (RocketMQ LiteManagerProcessor). */
+import type { LiteLag } from '../../../domain/contracts/lite.ts'
 import { admitListing, collectPaced, forEachPaced } from '../../../lib/pacing.ts'
 import { liteQueueName } from '../../../message/logical-queues.ts'
 import { recordQueueId, recordQueueOffset } from '../../../message/record.ts'
@@ -9,7 +10,7 @@ import { type Binding, checkedGroup, checkedParent, expirationMinutesOf, isWildc
 import { remainingMsOf } from '../../messaging/pop/flight.ts'
 import type { Leading } from '../../foundation/tasks/terms.ts'
 import { failuresOf, prefixOf } from './keys.ts'
-import type { LiteHandlers, LiteLag } from './operations.ts'
+import type { LiteHandlers } from './operations.ts'
 import type { LitePops } from './pops.ts'
 import type { Behind } from './progress.ts'
 import { subscriberId } from './subscriptions.ts'

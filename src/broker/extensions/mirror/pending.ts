@@ -2,6 +2,7 @@
  * The messages of a topic that are not in its queues, or not settled there, and how a promotion takes them from a
  * source.
  */
+import type { QueueRows } from '../../../domain/contracts/queue-rows.ts'
 import { chunksOf } from '../../../lib/chunks.ts'
 import { findProperty, PropertyName } from '../../../message/properties.ts'
 import { realDestination } from '../../../message/real-destination.ts'
@@ -10,7 +11,6 @@ import type { TopicConfig } from '../../foundation/metadata/topics.ts'
 import { mirrorOperations } from './operations.ts'
 import type { MirrorSession } from './session.ts'
 import type { SourceOffsets } from './source.ts'
-import { type QueueRows } from './tables.ts'
 import { poppedTopicOf, subscribedTopicOf } from '../../../message/pop-retries.ts'
 import { isRetryOf } from '../../messaging/consume/retry-topics.ts'
 

@@ -3,6 +3,7 @@
  * certain, so a failed attempt leaves nothing behind. The entry that stores a message in its final place also advances
  * the position in the staging queue, so a failover neither repeats nor skips a message.
  */
+import { QueueRows } from '../../../domain/contracts/queue-rows.ts'
 import { createHash } from 'node:crypto'
 import { EARLY_QUEUE_ID, References, STAGED_REFERENCES } from '../../../old-formats/mirrors.ts'
 import { assert } from '../../../lib/assert.ts'
@@ -25,7 +26,7 @@ import { timerDraft } from '../../messaging/schedule/timer-messages.ts'
 import { halfDraft, restarted } from '../../messaging/transaction/half-messages.ts'
 import { dueMsOfTimer } from './closed-topic-timers.ts'
 import type { MirrorSession } from './session.ts'
-import { type Mirror, mirrorCommands, QueueRows } from './tables.ts'
+import { type Mirror, mirrorCommands } from './tables.ts'
 
 /** The `flag` of a staged record. */
 const Staged = { message: 0, unlessCopied: 1, queueRows: 2, references: STAGED_REFERENCES } as const

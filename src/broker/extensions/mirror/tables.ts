@@ -1,5 +1,6 @@
 /** The replicated tables of mirrors. The progress of a copy needs no row: it is the end of each queue. */
 import { Carried, MirrorDefinition, MirrorPhase, MirrorProgress, Promotion } from '../../../domain/contracts/mirrors.ts'
+import { QueueRows } from '../../../domain/contracts/queue-rows.ts'
 import { fencingSuffixes } from '../../../old-formats/mirrors.ts'
 import { allows } from '../../../domain/feature-levels.ts'
 import { assert } from '../../../lib/assert.ts'
@@ -32,7 +33,7 @@ import type { Topics } from '../../foundation/metadata/topics.ts'
 import type { Messaging } from '../../messaging/messaging.ts'
 import type { PoppedBatches } from '../../messaging/pop/popped-batches.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
-import { QueueRow, type QueueState } from '../../messaging/queue-state/queue-state.ts'
+import type { QueueState } from '../../messaging/queue-state/queue-state.ts'
 import { whileNotEmpty } from '../../foundation/common/scopes.ts'
 import { isLmq } from '../../../message/logical-queues.ts'
 import { poppedTopicOf } from '../../../message/pop-retries.ts'
@@ -87,9 +88,6 @@ export const isOpened = ({ phase }: Mirror): boolean => phase === 'opening' || p
  */
 const Closure = shape({ kind: literal('mirror', 'fence'), id: isString, name: isString })
 export type Closure = Guarded<typeof Closure>
-
-export const QueueRows = shape({ topic: isString, queueId: isCount, rows: arrayOf(QueueRow) })
-export type QueueRows = Guarded<typeof QueueRows>
 
 export const MIRRORS_MAX = 16
 const NO_PROGRESS: MirrorProgress = {

@@ -2,11 +2,11 @@
  * Records which broker group holds the MQTT state and which the JMS state. Each of the two is called a placement, and
  * exists once in a cluster. The feature `state-moves` moves them between groups.
  */
+import { PLACEMENT_NAMES } from '../../../domain/contracts/placements.ts'
 import { defineFeature } from '../../foundation/api/feature.ts'
 import { Holdings, type HoldingsDeps } from './placement-holdings.ts'
 import { PLACEMENT_TABLE, PlacementTable } from './placement-table.ts'
 import { Placements, type PlacementsDeps } from './placements.ts'
-import { PLACEMENT_NAMES } from './shapes.ts'
 
 /**
  * Stops a leader whose cluster has MQTT shards. Startup checks only the stored tables, but shards can also arrive

@@ -6,13 +6,14 @@
  * successor in its own log before the successor serves anything. There is therefore at most one holder at any time,
  * however stale the cluster-wide table is.
  */
+import type { HoldingState, PlacementName } from '../../../domain/contracts/placements.ts'
 import { assert, present } from '../../../lib/assert.ts'
 import { command, commandHandlers, defineCommands, trusted, unchecked } from '../../foundation/common/commands.ts'
 import { restartQueue, sealQueue } from '../../foundation/common/queue-commands.ts'
 import type { AppliedAt, Command, ReplicatedTable } from '../../foundation/common/ports.ts'
 import type { TableDeps } from '../../foundation/api/feature.ts'
 import { RowTable } from '../../foundation/metadata/table-rows.ts'
-import { type Attempt, compareAttempts, type HoldingState, type PlacementName } from './shapes.ts'
+import { type Attempt, compareAttempts } from './attempts.ts'
 import type { Topics } from '../../foundation/metadata/topics.ts'
 import { whileNotEmpty, withPrefix } from '../../foundation/common/scopes.ts'
 

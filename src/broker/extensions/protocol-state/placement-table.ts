@@ -2,6 +2,7 @@
  * The cluster-wide table of placements: the holder of each, as far as that group has reported it, and the group that
  * should hold it.
  */
+import { Holder, Placement, PlacementName } from '../../../domain/contracts/placements.ts'
 import {
   type Shard,
   shardProblem,
@@ -15,7 +16,6 @@ import { brokerError } from '../../foundation/common/errors.ts'
 import { isString } from '../../../lib/guards.ts'
 import type { ReplicatedTable } from '../../foundation/common/ports.ts'
 import { RowTable } from '../../foundation/metadata/table-rows.ts'
-import { Holder, Placement, PlacementName } from './shapes.ts'
 
 export const PLACEMENT_TABLE = 'placements'
 

@@ -1,11 +1,11 @@
 /** Tells features whether this group may serve the state of a placement, and otherwise which group does. */
+import type { Holder, Placement, PlacementName } from '../../../domain/contracts/placements.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
 import type { Scope } from '../../foundation/common/scopes.ts'
 import type { TopicLocator } from '../../foundation/metadata/queue-locations.ts'
 import type { Holding, Holdings } from './placement-holdings.ts'
 import type { PlacementTable } from './placement-table.ts'
-import type { Holder, Placement, PlacementName } from './shapes.ts'
 
 export interface PlacementsDeps extends Foundation {
   readonly holdings: Holdings

@@ -1,4 +1,5 @@
 /** Moves the MQTT and JMS state of a cluster between groups (docs/operations/scaling.md). */
+import { PLACEMENT_NAMES } from '../../../domain/contracts/placements.ts'
 import { defineFeature } from '../../foundation/api/feature.ts'
 import type { BrokerGroups } from '../../foundation/cluster/broker-groups.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
@@ -7,7 +8,6 @@ import { type MoveTargetDeps, moveTargetHandlers } from './move-target.ts'
 import { Mover } from './mover.ts'
 import { stateMoveOperations } from './operations.ts'
 import { PLACEMENT_TABLE, placementCommands } from '../protocol-state/placement-table.ts'
-import { PLACEMENT_NAMES } from '../protocol-state/shapes.ts'
 import { trusted } from '../../foundation/common/commands.ts'
 import { QueueState, type QueueStateDeps } from '../../messaging/queue-state/queue-state.ts'
 import { whileLeading } from '../../foundation/tasks/terms.ts'

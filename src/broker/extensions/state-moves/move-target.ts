@@ -1,4 +1,5 @@
 /** The target's side of a move. It only stores what the source sends (`mover.ts`). */
+import type { HoldingState, PlacementName } from '../../../domain/contracts/placements.ts'
 import { decodeRecords } from '../../../message/record.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import { chargedTo, type Command } from '../../foundation/common/ports.ts'
@@ -7,7 +8,7 @@ import type { Messaging } from '../../messaging/messaging.ts'
 import { holdingCommands, type Holdings } from '../protocol-state/placement-holdings.ts'
 import type { StateMoveHandlers } from './operations.ts'
 import type { Placements } from '../protocol-state/placements.ts'
-import { type Attempt, compareAttempts, type HoldingState, type PlacementName } from '../protocol-state/shapes.ts'
+import { type Attempt, compareAttempts } from '../protocol-state/attempts.ts'
 import type { PlacementTable } from '../protocol-state/placement-table.ts'
 
 export interface MoveTargetDeps extends Messaging {

@@ -6,6 +6,7 @@
  * it (`HoldingState`). Finally the target reports itself to the metadata group, which is needed only to start a move
  * and to record its end.
  */
+import { PLACEMENT_NAMES, type PlacementName } from '../../../domain/contracts/placements.ts'
 import type { Alarm } from '../../../lib/alarm.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import type { Command } from '../../foundation/common/ports.ts'
@@ -14,7 +15,6 @@ import { BROKER_OWNER } from '../../foundation/limits/owner.ts'
 import { type Holding, holdingCommands } from '../protocol-state/placement-holdings.ts'
 import { stateMoveOperations } from './operations.ts'
 import { placementCommands } from '../protocol-state/placement-table.ts'
-import { PLACEMENT_NAMES, type PlacementName } from '../protocol-state/shapes.ts'
 import { forEachTopic, StateCopy, type StateCopyDeps } from './state-copy.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import type { Task } from '../../foundation/tasks/task.ts'

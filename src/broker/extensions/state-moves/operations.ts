@@ -1,4 +1,5 @@
 /** The operations that find, report and move placements. */
+import { Holder, PlacementName, placementContracts } from '../../../domain/contracts/placements.ts'
 import { isTopicConfig } from '../../../domain/contracts/definitions.ts'
 import { arrayOf, isBoolean, isCount, isString, maybe, shape } from '../../../lib/guards.ts'
 import * as field from '../../foundation/api/fields.ts'
@@ -6,31 +7,26 @@ import { defineOperations, type Handlers, operation, query } from '../../foundat
 import { noPermissions, onCluster } from '../../foundation/api/permissions.ts'
 import { none } from '../../foundation/api/shapes.ts'
 import { CopyPosition } from '../../foundation/replication/queue-copier.ts'
-import { Attempt, Holder, PlacementName, PlacementStatus } from '../protocol-state/shapes.ts'
+import { Attempt } from '../protocol-state/attempts.ts'
 
 const internal = { isInternal: true, permissions: noPermissions } as const
 /** The target refuses the steps of any but the current move and attempt with `BROKER_ILLEGAL_OPERATION`. */
 const move = { name: PlacementName, epoch: isCount, attempt: Attempt }
 
 export const stateMoveOperations = defineOperations({
-  /** Names the group that should hold a placement. The leaders then move it. */
   place: operation({
-    request: shape({ name: PlacementName, brokerName: field.name }),
-    result: none,
+    ...placementContracts.place,
     runsOn: 'cluster',
     expires: 'withTerm',
-    isPublic: true,
     needsAdminAccount: true,
     permissions: onCluster('Update'),
     audit: ({ name, brokerName }) => ['placement changed', { placement: name, brokerName }],
   }),
 
   listPlacements: query({
-    request: shape({}),
-    result: shape({ placements: arrayOf(PlacementStatus) }),
+    ...placementContracts.listPlacements,
     runsOn: 'leader',
     staleReads: 'isolatedSlave',
-    isPublic: true,
     permissions: onCluster('Get'),
   }),
 

@@ -4,13 +4,13 @@
  * the next leader continues where this one stopped.
  */
 
+import type { OffsetRow, QueueRow } from '../../../domain/contracts/queue-rows.ts'
 import { collectPaced } from '../../../lib/pacing.ts'
 import type { Operation, RequestOf } from '../../foundation/api/operation.ts'
 import { dataBytes } from '../../foundation/common/budgets.ts'
 import { busy } from '../../foundation/replication/proposal-outcomes.ts'
 import { ROWS_PER_PAGE, type Move, staticTopicOperations as operations } from './operations.ts'
 import { type Holding, queueHomeCommands, type StaticTopicBase } from './queue-homes.ts'
-import type { OffsetRow, QueueRow } from '../../messaging/queue-state/queue-state.ts'
 import { keyOfQueue } from './static-topics.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
 

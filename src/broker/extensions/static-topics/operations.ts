@@ -1,5 +1,6 @@
 /** The operations of static topics: those of administrators, and those with which groups move a queue. */
 
+import { QueueRow } from '../../../domain/contracts/queue-rows.ts'
 import { isTopicConfig } from '../../../domain/contracts/definitions.ts'
 import {
   queueId,
@@ -24,7 +25,6 @@ import { defineOperations, type Handlers, operation, query } from '../../foundat
 import { noPermissions, onCluster, onNamed, onTopic } from '../../foundation/api/permissions.ts'
 import { none, ofTopic } from '../../foundation/api/shapes.ts'
 import { CopyPosition } from '../../foundation/replication/queue-copier.ts'
-import { QueueRow } from '../../messaging/queue-state/queue-state.ts'
 import { toSetLimits } from '../../foundation/metadata/topic-limits.ts'
 
 /** The maximum number of `QueueRow`s in one request, and thus in one log entry. */

@@ -9,6 +9,7 @@
  * generation.
  */
 
+import { QueueRow } from '../../../domain/contracts/queue-rows.ts'
 import { assert } from '../../../lib/assert.ts'
 import { arrayOf, either, type Guarded, isCount, isString, literal, maybe, shape } from '../../../lib/guards.ts'
 import { applyTo, command, commandHandlers, defineCommands, isAnyNumber } from '../../foundation/common/commands.ts'
@@ -22,7 +23,7 @@ import { keyOfQueue, StaticTopic, type StaticTopics } from './static-topics.ts'
 import { allows } from '../../../domain/feature-levels.ts'
 import { NAMESPACE } from '../../../domain/topic-flags.ts'
 import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
-import { QueueRow, QueueState, type QueueStateDeps } from '../../messaging/queue-state/queue-state.ts'
+import { QueueState, type QueueStateDeps } from '../../messaging/queue-state/queue-state.ts'
 import { type Condition, whileEither, whileNotEmpty } from '../../foundation/common/scopes.ts'
 import type {
   QueueMapping,

@@ -3,20 +3,7 @@
  * consumer offsets, queue locks, unacknowledged POP messages, and what recognizes a retried send.
  */
 
-import { isSubscriptionGroup } from '../../../domain/contracts/definitions.ts'
-import {
-  arrayOf,
-  either,
-  type Guarded,
-  isBoolean,
-  isCount,
-  isInteger,
-  isNumber,
-  literal,
-  maybe,
-  shape,
-} from '../../../lib/guards.ts'
-import * as field from '../../foundation/api/fields.ts'
+import type { KeyRow, OffsetRow, QueueRow } from '../../../domain/contracts/queue-rows.ts'
 import { DEDUPLICATION_WINDOW } from '../../../domain/topic-flags.ts'
 import { applyTo } from '../../foundation/common/commands.ts'
 import type { AppliedAt } from '../../foundation/common/ports.ts'
@@ -39,60 +26,6 @@ export interface QueueStateDeps extends ConsumerTables {
   readonly sends: SendsTable
   readonly owners: RowOwners
 }
-
-const owner = field.name
-const ofGroup = { owner, group: field.name }
-const offsetList = arrayOf(isCount, field.LIST_LENGTH_MAX)
-const flagList = arrayOf(isBoolean, field.LIST_LENGTH_MAX)
-const popped = { popTimeMs: isInteger, invisibleMs: isInteger, offsets: offsetList }
-
-/** The target may never have seen the consumer group, so the row has its settings. */
-const OffsetRow = shape({
-  kind: literal('offset'),
-  ...ofGroup,
-  queueOffset: isCount,
-  isReset: isBoolean,
-  settings: maybe(isSubscriptionGroup),
-})
-export type OffsetRow = Guarded<typeof OffsetRow>
-/** The floor of the queue. A limit or a purge may have removed messages at the source after they were copied. */
-const RemovedRow = shape({ kind: literal('removed'), owner, queueOffset: isCount })
-const LockRow = shape({ kind: literal('lock'), ...ofGroup, clientId: field.clientId })
-const PopRow = shape({ kind: literal('pop'), ...ofGroup, ...popped, start: isCount, isUncounted: isBoolean })
-const OrderedPopRow = shape({
-  kind: literal('orderedPop'),
-  ...ofGroup,
-  ...popped,
-  attemptId: field.shortText,
-  counts: offsetList,
-  visibleMs: arrayOf(isInteger, field.LIST_LENGTH_MAX),
-  acked: flagList,
-  uncounted: flagList,
-})
-const SendRow = shape({
-  kind: literal('send'),
-  owner,
-  producerId: field.shortText,
-  sequence: isCount,
-  timerMs: isNumber,
-  queueOffset: isCount,
-  offsets: offsetList,
-})
-const MinSequenceRow = shape({ kind: literal('floor'), owner, producerId: field.shortText, floor: isCount })
-const KeyRow = shape({
-  kind: literal('key'),
-  owner,
-  digest: field.keyword,
-  storedMs: isNumber,
-  timerMs: isNumber,
-  queueOffset: isCount,
-  uniqueKey: field.keyword,
-})
-export const QueueRow = either(
-  either(either(OffsetRow, RemovedRow), either(LockRow, PopRow)),
-  either(either(OrderedPopRow, MinSequenceRow), either(SendRow, KeyRow)),
-)
-export type QueueRow = Guarded<typeof QueueRow>
 
 /**
  * The number of recent sends whose results move with a queue, so that the target recognizes their retries. Only the
@@ -173,7 +106,7 @@ export class QueueState {
    * The deduplication keys that were stored at `fromMs` or later, oldest first. `forget` keeps them, so they can be
    * sent in advance.
    */
-  *keyRows({ topic, queueId }: Queue, nowMs: number, fromMs: number): Generator<Guarded<typeof KeyRow>> {
+  *keyRows({ topic, queueId }: Queue, nowMs: number, fromMs: number): Generator<KeyRow> {
     const { sends, owners } = this.#deps
     const windowMs = this.#windowMs(topic)
     const owner = owners.ownerOf('topics', topic)

@@ -3,10 +3,10 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Argument, type Command } from 'commander'
 import {
   PLACEMENT_NAMES,
+  placementContracts,
   type PlacementName,
   type PlacementStatus,
-} from '../../../broker/extensions/protocol-state/shapes.ts'
-import { stateMoveOperations } from '../../../broker/extensions/state-moves/operations.ts'
+} from '../../../domain/contracts/placements.ts'
 import { describeClusters } from '../../../client/admin/base/cluster.ts'
 import type { AdminConnection } from '../../../client/admin/base/connection.ts'
 import { errorMessage } from '../../../lib/errors.ts'
@@ -41,7 +41,7 @@ export function addPlaceCommand(cluster: Command, io: ClientIo): void {
         const { toBroker: to } = flags
         if (to === undefined) return show(connection, io, flags, name)
         if (name === undefined) throw new Error(`name the state to move to ${to}: ${PLACEMENT_NAMES.join(' or ')}`)
-        await connection.call(to, stateMoveOperations.place, { name, brokerName: to })
+        await connection.call(to, placementContracts.place, { name, brokerName: to })
         if (flags.wait) await untilMoved(connection, io, name, to)
         const line = flags.wait
           ? `${to} holds the ${name.toUpperCase()} state`
@@ -56,7 +56,7 @@ const memberOf = ({ groups }: Awaited<ReturnType<typeof describeClusters>>[numbe
   groups.find(({ isCurrent, state }) => isCurrent && state !== 'removed')?.name ?? ''
 
 async function placementsAt(connection: AdminConnection, broker: string): Promise<readonly PlacementStatus[]> {
-  return (await connection.call(broker, stateMoveOperations.listPlacements, {})).placements
+  return (await connection.call(broker, placementContracts.listPlacements, {})).placements
 }
 
 /** Adds the view of the holder, which knows how far a move has come. */

@@ -4,12 +4,8 @@
  */
 import type { RequestOf } from '../../../broker/foundation/api/operation.ts'
 import { brokerError } from '../../../broker/foundation/common/errors.ts'
-import {
-  type LiteLag,
-  liteOperations,
-  type LitePopResult,
-  type LiteStart,
-} from '../../../broker/extensions/lite/operations.ts'
+import type { LiteLag, LiteStart } from '../../../domain/contracts/lite.ts'
+import { liteOperations, type LitePopResult } from '../../../broker/extensions/lite/operations.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { liteQueueName } from '../../../message/logical-queues.ts'
 import { STOCK_POP_MESSAGES_MAX } from '../../../message/pop-limits.ts'

@@ -1,6 +1,7 @@
-/** Data shapes of placements: which broker group holds the state that exists once in a cluster. */
-import { Shard } from '../../../old-formats/mqtt-shards.ts'
-import { arrayOf, type Guarded, isCount, isString, literal, maybe, shape, tupleOf } from '../../../lib/guards.ts'
+/** Placements: which broker group holds the state that exists once in a cluster. */
+import { arrayOf, type Guarded, isCount, isString, literal, maybe, shape } from '../../lib/guards.ts'
+import { defineContracts, noFields, none } from './contract.ts'
+import * as field from './fields.ts'
 
 export const PLACEMENT_NAMES = ['mqtt', 'jms'] as const
 export const PlacementName = literal(...PLACEMENT_NAMES)
@@ -14,14 +15,8 @@ export type PlacementName = Guarded<typeof PlacementName>
 export const Holder = shape({ brokerName: isString, epoch: isCount, origin: isString })
 export type Holder = Guarded<typeof Holder>
 
-/**
- * Identifies one attempt to copy the state: the term of the source's leader, and a counter of that leader. The target
- * accepts only the steps of the latest attempt.
- */
-export const Attempt = tupleOf(isCount, isCount)
-export type Attempt = Guarded<typeof Attempt>
-
-export const compareAttempts = (a: Attempt, b: Attempt = [0, 0]): number => a[0] - b[0] || a[1] - b[1]
+/** Only the data of feature levels 1 and 2 has one (`old-formats/mqtt-shards.ts`). */
+const Shard = shape({ id: isCount, brokerName: isString, state: literal('open', 'closing', 'consumed') })
 
 /**
  * The cluster-wide row of a placement. `target` is the group that should hold it; if that is not the holder, a move is
@@ -49,14 +44,26 @@ export type Placement = Guarded<typeof Placement>
  * | `discarding` | It deletes what it has. |
  * | `vacant` | It has nothing. |
  */
-export const HoldingState = literal('held', 'copying', 'sealed', 'released', 'receiving', 'discarding', 'vacant')
+const HoldingState = literal('held', 'copying', 'sealed', 'released', 'receiving', 'discarding', 'vacant')
 export type HoldingState = Guarded<typeof HoldingState>
 
 /** A placement as one group sees it. `problem` is why the last step of a move failed there. */
-export const PlacementStatus = shape({
+const PlacementStatus = shape({
   name: PlacementName,
   ...Placement.fields,
   state: HoldingState,
   problem: maybe(isString),
 })
 export type PlacementStatus = Guarded<typeof PlacementStatus>
+
+export const placementContracts = defineContracts({
+  /** Names the group that should hold a placement. The leaders then move it. */
+  place: {
+    request: shape({ name: PlacementName, brokerName: field.name }),
+    result: none,
+  },
+  listPlacements: {
+    request: noFields,
+    result: shape({ placements: arrayOf(PlacementStatus) }),
+  },
+})
