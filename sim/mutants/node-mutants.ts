@@ -88,9 +88,9 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: 'an election with untrusted logs declares no loss',
     seed: 30,
-    file: 'broker/foundation/group/loss-report',
-    find: '|| this.#declaredTerm === term)',
-    replace: '|| term > 0)',
+    file: 'broker/foundation/group/loss-declaration',
+    find: 'if (this.#hasBegun) return',
+    replace: 'return',
     scope: 'node',
     reference: 'KIP-966: unreported data loss',
   },

@@ -1,7 +1,7 @@
 /** The interval of a declared loss contains every lost acknowledgement, and little else. In simulated time. */
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { addressOf, type Machine } from '../../sim/node/machine.ts'
-import { LossReport } from '../../src/broker/foundation/group/loss-report.ts'
+import { LossDeclaration } from '../../src/broker/foundation/group/loss-declaration.ts'
 import type { Mode } from '../../src/broker/foundation/config/mode.ts'
 import { readStatus } from '../../src/client/admin/base/node-statuses.ts'
 import { present } from '../../src/lib/assert.ts'
@@ -87,11 +87,11 @@ test.each([
 
 test('the interval reaches back over a leader that failed before it could declare', async () => {
   const { blackOut, powerCycle, losses, outcome } = await groupIn(ASYNC_FLUSH)
-  const settle = vi.spyOn(LossReport.prototype, 'settle').mockReturnValue()
-  onTestFinished(() => settle.mockRestore())
+  const declare = vi.spyOn(LossDeclaration.prototype, 'declare').mockReturnValue()
+  onTestFinished(() => declare.mockRestore())
   await blackOut('lost')
   expect(await losses()).toEqual([])
-  settle.mockRestore()
+  declare.mockRestore()
   await powerCycle()
   expect(await outcome()).toEqual({ lost: ['lost'], reported: ['last kept', 'lost'] })
 })

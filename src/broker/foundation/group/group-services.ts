@@ -8,6 +8,7 @@ import type { Command } from '../common/ports.ts'
 import type { LossInterval } from '../metadata/losses.ts'
 import { earlyLeaseMsOf } from '../replication/early-lease.ts'
 import { changesFlush } from '../replication/flush-changes.ts'
+import type { Leading } from '../tasks/terms.ts'
 import {
   transferWithRetry,
   OFFSET_FLUSH_TIMEOUT_MS,
@@ -16,7 +17,8 @@ import {
 } from './leadership-transfer.ts'
 import { LeaderlessMonitor } from './leaderless-monitor.ts'
 import { lossIntervalOf } from './loss-interval.ts'
-import { exposureOf, LossReport, type LossReportDeps } from './loss-report.ts'
+import { exposureOf, LossDeclaration, type LossDeclarationDeps } from './loss-declaration.ts'
+import { LossReport, type LossReportDeps } from './loss-report.ts'
 import type { Members } from './members.ts'
 import { ModeSwitch } from './mode-switch.ts'
 import { PreferredLeader } from './preferred-leader.ts'
@@ -54,6 +56,7 @@ export class GroupServices implements Lifecycle {
   /** Periodic leadership monitors, one per condition. */
   readonly #monitors: readonly { close(): void }[]
   readonly #losses: LossReport
+  readonly #declaration: Leading<LossDeclaration>
   readonly #mode: ModeSwitch
 
   constructor(deps: GroupServicesDeps) {
@@ -79,6 +82,10 @@ export class GroupServices implements Lifecycle {
       early: state.early,
       lost: state.lost,
       flushLog: () => state.log.flush(),
+    })
+    const election: LossDeclarationDeps = {
+      ...deps,
+      early: state.early,
       exposure: () => {
         const { electedUncleanly, members: membership } = replica.status()
         if (!electedUncleanly) return exposureOf(losses.early, 0)
@@ -88,7 +95,8 @@ export class GroupServices implements Lifecycle {
       interval: () => this.#lossInterval(startIndex),
       leaseMs: earlyLeaseMsOf(options),
       onDeclared: () => replica.lossReported(),
-    })
+    }
+    this.#declaration = deps.terms.local((term) => new LossDeclaration({ ...election, term }))
     this.#mode = new ModeSwitch({
       ...common,
       initialMode: modeOf(options),
@@ -114,12 +122,12 @@ export class GroupServices implements Lifecycle {
 
   applied(command: Command): void {
     if (changesFlush(command)) this.applyMode()
-    if (command.table === this.#deps.losses.name) this.#losses.lossesChanged()
+    if (command.table === this.#deps.losses.name) this.#declaration.current?.lossesChanged()
   }
 
   roleChanged(): void {
     this.applyMode()
-    this.#losses.settle()
+    this.#declaration.current?.declare()
   }
 
   /** Applies the replicated durability mode to this node and to its reported configuration. */

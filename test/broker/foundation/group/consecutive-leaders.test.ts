@@ -1,6 +1,6 @@
 /** Consecutive leader crashes under async replication, each after any number of committed entries. */
 import { assert, expect, test } from 'vitest'
-import { exposureOf, LossReport } from '../../../../src/broker/foundation/group/loss-report.ts'
+import { exposureOf, LossDeclaration } from '../../../../src/broker/foundation/group/loss-declaration.ts'
 import { EarlyGate } from '../../../../src/broker/foundation/replication/early-gate.ts'
 import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
@@ -9,6 +9,7 @@ import { silentLog } from '../../../../src/lib/log.ts'
 import type { EarlyAckState } from '../../../../src/store/directory/early-ack-file.ts'
 import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
+import { testTerms } from '../../../support/tasks.ts'
 
 /** The early-acknowledgement limit configured on the leader of `term`. Distinct for each term. */
 const boundOf = (term: number): number => 10 ** term
@@ -42,25 +43,25 @@ async function lead(term: number, committed: Command[], commits: number): Promis
     changed: () => undefined,
     fatal: () => assert.fail(),
   })
-  const report = new LossReport(
+  const clock = new ManualClock()
+  const { terms } = testTerms(
+    fakeDeps({ clock, leadership: { isReady: true, term } }),
+    fakeDeps({ command: (command: Command) => trusted(propose(command)) }),
+  )
+  const declaration = new LossDeclaration(
     fakeDeps({
-      ownId: `n${term}`,
-      leadership: { isReady: true, term },
-      proposals: { command: (command: Command) => trusted(propose(command)) },
+      term: terms.require(),
       early,
-      lost: { resolvePending: () => Promise.resolve(), count: () => Promise.resolve({ messages: 0, bytes: 0 }) },
-      flushLog: () => Promise.resolve(),
       exposure: () => exposureOf(losses.early, 0),
       interval: () => ({}),
       leaseMs: 1_000,
       losses,
       onDeclared: () => undefined,
-      clock: new ManualClock(),
+      clock,
       log: silentLog,
-      fatal: () => assert.fail(),
     }),
   )
-  report.settle()
+  declaration.declare()
   for (let count = 0; count < commits; count++) {
     // A message arrives that is eligible for early acknowledgement.
     gate.isOpen(term)

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { exposureOf, LossReport } from '../../../../src/broker/foundation/group/loss-report.ts'
+import { exposureOf, LossDeclaration } from '../../../../src/broker/foundation/group/loss-declaration.ts'
+import { LossReport } from '../../../../src/broker/foundation/group/loss-report.ts'
 import { trusted } from '../../../../src/broker/foundation/common/commands.ts'
 import type { Command } from '../../../../src/broker/foundation/common/ports.ts'
 import { Losses } from '../../../../src/broker/foundation/metadata/losses.ts'
@@ -7,9 +8,11 @@ import { silentLog } from '../../../../src/lib/log.ts'
 import type { EarlyAckState } from '../../../../src/store/directory/early-ack-file.ts'
 import { fakeDeps } from '../../../support/fake-deps.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
+import { testTerms } from '../../../support/tasks.ts'
 
 interface Fixture {
   readonly report: LossReport
+  readonly roleChanged: () => void
   readonly proposed: Command[]
   /** The terms whose possible loss was declared, or found to be zero. */
   readonly declared: number[]
@@ -36,7 +39,7 @@ function setup(earlyTerm: number, exposure: { maxBytes: number; isUnclean: boole
       return Promise.resolve()
     },
   }
-  const fixture: Omit<Fixture, 'report'> = {
+  const fixture: Omit<Fixture, 'report' | 'roleChanged'> = {
     proposed,
     declared,
     clock,
@@ -46,28 +49,24 @@ function setup(earlyTerm: number, exposure: { maxBytes: number; isUnclean: boole
     reads: 0,
     logSettled: () => Promise.resolve(),
   }
+  const proposals = {
+    command: (command: Command) => {
+      if (fixture.failures-- > 0) return Promise.reject(new Error('no leader'))
+      proposed.push(command)
+      return Promise.resolve(trusted(undefined))
+    },
+  }
   const report = new LossReport(
     fakeDeps({
       ownId: 'n0',
       leadership,
-      proposals: {
-        command: (command: Command) => {
-          if (fixture.failures-- > 0) return Promise.reject(new Error('no leader'))
-          proposed.push(command)
-          return Promise.resolve(trusted(undefined))
-        },
-      },
+      proposals,
       early,
       lost: {
         resolvePending: () => Promise.resolve(),
         count: () => Promise.resolve({ messages: fixture.reads++, bytes: 0 }),
       },
       flushLog: () => fixture.logSettled(),
-      exposure: () => exposure,
-      interval: () => ({ acknowledgedFromMs: 10, acknowledgedUntilMs: 20 + clock.monotonicMs() - startMs }),
-      leaseMs: 1_000,
-      losses: new Losses(),
-      onDeclared: () => declared.push(leadership.term),
       clock,
       log: silentLog,
       fatal: (error) => {
@@ -75,7 +74,23 @@ function setup(earlyTerm: number, exposure: { maxBytes: number; isUnclean: boole
       },
     }),
   )
-  return Object.assign(fixture, { report })
+  const { terms } = testTerms(fakeDeps({ clock, leadership }), fakeDeps(proposals))
+  const declaration = terms.local(
+    (term) =>
+      new LossDeclaration(
+        fakeDeps({
+          term,
+          early,
+          clock,
+          exposure: () => exposure,
+          interval: () => ({ acknowledgedFromMs: 10, acknowledgedUntilMs: 20 + clock.monotonicMs() - startMs }),
+          leaseMs: 1_000,
+          losses: new Losses(),
+          onDeclared: () => declared.push(leadership.term),
+        }),
+      ),
+  )
+  return Object.assign(fixture, { report, roleChanged: () => declaration.current?.declare() })
 }
 
 async function flushPromises(): Promise<void> {
@@ -93,11 +108,11 @@ test.each([
 })
 
 test('a new leader declares its election’s possible loss once', async () => {
-  const { report, proposed, declared, leadership } = setup(0, { maxBytes: 64, isUnclean: false })
-  report.settle()
+  const { roleChanged, proposed, declared, leadership } = setup(0, { maxBytes: 64, isUnclean: false })
+  roleChanged()
   Object.assign(leadership, { isReady: true, term: 5 })
-  report.settle()
-  report.settle()
+  roleChanged()
+  roleChanged()
   await flushPromises()
   expect(proposed).toEqual([{ table: 'losses', op: 'declare', args: [5, 64, false, 1_000, 10, 20] }])
   expect(declared).toEqual([5])
@@ -107,7 +122,7 @@ test('retries the declaration for an election with possibly incomplete logs unti
   const fixture = setup(0, { maxBytes: 64, isUnclean: true })
   fixture.failures = 2
   Object.assign(fixture.leadership, { isReady: true, term: 5 })
-  fixture.report.settle()
+  fixture.roleChanged()
   await flushPromises()
   fixture.clock.advance(250)
   await flushPromises()
@@ -121,23 +136,37 @@ test('a retried declaration keeps the interval of the election', async () => {
   const fixture = setup(0, { maxBytes: 64, isUnclean: true })
   fixture.failures = 1
   Object.assign(fixture.leadership, { isReady: true, term: 5 })
-  fixture.report.settle()
+  fixture.roleChanged()
   await flushPromises()
   fixture.clock.advance(250)
   expect(fixture.proposed).toEqual([{ table: 'losses', op: 'declare', args: [5, 64, true, 1_000, 10, 20] }])
 })
 
+test('a node that leads again does not repeat the declaration of its earlier term', async () => {
+  const fixture = setup(0, undefined)
+  fixture.failures = 1
+  Object.assign(fixture.leadership, { isReady: true, term: 5 })
+  fixture.roleChanged()
+  await flushPromises()
+  fixture.leadership.term = 7
+  fixture.roleChanged()
+  fixture.clock.advance(250)
+  await flushPromises()
+  expect(fixture.proposed.map(({ args }) => args[0])).toEqual([7])
+  expect(fixture.declared).toEqual([7])
+})
+
 test('a leader also declares that nothing was lost', () => {
-  const { report, proposed, leadership } = setup(0, undefined)
+  const { roleChanged, proposed, leadership } = setup(0, undefined)
   Object.assign(leadership, { isReady: true, term: 5 })
-  report.settle()
+  roleChanged()
   expect(proposed).toEqual([{ table: 'losses', op: 'declare', args: [5, 0, false, 1_000] }])
 })
 
 test('a leader re-elected in the next term declares no loss', async () => {
-  const { report, proposed, leadership } = setup(4, { maxBytes: 64, isUnclean: false })
+  const { roleChanged, proposed, leadership } = setup(4, { maxBytes: 64, isUnclean: false })
   Object.assign(leadership, { isReady: true, term: 5 })
-  report.settle()
+  roleChanged()
   await flushPromises()
   expect(proposed).toEqual([{ table: 'losses', op: 'declare', args: [5, 0, false, 1_000] }])
 })
