@@ -10,10 +10,9 @@
 import { isVoter } from '../../../raft/membership/memberships.ts'
 import type { FollowerStatus, ReplicaStatus } from '../../../raft/core/status.ts'
 import type { Base } from '../base/base.ts'
-import { type LeaseWatcherDeps, rethrowBug } from '../leases/lease-watcher.ts'
+import { rethrowBug } from '../leases/lease-watcher.ts'
 import { type Silence, silenceCommands } from '../leases/silences.ts'
-
-export type ReplicaProgressDeps = Base & Omit<LeaseWatcherDeps, 'clock'>
+import type { InTerm } from '../tasks/terms.ts'
 
 type Status = Pick<ReplicaStatus, 'members' | 'progress'>
 
@@ -46,25 +45,28 @@ interface Position {
 }
 
 export class ReplicaProgress {
-  readonly #deps: ReplicaProgressDeps
+  readonly #deps: InTerm<Base>
   /** By member, as of the last check. */
   #positions = new Map<string, Position>()
-  #term = -1
+  #checkedMs = -Infinity
   #isRecording = false
 
-  constructor(deps: ReplicaProgressDeps) {
+  constructor(deps: InTerm<Base>) {
     this.#deps = deps
   }
 
   /**
    * Updates the stall times and returns the members whose disk usage counts. A stalled member would not receive the
-   * entry that deletes segments, so deleting for its sake would only cost the others their data.
+   * entry that deletes segments, so deleting for its sake would only cost the others their data. A gap between
+   * checks counts as at most `periodMs`, because a leader that was paused observed no stalls in between.
    */
-  update({ progress }: Status, elapsedMs: number): readonly string[] {
-    const { leadership, leaseSilences } = this.#deps
-    const previous = this.#term === leadership.term ? this.#positions : undefined
+  update({ progress }: Status, periodMs: number): readonly string[] {
+    const { leaseSilences, clock } = this.#deps
+    const nowMs = clock.monotonicMs()
+    const elapsedMs = Math.min(periodMs, nowMs - this.#checkedMs)
+    this.#checkedMs = nowMs
     const next = (id: string, { match, lagEntries }: FollowerStatus): Position => {
-      const last = previous?.get(id)
+      const last = this.#positions.get(id)
       const fresh = { match, stalledMs: 0, totalMs: 0, isUnknown: false }
       if (lagEntries === 0) return fresh
       if (last === undefined) {
@@ -73,7 +75,6 @@ export class ReplicaProgress {
       if (last.match !== match) return last.isUnknown ? { ...fresh, totalMs: last.totalMs } : fresh
       return { ...last, stalledMs: last.stalledMs + elapsedMs, totalMs: last.totalMs + elapsedMs }
     }
-    this.#term = leadership.term
     this.#positions = new Map(Object.entries(progress).map(([id, follower]) => [id, next(id, follower)]))
     return [...this.#positions].flatMap(([id, { stalledMs }]) => (stalledMs === 0 ? id : []))
   }
@@ -83,7 +84,7 @@ export class ReplicaProgress {
    * only if `needsSpace`, that is, while the group is waiting for disk space.
    */
   record(needsSpace: boolean): void {
-    const { leaseSilences, proposals } = this.#deps
+    const { leaseSilences, term } = this.#deps
     if (this.#isRecording) return
     const recordedMs = (id: string): number => leaseSilences.silentMs(KIND, id) ?? 0
     const ended = leaseSilences.ids(KIND).filter((id) => (this.#positions.get(id)?.totalMs ?? 0) < recordedMs(id))
@@ -93,7 +94,7 @@ export class ReplicaProgress {
     ).filter(([id, totalMs]) => needsSpace && totalMs >= recordedMs(id) + RECORD_STEP_MS)
     if (ended.length + longer.length === 0) return
     this.#isRecording = true
-    void proposals
+    void term.proposals
       .commandWithRecords(silenceCommands.record({ kind: KIND, ended, elapsedMs: 0, begun: longer }), [])
       .catch(rethrowBug)
       .finally(() => {

@@ -15,8 +15,10 @@ import {
   timesOf,
 } from '../../../store/index.ts'
 import type { Term } from '../tasks/term.ts'
+import type { Leading } from '../tasks/terms.ts'
 import type { Auditor } from '../audit/auditor.ts'
 import { busy } from '../common/errors.ts'
+import type { Base } from '../base/base.ts'
 import { logStartCommands } from '../metadata/log-start-table.ts'
 import type { TopicGroup } from '../progress/consumer-kind.ts'
 import type { HeldQueue } from '../progress/queue-holds.ts'
@@ -30,7 +32,7 @@ import { type HeldMessages, type HoldRules, type OldestHold, readerKey } from '.
 import type { CarryPlan, LogHolds } from './log-holds.ts'
 import { LogStartMover } from './log-start-mover.ts'
 import { PinnedSegments } from './pinned-segments.ts'
-import { ReplicaProgress, type ReplicaProgressDeps } from './replica-progress.ts'
+import { ReplicaProgress } from './replica-progress.ts'
 import { ReserveManager } from './reserve-manager.ts'
 import {
   type AwayBacklog,
@@ -47,7 +49,7 @@ import {
 } from './retention-plan.ts'
 import { SegmentClearer } from './segment-clearer.ts'
 
-export interface RetentionServiceDeps extends ReplicaProgressDeps {
+export interface RetentionServiceDeps extends Base {
   readonly groupSettings: GroupSettings
   readonly logHolds: LogHolds
   readonly auditor: Auditor
@@ -76,6 +78,7 @@ export interface RetentionGuard {
 
 /** What a pass has observed, with the space that acting on its plan may use. */
 interface Pass extends RetentionObservation {
+  readonly progress: ReplicaProgress
   /** On this node's log disk. */
   readonly freeBytes: number
   /** What retention may write. */
@@ -115,7 +118,7 @@ export class RetentionService {
   readonly #seen = new SegmentAgeTracker()
   readonly #mover: LogStartMover
   readonly #reserve: ReserveManager
-  readonly #progress: ReplicaProgress
+  readonly #progress: Leading<ReplicaProgress>
   readonly #forcedDeletion = new ForcedDeletion()
   readonly #pinned: PinnedSegments
   readonly #clearer: SegmentClearer
@@ -137,9 +140,8 @@ export class RetentionService {
    * so cannot tell.
    */
   #isUnderPressure = true
-  /** Times of the last retention pass and of the last check of follower progress. */
+  /** The time of the last retention pass. */
   #passMs: number
-  #progressCheckMs: number
 
   constructor(deps: RetentionServiceDeps) {
     const diskOptions = (): DiskOptions => {
@@ -148,7 +150,7 @@ export class RetentionService {
     }
     this.#deps = { ...deps, diskOptions }
     const { clock, state } = deps
-    this.#progress = new ReplicaProgress(deps)
+    this.#progress = deps.terms.local((term) => new ReplicaProgress({ ...deps, term }))
     this.#pinned = new PinnedSegments(deps)
     const admission = new DiskAdmission(this.#deps)
     this.admission = admission
@@ -170,7 +172,6 @@ export class RetentionService {
       hasDeletableSegments: () => this.#hasDeletableSegments(),
     })
     this.#passMs = clock.monotonicMs()
-    this.#progressCheckMs = this.#passMs
     this.#decisions = deps.tasks.define({ name: 'retention', isLeaderOnly: true })
     deps.tasks.every({ name: 'disk-space-check', periodMs: PRESSURE_PERIOD_MS }, () => {
       const nowMs = clock.monotonicMs()
@@ -417,13 +418,11 @@ export class RetentionService {
 
   /** Checks the members and their disks, and lets `admission` limit the writes accordingly. */
   async #observe(isManual: boolean): Promise<Pass> {
-    const { clock, state, logHolds } = this.#deps
+    const { state, logHolds } = this.#deps
     const { admission } = this
     const status = this.#deps.replica.status()
-    const checkMs = clock.monotonicMs()
-    // Cap the elapsed time: a leader that was paused, or was not leading, observed no stalls in between.
-    const asked = this.#progress.update(status, Math.min(PERIOD_MS, checkMs - this.#progressCheckMs))
-    this.#progressCheckMs = checkMs
+    const progress = this.#progress.require()
+    const asked = progress.update(status, PERIOD_MS)
     const known = await admission.checkGroup(status, asked)
     const { totalBytes } = known.own.log
     const disks = { ...usedDisks(known), isReportedByQuorum: isReportedByQuorum(known, asked), totalBytes }
@@ -445,7 +444,7 @@ export class RetentionService {
     this.#knownDisks = known
 
     const replicatedEnd = (isUrgent: boolean): number => {
-      const index = this.#progress.replicatedIndex(status, isUrgent)
+      const index = progress.replicatedIndex(status, isUrgent)
       return segments.findLast(({ lastIndex }) => lastIndex <= index)?.endOffset ?? 0
     }
     const replicated = { patient: replicatedEnd(false), urgent: replicatedEnd(true) }
@@ -456,7 +455,7 @@ export class RetentionService {
     const writableBytes = Math.min(admission.limits.retentionBytes, Math.max(freeBytes, state.reserve.stepBytes))
     const carriableBytes = logHolds.carrier?.takesMessages === true ? writableBytes : 0
     const space = { freeBytes, writableBytes, carriableBytes, carryBytes }
-    return { options, isManual, log, disks, headroom, replicated, roundOffset, away, ...space }
+    return { options, isManual, log, disks, headroom, replicated, roundOffset, away, progress, ...space }
   }
 
   async #awayBacklogs(): Promise<readonly AwayBacklog[]> {
@@ -501,7 +500,7 @@ export class RetentionService {
     const { due, rules } = plan
     this.#isFull = rules.isFull
     this.#exposed = plan.exposed
-    this.#progress.record(rules.isFull)
+    pass.progress.record(rules.isFull)
     const released = await this.#clearer.carry({
       log,
       plan,
