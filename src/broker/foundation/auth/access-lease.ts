@@ -44,7 +44,7 @@ export class AccessLease {
       this.#renewedMs = Math.max(this.#renewedMs, startMs - ageMs)
     }
     if (role !== 'leader' && leader !== null) renew(await this.#ageAt(leader))
-    else if (role === 'leader' && (source === brokerName || cluster.membership.status.hasSource)) renew(0)
+    else if (role === 'leader' && (source === brokerName || cluster.standing.status.hasSource)) renew(0)
     else if (startMs - this.#renewedMs > leaseMs / 4) {
       if (await areLeaderless(role === 'leader' ? [source] : [source, brokerName])) renew(0)
     }

@@ -5,14 +5,15 @@
 import { isDeepStrictEqual } from 'node:util'
 import { controlsAccess } from '../config/options-access.ts'
 import { brokerError } from '../common/errors.ts'
+import type { InTerm } from '../tasks/terms.ts'
 import { brokerGroupCommands } from './broker-groups.ts'
 import { clusterCommands } from './cluster-state.ts'
 import { decide, type Holder, holdersIn } from './founding.ts'
 import { GroupContacts, NOTIFY_TIMEOUT_MS, type Statuses } from './group-contacts.ts'
-import { compareEpochs, comparePositions, MetadataCopier, type MetadataCopierDeps } from './metadata-copier.ts'
+import { compareEpochs, MetadataCopier, type MetadataCopierDeps } from './metadata-copier.ts'
 import { clusterOperations } from './operations.ts'
-import { ownAddresses, type OwnAddressesDeps } from './own-addresses.ts'
-import type { GroupAddresses, GroupStatus, Position } from './shapes.ts'
+import type { GroupAddresses, Position } from './shapes.ts'
+import type { Standing, StandingDeps } from './standing.ts'
 
 export interface GroupListing {
   /** The broker groups of this `brokerClusterName` that any name server lists. */
@@ -21,14 +22,14 @@ export interface GroupListing {
   readonly responded: 'all' | 'some' | 'none'
 }
 
-export interface ClusterMembershipDeps extends MetadataCopierDeps, OwnAddressesDeps {
+export interface ClusterMembershipDeps extends MetadataCopierDeps, StandingDeps {
+  readonly standing: Standing
+  readonly addresses: () => Promise<GroupAddresses>
   readonly listGroups: () => Promise<GroupListing>
 }
 
 /** Running groups register with a restarted name server within half a second. */
 const LISTING_SETTLE_MS = 2_000
-/** Longer than two of the periods at which groups exchange their status. */
-const SOURCE_SILENCE_MS = 5_000
 /** How long a new master waits for listed groups that it cannot reach. It is much longer than an election. */
 const FOUNDING_WAIT_MS = 15_000
 
@@ -39,70 +40,23 @@ const refused = (reason: string): Error => brokerError('BROKER_ILLEGAL_OPERATION
 export class ClusterMembership {
   readonly contacts: GroupContacts
   readonly copier: MetadataCopier
-  readonly #deps: ClusterMembershipDeps
+  readonly #deps: InTerm<ClusterMembershipDeps>
+  readonly #standing: Standing
   readonly #name: string
-  readonly #addresses: () => Promise<GroupAddresses>
-  /**
-   * The position of another group that was ahead of this group's own, although this group was the metadata group. See
-   * `isSuperseded`.
-   */
-  #supersededBy: Position | undefined
   /** The time since which this group has been unable to found a cluster, because a listed group does not respond. */
   #blockedSinceMs: number | undefined
-  #sourceHeardMs = -Infinity
   /**
    * The monotonic time from which the name servers can be assumed to list every running group. Undefined as long as
    * every name server has responded to every listing, in which case there is no need to wait.
    */
   #listingSettledMs: number | undefined
 
-  constructor(deps: ClusterMembershipDeps) {
+  constructor(deps: InTerm<ClusterMembershipDeps>) {
     this.#deps = deps
     this.#name = deps.identity.brokerName
-    this.#addresses = ownAddresses(deps)
-    this.copier = new MetadataCopier(deps, () => this.status)
-    this.contacts = new GroupContacts(
-      deps,
-      () => this.status,
-      (_name, status) => this.#heard(status),
-    )
-  }
-
-  /** Whether this group accepts cluster-wide changes. */
-  get isSource(): boolean {
-    const { position, refusal } = this.#deps.clusterState
-    return position?.logId === this.#logId && refusal === undefined && !this.isSuperseded(position)
-  }
-
-  get status(): GroupStatus {
-    const { clusterState, clock, options } = this.#deps
-    return {
-      position: clusterState.position,
-      logId: this.#logId,
-      isSource: this.isSource,
-      hasSource: clock.monotonicMs() - this.#sourceHeardMs < SOURCE_SILENCE_MS,
-      isPristine: clusterState.isPristine,
-      isRemoved: clusterState.ownState === 'removed',
-      configuredSource: options.metadataBrokerName,
-    }
-  }
-
-  /** The other groups that are not removed. */
-  get others(): string[] {
-    return this.#deps.brokerGroups.namesIn('joining', 'active', 'draining').filter((name) => name !== this.#name)
-  }
-
-  get #logId(): string {
-    return this.#deps.replica.clusterId ?? ''
-  }
-
-  /**
-   * Whether another group is ahead of `position`. That happens if the other group has taken over by force, or has
-   * changes that this group has lost.
-   */
-  isSuperseded(position: Position): boolean {
-    const newer = this.#supersededBy
-    return newer?.clusterId === position.clusterId && comparePositions(newer, position) > 0
+    this.#standing = deps.standing
+    this.copier = new MetadataCopier(deps, () => deps.standing.status)
+    this.contacts = new GroupContacts(deps, deps.standing)
   }
 
   /**
@@ -114,23 +68,25 @@ export class ClusterMembership {
     if (clusterState.generation === undefined) await this.#bootstrap()
     const source = clusterState.position?.metadataGroup ?? this.#name
     if (clusterState.ownState === 'removed') return
-    let statuses = await this.contacts.survey(asksAll || source === this.#name ? [source, ...this.others] : [source])
+    let statuses = await this.contacts.survey(
+      asksAll || source === this.#name ? [source, ...this.#standing.others] : [source],
+    )
     if (source !== this.#name && !asksAll && statuses.get(source)?.isSource !== true) {
-      statuses = await this.contacts.survey(this.others)
+      statuses = await this.contacts.survey(this.#standing.others)
     }
     await this.#catchUp(statuses)
     const current = clusterState.position?.metadataGroup ?? source
-    if (this.isSource || this.status.isRemoved) return
+    if (this.#standing.isSource || this.#standing.status.isRemoved) return
     if (current === this.#name) return this.#resume(statuses)
-    if (this.contacts.lastStatus(current)?.isSource !== true || this.hasLeft(current)) {
-      throw unavailable(`the metadata group ${current} ${this.silenceOf(current)}`)
+    if (this.contacts.lastStatus(current)?.isSource !== true || this.contacts.hasLeft(current)) {
+      throw unavailable(`the metadata group ${current} ${this.contacts.silenceOf(current)}`)
     }
   }
 
   /** Updates this group's row if it is outdated, which also ends the state `joining`. */
   async register(): Promise<void> {
     const { clusterState, brokerGroups } = this.#deps
-    const addresses = await this.#addresses()
+    const addresses = await this.#deps.addresses()
     const { position, generation, ownState } = clusterState
     if (position === undefined || generation === undefined || ownState === 'removed') return
     const row = brokerGroups.get(this.#name)
@@ -147,9 +103,9 @@ export class ClusterMembership {
     const { clusterState, otherGroups, listGroups, proposals, log } = this.#deps
     const { names, responded } = await listGroups()
     const statuses = await this.contacts.survey(names.filter((name) => !otherGroups.isForeign(name)))
-    this.contacts.retain([...names, ...this.others])
+    this.contacts.retain([...names, ...this.#standing.others])
     const { position, isPristine, conflicts } = clusterState
-    if (position === undefined || !this.isSource || responded === 'none') return
+    if (position === undefined || !this.#standing.isSource || responded === 'none') return
     const strangers = holdersIn(statuses).filter(
       (other) => other.position.clusterId !== position.clusterId && !other.status.isRemoved,
     )
@@ -177,10 +133,12 @@ export class ClusterMembership {
   async join({ name, position }: Holder, stamp: string): Promise<void> {
     // This group was the metadata group and has lost its data, so there is no other group to register with.
     if (position.metadataGroup === this.#name) return this.copier.join(name, position, stamp)
-    await this.#registerAt(position, await this.#addresses(), undefined)
+    await this.#registerAt(position, await this.#deps.addresses(), undefined)
     const [source] = holdersIn(await this.contacts.survey([position.metadataGroup]))
     if (source?.position.clusterId !== position.clusterId) {
-      throw unavailable(`the metadata group ${position.metadataGroup} ${this.silenceOf(position.metadataGroup)}`)
+      throw unavailable(
+        `the metadata group ${position.metadataGroup} ${this.contacts.silenceOf(position.metadataGroup)}`,
+      )
     }
     await this.copier.join(source.name, source.position, stamp)
   }
@@ -191,40 +149,18 @@ export class ClusterMembership {
    */
   async takeOver(): Promise<string[]> {
     const { clusterState } = this.#deps
-    const statuses = await this.contacts.survey(this.others, NOTIFY_TIMEOUT_MS)
+    const statuses = await this.contacts.survey(this.#standing.others, NOTIFY_TIMEOUT_MS)
     await this.#catchUp(statuses)
     const { position, ownState } = clusterState
     if (position === undefined || ownState === undefined || ownState === 'removed') {
       throw refused(`${this.#name} is not a member of a cluster`)
     }
     const source = this.#membersIn(statuses).find(({ status }) => status.isSource)
-    if (source !== undefined && !this.isSource && compareEpochs(source.position, position) >= 0) {
+    if (source !== undefined && !this.#standing.isSource && compareEpochs(source.position, position) >= 0) {
       throw refused(`the metadata group ${source.name} is available; move the metadata without force`)
     }
-    if (!this.isSource) await this.#claim(position)
-    return this.others.filter((name) => !statuses.has(name))
-  }
-
-  /** Whether a group was last seen in another cluster. */
-  hasLeft(name: string): boolean {
-    const position = this.contacts.lastStatus(name)?.position
-    return position !== undefined && position.clusterId !== this.#deps.clusterState.position?.clusterId
-  }
-
-  /** Why a group has not served a request, as a phrase that follows its name in an error message. */
-  silenceOf(name: string): string {
-    const refusal = this.#deps.otherGroups.refusalOf(name)
-    if (refusal !== undefined) return `refuses this node (${refusal})`
-    if (this.hasLeft(name)) return 'belongs to another cluster (see raftmq cluster merge --help)'
-    return this.contacts.lastStatus(name) === undefined ? 'is unreachable' : 'does not accept changes yet'
-  }
-
-  #heard({ position, isSource }: GroupStatus): void {
-    const { clusterState, clock } = this.#deps
-    const own = clusterState.position
-    if (own === undefined || position?.clusterId !== own.clusterId) return
-    if (isSource) this.#sourceHeardMs = clock.monotonicMs()
-    if (this.isSource && position.stamp !== '' && comparePositions(position, own) > 0) this.#supersededBy = position
+    if (!this.#standing.isSource) await this.#claim(position)
+    return this.#standing.others.filter((name) => !statuses.has(name))
   }
 
   #membersIn(statuses: Statuses): Holder[] {
@@ -243,10 +179,10 @@ export class ClusterMembership {
    */
   async #resume(statuses: Statuses): Promise<void> {
     const { position } = this.#deps.clusterState
-    if (position === undefined || this.isSuperseded(position)) {
+    if (position === undefined || this.#standing.isSuperseded(position)) {
       throw unavailable('the metadata group is changing; retry')
     }
-    const silent = this.others.filter((name) => !statuses.has(name))
+    const silent = this.#standing.others.filter((name) => !statuses.has(name))
     if (silent.length > 0) {
       throw unavailable(
         `the metadata group ${this.#name} was restored, and waits for ${silent.join(', ')}, which may have newer metadata; ` +
@@ -261,7 +197,7 @@ export class ClusterMembership {
 
   async #claim({ stamp }: Position): Promise<void> {
     const { proposals, log } = this.#deps
-    if (!(await proposals.command(clusterCommands.takeOver(stamp, this.#name, this.#logId)))) {
+    if (!(await proposals.command(clusterCommands.takeOver(stamp, this.#name, this.#standing.logId)))) {
       throw unavailable('the metadata changed during the takeover; retry')
     }
     log.info({}, 'this group has taken over as the metadata group')
@@ -269,7 +205,7 @@ export class ClusterMembership {
 
   async #bootstrap(): Promise<void> {
     const { clusterState, otherGroups, listGroups, options, proposals, uniqueId, clock } = this.#deps
-    const [{ names, responded }, addresses] = await Promise.all([listGroups(), this.#addresses()])
+    const [{ names, responded }, addresses] = await Promise.all([listGroups(), this.#deps.addresses()])
     const nowMs = clock.monotonicMs()
     if (responded === 'none' || (responded === 'some' && this.#listingSettledMs === undefined)) {
       this.#listingSettledMs = nowMs + LISTING_SETTLE_MS
@@ -291,7 +227,7 @@ export class ClusterMembership {
       configuredSource: options.metadataBrokerName,
       clusterId: clusterState.position?.clusterId,
       statuses,
-      silent: new Map(silent.map((name) => [name, this.silenceOf(name)])),
+      silent: new Map(silent.map((name) => [name, this.contacts.silenceOf(name)])),
       isListingSettled: nowMs >= (this.#listingSettledMs ?? nowMs),
     })
     if (decision.kind === 'wait') throw unavailable(`${this.#name} has not joined a cluster: ${decision.reason}`)
@@ -304,16 +240,20 @@ export class ClusterMembership {
     }
     await Promise.all([
       proposals.command(brokerGroupCommands.register({ name: this.#name, generation: 0, ...addresses })),
-      proposals.command(clusterCommands.found({ ownName: this.#name, clusterId: uniqueId(), logId: this.#logId })),
+      proposals.command(
+        clusterCommands.found({ ownName: this.#name, clusterId: uniqueId(), logId: this.#standing.logId }),
+      ),
     ])
   }
 
   async #registerAt(position: Position, addresses: GroupAddresses, generation: number | undefined): Promise<void> {
-    const { otherGroups, proposals } = this.#deps
+    const { otherGroups, proposals, term } = this.#deps
+    // The next leader may have registered newer addresses.
+    term.check()
     const { clusterId, metadataGroup } = position
     const request = { clusterId, name: this.#name, generation, ...addresses }
     if (metadataGroup !== this.#name) {
       await otherGroups.call(metadataGroup, clusterOperations.registerBrokerGroup, request)
-    } else if (this.isSource) await proposals.command(brokerGroupCommands.register(request))
+    } else if (this.#standing.isSource) await proposals.command(brokerGroupCommands.register(request))
   }
 }

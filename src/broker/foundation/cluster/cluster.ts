@@ -3,7 +3,6 @@
  * traffic, and the execution of operations with `runsOn: 'cluster'`.
  */
 import { type BrokerGroupState, Propagation } from '../../../domain/contracts/cluster.ts'
-import { Alarm } from '../../../lib/alarm.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { callAsync } from '../api/broker-api.ts'
 import { ForwardedSession, type RequestContext } from '../api/context.ts'
@@ -12,65 +11,70 @@ import type { Operation } from '../api/operation.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Condition } from '../common/scopes.ts'
 import { rethrowBug } from '../leases/lease-watcher.ts'
-import { ClusterMembership, type ClusterMembershipDeps, unavailable } from './cluster-membership.ts'
-import { NOTIFY_TIMEOUT_MS } from './group-contacts.ts'
+import { type Leading, whileLeading } from '../tasks/terms.ts'
+import { type ClusterMembership, type ClusterMembershipDeps, unavailable } from './cluster-membership.ts'
+import { GroupContacts, NOTIFY_TIMEOUT_MS } from './group-contacts.ts'
 import { comparePositions } from './metadata-copier.ts'
 import { clusterOperations } from './operations.ts'
+import { ownAddresses } from './own-addresses.ts'
+import { Rounds, type RoundsDeps } from './rounds.ts'
 import { SenderTerms } from './sender-terms.ts'
 import type { Position } from './shapes.ts'
-import type { Task } from '../tasks/task.ts'
-import { isBug } from '../tasks/failures.ts'
+import { Standing } from './standing.ts'
 import type { FlushBarrier } from './flush-barrier.ts'
 
-export interface ClusterDeps extends ClusterMembershipDeps {
+export interface ClusterDeps extends Omit<ClusterMembershipDeps, 'standing' | 'addresses'> {
   readonly flushBarrier: FlushBarrier
 }
 
 /** `keys` is undefined after a snapshot, which may have changed any row. */
 export type RowListener = (keys: readonly string[] | undefined) => void
 
-const ROUND_MS = 2_000
-/** While this group waits to join. */
-const JOIN_ROUND_MS = 200
-/**
- * A new leader checks its group's addresses and looks for separately founded clusters in each of its first
- * `SLOW_ROUNDS` rounds, and after that once in every `SLOW_ROUNDS`.
- */
-const SLOW_ROUNDS = 5
 /** Leaves time for the response to reach the caller. */
 const RESPONSE_MARGIN_MS = 300
 
 export class Cluster implements Lifecycle {
-  readonly membership: ClusterMembership
+  readonly standing: Standing
   readonly #deps: ClusterDeps
-  readonly #task: Task
-  readonly #alarm: Alarm
+  readonly #rounds: Leading<Rounds>
   readonly #senders: SenderTerms
   readonly #own = { principal: { username: '' }, session: new ForwardedSession('', 0) }
   readonly #watchers = new Map<string, RowListener[]>()
   readonly #preparations: (() => Promise<void>)[] = []
   readonly #servingListeners: (() => void)[] = []
-  #isRunning = false
-  /** The term in which this node is the ready leader, or 0. */
-  #term = 0
-  #rounds = 0
-  #isInRound = false
-  /** Pending until this leader has tried to reach the other groups. */
-  #firstContact: PromiseWithResolvers<void> | undefined
   /**
    * True from startup until this node knows that its group has checked for changes that it missed while it was down.
    */
   #isReturning = true
-  #failure: string | undefined
   #published = ''
   #notified: Position | undefined
 
   constructor(deps: ClusterDeps) {
     this.#deps = deps
-    this.#task = deps.tasks.define({ name: 'cluster-metadata', isLeaderOnly: true })
-    this.membership = new ClusterMembership(deps)
+    this.standing = new Standing(deps)
     this.#senders = new SenderTerms(deps.clock)
-    this.#alarm = new Alarm(deps.clock, () => void this.#round())
+    const roundsDeps: RoundsDeps = {
+      ...deps,
+      standing: this.standing,
+      addresses: ownAddresses(deps),
+      isServing: () => this.isServing,
+      isMember: () => this.absence === undefined,
+      prepare: async () => {
+        for (const prepare of this.#preparations) await prepare().catch(rethrowBug)
+      },
+      returned: () => this.#returned(),
+    }
+    this.#rounds = whileLeading(roundsDeps, Rounds)
+  }
+
+  /** @throws `BROKER_NOT_LEADER` unless this node is a ready leader. */
+  get membership(): ClusterMembership {
+    return this.#rounds.require().membership
+  }
+
+  /** A deposed leader has forgotten its contacts, but still tells the other groups of a change that it has made. */
+  get contacts(): GroupContacts {
+    return this.#rounds.current?.membership.contacts ?? new GroupContacts(this.#deps, this.standing)
   }
 
   /** Undefined until this group knows a cluster. */
@@ -85,7 +89,7 @@ export class Cluster implements Lifecycle {
 
   /** Whether this group accepts cluster-wide changes. */
   get isMetadataGroup(): boolean {
-    return this.membership.isSource
+    return this.standing.isSource
   }
 
   /** Undefined until this group has the metadata. */
@@ -112,7 +116,7 @@ export class Cluster implements Lifecycle {
       return `${brokerName} was removed from its cluster; to add it again, start its nodes with empty data directories`
     }
     if (this.ownState === undefined || this.ownState === 'joining') {
-      return this.#failure ?? `${brokerName} has not joined a cluster yet`
+      return this.#rounds.current?.failure ?? `${brokerName} has not joined a cluster yet`
     }
     return undefined
   }
@@ -122,7 +126,9 @@ export class Cluster implements Lifecycle {
    */
   get problem(): string | undefined {
     const isSuspended = this.metadataGroup === this.#deps.identity.brokerName && !this.isMetadataGroup
-    return this.absence ?? (isSuspended ? (this.#failure ?? 'the metadata group is catching up') : undefined)
+    return (
+      this.absence ?? (isSuspended ? (this.#rounds.current?.failure ?? 'the metadata group is catching up') : undefined)
+    )
   }
 
   get #hasOthers(): boolean {
@@ -163,14 +169,15 @@ export class Cluster implements Lifecycle {
    * On the leader: copies the changes that the metadata group has made so far. Rejects if that group is unavailable.
    */
   async sync(): Promise<void> {
-    await this.#firstContact?.promise
-    if (!this.isMetadataGroup) await this.membership.refresh(false)
+    const { firstContact, membership } = this.#rounds.require()
+    await firstContact
+    if (!this.isMetadataGroup) await membership.refresh(false)
   }
 
   /** On the leader: waits until the reachable groups have this group's changes. Returns the members that lack them. */
   async propagate(deadlineMs = Infinity): Promise<string[]> {
     const { clusterState, brokerGroups, identity, clock } = this.#deps
-    const { contacts } = this.membership
+    const { contacts } = this
     const { position } = clusterState
     if (position === undefined || !this.#hasOthers) return []
     const hasChanges = (name: string): boolean => {
@@ -207,7 +214,8 @@ export class Cluster implements Lifecycle {
     execute: () => Promise<Result>,
   ): Promise<Result> {
     const { clusterState, flushBarrier, identity } = this.#deps
-    if (this.#firstContact !== undefined && (this.#hasOthers || !this.isMetadataGroup)) await this.#firstContact.promise
+    const firstContact = this.#rounds.current?.firstContact
+    if (firstContact !== undefined && (this.#hasOthers || !this.isMetadataGroup)) await firstContact
     // The sender may know before this group that the metadata has moved here.
     if (!this.isMetadataGroup && context.principal.isPassedOn === true) await this.sync().catch(rethrowBug)
     const { position } = clusterState
@@ -225,7 +233,7 @@ export class Cluster implements Lifecycle {
     }
     const result = await execute()
     if (this.#hasOthers && !Propagation(result)) await this.propagate(context.deadlineMs)
-    if (this.membership.isSuperseded(position)) {
+    if (this.standing.isSuperseded(position)) {
       throw brokerError(
         'BROKER_OUTCOME_UNKNOWN',
         `another group has newer metadata than ${identity.brokerName}; repeat the change`,
@@ -235,29 +243,14 @@ export class Cluster implements Lifecycle {
   }
 
   start(): void {
-    this.#isRunning = true
     this.roleChanged()
   }
 
   roleChanged(): void {
-    const { leadership, clock } = this.#deps
-    const { role, leader } = leadership.view
+    const { role, leader } = this.#deps.leadership.view
     // A node that follows a leader can rely on that leader to keep the group up to date. If it is elected later, it
     // serves clients without waiting for other groups.
-    if (role === 'follower' && leader !== null && this.#isReturning) {
-      this.#isReturning = false
-      this.#publish()
-    }
-    const term = this.#isRunning && leadership.isReady ? leadership.term : 0
-    if (term === this.#term) return
-    this.#term = term
-    this.#rounds = 0
-    this.#failure = undefined
-    this.membership.contacts.retain([])
-    this.#firstContact?.resolve()
-    this.#firstContact = term === 0 ? undefined : Promise.withResolvers()
-    if (term === 0) this.#alarm.cancel()
-    else this.#alarm.fireBy(clock.monotonicMs())
+    if (role === 'follower' && leader !== null && this.#isReturning) this.#returned()
   }
 
   entryApplied(): void {
@@ -270,14 +263,10 @@ export class Cluster implements Lifecycle {
       if (changed?.has(table) !== false) for (const listener of listeners) listener(changed?.get(table))
     }
     this.#publish()
-    if (this.#term !== 0 && this.#hasOthers && this.isMetadataGroup) {
-      this.propagate().catch((error) => this.#failed(error))
+    const rounds = this.#rounds.current
+    if (rounds !== undefined && this.#hasOthers && this.isMetadataGroup) {
+      this.propagate().catch((error) => rounds.failed(error))
     }
-  }
-
-  close(): void {
-    this.#isRunning = false
-    this.roleChanged()
   }
 
   async #passOn<Request, Result>(
@@ -296,14 +285,14 @@ export class Cluster implements Lifecycle {
     const isObsolete = sender && (() => leadership.term !== sender.term)
     await leadership.readBarrier()
     const deadlineMs = Math.min(callerDeadlineMs, clock.monotonicMs() + NOTIFY_TIMEOUT_MS)
-    const { contacts } = this.membership
+    const { contacts } = this
     const noLeader = (): Error =>
       unavailable(
         `the metadata group ${metadataGroup} has no reachable leader, so nothing was changed; start it or, if it is lost for ` +
           'good, run raftmq cluster move-metadata --to-broker GROUP --force',
       )
-    if (this.membership.hasLeft(metadataGroup)) {
-      throw unavailable(`the metadata group ${metadataGroup} ${this.membership.silenceOf(metadataGroup)}`)
+    if (contacts.hasLeft(metadataGroup)) {
+      throw unavailable(`the metadata group ${metadataGroup} ${contacts.silenceOf(metadataGroup)}`)
     }
     // Probe a group that was unreachable before sending the request, because a timeout of the request itself would have
     // an unknown outcome.
@@ -322,56 +311,9 @@ export class Cluster implements Lifecycle {
     }
   }
 
-  async #round(): Promise<void> {
-    if (this.#isInRound) return
-    const { membership } = this
-    const term = this.#term
-    const round = this.#rounds++
-    const firstContact = this.#firstContact
-    const isThorough = round < SLOW_ROUNDS || round % SLOW_ROUNDS === 0
-    this.#isInRound = true
-    try {
-      try {
-        await membership.refresh(firstContact !== undefined)
-      } finally {
-        firstContact?.resolve()
-        if (term === this.#term) this.#firstContact = undefined
-        if (!this.isServing && this.absence === undefined) await this.#prepare()
-        if (term === this.#term) this.#isReturning = false
-        this.#publish()
-      }
-      if (this.ownState === 'joining') await this.#prepare()
-      if (isThorough || !this.isServing) await membership.register()
-      if (isThorough && this.isMetadataGroup && term === this.#term) await membership.checkStrangers()
-      if (this.#failure !== undefined && this.absence === undefined) {
-        this.#deps.log.info({ metadataGroup: this.metadataGroup }, 'the cluster-wide metadata is up to date')
-      }
-      this.#failure = undefined
-      this.#task.succeeded()
-    } catch (error) {
-      if (term === this.#term || isBug(error)) this.#failed(error)
-    }
-    this.#isInRound = false
-    if (this.#term === 0) return
-    const isJoining = this.ownState === undefined || this.ownState === 'joining'
-    const delayMs = term === this.#term ? (isJoining ? JOIN_ROUND_MS : ROUND_MS) : 0
-    this.#alarm.fireBy(this.#deps.clock.monotonicMs() + delayMs)
-  }
-
-  async #prepare(): Promise<void> {
-    for (const prepare of this.#preparations) await prepare().catch(rethrowBug)
-  }
-
-  #failed(error: unknown): void {
-    if (isBug(error)) return this.#task.failed(error)
-    const reason = errorMessage(error)
-    // It is normal for groups that start together to wait for each other, so the first failures are not warnings.
-    const level = this.ownState === undefined && this.#rounds <= SLOW_ROUNDS ? 'debug' : 'warn'
-    if (level === 'warn') this.#task.failed(error)
-    if (reason !== this.#failure || (this.ownState === undefined && this.#rounds === SLOW_ROUNDS + 1)) {
-      this.#deps.log[level]({ reason }, 'cannot update the cluster-wide metadata')
-    }
-    this.#failure = reason
+  #returned(): void {
+    this.#isReturning = false
+    this.#publish()
   }
 
   #publish(): void {

@@ -52,7 +52,6 @@ export const clusterFeature = defineFeature({
 /** What administrators ask. */
 function adminHandlers(deps: ClusterHandlerDeps) {
   const { cluster, clusterState, brokerGroups, identity, proposals } = deps
-  const { membership } = cluster
   const { shared } = clusterState
 
   async function moveMetadata({ to }: { readonly to: string }, { deadlineMs }: RequestContext): Promise<void> {
@@ -64,7 +63,7 @@ function adminHandlers(deps: ClusterHandlerDeps) {
         `cannot move the metadata to ${to}, which is ${state}; choose an active broker group`,
       )
     }
-    const status = (await membership.contacts.survey([to])).get(to)
+    const status = (await cluster.contacts.survey([to])).get(to)
     if (status === undefined || (await cluster.propagate(deadlineMs)).includes(to)) {
       throw brokerError(
         'BROKER_ILLEGAL_OPERATION',
@@ -113,21 +112,19 @@ function adminHandlers(deps: ClusterHandlerDeps) {
     handOverMetadata: moveMetadata,
 
     async takeOverMetadata(_request, { deadlineMs }) {
-      const unreachable = await membership.takeOver()
+      const unreachable = await cluster.membership.takeOver()
       await cluster.propagate(deadlineMs)
       return { version: clusterState.position?.version ?? 0, unreachable }
     },
 
-    mergeCluster: (request) => mergeInto(deps, membership, request, false),
-    checkMerge: (request) => mergeInto(deps, membership, request, true),
+    mergeCluster: (request) => mergeInto(deps, cluster.membership, request, false),
+    checkMerge: (request) => mergeInto(deps, cluster.membership, request, true),
   } satisfies ClusterHandlers
 }
 
 /** What other broker groups ask. */
 function groupHandlers(deps: ClusterHandlerDeps) {
   const { cluster, clusterState, brokerGroups, identity, leadership, proposals } = deps
-  const { membership } = cluster
-  const { contacts, copier } = membership
   const { shared } = clusterState
 
   function requireSource(clusterId: string): void {
@@ -138,6 +135,7 @@ function groupHandlers(deps: ClusterHandlerDeps) {
 
   return {
     async exchangeMetadataStatus({ from, status, waits }) {
+      const { contacts, copier } = cluster.membership
       if (brokerGroups.get(from) !== undefined) contacts.received(from, status)
       if (waits) await copier.catchUp(from, status)
       else if (copier.isIdle) {
@@ -146,12 +144,15 @@ function groupHandlers(deps: ClusterHandlerDeps) {
           if (errorCode(error) === 'RMQ_ASSERTION') deps.fatal(toError(error))
         })
       }
-      return membership.status
+      return cluster.standing.status
     },
 
     async readMetadataChanges({ stamp, after }) {
       await leadership.readBarrier()
-      return { status: membership.status, page: stamp === '' ? undefined : clusterState.changesSince(stamp, after) }
+      return {
+        status: cluster.standing.status,
+        page: stamp === '' ? undefined : clusterState.changesSince(stamp, after),
+      }
     },
 
     async readMetadataRows({ clusterId, after }) {

@@ -1,8 +1,8 @@
 /** A leader's exchanges of status with the other groups, and what it last heard from each. */
 import { errorCode } from '../../../lib/errors.ts'
-import type { Base } from '../base/base.ts'
 import { clusterOperations } from './operations.ts'
 import type { GroupStatus } from './shapes.ts'
+import type { Standing, StandingDeps } from './standing.ts'
 
 /** The groups that have responded, by name. */
 export type Statuses = ReadonlyMap<string, GroupStatus>
@@ -15,17 +15,15 @@ const SURVEY_TIMEOUT_MS = 1_000
 export const NOTIFY_TIMEOUT_MS = 2_000
 
 export class GroupContacts {
-  readonly #deps: Base
-  readonly #ownStatus: () => GroupStatus
-  readonly #heard: (name: string, status: GroupStatus) => void
+  readonly #deps: StandingDeps
+  readonly #standing: Standing
   /** Undefined for a group whose last exchange failed. */
   readonly #last = new Map<string, GroupStatus | undefined>()
   readonly #notifying = new Map<string, Promise<unknown>>()
 
-  constructor(deps: Base, ownStatus: () => GroupStatus, heard: (name: string, status: GroupStatus) => void) {
+  constructor(deps: StandingDeps, standing: Standing) {
     this.#deps = deps
-    this.#ownStatus = ownStatus
-    this.#heard = heard
+    this.#standing = standing
   }
 
   lastStatus(name: string): GroupStatus | undefined {
@@ -36,9 +34,23 @@ export class GroupContacts {
     return this.#last.has(name) && this.#last.get(name) === undefined
   }
 
+  /** Whether a group was last seen in another cluster. */
+  hasLeft(name: string): boolean {
+    const position = this.lastStatus(name)?.position
+    return position !== undefined && position.clusterId !== this.#deps.clusterState.position?.clusterId
+  }
+
+  /** Why a group has not served a request, as a phrase that follows its name in an error message. */
+  silenceOf(name: string): string {
+    const refusal = this.#deps.otherGroups.refusalOf(name)
+    if (refusal !== undefined) return `refuses this node (${refusal})`
+    if (this.hasLeft(name)) return 'belongs to another cluster (see raftmq cluster merge --help)'
+    return this.lastStatus(name) === undefined ? 'is unreachable' : 'does not accept changes yet'
+  }
+
   received(name: string, status: GroupStatus): void {
     this.#last.set(name, status)
-    this.#heard(name, status)
+    this.#standing.heard(status)
   }
 
   /** Forgets the groups other than `names`. */
@@ -68,7 +80,7 @@ export class GroupContacts {
 
   async #exchange(name: string, waits: boolean, timeoutMs: number): Promise<GroupStatus | undefined> {
     const { otherGroups, identity } = this.#deps
-    const request = { from: identity.brokerName, status: this.#ownStatus(), waits }
+    const request = { from: identity.brokerName, status: this.#standing.status, waits }
     const before = this.#last.get(name)
     try {
       const status = await otherGroups.call(name, clusterOperations.exchangeMetadataStatus, request, timeoutMs)

@@ -7,19 +7,20 @@ import { unpackBounded } from '../../../lib/bounded-msgpack.ts'
 import { arrayOf } from '../../../lib/guards.ts'
 import type { RequestOf, ResultOf } from '../api/operation.ts'
 import { brokerError } from '../common/errors.ts'
-import { type ClusterMembership, type ClusterMembershipDeps, unavailable } from './cluster-membership.ts'
+import { type ClusterMembership, unavailable } from './cluster-membership.ts'
 import { clusterCommands } from './cluster-state.ts'
 import { holdersIn } from './founding.ts'
 import { isSameValue } from './metadata-copier.ts'
 import { clusterOperations } from './operations.ts'
 import { SharedRow } from './shapes.ts'
 import { splitId } from './shared-tables.ts'
+import type { StandingDeps } from './standing.ts'
 
 type Merge = typeof clusterOperations.mergeCluster
 const REPORTED_MAX = 100
 
 export async function mergeInto(
-  { clusterState, brokerGroups, otherGroups, identity }: ClusterMembershipDeps,
+  { clusterState, brokerGroups, otherGroups, identity }: StandingDeps,
   membership: ClusterMembership,
   { to, force }: RequestOf<Merge>,
   isOnlyCheck: boolean,
@@ -62,7 +63,7 @@ export async function mergeInto(
 
 /** The receiving side of a merge, in the metadata group of the cluster that is being joined. */
 export async function importRows(
-  { clusterState: { shared }, proposals }: ClusterMembershipDeps,
+  { clusterState: { shared }, proposals }: StandingDeps,
   { body, isDryRun }: RequestOf<typeof clusterOperations.importMetadataRows>,
 ): Promise<string[]> {
   const rows = unpackBounded(body)

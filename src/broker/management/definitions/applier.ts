@@ -184,7 +184,7 @@ export class DefinitionApplier {
     const { variant, applied } = this.#stateOf(key)
     const kind = kindOf(key)
     if (kind === undefined || variant === undefined || variant.revision !== applied.variant) return false
-    const isNeededElsewhere = variant.members === undefined && this.#deps.cluster.membership.others.length > 0
+    const isNeededElsewhere = variant.members === undefined && this.#deps.cluster.standing.others.length > 0
     return !isNeededElsewhere && !this.#local[kind].exists(nameOf(key))
   }
 

@@ -72,7 +72,7 @@ export const healthFeature = defineFeature({
       help:
         'Whether this leader reaches the leader of another `broker_group` of its cluster. The metadata group watches all groups. ' +
         'The others watch it and, while it is down, each other',
-      samples: (deps) => ofWatched(deps, (name) => !deps.cluster.membership.contacts.isUnreachable(name)),
+      samples: (deps) => ofWatched(deps, (name) => !deps.cluster.contacts.isUnreachable(name)),
     },
     {
       name: 'raftmq_broker_group_topics',
@@ -93,10 +93,10 @@ export const healthFeature = defineFeature({
 
 /** A sample for each group with which this leader exchanges its status regularly (`ClusterMembership.refresh`). */
 function ofWatched({ cluster, leadership }: HealthDeps, valueOf: (name: string) => number | boolean): Sample[] {
-  const { metadataGroup = '', membership, isMetadataGroup } = cluster
+  const { metadataGroup = '', standing, isMetadataGroup } = cluster
   if (!leadership.isReady || cluster.ownState === 'removed') return []
-  const watchesAll = isMetadataGroup || membership.contacts.lastStatus(metadataGroup)?.isSource !== true
-  return membership.others
+  const watchesAll = isMetadataGroup || cluster.contacts.lastStatus(metadataGroup)?.isSource !== true
+  return standing.others
     .filter((name) => watchesAll || name === metadataGroup)
     .map((name) => ({ labels: { broker_group: name }, value: Number(valueOf(name)) }))
 }
