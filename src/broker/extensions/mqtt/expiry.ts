@@ -24,10 +24,9 @@ export class DueSessions {
 
   constructor(deps: DueSessionsDeps) {
     this.#deps = deps
-    deps.table.onDisconnected = (session) => this.#watch(session)
   }
 
-  /** Called after a change of leadership. */
+  /** Called when the MQTT state has moved to or from this group. */
   reset(): void {
     this.#scan = undefined
     this.#soon.clear()
@@ -40,7 +39,7 @@ export class DueSessions {
     const limitSeconds = options.mqttMaxSessionExpirySeconds
     if (this.#scan === undefined || nowMs >= this.#scan.horizonMs || limitSeconds !== this.#scan.limitSeconds) {
       this.#scan = { horizonMs: nowMs + SCAN_INTERVAL_MS, limitSeconds }
-      await forEachPaced(clock, table.sessions.values(), (session) => this.#watch(session), SCAN_UNITS)
+      await forEachPaced(clock, table.sessions.values(), (session) => this.watch(session), SCAN_UNITS)
     }
     const check = (session: Session): void => {
       if (table.sessions.get(session.clientId) !== session || !this.#isSoon(session)) this.#soon.delete(session)
@@ -49,11 +48,12 @@ export class DueSessions {
     await forEachPaced(clock, this.#soon, check, CHECK_UNITS)
   }
 
-  #isSoon(session: Session): boolean {
-    return this.#deps.dueAtMs(session) < (this.#scan?.horizonMs ?? -Infinity)
+  /** Called for a session whose client has disconnected. */
+  watch(session: Session): void {
+    if (this.#isSoon(session)) this.#soon.add(session)
   }
 
-  #watch(session: Session): void {
-    if (this.#isSoon(session)) this.#soon.add(session)
+  #isSoon(session: Session): boolean {
+    return this.#deps.dueAtMs(session) < (this.#scan?.horizonMs ?? -Infinity)
   }
 }

@@ -2,14 +2,18 @@
 import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
 import { MQTT_TOPIC } from '../../../message/topic-name.ts'
 import type { FeatureLevel } from '../../foundation/metadata/feature-level.ts'
+import { whileLeading } from '../../foundation/tasks/terms.ts'
+import { mqttHandlers } from './handlers.ts'
 import { MqttServices, type MqttServicesDeps } from './mqtt-services.ts'
 import { mqttOperations } from './operations.ts'
+import { MqttQueue } from './queue.ts'
+import { SessionRules } from './sessions.ts'
 import { MqttTable } from './table.ts'
 import type { Holdings } from '../protocol-state/placement-holdings.ts'
 import { mqttConsumers, MQTT_SESSIONS } from './consumer-kind.ts'
 import { receivableFilter } from './receivable.ts'
 
-export interface MqttDeps extends Omit<MqttServicesDeps, 'table'> {
+export interface MqttDeps extends Omit<MqttServicesDeps, 'table' | 'queue' | 'rules'> {
   readonly mqttTable: MqttTable
 }
 
@@ -36,9 +40,15 @@ export const mqttFeature = defineFeature({
         group === MQTT_SESSIONS ? receivableFilter(deps.mqttTable, deps.clock, includes) : undefined,
     })
     deps.topicDependents.add({ whyNeeded: (topic) => (topic === MQTT_TOPIC ? whyTopicIsNeeded(deps) : undefined) })
-    return { mqtt: deps.listen(new MqttServices({ ...deps, table: deps.mqttTable })) }
+    const table = deps.mqttTable
+    const queue = new MqttQueue({ ...deps, table })
+    const parts = { ...deps, table, queue, rules: new SessionRules({ ...deps, table, queue }) }
+    const mqtt = whileLeading(parts, MqttServices)
+    table.onDisconnected = (session) => mqtt.current?.due.watch(session)
+    table.onOwnerEvent = (owner, event) => mqtt.current?.gateways.ownerChanged(owner, event)
+    return { mqtt, mqttHandlers: mqttHandlers(parts, mqtt) }
   },
-  handlers: ({ mqtt }) => mqtt.handlers,
+  handlers: (own) => own.mqttHandlers,
   interceptors: ({ writeGuards }) => [
     writeGuards.afterMeasuring(mqttOperations.mqttUpdate, ({ actions }) =>
       actions.some(({ kind }) => kind === 'publish') ? [MQTT_TOPIC] : [],
@@ -48,23 +58,23 @@ export const mqttFeature = defineFeature({
     mqttSessions: {
       size: 'mqttMaxSessionBytes',
       remedy: 'end unused MQTT sessions',
-      deleteRow: (clientId, { mqtt }) => mqtt.endSession(clientId),
+      deleteRow: (clientId, { mqtt }) => mqtt.require().endSession(clientId),
     },
     mqttDeliveries: {
       size: 1 / 2,
       remedy: 'acknowledge MQTT messages',
-      deleteRow: (clientId, { mqtt }) => mqtt.endSession(clientId),
+      deleteRow: (clientId, { mqtt }) => mqtt.require().endSession(clientId),
     },
     mqttShares: {
       size: 1 / 8,
       remedy: 'unsubscribe from unused shared subscriptions',
-      deleteRow: (key, { mqtt }) => mqtt.endShare(key),
+      deleteRow: (key, { mqtt }) => mqtt.require().endShare(key),
     },
     mqttRetained: {
       size: 'mqttMaxRetainedBytes',
       isSeparate: true,
       remedy: 'clear unused retained messages',
-      deleteRow: (topic, { mqtt }) => mqtt.deleteRetained(topic),
+      deleteRow: (topic, { mqtt }) => mqtt.require().deleteRetained(topic),
     },
   },
 })

@@ -3,6 +3,7 @@
  * and carries events for its connections. A new leader answers the first poll with the full state.
  */
 import { LeaseWatcher, type LeaseWatcherDeps } from '../../foundation/leases/lease-watcher.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 import type { MqttBase } from './queue.ts'
 import type { MqttEvents } from './shapes.ts'
 import type { Owner } from './table.ts'
@@ -28,14 +29,14 @@ const RESPONSIVE_MS = 2_000
 const EVICTION_WAIT_MS = 1_000
 
 export class GatewayRegistry {
-  readonly #deps: GatewayRegistryDeps
+  readonly #deps: InTerm<GatewayRegistryDeps>
   readonly #gateways = new Map<string, Gateway>()
   /** Takeovers in progress, by the `Owner` object of the session. */
   readonly #evictions = new Map<Owner, { readonly done: Promise<void>; readonly end: () => void }>()
   readonly liveness: LeaseWatcher<Gateway>
   #receipts = 0
 
-  constructor(deps: GatewayRegistryDeps) {
+  constructor(deps: InTerm<GatewayRegistryDeps>) {
     this.#deps = deps
     this.liveness = new LeaseWatcher(deps, {
       name: 'mqttGateway',
@@ -51,24 +52,26 @@ export class GatewayRegistry {
         deps.checked(expired.map(({ id }) => id).filter((id) => this.#gateways.has(id)))
       },
     })
-    deps.table.onOwnerEvent = (owner, event) => {
-      if (event === 'detached') this.#evictions.get(owner)?.end()
-      this.#notify(owner, event === 'detached' ? 'evicted' : 'assigned')
-    }
+    deps.term.onEnd(() => this.liveness.stop())
+  }
+
+  ownerChanged(owner: Owner, event: 'detached' | 'assigned'): void {
+    if (event === 'detached') this.#evictions.get(owner)?.end()
+    this.#notify(owner, event === 'detached' ? 'evicted' : 'assigned')
   }
 
   get size(): number {
     return this.#gateways.size
   }
 
-  /** Forgets everything, after a change of leadership. */
+  /** Forgets everything, when the MQTT state has moved to or from this group. */
   reset(): void {
     this.liveness.stop()
     this.#gateways.clear()
   }
 
   async poll(id: string, receipt: string | undefined, deadlineMs: number): Promise<Omit<MqttEvents, 'end' | 'nowMs'>> {
-    const { table, leadership, polls } = this.#deps
+    const { table, leadership, term, polls } = this.#deps
     const gateway = this.#gatewayOf(id)
     this.liveness.heardFrom(gateway)
     polls.wake(EVENTS, id)
@@ -84,7 +87,7 @@ export class GatewayRegistry {
     const evicted = [...gateway.evicted]
     gateway.evicted.clear()
     gateway.assigned.clear()
-    gateway.receipt = `${leadership.term}.${++this.#receipts}`
+    gateway.receipt = `${term.number}.${++this.#receipts}`
     return { receipt: gateway.receipt, evicted, assignments, owned }
   }
 

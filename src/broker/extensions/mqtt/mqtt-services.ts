@@ -1,21 +1,18 @@
-/** The MQTT operations of a node, and the leader's timers for wills, expiry and failed gateways. */
+/** The MQTT operations of one term's leader, and its timers for wills, expiry and failed gateways. */
 import { earliestNowMs, oncePerTurn } from '../../../lib/clock.ts'
-import { forEachPaced } from '../../../lib/pacing.ts'
 import { MQTT_TOPIC } from '../../../message/topic-name.ts'
 import { pollDeadline, type RequestContext } from '../../foundation/api/context.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
 import { type Callback, DEFERRED, type RequestOf, type ResultOf } from '../../foundation/api/operation.ts'
 import { keysOf } from '../../foundation/common/scopes.ts'
-import type { MqttHandlers, mqttOperations } from './operations.ts'
+import type { mqttOperations } from './operations.ts'
 import { hasIdempotencyKey, hasRecovered, type MqttAction } from './shapes.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Admitted } from '../../messaging/produce/write-path.ts'
 import { DueSessions } from './expiry.ts'
-import { GatewayRegistry, type GatewayRegistryDeps } from './gateways.ts'
-import { listSessions } from './listing.ts'
-import { MqttQueue } from './queue.ts'
+import { GatewayRegistry } from './gateways.ts'
+import type { MqttBase, MqttQueue } from './queue.ts'
 import { type Entry, Sequencer, type SequencerDeps } from './sequencer.ts'
-import { checkAction, SessionRules, type SessionRulesDeps, takenOver } from './sessions.ts'
+import { checkAction, type SessionRules, takenOver } from './sessions.ts'
 import { ShareDispatcher } from './shares.ts'
 import { deliveryBytes, sessionBytes } from './table.ts'
 import { isReserved } from './topics.ts'
@@ -23,8 +20,14 @@ import { ownerOf } from '../../foundation/limits/owner.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import { holdingCommands } from '../protocol-state/placement-holdings.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 
-export type MqttServicesDeps = SequencerDeps & Omit<GatewayRegistryDeps, 'checked'> & Omit<SessionRulesDeps, 'queue'>
+export interface MqttServicesDeps extends SequencerDeps, MqttBase {
+  readonly queue: MqttQueue
+  readonly rules: SessionRules
+}
+
+type Operations = typeof mqttOperations
 
 /**
  * Limits the jobs of one sweep, so that the failure of a node with many connections leaves room in the log for clients.
@@ -32,8 +35,6 @@ export type MqttServicesDeps = SequencerDeps & Omit<GatewayRegistryDeps, 'checke
 const JOBS_PER_SWEEP = 4_000
 /** A record without its body and its MQTT properties. */
 const ACTION_BYTES = 192
-/** The cost of authorizing a filter, in the units of `pace`. */
-const FILTER_UNITS = 5
 /**
  * What each subscription adds to the size of a job that ends or resumes its session, because the job visits them all.
  */
@@ -50,34 +51,27 @@ function bytesOf(action: MqttAction): number {
   return bytes + (correlationData?.length ?? 0)
 }
 
-export class MqttServices implements Lifecycle {
-  readonly handlers: MqttHandlers
-  readonly #deps: MqttServicesDeps
+export class MqttServices {
+  readonly gateways: GatewayRegistry
+  readonly due: DueSessions
+  readonly #deps: InTerm<MqttServicesDeps>
   readonly #task: Task
-  readonly #queue: MqttQueue
   readonly #sequencer: Sequencer
-  readonly #gateways: GatewayRegistry
-  readonly #rules: SessionRules
-  readonly #due: DueSessions
   readonly #shares: ShareDispatcher
   readonly #dispatchShares: () => void
   #sweepJobs = 0
-  #isClosed = false
 
-  constructor(deps: MqttServicesDeps) {
+  constructor(deps: InTerm<MqttServicesDeps>) {
     this.#deps = deps
-    this.#task = deps.tasks.define({ name: 'mqtt-session-expiry', isLeaderOnly: true })
-    const queue = new MqttQueue(deps)
-    this.#queue = queue
+    this.#task = deps.tasks.define({ name: 'mqtt-session-expiry' })
     const sequencer = new Sequencer(deps)
     this.#sequencer = sequencer
-    this.#gateways = new GatewayRegistry({ ...deps, checked: (dead) => this.#sweep(dead) })
+    this.gateways = new GatewayRegistry({ ...deps, checked: (dead) => this.#sweep(dead) })
     const isActive = (): boolean => this.#isLeading
-    this.#rules = new SessionRules({ ...deps, queue })
-    this.#due = new DueSessions({ ...deps, dueAtMs: (session) => this.#rules.dueAtMs(session) })
-    this.#shares = new ShareDispatcher({ ...deps, queue, sequencer, isActive })
+    this.due = new DueSessions({ ...deps, dueAtMs: (session) => deps.rules.dueAtMs(session) })
+    this.#shares = new ShareDispatcher({ ...deps, sequencer, isActive })
     this.#dispatchShares = oncePerTurn(deps.clock, () => this.#shares.dispatch())
-    this.handlers = { ...queue.handlers, ...this.#sessionHandlers() }
+    this.#updateSweeper()
   }
 
   readonly arrivalScope = keysOf(new Set([MQTT_TOPIC]))
@@ -90,13 +84,9 @@ export class MqttServices implements Lifecycle {
     if (!holdingCommands.change.is(command)) return
     // The MQTT state has moved to or from this group. Gateways may have missed events meanwhile, so they get the full
     // state, as after an election.
-    this.roleChanged()
-  }
-
-  roleChanged(): void {
-    this.#gateways.reset()
+    this.gateways.reset()
     this.#shares.reset()
-    this.#due.reset()
+    this.due.reset()
     this.#updateSweeper()
   }
 
@@ -114,68 +104,37 @@ export class MqttServices implements Lifecycle {
     return this.#submit(undefined, 0, ({ changes }) => changes.push(['unretain', topic]))
   }
 
-  close(): void {
-    this.#isClosed = true
-    this.roleChanged()
+  async disconnect(request: RequestOf<Operations['mqttDisconnect']>): Promise<undefined> {
+    const { table, rules, leadership, placements } = this.#deps
+    placements.require('mqtt', 'write')
+    const session = table.sessionOf(request)
+    if (session === undefined) return leadership.readBarrier().then(() => undefined)
+    await this.#submit(session.clientId, 0, (entry) =>
+      rules.disconnect(entry, this.#isStale(request) ? { ...request, cursors: undefined } : request),
+    )
+    return undefined
   }
 
-  #sessionHandlers(): Omit<MqttHandlers, keyof MqttQueue['handlers']> {
-    const { table, leadership, placements, clock } = this.#deps
-    const queue = this.#queue
-    const rules = this.#rules
-    return {
-      mqttConnect: (request, context) => this.#connect(request, context),
-      mqttUpdate: (request, context, done) => this.#update(request, context, done),
-
-      mqttDisconnect: async (request) => {
-        placements.require('mqtt', 'write')
-        const session = table.sessionOf(request)
-        if (session === undefined) return leadership.readBarrier().then(() => undefined)
-        await this.#submit(session.clientId, 0, (entry) =>
-          rules.disconnect(entry, this.#isStale(request) ? { ...request, cursors: undefined } : request),
-        )
-        return undefined
-      },
-
-      listMqttSessions: async (request) => {
-        await leadership.readBarrier()
-        if (!placements.allows('mqtt', 'read')) return undefined
-        return placements.reading('mqtt', () => listSessions(this.#deps, rules, request))
-      },
-
-      mqttAuthorize: async ({ filters }, context) => {
-        let isAllowed = true
-        await forEachPaced(
-          clock,
-          filters,
-          (filter) => {
-            isAllowed &&= rules.maySubscribe(context, filter)
-          },
-          FILTER_UNITS,
-        )
-        return isAllowed
-      },
-
-      mqttPoll: ({ gateway, receipt, waitMs, idle }, context) =>
-        placements.reading('mqtt', async () => {
-          if (receipt === undefined) await queue.create()
-          if (idle !== undefined && !this.#isStale(idle)) {
-            const { tokens, cursor } = idle
-            const plan = ({ changes }: Entry): unknown => changes.push(['advance', gateway, tokens, cursor])
-            this.#sequencer.submit({ clientId: undefined, bytes: 4 * tokens.length, plan, done: () => {} })
-          }
-          const events = await this.#gateways.poll(gateway, receipt, pollDeadline(context, waitMs, clock.monotonicMs()))
-          this.#updateSweeper()
-          return { end: queue.end, nowMs: clock.nowMs(), recoveryTerm: this.#recoveryTerm, ...events }
-        }),
-    }
+  poll({ gateway, receipt, waitMs, idle }: RequestOf<Operations['mqttPoll']>, context: RequestContext) {
+    const { queue, placements, clock } = this.#deps
+    return placements.reading('mqtt', async () => {
+      if (receipt === undefined) await queue.create()
+      if (idle !== undefined && !this.#isStale(idle)) {
+        const { tokens, cursor } = idle
+        const plan = ({ changes }: Entry): unknown => changes.push(['advance', gateway, tokens, cursor])
+        this.#sequencer.submit({ clientId: undefined, bytes: 4 * tokens.length, plan, done: () => {} })
+      }
+      const events = await this.gateways.poll(gateway, receipt, pollDeadline(context, waitMs, clock.monotonicMs()))
+      this.#updateSweeper()
+      return { end: queue.end, nowMs: clock.nowMs(), recoveryTerm: this.#recoveryTerm, ...events }
+    })
   }
 
-  async #connect(request: RequestOf<typeof mqttOperations.mqttConnect>, context: RequestContext) {
-    const { table, writePath, placements, clock } = this.#deps
+  async connect(request: RequestOf<Operations['mqttConnect']>, context: RequestContext) {
+    const { table, queue, rules, writePath, placements, clock } = this.#deps
     placements.require('mqtt', 'write')
     const { will } = request
-    const clientId = this.#rules.sessionKey(request.clientId, context)
+    const clientId = rules.sessionKey(request.clientId, context)
     const willAction = will && ({ kind: 'publish', packetId: 0, message: will.message } as const)
     if (willAction !== undefined) checkAction(willAction)
     if (will !== undefined && isReserved(will.message.topic, request.clientId)) {
@@ -184,10 +143,10 @@ export class MqttServices implements Lifecycle {
     // A will is published even if it exceeds the quota. A user who is over its quota must therefore wait here,
     // before it can set another will.
     if (will !== undefined && writePath.throttle.isActive) await writePath.throttle.awaitCredit(context, [MQTT_TOPIC])
-    await this.#queue.create()
+    await queue.create()
     const previous = table.sessions.get(clientId)
     if (previous?.owner !== undefined && table.sessionOf(request) === undefined) {
-      await this.#gateways.evict(previous.owner)
+      await this.gateways.evict(previous.owner)
     }
     await this.#submit(
       clientId,
@@ -198,7 +157,7 @@ export class MqttServices implements Lifecycle {
         if (clock.monotonicMs() > (context.deadlineMs ?? Infinity)) {
           throw brokerError('BROKER_BUSY', 'the connect timed out')
         }
-        this.#rules.connect(entry, request, context)
+        rules.connect(entry, request, context)
       },
       ownerOf(context),
     )
@@ -208,16 +167,16 @@ export class MqttServices implements Lifecycle {
     const { username, isResumed, expirySeconds, cursor } = session
     const subscriptions = [...session.subscriptions.values()]
     const inflight = [...session.inflight.values()]
-    const positions = { cursor, end: this.#queue.end, recoveryTerm: this.#recoveryTerm }
+    const positions = { cursor, end: queue.end, recoveryTerm: this.#recoveryTerm }
     return { username, isResumed, expirySeconds, subscriptions, inflight, ...positions }
   }
 
-  #update(
-    request: RequestOf<typeof mqttOperations.mqttUpdate>,
+  update(
+    request: RequestOf<Operations['mqttUpdate']>,
     context: RequestContext,
-    done: Callback<ResultOf<typeof mqttOperations.mqttUpdate>>,
+    done: Callback<ResultOf<Operations['mqttUpdate']>>,
   ): typeof DEFERRED {
-    const { table, writePath, placements } = this.#deps
+    const { table, queue, rules, writePath, placements } = this.#deps
     placements.require('mqtt', 'write')
     const { actions } = request
     const clientId = table.sessionOf(request)?.clientId
@@ -243,7 +202,7 @@ export class MqttServices implements Lifecycle {
         bytes: bytes + (1 + publishes) * (clientId?.length ?? 0),
         plan: (entry) => {
           if (clientId === undefined || this.#isStale(request)) throw takenOver()
-          this.#rules.update(entry, request, context)
+          rules.update(entry, request, context)
         },
         done: (error) => {
           const session = table.sessionOf(request)
@@ -251,7 +210,7 @@ export class MqttServices implements Lifecycle {
             const failure = error ?? takenOver()
             return done(admitted === undefined ? failure : writePath.abandon(admitted, failure))
           }
-          const { end } = this.#queue
+          const { end } = queue
           const starts = (subscribes ? actions : []).flatMap((action) => {
             if (action.kind !== 'subscribe') return []
             const subscription = session.subscriptions.get(action.subscription.filter)
@@ -313,12 +272,12 @@ export class MqttServices implements Lifecycle {
   }
 
   get #isLeading(): boolean {
-    return !this.#isClosed && this.#deps.leadership.isReady && this.#deps.placements.allows('mqtt', 'write')
+    return this.#deps.term.isCurrent && this.#deps.placements.allows('mqtt', 'write')
   }
 
   /** Only a leader with MQTT state needs a timer. */
   #updateSweeper(): void {
-    const { liveness, size } = this.#gateways
+    const { liveness, size } = this.gateways
     if (this.#isLeading && (this.#deps.table.isInUse || size > 0)) liveness.start()
     else liveness.stop()
   }
@@ -334,7 +293,7 @@ export class MqttServices implements Lifecycle {
 
   /** Each job checks its condition again when it is planned. */
   async #submitDue(dead: readonly string[]): Promise<void> {
-    const { table, clock } = this.#deps
+    const { table, rules, clock } = this.#deps
     let count = 0
     // A job that fails is repeated by a later sweep.
     const submit = (clientId: string | undefined, plan: (entry: Entry) => unknown): void => {
@@ -347,10 +306,10 @@ export class MqttServices implements Lifecycle {
     }
     for (const gateway of dead) {
       for (const [token, { clientId }] of table.gateways.get(gateway) ?? []) {
-        submit(clientId, (entry) => this.#rules.disconnect(entry, { gateway, token }))
+        submit(clientId, (entry) => rules.disconnect(entry, { gateway, token }))
       }
     }
-    await this.#due.forEach(({ clientId }) => submit(clientId, (entry) => this.#rules.expire(entry, clientId)))
+    await this.due.forEach(({ clientId }) => submit(clientId, (entry) => rules.expire(entry, clientId)))
     const expired = table.retained.expired(earliestNowMs(clock), JOBS_PER_SWEEP)
     if (expired.length > 0) {
       submit(undefined, ({ changes }) => changes.push(['expire', expired.slice(0, JOBS_PER_SWEEP)]))

@@ -9,6 +9,8 @@ import { errorCode, toError } from '../../../lib/errors.ts'
 import { FairShares } from '../../../lib/fair-shares.ts'
 import { busy } from '../../foundation/common/errors.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
+import { notLeader } from '../../foundation/replication/proposal-outcomes.ts'
+import type { InTerm } from '../../foundation/tasks/terms.ts'
 import type { SharedEntry, WritePath } from '../../messaging/produce/write-path.ts'
 import { type Change, mqttCommands } from './table.ts'
 import type { Growth } from '../../foundation/common/budgets.ts'
@@ -58,7 +60,7 @@ const JOB_BYTES = 512
 const ENTRIES_MAX = 2
 
 export class Sequencer {
-  readonly #deps: SequencerDeps
+  readonly #deps: InTerm<SequencerDeps>
   readonly #schedule: () => void
   #jobs: Job[] = []
   #bytes = new FairShares()
@@ -67,7 +69,7 @@ export class Sequencer {
   /** An entry has timed out and may still commit. */
   #isUncertain = false
 
-  constructor(deps: SequencerDeps) {
+  constructor(deps: InTerm<SequencerDeps>) {
     this.#deps = deps
     this.#schedule = oncePerTurn(deps.clock, () => {
       if (this.#mayStart) this.#run().catch((error: unknown) => deps.fatal(toError(error)))
@@ -95,7 +97,11 @@ export class Sequencer {
   }
 
   async #run(): Promise<void> {
-    const refusal = this.#deps.placements.refusal('mqtt', 'write')
+    const { term, placements } = this.#deps
+    // The write path is not bound to the term. Nothing is awaited between this check and the proposal.
+    const refusal = term.isCurrent
+      ? placements.refusal('mqtt', 'write')
+      : notLeader('this node is no longer the leader')
     if (refusal !== undefined) return this.#failAll(refusal)
     const isUncertain = this.#isUncertain
     const jobs = isUncertain ? [] : this.#take()

@@ -14,7 +14,7 @@ import type { Task } from '../../foundation/tasks/task.ts'
 export interface ShareDispatcherDeps extends MqttBase {
   readonly queue: MqttQueue
   readonly sequencer: Sequencer
-  /** Whether this node leads the group that holds the MQTT state. */
+  /** Whether the term lasts, and this group holds the MQTT state. */
   readonly isActive: () => boolean
 }
 
@@ -75,9 +75,10 @@ export class ShareDispatcher {
 
   constructor(deps: ShareDispatcherDeps) {
     this.#deps = deps
-    this.#task = deps.tasks.define({ name: 'mqtt-shared-subscriptions', isLeaderOnly: true })
+    this.#task = deps.tasks.define({ name: 'mqtt-shared-subscriptions' })
   }
 
+  /** Called when the MQTT state has moved to or from this group. */
   reset(): void {
     this.#progress = new WeakMap()
     this.#clearCache()

@@ -6,8 +6,10 @@ import { fakeDeps } from '../../../support/fake-deps.ts'
 
 function start() {
   const entries: { readonly jobs: unknown[]; readonly outcome: PromiseWithResolvers<void> }[] = []
+  const term = { isCurrent: true }
   const sequencer = new Sequencer(
     fakeDeps({
+      term,
       writePath: {
         openEntry: () => ({
           size: () => 0,
@@ -35,7 +37,7 @@ function start() {
     sequencer.submit({ clientId, bytes: 0, plan: ({ changes }) => changes.push(['end', clientId]), done() {}, ...rest })
     return proposed()
   }
-  return { entries, submit, proposed }
+  return { entries, submit, proposed, term }
 }
 
 test('proposes the job of another session while an entry is in flight', async () => {
@@ -65,4 +67,15 @@ test('plans nothing after an unknown outcome until an empty entry is applied', a
   expect(await proposed()).toEqual([['a'], ['b'], []])
   entries[2]?.outcome.resolve()
   expect(await proposed()).toEqual([['a'], ['b'], [], ['a']])
+})
+
+test('a job that is still waiting when the term ends is refused, and never proposed', async () => {
+  const { entries, submit, proposed, term } = start()
+  const outcomes: unknown[] = []
+  await submit('a')
+  await submit('a', { done: (error) => outcomes.push(error) })
+  term.isCurrent = false
+  entries[0]?.outcome.resolve()
+  expect(await proposed()).toEqual([['a']])
+  expect(outcomes).toMatchObject([{ code: 'BROKER_NOT_LEADER' }])
 })
