@@ -48,7 +48,6 @@ export const liteFeature = defineFeature({
     }
   },
   services(given: LiteDeps) {
-    const { listen } = given
     const liteProposer = new PopProposer({
       ...given,
       command: liteCommands.apply,
@@ -86,7 +85,7 @@ export const liteFeature = defineFeature({
     const liteClients = whileLeading(deps, LiteClients)
     const liteExpiration = new Expiration({ ...deps, liteProgress })
     // All messages of a key must be in one broker group, its home, or they would have no order.
-    const liteKeyHomes = listen(new KeyHomes(deps, liteExpiration))
+    const liteKeyHomes = new KeyHomes(deps, liteExpiration)
     deps.writeGuards.add(liteKeyHomes)
     const liteKeyPlacement = new KeyPlacement(deps, liteKeyHomes)
     return {

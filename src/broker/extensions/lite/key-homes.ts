@@ -7,7 +7,7 @@ import { sleep } from '../../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { isLiteQueue } from '../../../message/logical-queues.ts'
 import { SystemTopic, topicKind } from '../../../message/topic-name.ts'
-import type { Lifecycle } from '../../foundation/api/feature.ts'
+import type { Leading } from '../../foundation/tasks/terms.ts'
 import type { RequestOf, ResultOf } from '../../foundation/api/operation.ts'
 import { type Scope, whileSeveral, within } from '../../foundation/common/scopes.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
@@ -43,28 +43,22 @@ type ClaimKey = typeof liteOperations.claimLiteKey
 const SEARCH_MS = 2_000
 const POLL_MS = 50
 
-export class KeyHomes implements Lifecycle, WriteGuard {
+export class KeyHomes implements WriteGuard {
   readonly scope: Scope
   readonly #deps: KeyHomesDeps
   readonly #expiration: Expiration
-  /** The claims by logical queue. They are valid only in the Raft term `#term`. */
-  readonly #claims = new Map<string, Claim>()
-  #term = 0
+  /** By logical queue. */
+  readonly #claims: Leading<Map<string, Claim>>
 
   constructor(deps: KeyHomesDeps, expiration: Expiration) {
     this.#deps = deps
     this.#expiration = expiration
+    this.#claims = deps.terms.local(() => new Map())
     const { brokerGroups, topics, identity } = deps
     this.scope = within(whileSeveral(brokerGroups), (topic) => {
       const config = topics.get(topic)
       return config !== undefined && isLiteTopic(config) && topicKind(topic, [identity]) === 'user'
     })
-  }
-
-  roleChanged(): void {
-    const { term } = this.#deps.leadership
-    if (term !== this.#term) this.#claims.clear()
-    this.#term = term
   }
 
   /** Refuses a send whose key is not known to belong to this group. It is the last check, and covers every protocol. */
@@ -93,12 +87,14 @@ export class KeyHomes implements Lifecycle, WriteGuard {
    * home.
    */
   claim(topic: string, name: string): Pick<Claim, 'search'> & { readonly release: () => void } {
-    const claim = this.#claims.get(name) ?? { sends: 0, search: undefined, hasYielded: false }
-    const drop = (): void => void (this.#claims.get(name) === claim && this.#claims.delete(name))
+    // A deposed leader reserves nothing, so `refusalOfWrite` refuses the send even if it leads again by then.
+    const claims = this.#claims.current ?? new Map<string, Claim>()
+    const claim = claims.get(name) ?? { sends: 0, search: undefined, hasYielded: false }
+    const drop = (): void => void (claims.get(name) === claim && claims.delete(name))
     if (claim.sends++ === 0 && this.needsSearch(topic, name)) {
       claim.search = this.#search(topic, name, claim).finally(() => claim.search && drop())
     }
-    this.#claims.set(name, claim)
+    claims.set(name, claim)
     return { search: claim.search, release: () => void (--claim.sends === 0 && drop()) }
   }
 
@@ -107,7 +103,7 @@ export class KeyHomes implements Lifecycle, WriteGuard {
     const decide = async (): Promise<ResultOf<ClaimKey>> => {
       await leadership.readBarrier()
       const queues = topics.get(topic)?.writeQueueNums ?? 0
-      const claim = this.#claims.get(name)
+      const claim = this.#claims.current?.get(name)
       // If two groups search at once, the one whose name sorts first gets the key.
       if (this.#isHere(name) || (claim !== undefined && identity.brokerName < from)) return { state: 'held', queues }
       if (claim !== undefined) claim.hasYielded = true
@@ -168,7 +164,7 @@ export class KeyHomes implements Lifecycle, WriteGuard {
 
   #isHere(name: string): boolean {
     const { store, counters } = this.#deps
-    const claim = this.#claims.get(name)
+    const claim = this.#claims.current?.get(name)
     return (
       (claim !== undefined && claim.search === undefined) ||
       counters.isListing(name) ||
