@@ -30,9 +30,8 @@ export const carryFeature = defineFeature({
     deps.logHolds.carrier = carryWriter
     deps.queueCopier.carriedCopies = carryWriter
     deps.listen({
-      roleChanged: () => carryWriter.reset(),
       applied(command) {
-        if (logStartCommands.move.is(command)) carryWriter.reset()
+        if (logStartCommands.move.is(command)) carryWriter.logStartMoved()
       },
     })
     return { carryWriter }

@@ -21,6 +21,7 @@ import { HeldQueue } from '../../foundation/progress/queue-holds.ts'
 import { COPY_OWNER, type Queue, type QueueSpan } from '../../foundation/replication/queue-copier.ts'
 import type { Task } from '../../foundation/tasks/task.ts'
 import type { Term } from '../../foundation/tasks/term.ts'
+import type { Leading } from '../../foundation/tasks/terms.ts'
 import type { DeliveryServices } from '../../messaging/delivery/services.ts'
 import { keyOf } from '../compaction/page-table.ts'
 import { PAGE_BYTES, QUEUE_UNITS } from '../compaction/rewriter.ts'
@@ -71,6 +72,8 @@ const CONCURRENT_QUEUES = 64
 const AGE_SLACK = 1 / 24
 const END = Number.MAX_SAFE_INTEGER
 
+type Done = Pick<Job, 'held' | 'logTo' | 'version'>
+
 export class CarryWriter implements Carrier {
   writtenBytes = 0
   readonly #deps: CarryWriterDeps
@@ -79,13 +82,14 @@ export class CarryWriter implements Carrier {
    * By queue: the queue offset up to which it has been carried, and the holds that applied then. Cleared when the log
    * start moves.
    */
-  readonly #done = new Map<string, Pick<Job, 'held' | 'logTo' | 'version'>>()
+  readonly #done: Leading<Map<string, Done>>
   readonly #busy = new Set<string>()
   /** Keeps the `carry` that follows a failed `measure` from reporting a success. */
   #hasMeasureFailed = false
 
   constructor(deps: CarryWriterDeps) {
     this.#deps = deps
+    this.#done = deps.terms.local(() => new Map())
     this.#task = deps.tasks.define({ name: 'carrying', isLeaderOnly: true })
   }
 
@@ -103,14 +107,13 @@ export class CarryWriter implements Carrier {
   }
 
   carriedTo(held: HeldQueue): number {
-    const done = this.#done.get(keyOf(held))
+    const done = this.#done.current?.get(keyOf(held))
     if (done === undefined || done.version !== this.#deps.carriedTable.queue(held)?.version) return 0
     return done.held.covers(held, done.logTo) ? done.logTo : 0
   }
 
-  /** Called when the log start has moved, or the role has changed. */
-  reset(): void {
-    this.#done.clear()
+  logStartMoved(): void {
+    this.#done.current?.clear()
   }
 
   async carry(plan: CarryPlan): Promise<void> {
@@ -179,6 +182,11 @@ export class CarryWriter implements Carrier {
     })
   }
 
+  /** A job that outlasts its term must leave no trace in the next. */
+  #doneIn(term: Term): Map<string, Done> | undefined {
+    return term.isCurrent ? this.#done.current : undefined
+  }
+
   async #carryQueue(term: Term, held: HeldQueue, plan: CarryPlan): Promise<void> {
     const { carriedTable } = this.#deps
     let job = await this.#jobOf(held, plan)
@@ -190,10 +198,10 @@ export class CarryWriter implements Carrier {
       await this.#open(term, held)
       job = await this.#jobOf(held, plan)
     }
-    this.#done.delete(keyOf(held))
+    this.#doneIn(term)?.delete(keyOf(held))
     await this.#run(term, job)
     if (carriedTable.queue(held)?.version !== job.version) throw changed(held)
-    if (takesFromLog || this.pages(held).length > 0) this.#done.set(keyOf(held), job)
+    if (takesFromLog || this.pages(held).length > 0) this.#doneIn(term)?.set(keyOf(held), job)
     else await propose(term, carryCommands.close({ topic: held.topic, queueId: held.queueId }))
   }
 
@@ -367,7 +375,7 @@ export class CarryWriter implements Carrier {
     job.version = condition.version
     // If a later page fails, the next attempt continues here.
     const last = next === END ? records.at(-1) : undefined
-    if (last !== undefined) this.#done.set(keyOf(held), { ...job, logTo: nextAfter(last) })
+    if (last !== undefined) this.#doneIn(term)?.set(keyOf(held), { ...job, logTo: nextAfter(last) })
   }
 
   /** Leaves out the logical queues that have been removed since the message was stored. */
