@@ -8,7 +8,7 @@
 import { createHash } from 'node:crypto'
 import { collectPaced } from '../../../lib/pacing.ts'
 import { DEFAULT_RETENTION_OPTIONS } from '../../../store/index.ts'
-import type { Term } from '../tasks/term.ts'
+import type { Leading } from '../tasks/terms.ts'
 import type { Base } from '../base/base.ts'
 import { RETENTION_OWNER } from '../common/ports.ts'
 import { type Silence, silenceCommands } from '../leases/silences.ts'
@@ -41,13 +41,14 @@ function idOf({ topic, group, name = '', mark }: Absentee): string {
 
 export class Absences {
   readonly #deps: Base
-  /** The last survey of this node, with the absentees that had no record. */
-  #last: { readonly term: Term; readonly atMs: number; readonly unrecorded: ReadonlySet<string> } | undefined
+  /** The last survey of this term, with the absentees that had no record. */
+  readonly #surveys: Leading<{ last?: { readonly atMs: number; readonly unrecorded: ReadonlySet<string> } }>
   #nextMs = 0
 
   constructor(deps: Base, absentees: () => AsyncIterable<Absentee>) {
     this.#deps = deps
-    const { clock, tasks } = deps
+    const { clock, tasks, terms } = deps
+    this.#surveys = terms.local(() => ({}))
     const isDue = (): boolean => clock.monotonicMs() >= this.#nextMs
     tasks.every({ name: 'absent-readers', periodMs: 1_000, isLeaderOnly: true, isDue }, () => this.#survey(absentees()))
   }
@@ -67,7 +68,8 @@ export class Absences {
     const { leaseSilences, terms, clock } = this.#deps
     const term = terms.require()
     const atMs = clock.monotonicMs()
-    const last = this.#last?.term === term ? this.#last : { atMs, unrecorded: new Set<string>() }
+    const surveys = this.#surveys.require()
+    const last = surveys.last ?? { atMs, unrecorded: new Set<string>() }
     const elapsedMs = Math.floor(Math.min(GAP_MAX_MS, atMs - last.atMs))
     const continuing = new Set<string>()
     const unrecorded = new Set<string>()
@@ -79,7 +81,7 @@ export class Absences {
       else unrecorded.add(id)
     }
     const ended = await collectPaced(clock, leaseSilences.ids(KIND), (id) => (continuing.has(id) ? undefined : id))
-    this.#last = { term, atMs, unrecorded }
+    surveys.last = { atMs, unrecorded }
     this.#nextMs = atMs + Math.max(PERIOD_MS, PAUSE_FACTOR * (clock.monotonicMs() - atMs))
 
     const record = (ended: string[], elapsedMs: number, begun: Silence[]) =>
