@@ -10,7 +10,7 @@ import { CarriedReader, type CarriedReaderDeps } from './reader.ts'
 import { CarriedTable } from './table.ts'
 import { CarryWriter, type CarryWriterDeps } from './writer.ts'
 
-export type CarryDeps = CarriedReaderDeps & Omit<CarryWriterDeps, 'reader'> & Pick<Messaging, 'retention'>
+export type CarryDeps = CarriedReaderDeps & Omit<CarryWriterDeps, 'reader'> & Messaging
 
 export const carryFeature = defineFeature({
   directory: 'extensions/carry',

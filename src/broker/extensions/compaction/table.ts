@@ -46,7 +46,7 @@ export interface CompactedQueue extends Progress {
 /** A message with its position in its queue. */
 export type Survivor = RecordDraft & { readonly queueOffset: number; readonly storeTimestampMs: number }
 
-export interface CompactionTableDeps extends Pick<TableDeps, 'applying'> {
+export interface CompactionTableDeps extends TableDeps {
   readonly topics: Topics
 }
 

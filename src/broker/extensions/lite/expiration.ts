@@ -9,6 +9,7 @@ import { recordQueueId, recordQueueOffset } from '../../../message/record.ts'
 import type { MessageStore } from '../../../store/index.ts'
 import { isLiteTopic } from '../../foundation/metadata/topics.ts'
 import type { Leading } from '../../foundation/tasks/terms.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { type Binding, boundTopicOf, expirationMinutesOf, isWildcard } from './groups.ts'
 import { liteChanges, liteCommands, prefixOf } from './keys.ts'
 import type { LiteProgress, LiteProgressDeps } from './progress.ts'
@@ -23,10 +24,7 @@ const PERIOD_MS = 1_000
 const PAGE_KEYS = 256
 
 /** The groups that are bound to each topic. */
-export async function boundGroups({
-  groups,
-  clock,
-}: Pick<ExpirationDeps, 'groups' | 'clock'>): Promise<Map<string, string[]>> {
+export async function boundGroups({ groups, clock }: Foundation): Promise<Map<string, string[]>> {
   const byTopic = new Map<string, string[]>()
   await collectPaced(clock, groups.all(), (group) => {
     const topic = boundTopicOf(group)

@@ -19,7 +19,7 @@ import { earlyQueue, stagedHolds, stagingQueue } from './staging.ts'
 import { ClosedTopics, type ClosedTopicsDeps, isOpened, type Mirror, Mirrors } from './tables.ts'
 import { type MirrorDeps, MirrorRunner, progressOf } from './runner.ts'
 
-type Reporting = Pick<MirrorDeps, 'mirrors' | 'leadership'> & { readonly mirrorRunner: Leading<MirrorRunner> }
+type Reporting = MirrorDeps & { readonly mirrorRunner: Leading<MirrorRunner> }
 
 const gauge = (name: string, help: string, valueOf: (progress: MirrorProgress) => number): MetricFamily<Reporting> => ({
   name,

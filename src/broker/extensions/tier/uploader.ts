@@ -9,6 +9,7 @@ import { isLost } from '../../../message/lost-entry.ts'
 import { recordOffset, recordQueueId, recordSize, recordSysFlag, recordTopic } from '../../../message/record.ts'
 import { takesQueueOffset } from '../../../message/sys-flag.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
+import type { Foundation } from '../../foundation/foundation.ts'
 import { type Change, seriesOf } from './manifest.ts'
 import { CHILDREN_MAX, type ObjectRef } from './objects.ts'
 import type { PackBuilder } from './pack-builder.ts'
@@ -36,7 +37,7 @@ const CLASSES_MAX = 16
  * The end of the last sealed segment that is applied. Only what lies before it can be deleted, and needs to be
  * uploaded.
  */
-export function sealedOffset({ state, store }: Pick<UploaderDeps, 'state' | 'store'>): number {
+export function sealedOffset({ state, store }: Foundation): number {
   const sealed = state.log.segments().slice(0, -1)
   return sealed.findLast(({ endOffset }) => endOffset <= store.endOffset)?.endOffset ?? state.log.start.offset
 }

@@ -35,7 +35,7 @@ interface Row {
   readonly floors: Map<number, number>
 }
 
-export interface FloorsDeps extends Pick<TableDeps, 'applying' | 'isQueueClosed'> {
+export interface FloorsDeps extends TableDeps {
   readonly topics: Topics
   readonly deletions: Deletions
 }

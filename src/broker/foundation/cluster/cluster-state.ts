@@ -101,7 +101,7 @@ export class ClusterState extends RowTable<State> implements ReplicatedTable {
   #changedKeys: Map<string, string[]> | undefined = new Map()
   #levelOf: (table: string) => number = () => MINIMUM_LEVEL
 
-  constructor({ owners, applying }: Pick<TableDeps, 'owners' | 'applying'>, groups: BrokerGroups) {
+  constructor({ owners, applying }: TableDeps, groups: BrokerGroups) {
     super(exemption, { decode })
     this.shared = new SharedTables(owners)
     this.#applying = applying

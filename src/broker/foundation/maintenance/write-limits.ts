@@ -109,10 +109,10 @@ export class WriteLimits {
 
 /** As many bytes as one step of the reserve has. Each deletion of segments renews it. */
 class Allowance {
-  readonly #deps: Pick<WriteLimitsDeps, 'store' | 'reserve'>
+  readonly #deps: WriteLimitsDeps
   #used = { logStart: 0, bytes: 0 }
 
-  constructor(deps: Pick<WriteLimitsDeps, 'store' | 'reserve'>) {
+  constructor(deps: WriteLimitsDeps) {
     this.#deps = deps
   }
 

@@ -9,11 +9,11 @@ import { AGE_KEY, BUILT_IN_AGE, inFileSyntax } from '../config/built-in-age.ts'
 import { type FileSetting, isLiveSetting, replicatedKeys } from '../config/live-configuration.ts'
 import type { PeriodicTask } from '../tasks/tasks.ts'
 import { type Choice, choose, type Evidence, textsOf } from './choice.ts'
-import { MemberFiles, type MemberFilesDeps } from './member-files.ts'
+import { MemberFiles } from './member-files.ts'
 import { fromFile, fromRow, toStored } from './stored-age.ts'
 import { type FileSurvey, settingCommands, type SettingsTable } from '../metadata/settings-table.ts'
 
-export interface GroupSettingsDeps extends Base, Pick<MemberFilesDeps, 'peers'> {
+export interface GroupSettingsDeps extends Base {
   readonly settingsTable: SettingsTable
 }
 

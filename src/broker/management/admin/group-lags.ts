@@ -32,7 +32,7 @@ export const messagesIn = (store: MessageStore, topic: string, spans: readonly S
   sumOf(spans, ({ queueId, min, max }) => store.queue(topic, queueId).count(min, max))
 
 /** Grows by one with each message in the topic's queues. It is comparable only with other readings of this node. */
-export function storedIn({ store, isQueueClosed }: Pick<Foundation, 'store' | 'isQueueClosed'>, topic: string): number {
+export function storedIn({ store, isQueueClosed }: Foundation, topic: string): number {
   const queueIds = isLightQueue(topic) ? [0] : store.queueIds(topic)
   return sumOf(queueIds, (id) => (isQueueClosed(topic, id) ? 0 : store.queue(topic, id).distance(0)))
 }

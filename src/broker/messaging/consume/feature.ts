@@ -70,7 +70,7 @@ export const consumeFeature = defineFeature({
   directory: 'messaging/consume',
   operations: consumeOperations,
   extensionPoints: () => ({ groupSubscriptions: new GroupSubscriptions() }),
-  tables: (deps: AddedQueuesDeps & Pick<TableDeps, 'applying'>) => ({
+  tables: (deps: AddedQueuesDeps & TableDeps) => ({
     addedQueues: new AddedQueues(deps),
     deletedQueues: new DeletedQueues(deps),
     recoveryTable: new RecoveryTable(deps),

@@ -35,9 +35,9 @@ export const recoveryCommands = defineCommands(TABLE, {
 export class RecoveryTable extends RowTable<Row> implements ReplicatedTable {
   readonly name = TABLE
   readonly budget = EXEMPTION
-  readonly #deps: Pick<TableDeps, 'applying'> & { readonly topics: { has(topic: string): boolean } }
+  readonly #deps: TableDeps & { readonly topics: { has(topic: string): boolean } }
 
-  constructor(deps: Pick<TableDeps, 'applying'> & { readonly topics: { has(topic: string): boolean } }) {
+  constructor(deps: TableDeps & { readonly topics: { has(topic: string): boolean } }) {
     super(EXEMPTION, {
       decode(value) {
         assert(Row(value), 'a row of the recoveries must have a base')

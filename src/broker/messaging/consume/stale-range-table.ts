@@ -69,9 +69,9 @@ export class DeletedQueues extends RowTable<Row> implements ReplicatedTable {
   version = 0
   onRecorded: (key: string, range: PositionRange) => void = () => {}
   offsetReset: NonNullable<ReplicatedTable['offsetReset']> = () => {}
-  readonly #deps: Pick<TableDeps, 'applying'>
+  readonly #deps: TableDeps
 
-  constructor(deps: Pick<TableDeps, 'applying'>) {
+  constructor(deps: TableDeps) {
     super(EXEMPTION, {
       encode: ({ index, first, last, openUntilMs }) => [index, first, last, openUntilMs],
       decode(value) {
