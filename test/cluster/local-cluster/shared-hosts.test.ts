@@ -1,28 +1,11 @@
 /** The layout without a load balancer: several groups on the same three hosts. */
-import { expect, test } from 'vitest'
-import { betterLeaders, type GroupHosts } from '../../../src/broker/foundation/group/leader-balancer.ts'
+import { test } from 'vitest'
 import { Admin, Producer } from '../../../src/client/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
-import { hasLoopbackRange, HOSTS, leaderAmong, openGroup, openNamesrv } from '../support/three-hosts.ts'
+import { hasLoopbackRange, leaderAmong, openGroup, openNamesrv } from '../support/three-hosts.ts'
 import { PATIENT_SENDS } from '../../support/tolerate-stalls.ts'
-
-const tableOf = (leaders: readonly number[]): GroupHosts =>
-  new Map(
-    leaders.map((leader, group) => [`g${group}`, new Map(HOSTS.map((host, at) => [at === leader ? 0 : at + 1, host]))]),
-  )
-
-test('leaders that all move at once reach an even spread from any placement, and then stay', () => {
-  for (let placement = 0; placement < 3 ** 6; placement++) {
-    let leaders = Array.from(placement.toString(3).padStart(6, '0'), Number)
-    const step = (): number[] =>
-      leaders.map((leader, group) => Number(betterLeaders(`g${group}`, tableOf(leaders))[0]?.slice(1) ?? leader))
-    for (let round = 0; round < 4; round++) leaders = step()
-    expect(leaders.toSorted((a, b) => a - b)).toEqual([0, 0, 1, 1, 2, 2])
-    expect(step()).toEqual(leaders)
-  }
-})
 
 test.runIf(hasLoopbackRange)(
   'groups on the same hosts spread their leaders, and sends survive the loss of a host',
@@ -30,7 +13,7 @@ test.runIf(hasLoopbackRange)(
     const namesrv = await openNamesrv()
     const names = ['broker-a', 'broker-b']
     const groups = await Promise.all(
-      names.map((brokerName) => openGroup({ brokerName, namesrvAddr: namesrv, raftBalanceLeaders: true })),
+      names.map((brokerName) => openGroup({ brokerName, namesrvAddr: namesrv, metadataBrokerName: 'broker-a' })),
     )
     const admin = opened(new Admin({ namesrv }))
     await admin.createTopic({ topic: 'orders', queues: 1 })

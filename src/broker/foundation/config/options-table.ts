@@ -128,10 +128,10 @@ const group = {
   preferredLeaderId: optional(matching(/^n\d{1,9}(;n\d{1,9})*;?$/, 'semicolon-separated ids such as n0;n1'), {
     doc: 'Preferred leaders, in order. Leadership is transferred to the first one that is caught up.',
   }),
-  raftBalanceLeaders: option(boolean, {
-    default: false,
+  raftBalanceLeaders: optional(boolean, {
+    defaultDoc: 'true in a cluster of several groups, unless preferredLeaderId is set',
     isLive: true,
-    doc: 'Transfers leadership to a member whose host has at least two leaders fewer. Set it in all groups that share hosts.',
+    doc: 'Transfers leadership so that groups that share hosts spread their leaders evenly.',
   }),
   raftListen: optional(address, {
     defaultDoc: 'bindAddress and the port in dLegerPeers',

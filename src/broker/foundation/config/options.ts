@@ -294,7 +294,7 @@ const conflicts = (v: TableValues): readonly (Problem | undefined)[] => [
     'an address that clients can reach (not 0.0.0.0), and set only with enableDLegerCommitLog=true',
   ),
   must(
-    !v.raftBalanceLeaders || v.preferredLeaderId === undefined,
+    v.raftBalanceLeaders !== true || v.preferredLeaderId === undefined,
     'raftBalanceLeaders',
     'false with preferredLeaderId, because both choose the leader',
   ),

@@ -40,6 +40,7 @@ export interface GroupServicesDeps
   /** Resolves when the proposals in flight are complete, or after `withinMs`. */
   readonly drain: (withinMs: number) => Promise<void>
   readonly certificates: PromotionCheckDeps['certificates']
+  readonly brokerGroups: LeaderBalancerDeps['brokerGroups']
   readonly groupHosts: LeaderBalancerDeps['groupHosts']
 }
 
