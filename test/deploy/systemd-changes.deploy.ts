@@ -104,6 +104,7 @@ test('a second group is added, with the console', async () => {
   await machineAt(1).waitUntilReady('5559/ready')
   await machineAt(1).waitUntilReady('8090/healthz')
   await eventually(() => load.sendThrough(`${VIRTUAL_IP}:8080`))
+  await eventually(() => load.admin.createTopic({ topic: 'second', queues: 1 }))
 })
 
 test('doctor finds nothing, until a node is stopped or configured differently', async () => {

@@ -12,6 +12,7 @@ import { commandText } from '../../lib/command-word.ts'
 import { groupView, groupViews, hasStatus, leadersAmong, type Reported } from '../../net/status/group-view.ts'
 import { ResponseCode } from '../../remoting/codes.ts'
 import { certificates } from './certificates.ts'
+import { idleGroups } from './idle-groups.ts'
 import type { Observation, ObservedNode } from './observe.ts'
 import { retention } from './retention.ts'
 import { stockClients } from './stock-clients.ts'
@@ -154,6 +155,7 @@ function* brokerGroups(observation: Observation): Iterable<Finding> {
   for (const { kind, severity, problem, fix } of observation.problems) {
     if (kind !== 'nameServerMissing') yield { severity, problem, fix }
   }
+  yield* idleGroups(observation)
   if (observation.nodes.length === 0) yield skipped('no broker node is registered', 'Fix the findings above.')
   const leaders = leadersAmong(observation.nodes).filter(({ config }) => config !== undefined)
   for (const members of Map.groupBy(leaders, ({ cluster }) => cluster).values()) {

@@ -21,6 +21,7 @@ import type { NamesrvReport } from '../../remoting/bodies/namesrv.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { diagnosesIn } from '../../client/admin/consumer-groups/group-diagnoses.ts'
 import { type ClockOffset, clockOffsetOf } from '../faults/clock-offset.ts'
+import { type IdleGroups, observeIdleGroups } from './idle-groups.ts'
 import type { ObservedRetention } from './retention.ts'
 import type { ObservedDiagnoses } from './consumer-groups.ts'
 
@@ -55,6 +56,7 @@ export interface Observation {
   readonly moves: readonly MoveProgress[]
   readonly retention?: readonly ObservedRetention[]
   readonly diagnoses?: readonly ObservedDiagnoses[]
+  readonly idle?: readonly IdleGroups[]
   readonly mirrors?: MirrorListing['mirrors'] | undefined
 }
 
@@ -103,16 +105,27 @@ export async function observe(given: Options): Promise<Observation> {
   }
   const nodes = await Promise.all((await readNodes(admin)).map(observeNode))
   const clusters = [...new Set(nodes.map(({ cluster }) => cluster))]
-  const [{ problems }, ...moves] = await Promise.all([
+  const [{ problems, groups }, ...moves] = await Promise.all([
     clusterHealth(connection, leaderlessIn(nodes)),
     ...clusters.map((cluster) => moveProgress(connection, cluster).catch(() => [])),
   ])
-  const [retention, diagnoses] = await Promise.all([
+  const [retention, diagnoses, idle] = await Promise.all([
     observeRetention(connection, nodes),
     observeGroups(connection, nodes),
+    observeIdleGroups(connection, groups),
   ])
   const listing = await new MirrorAdmin(connection).list().catch(() => undefined)
-  return { nowMs, namesrvs, nodes, problems, retention, diagnoses, mirrors: listing?.mirrors, moves: moves.flat() }
+  return {
+    nowMs,
+    namesrvs,
+    nodes,
+    problems,
+    retention,
+    diagnoses,
+    idle,
+    mirrors: listing?.mirrors,
+    moves: moves.flat(),
+  }
 }
 
 /** Only the leaders of RaftMQ groups that have reported their status are asked. Other checks report the rest. */
