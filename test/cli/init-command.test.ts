@@ -80,7 +80,7 @@ test('never overwrites a configuration', async () => {
   expect(readFileSync(join(out, 'admin/password'))).toEqual(password)
 })
 
-test.each(['a,A,b', 'a,,b', 'a:10911,b,c', '../a,b,c', '0.0.0.0', 'localhost,b,c', 'a,b,c,d,e,f,g,h'])(
+test.each(['a,A,b', 'a,,b', 'a:10911,b,c', '../a,b,c', '0.0.0.0', 'localhost,b,c'])(
   'rejects --hosts %s',
   async (hosts) => {
     expect((await init(temporaryDirectory(), '--hosts', hosts)).error).toContain('is invalid')
@@ -129,6 +129,69 @@ test('adds a group with the CA, secret and settings of the cluster, and changes 
   await init(out, '--add-group', 'beta')
   expect(await optionsOf(out, 'd', 'beta')).toMatchObject({ nodeId: 'n2', listenPort: 10_931 })
 })
+
+/** The hosts of each group in the inventory, such as `abc`. */
+const placementOf = (out: string): string[] =>
+  inventoryOf(out).vars.raftmq_groups.map(({ members }: { members: { host: string }[] }) =>
+    members.map(({ host }) => host).join(''),
+  )
+
+test.each([
+  ['--hosts a,b,c,d,e --groups 5', 'abc ade bcd abe cde'],
+  ['--hosts a,b,c,d,e --groups 2 --replicas 5', 'abcde abcde'],
+  ['--hosts a,b,c,d,e', 'abcde'],
+  ['--hosts a --groups 2', 'a a'],
+  ['--hosts a,b,c,d,e,f,g,h,i --groups 3', 'abc def ghi'],
+])('%s places the groups on %s', async (flags, expected) => {
+  const out = temporaryDirectory()
+  expect((await init(out, ...flags.split(' '))).error).toBeUndefined()
+  expect(placementOf(out)).toEqual(expected.split(' '))
+  const hosts = [...new Set(expected.match(/\w/g))].toSorted()
+  expect(Object.keys(inventoryOf(out).hosts)).toEqual(hosts)
+  expect(inventoryOf(out).vars.raftmq_name_servers).toEqual(hosts.slice(0, 7))
+  const { peers } = await optionsOf(out, 'a', 'broker-a')
+  expect(peers.map(({ host }) => host).join('')).toBe(expected.split(' ')[0])
+})
+
+test.each([
+  ['--hosts a,b,c --replicas 5', 'needs at least as many hosts'],
+  ['--hosts a,b,c,d,e --replicas 3', '3 nodes cannot use 5 hosts: pass --groups 2 or more'],
+  ['--hosts a,b,c,d,e,f,g,h', 'pass --groups 3 or more'],
+  ['--hosts a,b,c --cores 0', 'is invalid'],
+])('refuses %s, and writes nothing', async (flags, message) => {
+  const out = temporaryDirectory()
+  expect((await init(out, ...flags.split(' '))).error).toContain(message)
+  expect(contentsOf(out)).toEqual({})
+})
+
+test('added groups go to the emptiest hosts, and a host with some of the groups can be replaced', async () => {
+  const out = temporaryDirectory()
+  const { out: text } = await init(out, '--hosts', 'a,b,c,d,e', '--groups', '2', '--no-tls')
+  expect(text).toContain('broker-b: a, d, e')
+  expect(text).toMatch(/verify --fault kill-leader .*--broker broker-a/)
+  await init(out, '--add-group', 'third')
+  await init(out, '--add-group', 'fourth', '--hosts', 'a,b,e,f,g', '--replicas', '3')
+  expect(placementOf(out)).toEqual(['abc', 'ade', 'bcd', 'efg'])
+  expect((await init(out, '--add-group', 'x', '--hosts', 'a', '--replicas', '3')).error).toContain('name more')
+  expect((await init(out, '--replace-host', 'd', '--hosts', 'h')).error).toBeUndefined()
+  expect(placementOf(out)).toEqual(['abc', 'aeh', 'bch', 'efg'])
+})
+
+test.each(['a,b,c', 'a,b,c,d,e'])(
+  'the groups that --cores proposes for %s have the rate that it names',
+  async (hosts) => {
+    const out = temporaryDirectory()
+    const plan = (...flags: string[]) => init(out, '--hosts', hosts, '--cores', '8', '--no-tls', ...flags)
+    const [, rate, groups = ''] =
+      /all cores, for ([\d,]+) .*pass --groups (\d+)/.exec((await plan('--dry-run')).out) ?? []
+    expect(contentsOf(out)).toEqual({})
+    const { out: text } = await plan('--groups', groups)
+    expect(text).toContain(`With ${groups} groups, plan for ${rate} messages/s`)
+    expect(text).not.toContain('would use all cores')
+    expect((await init(out, '--update', '--cores', '8')).out).toContain(`plan for ${rate} messages/s`)
+    expect((await plan('--dry-run')).error).toContain('is not empty')
+  },
+)
 
 test('adds and replaces nodes under ids that were never used', async () => {
   const out = temporaryDirectory()

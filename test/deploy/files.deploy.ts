@@ -6,6 +6,7 @@ import { expect, test } from 'vitest'
 import { parseAllDocuments } from 'yaml'
 import { brokerOptionTable } from '../../src/broker/foundation/config/options-table.ts'
 import { environmentSettings } from '../../src/process/environment-settings.ts'
+import { capacityOf, proposedGroups } from '../../src/tools/init/capacity.ts'
 import { commandsOf } from '../docs/pages.ts'
 import { renderInCluster } from './empty-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -150,6 +151,28 @@ test.skipIf(!has('helm'))(
         'one appears twice',
       )
     }
+  },
+)
+
+test.skipIf(!has('helm')).each([
+  [3, 2, 3, 1],
+  [3, 8, 3, 1],
+  [3, 8, 3, 2],
+  [4, 6, 3, 3],
+  [5, 16, 3, 7],
+  [5, 64, 5, 2],
+])(
+  'on %i hosts of %i cores, the chart plans as init does: %i replicas, %i groups',
+  async (count, cores, replicas, groups) => {
+    const hosts = { hosts: count, cores, replicas }
+    const names = JSON.stringify(Array.from({ length: groups }, (_, at) => ({ name: `g${at}` })))
+    const values = `hosts.count=${count},hosts.cores=${cores},broker.replicas=${replicas},groups=${names}`
+    const notes = await run('helm', ['install', 'mq', CHART, '--dry-run=client', EXISTING, `--set-json=${values}`], {
+      KUBECONFIG: '/dev/null',
+    })
+    const proposed = proposedGroups(hosts)
+    expect(notes).toContain(`plan for ${capacityOf(hosts, groups).plannedRate} messages/s`)
+    expect(notes).toContain(`\n${proposed} groups would use all cores, for ${capacityOf(hosts, proposed).plannedRate} `)
   },
 )
 

@@ -14,6 +14,12 @@ clusterDomain: cluster.local
 groups:
   - name: broker-a
 
+# The machines that run the brokers. With their cores, the notes propose a number of groups and say what rate to plan for.
+hosts:
+  count: 3
+  # Of each machine. 0 means unknown.
+  cores: 0
+
 # An installed group may leave "groups" only if it is listed here. Drain it first. Its volumes are kept.
 removedGroups: []
 
@@ -24,7 +30,7 @@ broker:
   storage:
     size: 20Gi
     className: ""
-  # A node uses at most about one core. A CPU limit would add latency.
+  # A CPU limit would add latency.
   resources:
     requests: { cpu: 500m, memory: 512Mi }
     # Includes the page cache, from which lagging consumers read.

@@ -43,6 +43,7 @@ import {
 } from './host-files.ts'
 import { ADMIN_USER, FAULTS_FILE } from './admin-files.ts'
 import { faultCommandsText, INVENTORY_FILE, inventoryText, type Layout, stableAddressIn } from './inventory.ts'
+import { defaultReplicas, emptiestHosts, MEMBERS_MAX } from './placement.ts'
 
 export const initErrors = defineErrors({
   INIT_REFUSED: {
@@ -51,12 +52,10 @@ export const initErrors = defineErrors({
   },
 })
 
-export const MEMBERS_MAX = 7
-
 export interface ClusterPlan {
-  /** Each host runs a name server and one node of every group. */
   readonly hosts: readonly string[]
-  readonly groups: number
+  /** The hosts of each group, by its name. */
+  readonly groups: ReadonlyMap<string, readonly string[]>
   readonly configDir: string
   readonly dataDir: string
   readonly tls: boolean
@@ -134,17 +133,20 @@ export class ConfigDirectory {
     this.written.push(path)
   }
 
-  async createCluster(plan: ClusterPlan): Promise<{ readonly namesrvAddr: string }> {
+  checkNewCluster(hosts: readonly string[]): void {
     if (namesIn(this.#root).length > 0) {
       throw refused(
         `${this.#root} is not empty and may hold the secrets of a running cluster: choose another --out, or use --add-group or --add-node`,
       )
     }
-    const { hosts, configDir } = plan
     this.#checkDistinct(hosts)
+  }
+
+  async createCluster(plan: ClusterPlan): Promise<{ readonly namesrvAddr: string }> {
+    const { hosts, configDir } = plan
+    this.checkNewCluster(hosts)
     const password = randomBytes(24).toString('base64url')
     const metricsToken = randomBytes(24).toString('base64url')
-    const groups = Array.from({ length: plan.groups }, (_, index) => `broker-${String.fromCodePoint(97 + index)}`)
     const tls = {
       'tls.server.mode': 'enforcing',
       'tls.server.certPath': `${configDir}/node.pem`,
@@ -153,7 +155,11 @@ export class ConfigDirectory {
     }
     const cluster: ClusterSettings = {
       ...plan,
-      namesrvAddr: hosts.map((host) => formatAddress({ host, port: 9876 })).join(';'),
+      // Every node registers with every name server, so a large cluster does not get one on each host.
+      namesrvAddr: hosts
+        .slice(0, MEMBERS_MAX)
+        .map((host) => formatAddress({ host, port: 9876 }))
+        .join(';'),
       secret: `${randomBytes(32).toString('hex')}\n`,
       metricsToken,
       tls: plan.tls ? tls : {},
@@ -172,22 +178,30 @@ export class ConfigDirectory {
       this.written.push('admin/ca.pem', 'admin/ca.key')
     }
     await this.#addHosts(cluster, hosts, this.#tlsNames)
-    for (const [position, brokerName] of groups.entries()) {
-      const group = { brokerName, hosts, position, sharesHosts: groups.length > 1 }
-      for (const [index, host] of hosts.entries()) this.#writeNode(host, nodeSettings(cluster, group, index))
+    for (const [position, [brokerName, members]] of [...plan.groups].entries()) {
+      const group = { brokerName, hosts: members, position }
+      for (const [index, host] of members.entries()) this.#writeNode(host, nodeSettings(cluster, group, index))
     }
     return { namesrvAddr: cluster.namesrvAddr }
   }
 
-  /** Without `requested`, the group runs on the current hosts of the newest group. */
-  async addGroup(brokerName: string, requested: readonly string[] | undefined) {
+  /** Uses the emptiest of `requested`. Without them, it uses those of the cluster, and as many as the newest group. */
+  async addGroup(brokerName: string, requested: readonly string[] | undefined, replicas: number | undefined) {
     const nodes = this.#nodes()
     const isTaken = nodes.some(({ settings }) => settings['brokerName']?.toLowerCase() === brokerName.toLowerCase())
     if (isTaken || brokerName.toLowerCase() === 'namesrv') {
       throw refused(`the name ${brokerName} is already used in ${this.#root}: choose another, or use --add-node`)
     }
     const model = nodes.reduce((newest, node) => (portOf(node) > portOf(newest) ? node : newest))
-    const hosts = (requested ?? model.members.map(({ host }) => host)).map((host) => this.#spelling(host))
+    const occupied = this.#layout().groups.flatMap(({ members }) => members.map(({ host }) => host))
+    const candidates = requested?.map((host) => this.#spelling(host)) ?? [...new Set(occupied)]
+    const size = replicas ?? (requested === undefined ? model.members.length : defaultReplicas(requested.length, 1))
+    if (size > candidates.length) {
+      throw refused(
+        `${size} replicas need as many hosts, but there are ${candidates.length}: name more in --hosts, or pass --replicas`,
+      )
+    }
+    const hosts = emptiestHosts(candidates, occupied, size)
     // Ports are unique in the cluster, so that a node can later move to any host.
     const used = nodes.flatMap((node) => [
       portOf(node) - CLIENT_PORT,
@@ -195,12 +209,11 @@ export class ConfigDirectory {
     ])
     let position = 0
     while (used.some((step) => Math.abs(step - position * PORT_STEP) < PORT_STEP)) position++
-    const sharesHosts = nodes.some(({ host }) => hosts.includes(host))
     const cluster = this.#clusterOf(model)
     this.#checkDistinct(hosts)
     for (const host of hosts) this.#checkAbsent(host, brokerName)
     await this.#addHosts(cluster, hosts, this.#tlsNames)
-    const group = { brokerName, hosts, position, sharesHosts }
+    const group = { brokerName, hosts, position }
     for (const [index, host] of hosts.entries()) this.#writeNode(host, nodeSettings(cluster, group, index))
     const step = position * PORT_STEP
     return { cluster, hosts, clientPort: CLIENT_PORT + step, peerPort: PEER_PORT + step }

@@ -35,7 +35,6 @@ export interface GroupPlan {
   readonly hosts: readonly string[]
   /** Selects the ports: 0 for the defaults. */
   readonly position: number
-  readonly sharesHosts: boolean
 }
 
 export const CLIENT_PORT = 10_911
@@ -121,7 +120,6 @@ export function nodeSettings(cluster: ClusterSettings, group: GroupPlan, index: 
     enableDLegerCommitLog: 'true',
     dLegerPeers: hosts.map((host, id) => `n${id}-${formatAddress({ host, port: PEER_PORT + step })}`).join(';'),
     dLegerSelfId: `n${index}`,
-    ...(group.sharesHosts && { raftBalanceLeaders: 'true' }),
     storePathRootDir: `${cluster.dataDir}/${brokerName}`,
     metricsPromExporterPort: String(METRICS_PORT + step),
     ...(cluster.stableAddress && stableSettings(cluster.stableAddress, CLIENT_PORT + step)),

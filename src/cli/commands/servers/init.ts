@@ -13,18 +13,32 @@ import {
 import { OWN_DIST_DIR } from '../../../local-cluster/node-process.ts'
 import { WITHOUT_STABLE_ADDRESS } from '../../../tools/doctor/stock-clients.ts'
 import { ADMIN_USER, DEFAULT_DIRECTORY } from '../../../tools/init/admin-files.ts'
-import { type ClusterPlan, ConfigDirectory, MEMBERS_MAX } from '../../../tools/init/config-directory.ts'
+import { capacityOf, GROUPS_MAX, proposedGroups } from '../../../tools/init/capacity.ts'
+import { type ClusterPlan, ConfigDirectory } from '../../../tools/init/config-directory.ts'
 import { grpcEndpointOf, type StableAddress, stableSettings } from '../../../tools/init/host-files.ts'
 import { INVENTORY_FILE, type Layout } from '../../../tools/init/inventory.ts'
+import { defaultReplicas, MEMBERS_MAX, placeGroups } from '../../../tools/init/placement.ts'
 import { argument, directoryArgument, integerArgument, usageError, listArgument } from '../../support/arguments.ts'
-import { type ClientIo, jsonOption, print, printJson, printStatus, processIo } from '../../support/client-io.ts'
+import {
+  type ClientIo,
+  jsonOption,
+  pluralize,
+  print,
+  printJson,
+  printStatus,
+  processIo,
+} from '../../support/client-io.ts'
 import { certificateNamesArgument, hostArgument } from '../../support/host-arguments.ts'
 import { runnableHints } from '../../support/hints.ts'
 import { availableShells, userShell } from '../../../lib/platform.ts'
 import { commandText, commandWord } from '../../../lib/command-word.ts'
 
-interface InitFlags extends Omit<ClusterPlan, 'hosts'> {
+interface InitFlags extends Omit<ClusterPlan, 'hosts' | 'groups'> {
   readonly hosts?: readonly string[]
+  readonly groups: number
+  readonly replicas?: number
+  readonly cores?: number
+  readonly dryRun?: boolean
   readonly tlsNames?: readonly string[]
   readonly virtualIp?: string
   readonly loadBalancer?: string
@@ -51,7 +65,7 @@ interface Outcome {
 const nodeIdArgument = argument(matching(NODE_ID, 'a node ID such as n3'))
 const userArgument = argument(matching(/^\w[\w.-]{0,63}$/, 'a user name of letters, digits, ".", "_" and "-"'))
 /** An addition takes these from the existing files. */
-const NEW_CLUSTER_ONLY = ['groups', 'configDir', 'dataDir', 'tls']
+const NEW_CLUSTER_ONLY = ['groups', 'configDir', 'dataDir', 'tls', 'dryRun']
 /** These concern every group, so they cannot be part of an addition. */
 const WHOLE_CLUSTER_ONLY = ['virtualIp', 'loadBalancer', 'update', 'replaceHost', 'recover']
 
@@ -63,7 +77,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('init')
     .description(
       'Write the configuration of a new cluster, with a cluster secret, an administrator, authorization and TLS, and the ' +
-        'inventory of the Ansible playbook that deploys it. Each host runs a name server and one node of every broker group. ' +
+        'inventory of the Ansible playbook that deploys it. The nodes of the broker groups are spread evenly over the hosts. ' +
         '--add-group, --add-node, --replace-host, --require and --update change an earlier output directory, using its CA and secret. ' +
         'No host is contacted.',
     )
@@ -81,13 +95,29 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
     .option('--load-balancer <host>', 'instead of a virtual IP: the name or address of your TCP balancer', hostArgument)
     .option('--ssh-user <name>', 'the account on the hosts, with sudo (default: what ssh chooses)', userArgument)
-    .option('--groups <n>', 'broker groups; their leaders are spread across the hosts', integerArgument(1, 26), 1)
+    .option(
+      '--groups <n>',
+      'broker groups; their leaders are spread across the hosts',
+      integerArgument(1, GROUPS_MAX),
+      1,
+    )
+    .addOption(
+      new Option('--replicas <n>', 'nodes in each group (default: 3, or one on each of the hosts of a single group)')
+        .argParser(integerArgument(1, MEMBERS_MAX))
+        .conflicts(['addNode', 'require', 'update', 'replaceHost', 'recover']),
+    )
+    .addOption(
+      new Option('--cores <n>', 'cores of each host: propose a number of groups, and say what rate to plan for')
+        .argParser(integerArgument(1, 1_024))
+        .conflicts(['addNode', 'require', 'replaceHost', 'recover']),
+    )
+    .option('--dry-run', 'show the placement and the rate of a new cluster, and write nothing')
     .option('--config-dir <dir>', 'where the files will be installed on each host', absolutePath, '/etc/raftmq')
     .option('--data-dir <dir>', 'data directory on each host', absolutePath, '/var/lib/raftmq')
     .option('--tls-names <hosts>', 'more names for the certificates, such as a DNS alias', certificateNamesArgument)
     .option('--no-tls', 'do not create certificates or require TLS')
     .addOption(
-      new Option('--add-group <name>', 'add a broker group on --hosts, by default those of the newest group')
+      new Option('--add-group <name>', 'add a broker group on --hosts, by default on those with the fewest nodes')
         .argParser(argument(brokerName))
         .conflicts([...NEW_CLUSTER_ONLY, ...WHOLE_CLUSTER_ONLY, 'addNode']),
     )
@@ -155,7 +185,9 @@ function hostsArgument(text: string): readonly string[] {
   }
   const distinct = new Set(hosts.map((host) => canonicalIp(host) ?? host.toLowerCase()))
   if (distinct.size < hosts.length) throw new InvalidArgumentError('Each host must appear only once.')
-  if (hosts.length > MEMBERS_MAX) throw new InvalidArgumentError(`A group has at most ${MEMBERS_MAX} members.`)
+  if (hosts.length > GROUPS_MAX) {
+    throw new InvalidArgumentError(`Name at most ${GROUPS_MAX} hosts, and use --add-group for more.`)
+  }
   return hosts
 }
 
@@ -198,9 +230,49 @@ function init(directory: ConfigDirectory, flags: InitFlags, command: Command, io
     return replaceHost(directory, flags.replaceHost, onlyHost('--replace-host'), flags.out)
   }
   if (flags.recover === true) return Promise.resolve(recover(directory, flags.out))
-  if (flags.update === true) return update(directory, flags.out)
+  if (flags.update === true) return update(directory, flags)
   if (hosts === undefined) usageError(command, "required option '--hosts <hosts>' not specified")
-  return createCluster(directory, { ...flags, hosts }, io)
+  const groups = placementOf(hosts, flags, command)
+  return createCluster(directory, { ...flags, hosts, groups }, io)
+}
+
+function placementOf(hosts: readonly string[], flags: InitFlags, command: Command): ClusterPlan['groups'] {
+  const { groups, replicas = defaultReplicas(hosts.length, groups) } = flags
+  if (replicas > hosts.length) usageError(command, `--replicas ${replicas} needs at least as many hosts in --hosts`)
+  if (groups * replicas < hosts.length) {
+    usageError(
+      command,
+      `${pluralize(groups * replicas, 'node')} cannot use ${hosts.length} hosts: pass --groups ${Math.ceil(hosts.length / replicas)} or more, or name fewer hosts`,
+    )
+  }
+  return placeGroups(hosts, groups, replicas)
+}
+
+const hostsOfGroups = ({ groups }: Layout): string[][] => groups.map(({ members }) => members.map(({ host }) => host))
+
+/** What groups on these hosts can carry, and how to use all cores. */
+function sizing(groups: readonly (readonly string[])[], { cores, out, dryRun, replicas }: Omit<InitFlags, 'groups'>) {
+  if (cores === undefined) return { lines: [], details: {} }
+  const nodes = [...Map.groupBy(groups.flat(), (host) => host).values()].map(({ length }) => length)
+  const hosts = { hosts: nodes.length, cores, replicas: Math.min(...groups.map(({ length }) => length)) }
+  const { plannedRate } = capacityOf(hosts, groups.length, Math.max(...nodes))
+  // Added groups are like the existing ones, whereas a new cluster of several groups has its own default.
+  const grown = dryRun === true ? { ...hosts, replicas: replicas ?? defaultReplicas(hosts.hosts, GROUPS_MAX) } : hosts
+  const proposed = proposedGroups(grown)
+  const proposedRate = capacityOf(grown, proposed).plannedRate
+  const toGrow =
+    dryRun === true
+      ? `pass --groups ${proposed}`
+      : `add each with "${commandText(['raftmq', 'init', '--out', out, '--add-group', 'NAME', '--cores', String(cores)])}"`
+  const lines = [
+    `With ${pluralize(groups.length, 'group')}, plan for ${plannedRate.toLocaleString('en-US')} messages/s of 1 KiB from remoting clients (docs/operations/sizing.md).`,
+  ]
+  if (proposed > groups.length && proposedRate > plannedRate) {
+    lines.push(
+      `${proposed} groups would use all cores, for ${proposedRate.toLocaleString('en-US')} messages/s: ${toGrow}.`,
+    )
+  }
+  return { lines, details: { plannedRate, proposal: { groups: proposed, plannedRate: proposedRate } } }
 }
 
 function changeRequirements(out: string, requirements: ClientRequirements): Outcome {
@@ -215,7 +287,10 @@ function changeRequirements(out: string, requirements: ClientRequirements): Outc
 
 function warnOfSize({ length }: readonly string[], io: ClientIo): void {
   if (length % 2 === 1 && length > 1) return
-  printStatus(io, `warning: this group tolerates ${Math.floor((length - 1) / 2)} failed hosts; use 3, 5 or 7 hosts`)
+  printStatus(
+    io,
+    `warning: this group tolerates ${Math.floor((length - 1) / 2)} failed hosts; use 3, 5 or 7 replicas, each on its own host`,
+  )
 }
 
 const loadEnvironment = (out: string): string => userShell().source(resolve(out, `admin/env.${userShell().extension}`))
@@ -254,17 +329,20 @@ function stableAddressLines({ stableAddress, groups }: Layout, out: string): str
   ]
 }
 
-async function update(directory: ConfigDirectory, out: string): Promise<Outcome> {
+async function update(directory: ConfigDirectory, flags: InitFlags): Promise<Outcome> {
+  const { out } = flags
   await directory.applyStableAddress()
   const layout = directory.writeInventory()
+  const size = sizing(hostsOfGroups(layout), flags)
   const lines = [
     directory.written.length === 0 ? `${out} is up to date` : `Changed ${directory.written.join(', ')} in ${out}`,
+    ...size.lines,
     ...stableAddressLines(layout, out),
     '',
     'Apply it:',
     `  ${playbook('deploy', out)}`,
   ]
-  return { lines, details: {} }
+  return { lines, details: size.details }
 }
 
 async function replaceHost(directory: ConfigDirectory, replaced: string, host: string, out: string): Promise<Outcome> {
@@ -320,20 +398,36 @@ function recover(directory: ConfigDirectory, out: string): Outcome {
 
 async function createCluster(
   directory: ConfigDirectory,
-  plan: InitFlags & ClusterPlan,
+  plan: Omit<InitFlags, 'groups'> & ClusterPlan,
   io: ClientIo,
 ): Promise<Outcome> {
-  const { hosts, tls, out } = plan
+  const { hosts, groups, tls, out, dryRun: isDryRun = false } = plan
+  const size = sizing([...groups.values()], plan)
+  const placement = Array.from(groups, ([name, members]) => `  ${name}: ${members.join(', ')}`)
+  const details = { groups: Object.fromEntries(groups), ...size.details }
+  warnOfSize(groups.get('broker-a') ?? [], io)
+  if (isDryRun) {
+    directory.checkNewCluster(hosts)
+    return {
+      lines: [`Would write these groups to ${out}:`, ...placement, ...size.lines],
+      details: { isDryRun, ...details },
+    }
+  }
   const { namesrvAddr } = await directory.createCluster(plan)
   const environment = writeEnvironment(directory, out, { namesrvAddr, tls })
   const layout = directory.writeInventory()
-  warnOfSize(hosts, io)
-  const verify =
-    out === DEFAULT_DIRECTORY
-      ? 'raftmq verify --fault kill-leader'
-      : commandText(['raftmq', 'verify', '--fault', 'kill-leader', '--target', `hosts:${out}`])
+  const verify = commandText([
+    'raftmq',
+    'verify',
+    '--fault',
+    'kill-leader',
+    ...(out === DEFAULT_DIRECTORY ? [] : ['--target', `hosts:${out}`]),
+    ...(groups.size > 1 ? ['--broker', 'broker-a'] : []),
+  ])
   const lines = [
     `Wrote the configuration of ${hosts.join(', ')} to ${out}`,
+    ...(groups.size > 1 ? placement : []),
+    ...size.lines,
     ...stableAddressLines(layout, out),
     '',
     'Deploy it, and test a failover (or see docs/operations/deployment.md#without-ansible):',
@@ -351,7 +445,7 @@ async function createCluster(
         ]
       : []),
   ]
-  return { lines, details: { environment } }
+  return { lines, details: { environment, ...details } }
 }
 
 const deployStep = (out: string): string[] => [`Deploy it: ${playbook('deploy', out)}`, '', 'Or, without Ansible:']
@@ -370,12 +464,14 @@ const startCommands = (group: string, configDir: string): string[] => [
 ]
 
 async function addGroup(directory: ConfigDirectory, group: string, flags: InitFlags, io: ClientIo): Promise<Outcome> {
-  const { cluster, ...added } = await directory.addGroup(group, flags.hosts)
+  const { cluster, ...added } = await directory.addGroup(group, flags.hosts, flags.replicas)
   const { hosts, clientPort, peerPort } = added
   const layout = directory.writeInventory()
+  const size = sizing(hostsOfGroups(layout), flags)
   warnOfSize(hosts, io)
   const lines = [
     `Wrote the configuration of ${group} on ${hosts.join(', ')} to ${flags.out}`,
+    ...size.lines,
     ...stableAddressLines({ ...layout, groups: layout.groups.filter(({ name }) => name === group) }, flags.out),
     '',
     ...deployStep(flags.out),
@@ -386,9 +482,9 @@ async function addGroup(directory: ConfigDirectory, group: string, flags: InitFl
     `     ${loadEnvironment(flags.out)}`,
     '     raftmq doctor',
     '',
-    'The group uses the existing name servers. To move load to it, see docs/operations/scaling.md.',
+    'The group gets no existing topic. "raftmq doctor" says how to move load to it (docs/operations/scaling.md).',
   ]
-  return { lines, details: { broker: group, ...added } }
+  return { lines, details: { broker: group, ...added, ...size.details } }
 }
 
 async function addNode(
