@@ -1,14 +1,20 @@
-/** Limits the CPU time of processes with cgroups, as `limits.cpu` does in Kubernetes. */
-import { existsSync, mkdirSync, rmdirSync, writeFileSync } from 'node:fs'
+/** Limits the CPU time of processes or threads with cgroups, as `limits.cpu` does in Kubernetes. */
+import { existsSync, mkdirSync, readdirSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorMessage } from '../src/lib/errors.ts'
 import { cpuCgroups } from '../src/net/metrics/cpu-limits.ts'
+import { threadsOf } from './process-usage.ts'
 
 export interface CpuLimit {
   readonly cores: number
   /** A process that has used its share of a period is stopped until the next one. */
   readonly periodMs: number
+  /** Whether each thread gets that share, instead of each process. A later thread shares that of its creator. */
+  readonly isPerThread?: boolean
 }
+
+const write = (directory: string, name: string, value: string | number): void =>
+  writeFileSync(join(directory, name), String(value))
 
 /**
  * Gives each child process a cgroup of its own while `use` runs. They are created at the root of the hierarchy, because
@@ -23,20 +29,42 @@ export async function withCpuLimit<T>(pids: readonly number[], limit: CpuLimit, 
   const directoryOf = (pid: number): string => join(root, `raftmq-bench-${pid}`)
   const periodMicros = limit.periodMs * 1_000
   const quotaMicros = Math.round(limit.cores * periodMicros)
+  const isV1 = existsSync(join(root, 'cpu.cfs_quota_us'))
+  const setQuota = (directory: string): void => {
+    if (isV1) {
+      write(directory, 'cpu.cfs_period_us', periodMicros)
+      write(directory, 'cpu.cfs_quota_us', quotaMicros)
+    } else write(directory, 'cpu.max', `${quotaMicros} ${periodMicros}`)
+  }
+  const limitThread = (parent: string, id: number): void => {
+    const directory = join(parent, String(id))
+    mkdirSync(directory)
+    if (!isV1) {
+      write(directory, 'cgroup.type', 'threaded')
+      write(parent, 'cgroup.subtree_control', '+cpu')
+    }
+    setQuota(directory)
+    try {
+      write(directory, isV1 ? 'tasks' : 'cgroup.threads', id)
+    } catch (error) {
+      if (existsSync(`/proc/${id}`)) throw error
+    }
+  }
   try {
     for (const pid of pids) {
-      const write = (name: string, text: string): void => writeFileSync(join(directoryOf(pid), name), text)
-      mkdirSync(directoryOf(pid), { recursive: true })
-      if (existsSync(join(root, 'cpu.cfs_quota_us'))) {
-        write('cpu.cfs_period_us', String(periodMicros))
-        write('cpu.cfs_quota_us', String(quotaMicros))
-      } else write('cpu.max', `${quotaMicros} ${periodMicros}`)
-      write('cgroup.procs', String(pid))
+      const directory = directoryOf(pid)
+      mkdirSync(directory, { recursive: true })
+      write(directory, 'cgroup.procs', pid)
+      if (limit.isPerThread === true) for (const { id } of threadsOf(pid)) limitThread(directory, id)
+      else setQuota(directory)
     }
     return await use()
   } finally {
     for (const pid of pids.filter((one) => existsSync(directoryOf(one)))) {
-      if (existsSync(`/proc/${pid}`)) writeFileSync(join(own, 'cgroup.procs'), String(pid))
+      if (existsSync(`/proc/${pid}`)) write(own, 'cgroup.procs', pid)
+      for (const entry of readdirSync(directoryOf(pid), { withFileTypes: true })) {
+        if (entry.isDirectory()) rmdirSync(join(entry.parentPath, entry.name))
+      }
       rmdirSync(directoryOf(pid))
     }
   }

@@ -14,7 +14,7 @@ import { compareResults, parseResults, type Result, resultText, twoColumns } fro
 import type { Bench, Scenario } from './scenario.ts'
 import { scenarios } from './scenarios/index.ts'
 import { startStealTimeMeter } from './stolen-time.ts'
-import { scaling, slowDisks, workloads } from './workloads/scenario.ts'
+import { cores, scaling, sizing, slowDisks, workloads } from './workloads/scenario.ts'
 
 async function main(
   available: readonly Scenario[],
@@ -85,7 +85,9 @@ async function run(scenario: Scenario, bench: Bench): Promise<Result> {
 try {
   const args = process.argv.slice(2)
   process.exitCode = await (args[0] === 'peers'
-    ? main([workloads, slowDisks, scaling, endToEnd, goodput, mqttPeers], args.slice(1), [workloads.name])
+    ? main([workloads, cores, scaling, sizing, slowDisks, endToEnd, goodput, mqttPeers], args.slice(1), [
+        workloads.name,
+      ])
     : main(scenarios, args))
 } catch (error) {
   console.error(errorMessage(error))

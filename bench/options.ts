@@ -19,7 +19,9 @@ export interface Settings {
   /** Undefined: all. */
   readonly layouts: readonly string[] | undefined
   readonly delays: readonly Delays[]
-  readonly senders: readonly number[]
+  /** Undefined: the scenario's default. */
+  readonly senders: readonly number[] | undefined
+  readonly producers: number
   readonly otherBuild: string | undefined
   readonly profileDir: string | undefined
   /** The duration of each measurement of the workload matrix. */
@@ -65,6 +67,7 @@ type Flags = {
   readonly layouts?: readonly string[]
   readonly delays?: readonly Delays[]
   readonly senders?: readonly number[]
+  readonly producers?: number
   readonly other?: string
   readonly profile?: string
   readonly node?: readonly string[]
@@ -117,17 +120,20 @@ export function command(names: readonly string[]): Command {
     .option('--dir <dir>', "parent of the data directories (default: the system's temporary directory)")
     .option('--json <file>', 'write all samples to the file')
     .option('--compare <file>', 'compare with an earlier --json file; exit with 1 on a regression')
-    .optionsGroup('workloads, slow-disks, scaling, end-to-end, goodput, backlog, queues, operations and tail:')
+    .optionsGroup('The scenarios of peers, and backlog, queues, operations and tail:')
     .option('--publish', 'write the results into the pages that show them; goodput, operations and tail have none')
     .option('--systems <names>', 'comma-separated; see bench/method.md', list)
     .option('--rows <names>', 'comma-separated; see bench/method.md (default: all)', list)
-    .option('--layouts <names>', 'of workloads, comma-separated (default: loopback,secured,deployed)', list)
+    .option('--layouts <names>', 'of workloads and cores: loopback, secured or deployed (default: all)', list)
     .option('--delays <pairs>', 'of slow-disks: added ms per sync and round trip (default: 4:0,4:2)', (text) =>
       list(text).map(delayPair),
     )
-    .option('--senders <counts>', 'of slow-disks, comma-separated (default: 1,16,64)', (text) =>
-      list(text).map(argument(integer(1))),
+    .option(
+      '--senders <counts>',
+      'sending threads, comma-separated (default: 64; cores: 64,512; slow-disks: 1,16,64)',
+      (text) => list(text).map(argument(integer(1))),
     )
+    .option('--producers <n>', 'the connections among which the senders are divided (default: 8)', argument(integer(1)))
     .option('--other <dir>', 'the dist directory of another build of RaftMQ, which is the system other')
     .option('--profile <dir>', "write CPU profiles of RaftMQ's nodes for each row of workloads")
     .option(
@@ -144,7 +150,7 @@ export function command(names: readonly string[]): Command {
     .option('--sizes <bytes>', 'body sizes, comma-separated (default: 128,1024)', sizes)
     .option(
       '--seconds <n>',
-      'duration of each measurement (default: 8 for workloads, slow-disks and scaling, otherwise 3)',
+      'duration of each measurement (default: 8 for workloads, cores, scaling, sizing and slow-disks, otherwise 3)',
       atLeast(0.1),
     )
     .option('--warm-up <n>', 'factor for the warm-up times and their limits (default: 1)', atLeast(0))
@@ -170,7 +176,8 @@ export function readOptions(args: readonly string[], names: readonly string[], d
     rows: flags.rows,
     layouts: flags.layouts,
     delays: flags.delays ?? ['4:0', '4:2'].map(delayPair),
-    senders: flags.senders ?? [1, 16, 64],
+    senders: flags.senders,
+    producers: flags.producers ?? 8,
     otherBuild: flags.other,
     profileDir: flags.profile,
     rowSeconds: flags.seconds ?? (quick ? 1 : 8),

@@ -6,25 +6,18 @@ import { readProcFile } from '../src/lib/platform.ts'
 /** User and system CPU time of all threads of the process, in microseconds. */
 export function cpuMicrosOf(pid: number): number | undefined {
   const stat = readProc(pid, 'stat')
-  return stat === undefined ? undefined : cpuTicks(stat) * (1_000_000 / ticksPerSecond())
+  return stat === undefined ? undefined : microsOfTicks(cpuTicks(stat))
 }
 
-/** Like `cpuMicrosOf`, but only of the thread that runs the event loop of Node.js. */
-export function mainThreadMicrosOf(pid: number): number | undefined {
-  const stat = readProc(pid, `task/${pid}/stat`)
-  return stat === undefined ? undefined : cpuTicks(stat) * (1_000_000 / ticksPerSecond())
-}
+export const microsOfTicks = (count: number): number => count * (1_000_000 / ticksPerSecond())
 
 /** The CPU time of all processes and interrupts since the machine started, in microseconds. */
 export function machineCpuMicros(): number | undefined {
   const fields = /^cpu +(.*)/.exec(readProcFile('stat') ?? '')?.[1]?.split(' ')
   if (fields === undefined) return undefined
   const [user = 0, nice = 0, system = 0, , , interrupts = 0, softInterrupts = 0] = fields.map(Number)
-  return (user + nice + system + interrupts + softInterrupts) * (1_000_000 / ticksPerSecond())
+  return microsOfTicks(user + nice + system + interrupts + softInterrupts)
 }
-
-export const childrenOf = (pid: number): number[] =>
-  (readProc(pid, `task/${pid}/children`)?.match(/\d+/g) ?? []).map(Number)
 
 export interface Thread {
   readonly id: number

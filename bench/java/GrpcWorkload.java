@@ -24,7 +24,7 @@ public final class GrpcWorkload extends Workload {
     private static final Duration INVISIBLE = Duration.ofSeconds(30);
 
     private final ClientServiceProvider provider = ClientServiceProvider.loadService();
-    private final List<Producer> producers = new ArrayList<>();
+    private Producer[] producers;
     private String topic;
     private boolean isFifo;
     private volatile boolean isClosed;
@@ -38,11 +38,13 @@ public final class GrpcWorkload extends Workload {
         isFifo = text("kind").equals("grpc-fifo");
         List<ClientConfiguration> configurations = new ArrayList<>();
         for (String address : text("address").split(",")) configurations.add(configurationOf(address));
-        // A proxy assigns connections to its workers in turn, so each worker gets as many consumers as producers.
         for (ClientConfiguration configuration : configurations) startConsumer(configuration);
-        for (ClientConfiguration configuration : configurations)
-            producers.add(provider.newProducerBuilder().setClientConfiguration(configuration).setTopics(topic).build());
-        clients.addAll(producers);
+        producers = new Producer[number("producers") * configurations.size()];
+        inParallel(producers.length, producers.length, index -> producers[index] = provider.newProducerBuilder()
+            .setClientConfiguration(configurations.get(index % configurations.size()))
+            .setTopics(topic)
+            .build());
+        clients.addAll(List.of(producers));
     }
 
     private ClientConfiguration configurationOf(String address) {
@@ -109,6 +111,6 @@ public final class GrpcWorkload extends Workload {
     @Override void send(int sender, int sequence, byte[] body) throws Exception {
         MessageBuilder message = provider.newMessageBuilder().setTopic(topic).setTag(TAG).setKeys("order-" + sequence);
         if (isFifo) message.setMessageGroup("customer-" + sequence % ORDER_KEYS);
-        producers.get(sender % producers.size()).send(message.setBody(body).build());
+        producers[sender % producers.length].send(message.setBody(body).build());
     }
 }

@@ -50,6 +50,8 @@ public final class RemotingWorkload extends Workload {
 
     private final List<DefaultMQPushConsumer> consumers = new ArrayList<>();
     private final List<String> connections = new ArrayList<>();
+    private TransactionMQProducer[] producers;
+    /** The first one, which also prepares the row. */
     private TransactionMQProducer producer;
     private DefaultMQPushConsumer backlogReader;
     private String kind;
@@ -67,8 +69,19 @@ public final class RemotingWorkload extends Workload {
         delayMs = number("delayMs");
         topics = new String[number("topics")];
         for (int index = 0; index < topics.length; index++) topics[index] = topic(index);
-        producer = new TransactionMQProducer(text("name") + "_P", signer());
+        producers = new TransactionMQProducer[number("producers")];
+        inParallel(producers.length, producers.length, index -> producers[index] = startProducer(index));
+        producer = producers[0];
+        for (TransactionMQProducer one : producers) clients.add(one::shutdown);
+        for (int group = 0; group < number("groups"); group++) consumers.add(liveConsumer(group));
+        inParallel(consumers.size(), consumers.size(), group -> consumers.get(group).start());
+    }
+
+    private TransactionMQProducer startProducer(int index) throws Exception {
+        TransactionMQProducer producer = new TransactionMQProducer(text("name") + "_P", signer());
         configure(producer);
+        // Producers with the same instance name would share their connections.
+        producer.setInstanceName(text("name") + "_" + index);
         // Compressing large bodies would take most of the machine, and leave the brokers small ones.
         producer.setCompressMsgBodyOverHowmuch(Integer.MAX_VALUE);
         producer.setTransactionListener(new TransactionListener() {
@@ -81,9 +94,7 @@ public final class RemotingWorkload extends Workload {
             }
         });
         producer.start();
-        clients.add(producer::shutdown);
-        for (int group = 0; group < number("groups"); group++) consumers.add(liveConsumer(group));
-        inParallel(consumers.size(), consumers.size(), group -> consumers.get(group).start());
+        return producer;
     }
 
     private void configure(ClientConfig client) {
@@ -140,8 +151,8 @@ public final class RemotingWorkload extends Workload {
     }
 
     @Override void sendProbe(String topic, int index, byte[] body) throws Exception {
-        MessageQueue queue = new MessageQueue(topic, "broker-" + (char) ('a' + index / queues), index % queues);
-        check(producer.send(message(topic, AMOUNT_MIN, body), queue));
+        MessageQueue queue = new MessageQueue(topic, text("brokerNames").split(",")[index / queues], index % queues);
+        check(producers[index % producers.length].send(message(topic, AMOUNT_MIN, body), queue));
     }
 
     @Override void nudge() {
@@ -241,11 +252,12 @@ public final class RemotingWorkload extends Workload {
         Message message = message(topics[sequence % topics.length], sequence, body);
         if (kind.equals("timers")) message.setDeliverTimeMs(System.currentTimeMillis() + delayMs);
         if (kind.equals("delay-levels")) message.setDelayTimeLevel(DELAY_LEVEL);
+        TransactionMQProducer own = producers[sender % producers.length];
         check(switch (kind) {
-            case "ordered" -> producer.send(message, new SelectMessageQueueByHash(), sequence % ORDER_KEYS);
-            case "transactions" -> producer.sendMessageInTransaction(message, null);
+            case "ordered" -> own.send(message, new SelectMessageQueueByHash(), sequence % ORDER_KEYS);
+            case "transactions" -> own.sendMessageInTransaction(message, null);
             case "connections" -> sendOn(connections.get(sequence % connections.size()), sequence % queues, message);
-            default -> producer.send(message);
+            default -> own.send(message);
         });
     }
 

@@ -62,7 +62,7 @@ abstract class Workload {
     private long oldMessages;
     private long oldMessagesUnread;
 
-    /** Starts the producer and the consumers. */
+    /** Starts the producers and the consumers. */
     abstract void open() throws Exception;
 
     /** Returns when the message is stored. {@code sender} numbers the sending thread. */
@@ -176,7 +176,7 @@ abstract class Workload {
                         row.awaitConsumers();
                         row.prepare();
                     }
-                    case "start" -> row.start();
+                    case "start" -> row.start(Integer.parseInt(words[1]));
                     case "begin" -> row.begin();
                     case "measure" -> row.measure(Long.parseLong(words[1]));
                     case "report" -> {}
@@ -243,9 +243,9 @@ abstract class Workload {
         }
     }
 
-    private void start() {
+    private void start(int sendersPerGroup) {
         isSending = true;
-        for (int thread = 0; thread < number("senders") * number("brokers"); thread++) {
+        for (int thread = 0; thread < sendersPerGroup * number("brokers"); thread++) {
             int sender = thread;
             senders.add(THREADS.submit(() -> {
                 while (isSending) sendNext(sender);

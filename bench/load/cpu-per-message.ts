@@ -14,23 +14,21 @@ export interface CpuOfRole {
 
 export class CpuPerMessage {
   readonly #processes: readonly NamedProcess[]
-  readonly #microsOf: typeof cpuMicrosOf
   #before: readonly (number | undefined)[] = []
 
-  constructor(processes: readonly NamedProcess[], microsOf = cpuMicrosOf) {
-    this.#microsOf = microsOf
+  constructor(processes: readonly NamedProcess[]) {
     this.#processes = processes
   }
 
   begin(): void {
-    this.#before = this.#processes.map(({ pid }) => this.#microsOf(pid))
+    this.#before = this.#processes.map(({ pid }) => cpuMicrosOf(pid))
   }
 
   /** CPU microseconds per message since `begin`. Empty if the platform does not report CPU time or `messages` is 0. */
   end(messages: number): readonly CpuOfRole[] {
     return this.#processes.flatMap(({ role, pid }, at) => {
       const begun = this.#before[at]
-      const now = this.#microsOf(pid)
+      const now = cpuMicrosOf(pid)
       return begun === undefined || now === undefined || messages === 0
         ? []
         : [{ role, micros: (now - begun) / messages }]

@@ -2,9 +2,10 @@
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod/mini'
 import { Failures } from '../end-to-end/failures.ts'
-import { ROWS } from './rows.ts'
+import { CpuTimes } from './cpu-times.ts'
+import { rowOf } from './rows.ts'
 
-/** Rates are per second. CPU times are per acknowledged send. */
+/** Rates are per second. */
 export const Measurement = z.object({
   sent: z.number(),
   /** The first successful delivery of a message to each group. */
@@ -15,15 +16,9 @@ export const Measurement = z.object({
   /** From the time at which a message is due to its handler. */
   delayP50Ms: z.number(),
   delayP99Ms: z.number(),
-  /** Of all threads. With several groups, the mean of their leaders. */
-  leaderMicros: z.optional(z.number()),
-  /** The part of that time in which the leader's event loop ran. Only RaftMQ has it. */
-  mainThreadMicros: z.optional(z.number()),
-  /** The mean of the followers. */
-  followerMicros: z.optional(z.number()),
-  /** RocketMQ's proxy, or the balancer of the stable address. */
-  proxyMicros: z.optional(z.number()),
-  clientMicros: z.optional(z.number()),
+  ...CpuTimes.shape,
+  /** For `scaling`: the CPU times of one group just before it was limited. */
+  unlimited: z.optional(CpuTimes),
   /** The rate at which the backlog was read. */
   backlogRate: z.optional(z.number()),
   /** Of the whole row, with its warm-up: the deliveries that were still due at its end, and the repeated ones. */
@@ -38,7 +33,7 @@ export type Measurement = z.infer<typeof Measurement>
 export const Cell = z.object({
   layout: z.string(),
   row: z.string(),
-  /** For `scaling`, the number of groups or workers. */
+  /** For `scaling`, the text of a `Point`. */
   system: z.string(),
   round: z.number(),
   /** A measurement, or why there is none. */
@@ -82,7 +77,7 @@ export function cellsAt(cells: readonly Cell[], place: Place): Cell[] {
 
 /** The delivered rate, without the deliveries beyond what was sent, which only work off the backlog of the warm-up. */
 export function sustainedOf(row: string, { sent, delivered }: Measurement): number {
-  return Math.min(delivered, sent * (ROWS.find(({ name }) => name === row)?.deliveriesPerSend ?? 1))
+  return Math.min(delivered, sent * (rowOf(row).row?.deliveriesPerSend ?? 1))
 }
 
 /** For each round in which both were measured, what `place` sustained as a multiple of what the system `base` did. */

@@ -1,106 +1,83 @@
-/** The broker groups and proxies of the scenario `scaling`. They start once, and a measurement uses some of them. */
-import { randomBytes } from 'node:crypto'
-import { writeFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { AdminConnection } from '../../src/client/index.ts'
+/** The broker groups of the scenario `scaling`, with TLS and ACLs. They start once, and a measurement uses some of them. */
 import { startNamesrvProcess } from '../../src/local-cluster/namesrv-process.ts'
 import { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { distDir } from '../../testkit/paths.ts'
 import { freePorts } from '../../testkit/ports.ts'
-import { eventually } from '../children.ts'
-import type { Endpoint, RunContext } from '../peers/contender.ts'
-import { childrenOf } from '../process-usage.ts'
-import { COUNTS } from './rows.ts'
+import { createApplicationUser } from './resources.ts'
+import type { Point } from './rows.ts'
 import type { System } from './system.ts'
+import { ACCESS_CONTROL, checkIoThreads, connectToRaftmq, securedProperties } from './systems.ts'
 
 const NODES = 3
-/** A connection stays with its worker, and one, two or three workers can share this many clients evenly. */
-const CLIENTS_OF_A_PROXY = 6
-const PROXY_START = { withinMs: 60_000, everyMs: 100 }
+/** A thread with a small share of a core pauses as many times longer, for example to collect garbage. */
+const SLOWED = { raftElectionTimeoutMinMs: '5000', raftElectionTimeoutMaxMs: '7000', brokerFastFailureEnable: 'false' }
 
 export interface Cluster {
-  /** The first `count` groups. Each of their nodes serves a gRPC producer and consumer, as behind a balancer. */
-  withGroups(count: number): System
-  /** All groups, behind a proxy with `count` workers. */
-  withWorkers(count: number): System
+  at(point: Point): System
   close(): Promise<void>
 }
 
-const pidsOf = (some: readonly ProcessCluster[]): number[] =>
-  some.flatMap(({ nodes }) => nodes.flatMap(({ pid }) => pid ?? []))
+interface Group {
+  readonly ioThreads: number
+  readonly processes: ProcessCluster
+  readonly grpcPortOf: (id: string) => number
+}
 
-export async function startCluster({ dir, children }: RunContext): Promise<Cluster> {
-  const clusterSecretFile = join(dir, 'cluster.secret')
-  writeFileSync(clusterSecretFile, randomBytes(32).toString('hex'), { mode: 0o600 })
-  const namesrv = await startNamesrvProcess(dir, Object.entries({ clusterSecretFile }), distDir)
+const pidsOf = (some: readonly Group[]): number[] =>
+  some.flatMap(({ processes }) => processes.nodes.flatMap(({ pid }) => pid ?? []))
+
+/** Points with the same number of I/O threads share their groups. */
+export async function startCluster(dir: string, points: readonly Point[]): Promise<Cluster> {
+  const threadCounts = [...Map.groupBy(points, ({ ioThreads }) => ioThreads)].flatMap(([ioThreads, some]) =>
+    Array.from({ length: Math.max(...some.map((point) => point.groups)) }, () => ioThreads),
+  )
+  const secured = securedProperties(dir)
+  const namesrv = await startNamesrvProcess(dir, Object.entries(secured), distDir)
   const address = `127.0.0.1:${namesrv.port}`
-  const firstGrpcPort = await freePorts(COUNTS.length * NODES)
-  const groups: ProcessCluster[] = []
-  for (const group of COUNTS.keys()) {
+  const admin = connectToRaftmq(address, true)
+  const groups: Group[] = []
+  const close = async (): Promise<void> => {
+    admin.close()
+    await Promise.all([namesrv.close(), ...groups.map(({ processes }) => processes.kill())])
+  }
+  const firstGrpcPort = await freePorts(threadCounts.length * NODES)
+  const startGroup = async (ioThreads: number, group: number): Promise<void> => {
+    const grpcPortOf = (id: string): number => firstGrpcPort + group * NODES + Number(id.slice(1))
     const properties = (id: string): [string, string][] =>
       Object.entries({
-        clusterSecretFile,
+        ...secured,
+        ...ACCESS_CONTROL,
+        ...SLOWED,
         enableProxy: 'true',
-        // The CPU limits are set for the process of each node.
-        proxyWorkers: '0',
-        grpcServerPort: String(firstGrpcPort + group * NODES + Number(id.slice(1))),
+        grpcServerPort: String(grpcPortOf(id)),
+        ioThreads: String(ioThreads),
       })
     const modes = { flush: 'sync', replication: 'sync', disk: 'plain' } as const
-    groups.push(
-      await ProcessCluster.start({ nodes: NODES, dir, distDir, properties, shared: { group, namesrv }, ...modes }),
-    )
+    const shared = { group, namesrv }
+    const processes = await ProcessCluster.start({ nodes: NODES, dir, distDir, properties, shared, ...modes })
+    groups.push({ ioThreads, processes, grpcPortOf })
+    await checkIoThreads(processes, ioThreads)
   }
-  const admin = new AdminConnection({ namesrv: address })
-
-  const proxies = new Map<number, Endpoint>()
-  const startProxy = async (workers: number): Promise<Endpoint> => {
-    const port = await freePorts(3)
-    const flags = Object.entries({
-      '-n': address,
-      '--bind-address': '127.0.0.1',
-      '--grpc-port': port,
-      '--remoting-port': port + 1,
-      '--metrics-port': port + 2,
-      '--workers': workers,
-      '--set': `clusterSecretFile=${clusterSecretFile}`,
-    })
-    const args = [join(distDir, 'cli/main.js'), 'proxy', ...flags.flat().map(String)]
-    const { pid = 0 } = children.start(process.execPath, args, { stdio: 'ignore', env: { ...process.env, HOME: dir } })
-    const isReady = (): Promise<boolean> =>
-      fetch(`http://127.0.0.1:${port + 2}/ready`).then(
-        ({ ok }) => ok,
-        () => false,
-      )
-    if (!(await eventually(isReady, PROXY_START))) throw new Error(`the proxy with ${workers} workers is not ready`)
-    const addresses = Array.from({ length: CLIENTS_OF_A_PROXY }, () => `127.0.0.1:${port}`)
-    // A single worker runs in the proxy's own process.
-    const proxy = { address: addresses.join(), proxyPids: workers === 1 ? [pid] : childrenOf(pid) }
-    if (proxy.proxyPids.length !== workers) throw new Error(`found ${proxy.proxyPids.length} of ${workers} workers`)
-    proxies.set(workers, proxy)
-    return proxy
+  try {
+    for (const [group, ioThreads] of threadCounts.entries()) await startGroup(ioThreads, group)
+    await createApplicationUser(admin)
+  } catch (error) {
+    await close()
+    throw error
   }
-
-  const withGroups = (count: number): System => {
-    const used = groups.slice(0, count)
-    const gateways = Array.from({ length: count * NODES }, (_, at) => `127.0.0.1:${firstGrpcPort + at}`)
+  const at = (point: Point): System => {
+    const used = groups.filter(({ ioThreads }) => ioThreads === point.ioThreads).slice(0, point.groups)
+    const gateways = (): string[] =>
+      used.flatMap(({ processes: { leader }, grpcPortOf }) => (leader ? `127.0.0.1:${grpcPortOf(leader.id)}` : []))
     return {
       admin,
-      brokers: used.flatMap(({ nodes }) => nodes[0]?.plan.broker ?? []),
+      brokers: used.flatMap(({ processes }) => processes.nodes[0]?.plan.broker ?? []),
       pids: pidsOf(used),
-      allPids: () => [...pidsOf(groups), ...[...proxies.values()].flatMap(({ proxyPids }) => proxyPids)],
-      leaderPids: () => Promise.resolve(used.flatMap(({ leader }) => leader?.pid ?? [])),
-      endpoint: (client) => Promise.resolve({ address: client === 'grpc' ? gateways.join() : address, proxyPids: [] }),
+      allPids: () => pidsOf(groups),
+      leaderPids: () => Promise.resolve(used.flatMap(({ processes }) => processes.leader?.pid ?? [])),
+      endpoint: (client) =>
+        Promise.resolve({ address: client === 'grpc' ? gateways().join() : address, proxyPids: [] }),
     }
   }
-  return {
-    withGroups,
-    withWorkers: (count) => ({
-      ...withGroups(groups.length),
-      endpoint: async () => proxies.get(count) ?? startProxy(count),
-    }),
-    async close() {
-      admin.close()
-      await Promise.all([namesrv.close(), ...groups.map((group) => group.kill())])
-    },
-  }
+  return { at, close }
 }

@@ -1,30 +1,40 @@
 /**
- * Measures one layout of the workload matrix or of `slow-disks`, or the scenario `scaling`. It is a program, so that
- * it can have its own network namespace and Node.js. Its argument is a `Plan`, and it prints a line with each `Cell`,
- * both as JSON.
+ * Measures layouts of the workload matrix that have the same delays, or the scenario `scaling`. It is a program, so
+ * that it can have its own network namespace and Node.js. Its argument is a `Plan`, and it prints a line with each
+ * `Cell`, both as JSON.
  */
-import { spawnSync } from 'node:child_process'
-import { mkdtempSync } from 'node:fs'
+import { execFileSync, spawnSync } from 'node:child_process'
+import { mkdtempSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { present } from '../../src/lib/assert.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { machineText } from '../../src/tools/report/machine.ts'
 import { parseJson } from '../../testkit/json.ts'
 import { checkout } from '../../testkit/paths.ts'
 import { Children } from '../children.ts'
 import { environmentOf } from '../environment.ts'
+import type { RunContext } from '../peers/contender.ts'
 import { type Cell, checkDelay, type Measurement } from './cells.ts'
 import { startCluster } from './cluster.ts'
 import { delayLoopback, slowDiskEnvironment } from './machine.ts'
 import { createApplicationUser } from './resources.ts'
-import { COUNTS, ROWS, SCALING_LIMIT, SERIES, type SystemName, turnsOf, withSenders } from './rows.ts'
-import type { Plan } from './scenario.ts'
+import {
+  pointOf,
+  type Row,
+  ROWS,
+  SCALING_LIMIT,
+  select,
+  SYSTEM_NAMES,
+  type SystemName,
+  turnsOf,
+  withSenders,
+} from './rows.ts'
+import type { Part, Plan } from './scenario.ts'
 import { Generators, Session } from './session.ts'
 import { startSystem } from './systems.ts'
 import type { RunningSystem } from './system.ts'
 
 const plan = parseJson<Plan>(process.argv[2] ?? '')
-const isDeployed = plan.layout === 'deployed'
-const isSecured = isDeployed || plan.layout === 'secured'
 const children = Children.untilInterrupted()
 const generators = new Generators(children, plan.programs)
 const servers: { close(): Promise<void> }[] = []
@@ -34,31 +44,54 @@ for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void clos
 
 const { commit, fsyncMs, ...facts } = environmentOf(checkout, plan.dir)
 const build = { commit, node: facts.node, machine: machineText(facts) }
+const versionOf = (dist: string): string =>
+  execFileSync(process.execPath, [join(dist, 'cli/main.js'), '--version'], { encoding: 'utf8' }).trim()
 const conditions = [
-  `\`--rounds ${plan.rounds} --seconds ${plan.seconds} --warm-up ${plan.warmUpFactor}\``,
+  `\`--rounds ${plan.rounds} --seconds ${plan.seconds} --warm-up ${plan.warmUpFactor} --producers ${plan.producers}\``,
+  ...(plan.otherBuild === undefined ? [] : [`the other build is ${versionOf(plan.otherBuild)}`]),
   new Date().toISOString().slice(0, 10),
   `4 KiB write and fdatasync ${fsyncMs} ms`,
   ...(plan.isQuick ? ['quick run: the numbers are not meaningful'] : []),
 ].join('; ')
 
-function print(place: Pick<Cell, 'row' | 'system' | 'round'>, outcome: Measurement | string): void {
-  const cell: Cell = { layout: plan.layout, ...place, outcome, build, conditions }
-  if (!children.isInterrupted) console.log(JSON.stringify(cell))
+/** The usual number comes first. The warm-up is slow with fewer senders, and leaves a backlog behind with more. */
+const senderCountsOf = ({ senders }: Row): number[] =>
+  plan.senders?.toSorted((a, b) => Math.abs(a - senders) - Math.abs(b - senders)) ?? [senders]
+
+/** @param outcomes one for each number of senders, or why there are none. */
+function print(
+  place: Pick<Cell, 'layout' | 'system' | 'round'>,
+  row: Row,
+  outcomes: readonly (Measurement | string)[] | string,
+): void {
+  if (children.isInterrupted) return
+  for (const [at, senders] of senderCountsOf(row).entries()) {
+    const name = plan.senders === undefined ? row.name : withSenders(row, senders)
+    const outcome = typeof outcomes === 'string' ? outcomes : present(outcomes[at], 'a measurement')
+    console.log(JSON.stringify({ ...place, row: name, outcome, build, conditions } satisfies Cell))
+  }
 }
+
+const rowsOf = (part: Part): Row[] => ROWS.filter(({ name }) => part.rows.includes(name))
 
 interface Contender {
   readonly system: RunningSystem
   readonly session: Session
 }
 
-async function start(name: SystemName, environment: Readonly<Record<string, string>>): Promise<Contender> {
-  const dir = mkdtempSync(join(plan.dir, `${name}-`))
+/** The directory of the current layout, and the servers' additional environment variables. */
+type Site = Pick<RunContext, 'dir' | 'environment'>
+
+async function start(name: SystemName, layout: string, site: Site): Promise<Contender> {
+  const isDeployed = layout === 'deployed'
+  const isSecured = isDeployed || layout === 'secured'
+  const dir = mkdtempSync(join(site.dir, `${name}-`))
   const profileDir = name === 'raftmq' ? plan.profileDir : undefined
   const isProfiled = profileDir !== undefined
   const system = await startSystem(name, {
+    ...site,
     dir,
     children,
-    environment,
     isSecured,
     isDeployed,
     isProfiled,
@@ -70,10 +103,9 @@ async function start(name: SystemName, environment: Readonly<Record<string, stri
 }
 
 /** Each system starts once, and runs only during its turns. */
-async function measureMatrix(): Promise<void> {
-  const { syncMs, roundTripMs } = plan.delays
-  if (roundTripMs > 0) await delayLoopback({ dir: plan.dir, children }, roundTripMs)
-  const environment = syncMs > 0 ? await slowDiskEnvironment(plan.dir, syncMs) : {}
+async function measureMatrix(part: Part, site: Site): Promise<void> {
+  const { layout } = part
+  const { syncMs } = plan.delays
   /** A text says why the system failed to start or resume. It is not tried again. */
   const contenders = new Map<SystemName, Contender | string>()
   let running: Contender | undefined
@@ -85,63 +117,52 @@ async function measureMatrix(): Promise<void> {
     spawnSync('sync', ['--file-system', plan.dir])
     running = earlier
     await earlier?.system.resume()
-    running ??= await start(name, environment)
+    running ??= await start(name, layout, site)
     return running
   }
-  // The most senders come first, because they warm the servers up soonest.
-  const counts = plan.senders?.toSorted((a, b) => b - a)
-  const rows = ROWS.filter(({ name }) => plan.rows.includes(name)).flatMap(
-    (row) => counts?.map((senders) => ({ ...row, senders })) ?? row,
-  )
-  for (const { row, round, contender: name } of turnsOf(rows, plan.rounds, plan.systems)) {
+  const systems = plan.systems.flatMap((name) => select('system', SYSTEM_NAMES, [name]))
+  for (const { row, round, contender: name } of turnsOf(rowsOf(part), plan.rounds, systems)) {
     if (children.isInterrupted) return
     if (name === 'floor' && row.name !== 'plain') continue
     const contender = await activate(name).catch(errorMessage)
     contenders.set(name, contender)
     // DLedger does not sync.
     const check = (measured: Measurement): Measurement | string => checkDelay(measured, name === 'dledger' ? 0 : syncMs)
-    const outcome =
-      typeof contender === 'string' ? contender : await contender.session.measure(row).then(check, errorMessage)
-    if (typeof outcome === 'string' && typeof contender !== 'string') console.error(contender.system.output())
-    print({ row: counts === undefined ? row.name : withSenders(row, row.senders), system: name, round }, outcome)
+    const outcomes =
+      typeof contender === 'string'
+        ? contender
+        : await contender.session.measure(row, senderCountsOf(row)).then((all) => all.map(check), errorMessage)
+    if (typeof outcomes === 'string' && typeof contender !== 'string') console.error(contender.system.output())
+    print({ layout, system: name, round }, row, outcomes)
   }
 }
 
-/** Seconds without a limit. Each process must compile its code then, because later it would spend its share on that. */
-const SCALING_WARM_SECONDS = { remoting: 30, grpc: 60, worker: 8, repeated: 1 }
-
-async function measureScaling(): Promise<void> {
-  const cluster = await startCluster({ dir: plan.dir, children })
+async function measureScaling(part: Part, { dir }: Site): Promise<void> {
+  const cluster = await startCluster(dir, plan.systems.map(pointOf))
   servers.push(cluster)
-  const rows = SERIES.filter(({ name }) => plan.rows.includes(name))
-  const warm = new Set<string>()
-  const isFirst = (key: string): boolean => warm.size < warm.add(key).size
-  // Each series starts with all groups, so that its first warm-up reaches every node.
-  const turns = rows.flatMap((series) => turnsOf([series], plan.rounds, COUNTS.toReversed()))
-  for (const { row: series, round, contender: count } of turns) {
+  const deps = { ...plan, dir, generators, isSecured: true, limit: SCALING_LIMIT, profileDir: undefined }
+  const sessions = plan.systems.map((name) => ({
+    name,
+    session: new Session({ ...deps, system: cluster.at(pointOf(name)) }),
+  }))
+  for (const { row, round, contender } of turnsOf(rowsOf(part), plan.rounds, sessions)) {
     if (children.isInterrupted) return
-    const { row, counts } = series
-    const system = counts === 'groups' ? cluster.withGroups(count) : cluster.withWorkers(count)
-    const session = new Session({
-      ...plan,
-      system,
-      generators,
-      isSecured,
-      limit: SCALING_LIMIT,
-      profileDir: undefined,
-    })
-    const ofClient = isFirst(row.client) ? SCALING_WARM_SECONDS[row.client] : 0
-    const ofWorkers = counts === 'workers' && isFirst(`${count} workers`) ? count * SCALING_WARM_SECONDS.worker : 0
-    const warmSeconds = Math.max(ofClient, ofWorkers, SCALING_WARM_SECONDS.repeated)
-    print(
-      { row: series.name, system: String(count), round },
-      await session.measure(row, warmSeconds).catch(errorMessage),
-    )
+    const outcomes = await contender.session.measure(row, senderCountsOf(row)).catch(errorMessage)
+    print({ layout: part.layout, system: contender.name, round }, row, outcomes)
   }
 }
 
 try {
-  await (plan.layout === 'scaling' ? measureScaling() : measureMatrix())
+  const { syncMs, roundTripMs } = plan.delays
+  if (roundTripMs > 0) await delayLoopback({ dir: plan.dir, children }, roundTripMs)
+  const environment = syncMs > 0 ? await slowDiskEnvironment(plan.dir, syncMs) : {}
+  for (const part of plan.parts) {
+    const site = { dir: mkdtempSync(join(plan.dir, 'layout-')), environment }
+    await (part.layout === 'scaling' ? measureScaling(part, site) : measureMatrix(part, site))
+    await closeServers()
+    // The next layout needs the disk space.
+    rmSync(site.dir, { recursive: true, force: true })
+  }
 } finally {
   generators.close()
   await closeServers()

@@ -21,7 +21,7 @@ export interface Row {
   readonly delayMs: number
   /** Whether the brokers run much code that no earlier row has warmed up. */
   readonly hasOwnCode?: boolean
-  /** The producer's connections, if it has more than one. */
+  /** The connections of the row `connections`, which one producer opens. */
   readonly connections?: number
   /** How many old messages another group reads during the measurement. */
   readonly backlog?: number
@@ -65,6 +65,8 @@ export const ROWS: readonly Row[] = [
 /** The values for `--systems`, with their titles. */
 export const SYSTEMS = {
   raftmq: 'RaftMQ',
+  'io-2': 'RaftMQ, 2 I/O threads',
+  'io-4': 'RaftMQ, 4 I/O threads',
   other: 'Other build',
   pair: 'Master/slave',
   controller: 'Controller mode',
@@ -72,6 +74,24 @@ export const SYSTEMS = {
   floor: 'Floor',
 } as const
 export type SystemName = keyof typeof SYSTEMS
+/** RocketMQ comes first, so that the load generator warms up during the long warm-up that its JVMs need anyway. */
+export const SYSTEM_NAMES: readonly SystemName[] = [
+  'pair',
+  'controller',
+  'dledger',
+  'other',
+  'raftmq',
+  'io-2',
+  'io-4',
+  'floor',
+]
+
+/** The systems that run this build, with their value of `ioThreads`. */
+export const IO_THREADS = new Map<SystemName, number>([
+  ['raftmq', 0],
+  ['io-2', 2],
+  ['io-4', 4],
+])
 
 /** The values for `--layouts`, with their titles. */
 export const LAYOUTS = { loopback: 'on loopback', secured: 'with TLS and ACLs', deployed: 'as deployed' } as const
@@ -80,35 +100,38 @@ export type LayoutName = keyof typeof LAYOUTS
 /** The rows of `slow-disks`. All but the first wait for more than the commit of a send. */
 export const WAITING_ROWS = ['plain', 'ordered', 'pop', 'grpc-push', 'grpc-simple', 'grpc-fifo', 'transactions']
 
-/** Names the cells of a row of `slow-disks`. */
+/** Names the cells of a row that ran with a chosen number of senders. */
 export const withSenders = ({ title }: Pick<Row, 'title'>, senders: number): string => `${title} × ${senders}`
+
+/** The row and the senders that the name of a cell stands for. */
+export function rowOf(cellName: string): { readonly row: Row | undefined; readonly senders: number } {
+  const [text, senders] = cellName.split(' × ')
+  const found = ROWS.find(({ name, title }) => text === name || text === title)
+  return { row: found, senders: Number(senders ?? found?.senders) }
+}
 
 /** Names a layout of `slow-disks`. */
 export const delaysTitle = ({ syncMs, roundTripMs }: Delays): string =>
   `syncs +${syncMs} ms${roundTripMs === 0 ? '' : `, round trips +${roundTripMs} ms`}`
 
-/** A way to add cores, which the scenario `scaling` measures with each of `COUNTS`. */
-export interface Series {
-  /** The value for `--rows`. */
-  readonly name: string
-  readonly title: string
-  readonly row: Row
-  readonly counts: 'groups' | 'workers'
+/** A cluster of the scenario `scaling`. */
+export interface Point {
+  readonly groups: number
+  readonly ioThreads: number
 }
 
-const GRPC_PUSH = row('grpc-push', 'gRPC push', { client: 'grpc' })
-export const SERIES: readonly Series[] = [
-  { name: 'remoting', title: 'Groups, remoting', row: row('plain', 'Plain'), counts: 'groups' },
-  { name: 'grpc', title: 'Groups, gRPC', row: GRPC_PUSH, counts: 'groups' },
-  { name: 'workers', title: 'Proxy workers, gRPC', row: GRPC_PUSH, counts: 'workers' },
-]
-export const COUNTS = [1, 2, 3] as const
+/** @param text `GROUPS:IO_THREADS`, as `--systems` takes it. */
+export function pointOf(text: string): Point {
+  const [, groups, ioThreads] = /^([1-9]):(\d)$/.exec(text) ?? []
+  if (groups === undefined) throw new Error(`a system of scaling is GROUPS:IO_THREADS, such as 3:2, but got ${text}`)
+  return { groups: Number(groups), ioThreads: Number(ioThreads) }
+}
 
 /**
- * Nine nodes and three workers then leave half a core of two to the load generator. With the usual period of 100 ms, a
- * blocking sender would mostly wait for the next one.
+ * The threads of three groups then leave enough of two cores to the load generator. With the usual period of 100 ms, a
+ * blocking sender would mostly wait for the next one, and Linux allows no quota below 1 ms.
  */
-export const SCALING_LIMIT = { cores: 0.12, periodMs: 10 }
+export const SCALING_LIMIT = { cores: 0.1, periodMs: 10, isPerThread: true }
 
 /** The entries of `all` that `chosen` names, or all of them. @throws if a name is unknown. */
 export function select<Name extends string>(

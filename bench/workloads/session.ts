@@ -5,7 +5,7 @@
  * | Command | Effect |
  * | --- | --- |
  * | `open KEY=VALUE…` | Starts the clients of a row, and waits until every consumer has received a message from each queue. |
- * | `start`, `stop` | Starts the sending threads, or waits for their last sends |
+ * | `start SENDERS`, `stop` | Starts that many sending threads for each group, or waits for their last sends |
  * | `begin` | Waits until the reader of a backlog, if there is one, has resumed |
  * | `measure MS` | Waits for that time, or until the backlog has been read |
  * | `report` | None |
@@ -20,12 +20,12 @@ import { present } from '../../src/lib/assert.ts'
 import { type Children, eventually } from '../children.ts'
 import { type CpuLimit, withCpuLimit } from '../cpu-limit.ts'
 import { Generator, Window } from '../end-to-end/generator.ts'
-import { CpuPerMessage, meanOfRole } from '../load/cpu-per-message.ts'
 import { jsonBodies } from '../load/json-bodies.ts'
 import type { LoadCommand } from '../load/loads.ts'
 import { compilersOf, compilingFromNow, WARM_PERCENT } from '../peers/compilers.ts'
-import { mainThreadMicrosOf, threadsOf } from '../process-usage.ts'
+import { threadsOf } from '../process-usage.ts'
 import type { Measurement } from './cells.ts'
+import { cpuTimesOf, type Member, usageOf } from './cpu-times.ts'
 import { evict, untilIdle } from './machine.ts'
 import { APPLICATION, createResources, PREFIX } from './resources.ts'
 import type { ClientName, Row } from './rows.ts'
@@ -49,6 +49,8 @@ type Report = z.infer<typeof Report>
 const WARM_UP = {
   remoting: { min: 16, max: 150, calmSteps: 8 },
   grpc: { min: 10, max: 70, calmSteps: 4 },
+  /** For Node.js, with a warm load generator. */
+  nodes: { min: 8, max: 24, calmSteps: 1 },
   ownCode: { min: 4, max: 24, calmSteps: 2 },
   further: { min: 2, max: 8, calmSteps: 2 },
   repeated: { min: 2, max: 4, calmSteps: 1 },
@@ -69,6 +71,7 @@ export class Generators {
   readonly #children: Children
   readonly #programs: Programs
   readonly #running = new Map<ClientName, Generator<Report>>()
+  readonly #warm = new Set<number>()
 
   constructor(children: Children, programs: Programs) {
     this.#children = children
@@ -83,6 +86,11 @@ export class Generators {
     return generator
   }
 
+  /** Whether the generator has run a row before. The next call returns true. */
+  wasWarm({ pid }: Generator<Report>): boolean {
+    return this.#warm.size === this.#warm.add(pid).size
+  }
+
   close(): void {
     for (const generator of this.#running.values()) generator.kill()
   }
@@ -94,12 +102,14 @@ export interface SessionDeps {
   readonly dir: string
   readonly generators: Generators
   readonly isSecured: boolean
+  /** The producers, each with its own connections, among which the senders are divided. */
+  readonly producers: number
   readonly seconds: number
   readonly warmUpFactor: number
   /** Where the CPU profiles of the nodes go, if they take any. */
   readonly profileDir: string | undefined
   readonly isQuick: boolean
-  /** Applies to each node and proxy process after the warm-up. */
+  /** Applies to the servers after the warm-up. */
   readonly limit?: CpuLimit
 }
 
@@ -109,61 +119,73 @@ let opened = 0
 
 export class Session {
   readonly #deps: SessionDeps
-  /** The clients and rows that have run, and the process ids of their generators. */
-  readonly #warm = new Set<string | number>()
+  /** The clients and rows that have run. */
+  readonly #warm = new Set<string>()
 
   constructor(deps: SessionDeps) {
     this.#deps = deps
   }
 
-  /** @param warmSeconds replaces the warm-up that ends when the JVMs are warm. */
-  async measure(row: Row, warmSeconds?: number): Promise<Measurement> {
-    const { system, generators, isQuick, limit } = this.#deps
+  /** Returns a measurement for each of `senderCounts`. They share the clients, which take seconds to start. */
+  async measure(row: Row, senderCounts: readonly number[]): Promise<Measurement[]> {
+    const { system, generators, isQuick } = this.#deps
     const generator = generators.of(row.client)
     const { address, proxyPids } = await system.endpoint(row.client)
-    const servers = [...system.pids, ...proxyPids]
     const notIdle = await untilIdle(system.allPids(), isQuick ? 0 : IDLE_WITHIN_MS)
-    let leaders: readonly number[]
-    let measurement: Measurement
+    const measurements: Measurement[] = []
     try {
-      await this.#open(row, generator, address)
-      await generator.run('start')
-      const fixed = warmSeconds === undefined ? undefined : { min: warmSeconds, max: warmSeconds, calmSteps: 1 }
-      await this.#warmUp(row, fixed ?? this.#warmUpOf(row, generator), [...servers, generator.pid])
-      leaders = await system.leaderPids()
-      const sample = (): Promise<Sample> => this.#sample(row, generator, leaders, proxyPids)
-      const measured = await (limit === undefined
-        ? sample()
-        : withCpuLimit(servers, limit, () => sleep(LIMIT_SETTLE_MS).then(sample)))
-      let last = await generator.run('stop')
-      const isDrained = async (): Promise<boolean> => {
-        last = await generator.run('report')
-        return last.backlog === 0
+      await this.#open(row, generator, address, Math.max(...senderCounts))
+      for (const senders of senderCounts) {
+        await generator.run(`start\t${senders}`)
+        await this.#warmUp(row, this.#warmUpOf(row, generator), [...system.pids, ...proxyPids, generator.pid])
+        const sample = await this.#sampleUnderOneLeader(row, generator, proxyPids)
+        let last = await generator.run('stop')
+        const isDrained = async (): Promise<boolean> => {
+          last = await generator.run('report')
+          return last.backlog === 0
+        }
+        await eventually(isDrained, { withinMs: row.delayMs + DRAIN_MS, everyMs: 50 })
+        const duplicates = measurements.reduce((count, earlier) => count - earlier.duplicates, last.duplicates)
+        measurements.push({ undelivered: last.backlog, duplicates, notIdle, ...sample })
       }
-      await eventually(isDrained, { withinMs: row.delayMs + DRAIN_MS, everyMs: 50 })
       await generator.run('close')
-      measurement = { undelivered: last.backlog, duplicates: last.duplicates, notIdle, ...measured }
     } catch (error) {
       generator.kill()
       throw error
     }
-    if (leaders.length !== system.brokers.length || leaders.join() !== (await system.leaderPids()).join()) {
-      throw new Error('a group did not keep one leader during the measurement')
-    }
-    return measurement
+    return measurements
   }
 
-  #warmUpOf({ client, name, hasOwnCode }: Row, { pid }: Generator<Report>): WarmUp {
-    const [isClientWarm, isGeneratorWarm, isRowWarm] = [client, pid, name].map((key) => this.#warm.has(key))
-    this.#warm.add(client).add(pid).add(name)
-    if (!isClientWarm) return WARM_UP[client]
+  #warmUpOf({ client, name, hasOwnCode }: Row, generator: Generator<Report>): WarmUp {
+    const { system, generators } = this.#deps
+    const [isClientWarm, isRowWarm] = [client, name].map((key) => this.#warm.has(key))
+    const isGeneratorWarm = generators.wasWarm(generator)
+    this.#warm.add(client).add(name)
+    if (!isClientWarm) return isGeneratorWarm && system.isJvm !== true ? WARM_UP.nodes : WARM_UP[client]
     // A generator that replaces a failed one is cold again.
     if (!isGeneratorWarm) return WARM_UP.ownCode
     return isRowWarm ? WARM_UP.repeated : hasOwnCode === true ? WARM_UP.ownCode : WARM_UP.further
   }
 
-  async #open(row: Row, generator: Generator<Report>, address: string): Promise<void> {
-    const { system, dir, isSecured } = this.#deps
+  async #sampleUnderOneLeader(row: Row, generator: Generator<Report>, proxyPids: readonly number[]): Promise<Sample> {
+    const { system, limit } = this.#deps
+    const leaders = await system.leaderPids()
+    const sample = (): Promise<Sample> => this.#sample(row, generator, leaders, proxyPids)
+    const limited = async (share: CpuLimit): Promise<Sample> => {
+      // The ceiling of several groups is derived from the CPU times of one.
+      const unlimited = system.brokers.length === 1 ? await sample() : undefined
+      const pids = [...system.pids, ...proxyPids]
+      return { ...(await withCpuLimit(pids, share, () => sleep(LIMIT_SETTLE_MS).then(sample))), unlimited }
+    }
+    const measured = await (limit === undefined ? sample() : limited(limit))
+    if (leaders.length !== system.brokers.length || leaders.join() !== (await system.leaderPids()).join()) {
+      throw new Error('a group did not keep one leader during the measurement')
+    }
+    return measured
+  }
+
+  async #open(row: Row, generator: Generator<Report>, address: string, senders: number): Promise<void> {
+    const { system, dir, isSecured, producers } = this.#deps
     const name = `${PREFIX}${opened++}`
     const bodies = join(dir, `bodies-${row.bodyBytes}`)
     if (!existsSync(bodies)) writeFileSync(bodies, jsonBodies(row.bodyBytes))
@@ -175,6 +197,8 @@ export class Session {
       address,
       bodies,
       brokers: system.brokers.length,
+      brokerNames: system.brokers.join(),
+      producers: Math.min(producers, senders),
       ...(isSecured && APPLICATION),
     }
     await generator.run(['open', ...Object.entries(settings).map((pair) => pair.join('='))].join('\t'))
@@ -207,22 +231,20 @@ export class Session {
     proxyPids: readonly number[],
   ): Promise<Sample> {
     const { system, seconds, profileDir } = this.#deps
-    const brokers = system.pids.map((pid) => ({ role: leaders.includes(pid) ? 'leader' : 'follower', pid }))
-    const processes = [
+    const brokers = system.pids.map((pid): Member => ({ role: leaders.includes(pid) ? 'leader' : 'follower', pid }))
+    const processes: Member[] = [
       ...brokers,
-      ...proxyPids.map((pid) => ({ role: 'proxy', pid })),
+      ...proxyPids.map((pid): Member => ({ role: 'proxy', pid })),
       { role: 'client', pid: generator.pid },
     ]
-    const cpu = new CpuPerMessage(processes)
-    const mainThreads = new CpuPerMessage(brokers, mainThreadMicrosOf)
     if (profileDir !== undefined) for (const { pid } of brokers) process.kill(pid, 'SIGUSR2')
     const compiling = compilingFromNow(() => processes.flatMap(({ pid }) => threadsOf(pid)))
     await generator.run('begin')
-    cpu.begin()
-    mainThreads.begin()
+    const before = usageOf(processes)
+    // Reading hundreds of threads takes a while on a busy machine. Both readings follow a report, so the
+    // messages are counted over the same length of time.
     const report = await generator.run(`measure\t${Math.round(seconds * 1_000)}`)
-    const micros = cpu.end(report.acknowledged)
-    const [mainThreadMicros = 0] = meanOfRole(mainThreads.end(report.acknowledged), /leader/)
+    const times = cpuTimesOf(before, usageOf(processes), report.acknowledged)
     const compilingPercent = compiling()
     if (profileDir !== undefined) await this.#saveProfiles(profileDir, row, brokers)
     return {
@@ -233,12 +255,7 @@ export class Session {
       sendP99Ms: report.sendP99,
       delayP50Ms: report.p50,
       delayP99Ms: report.p99,
-      leaderMicros: meanOfRole(micros, /leader/)[0],
-      // The main thread of a JVM only starts the others.
-      mainThreadMicros: mainThreadMicros === 0 ? undefined : mainThreadMicros,
-      followerMicros: meanOfRole(micros, /follower/)[0],
-      proxyMicros: meanOfRole(micros, /proxy/)[0],
-      clientMicros: meanOfRole(micros, /client/)[0],
+      ...times,
       backlogRate: row.backlog === undefined ? undefined : report.oldMessages / report.seconds,
       compilingPercent,
     }

@@ -11,6 +11,8 @@ export interface System {
   readonly brokers: readonly string[]
   /** Their nodes. */
   readonly pids: readonly number[]
+  /** JVMs need a longer warm-up. */
+  readonly isJvm?: boolean
   /** Every server process. */
   allPids(): readonly number[]
   leaderPids(): Promise<readonly number[]>

@@ -9,11 +9,13 @@ import { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { haproxyCommand } from '../../testkit/haproxy.ts'
 import { checkout, distDir } from '../../testkit/paths.ts'
 import { freePorts } from '../../testkit/ports.ts'
+import { threadsOf } from '../process-usage.ts'
+import { ioThreadsOf } from './cpu-times.ts'
 import { startFloor } from './floor-system.ts'
 import type { RunContext } from '../peers/contender.ts'
 import { startRocketmq, type Topology } from '../peers/rocketmq.ts'
 import { untilAccepted } from './resources.ts'
-import type { ClientName, SystemName } from './rows.ts'
+import { type ClientName, IO_THREADS, type SystemName } from './rows.ts'
 import type { RunningSystem } from './system.ts'
 
 const ADMIN = { accessKey: 'admin', secretKey: 'password-of-the-benchmark' }
@@ -34,12 +36,12 @@ export interface SystemOptions extends RunContext {
 }
 
 export function startSystem(name: SystemName, options: SystemOptions): Promise<RunningSystem> {
-  if (name === 'raftmq') return startRaftmq(options, distDir)
-  if (name === 'other') return startRaftmq(options, present(options.otherBuild, 'the other build'))
-  return name === 'floor' ? startFloor(options) : startStock(name, options)
+  if (name === 'floor') return startFloor(options)
+  if (name === 'pair' || name === 'controller' || name === 'dledger') return startStock(name, options)
+  return startRaftmq(options, IO_THREADS.get(name))
 }
 
-const ACCESS_CONTROL = {
+export const ACCESS_CONTROL = {
   authenticationEnabled: 'true',
   authorizationEnabled: 'true',
   initAuthenticationUser: JSON.stringify({ username: ADMIN.accessKey, password: ADMIN.secretKey }),
@@ -47,9 +49,38 @@ const ACCESS_CONTROL = {
 
 const certificate = (file: string): string => join(checkout, 'test/support/certificates', file)
 
+/** The TLS options of RaftMQ's nodes and name servers, and a cluster secret that is written into `dir`. */
+export function securedProperties(dir: string): Record<string, string> {
+  const secretFile = join(dir, 'cluster.secret')
+  writeFileSync(secretFile, randomBytes(32).toString('hex'), { mode: 0o600 })
+  return {
+    clusterSecretFile: secretFile,
+    'tls.server.mode': 'enforcing',
+    'tls.server.certPath': certificate('node.pem'),
+    'tls.server.keyPath': certificate('node.key'),
+    'tls.server.trustCertPath': certificate('authority.pem'),
+  }
+}
+
+export const connectToRaftmq = (namesrv: string, isSecured: boolean): AdminConnection =>
+  new AdminConnection({
+    namesrv,
+    requestTimeoutMs: REQUEST_TIMEOUT_MS,
+    ...(isSecured && { ...ADMIN, tls: { ca: readFileSync(certificate('authority.pem')) } }),
+  })
+
+/** Without this check, a node that ignored `ioThreads` would be published under the wrong name. */
+export async function checkIoThreads(cluster: ProcessCluster, expected: number): Promise<void> {
+  const counts = cluster.nodes.map(({ pid = 0 }) => ioThreadsOf(threadsOf(pid)).length)
+  if (counts.every((count) => count >= expected)) return
+  await cluster.kill()
+  throw new Error(`the nodes have ${counts.join(', ')} I/O threads instead of ${expected}`)
+}
+
+/** @param ioThreads undefined for the other build. */
 async function startRaftmq(
-  { dir, children, environment, isSecured, isDeployed, isProfiled }: SystemOptions,
-  build: string,
+  { dir, children, environment, isSecured, isDeployed, isProfiled, otherBuild }: SystemOptions,
+  ioThreads: number | undefined,
 ): Promise<RunningSystem> {
   const ids = ['n0', 'n1', 'n2']
   // Each node has a gRPC and a health port, and each of the two balancers a client and a status port.
@@ -57,15 +88,7 @@ async function startRaftmq(
   const grpcPort = (id: string): number => first + ids.indexOf(id)
   const healthPort = (id: string): number => first + ids.length + ids.indexOf(id)
   const stablePorts = { remoting: first + 2 * ids.length, grpc: first + 2 * ids.length + 2 }
-  const secretFile = join(dir, 'cluster.secret')
-  writeFileSync(secretFile, randomBytes(32).toString('hex'), { mode: 0o600 })
-  const secured = {
-    clusterSecretFile: secretFile,
-    'tls.server.mode': 'enforcing',
-    'tls.server.certPath': certificate('node.pem'),
-    'tls.server.keyPath': certificate('node.key'),
-    'tls.server.trustCertPath': certificate('authority.pem'),
-  }
+  const secured = securedProperties(dir)
   const deployed = (id: string): Record<string, string> => ({
     healthCheckPort: String(healthPort(id)),
     proxyProtocolTrustedSources: '127.0.0.1',
@@ -76,7 +99,7 @@ async function startRaftmq(
   const cluster = await ProcessCluster.start({
     nodes: ids.length,
     dir,
-    distDir: build,
+    distDir: ioThreads === undefined ? present(otherBuild, 'the other build') : distDir,
     flush: 'sync',
     replication: 'sync',
     disk: 'plain',
@@ -85,13 +108,14 @@ async function startRaftmq(
       Object.entries({
         enableProxy: 'true',
         grpcServerPort: String(grpcPort(id)),
-        // The CPU time is counted by node process.
-        proxyWorkers: '0',
+        // The other build may be a release with worker processes, whose CPU time would not be counted.
+        ...(ioThreads === undefined ? { proxyWorkers: '0' } : { ioThreads: String(ioThreads) }),
         ...(isSecured && { ...secured, ...ACCESS_CONTROL }),
         ...(isDeployed && deployed(id)),
       }),
     environment: () => ({ ...environment, ...(isProfiled && profiler) }),
   })
+  await checkIoThreads(cluster, ioThreads ?? 0)
   // The nodes share a host, so one HAProxy cannot reach them on the port to which a client has connected.
   const balance = (client: ClientName): ReturnType<typeof children.start> => {
     const { command, env } = haproxyCommand({
@@ -107,11 +131,7 @@ async function startRaftmq(
     })
   }
   const balancers = isDeployed ? { remoting: balance('remoting'), grpc: balance('grpc') } : undefined
-  const admin = new AdminConnection({
-    namesrv: cluster.namesrv,
-    requestTimeoutMs: REQUEST_TIMEOUT_MS,
-    ...(isSecured && { ...ADMIN, tls: { ca: readFileSync(certificate('authority.pem')) } }),
-  })
+  const admin = connectToRaftmq(cluster.namesrv, isSecured)
   const leader = await cluster.waitForLeader()
   const allPids = (): number[] =>
     [...cluster.processes, ...Object.values(balancers ?? {})].flatMap(({ pid }) => pid ?? [])
@@ -176,6 +196,7 @@ async function startStock(topology: Topology, options: SystemOptions): Promise<R
     admin,
     brokers: [BROKER],
     pids: running.pids,
+    isJvm: true,
     allPids: () => running.allPids(),
     leaderPids: async () => [(await running.leaderPid()) ?? []].flat(),
     suspend: () => running.suspend(),

@@ -1,26 +1,25 @@
-/** The tables of the workload matrix and of `scaling`. A range is that of the rounds. */
-import { median } from '../../src/tools/report/statistics.ts'
+/** The tables of the workload matrix. A range is that of the rounds. */
 import { formatNumber, markdownTable } from '../../src/tools/report/text.ts'
 import { countOf, failureList, sumOf } from '../end-to-end/failures.ts'
 import { WARM_PERCENT } from '../peers/compilers.ts'
 import { type Cell, cellsAt, type Measurement, measurementsAt, ratiosOf, sustainedOf } from './cells.ts'
-import { COUNTS, delaysTitle, LAYOUTS, ROWS, SCALING_LIMIT, SERIES, SYSTEMS, withSenders } from './rows.ts'
+import { delaysTitle, LAYOUTS, rowOf, ROWS, SYSTEMS, withSenders } from './rows.ts'
 
-const whole = (value: number): string => formatNumber(Math.round(value))
-const rounded = (digits: number) => (value: number) => whole(Number(value.toPrecision(digits)))
+export const whole = (value: number): string => formatNumber(Math.round(value))
+export const rounded = (digits: number) => (value: number) => whole(Number(value.toPrecision(digits)))
 
-function rangeOf(values: readonly number[], format = whole): string {
+export function rangeOf(values: readonly number[], format = whole): string {
   return values.length === 0 ? '' : [...new Set([Math.min(...values), Math.max(...values)].map(format))].join('–')
 }
 
 const precise = (value: number): string => (value < 100 ? value.toFixed(1) : whole(value))
 
-const ratioRange = (ratios: readonly number[]): string => rangeOf(ratios, (ratio) => ratio.toFixed(2))
+export const ratioRange = (ratios: readonly number[]): string => rangeOf(ratios, (ratio) => ratio.toFixed(2))
 
 type NumberKey = {
   [Key in keyof Measurement]-?: Measurement[Key] extends number | undefined ? Key : never
 }[keyof Measurement]
-const valuesOf = (all: readonly Measurement[], key: NumberKey): number[] => all.flatMap((one) => one[key] ?? [])
+export const valuesOf = (all: readonly Measurement[], key: NumberKey): number[] => all.flatMap((one) => one[key] ?? [])
 
 const COLUMNS: readonly (readonly [head: string, NumberKey])[] = [
   ['Sent/s', 'sent'],
@@ -29,15 +28,18 @@ const COLUMNS: readonly (readonly [head: string, NumberKey])[] = [
   ['Send p99 (ms)', 'sendP99Ms'],
   ['Delay p50 (ms)', 'delayP50Ms'],
   ['Delay p99 (ms)', 'delayP99Ms'],
+  ['All servers (µs)', 'serversMicros'],
   ['Leader (µs)', 'leaderMicros'],
-  ['Its main thread (µs)', 'mainThreadMicros'],
   ['Follower (µs)', 'followerMicros'],
   ['Proxy (µs)', 'proxyMicros'],
+  ['Busiest thread (µs)', 'busiestThreadMicros'],
+  ['Main thread (µs)', 'mainThreadMicros'],
+  ['Busiest I/O thread (µs)', 'ioThreadMicros'],
   ['Client (µs)', 'clientMicros'],
   ['JIT (%)', 'compilingPercent'],
 ]
 
-function notesOf(cells: readonly Cell[]): string {
+export function notesOf(cells: readonly Cell[]): string {
   const all = measurementsAt(cells, {})
   const sum = (key: NumberKey): number => valuesOf(all, key).reduce((total, value) => total + value, 0)
   const failedSends = countOf(sumOf(all.map(({ failures }) => failures)))
@@ -60,11 +62,11 @@ export function cellText(cell: Cell): string {
   const place = `${layout}, ${row}, ${system}, round ${round}`
   if (typeof outcome === 'string') return `${place}: FAILED: ${outcome}`
   const values = COLUMNS.flatMap(([head, key]) => valuesOf([outcome], key).map((value) => `${head} ${precise(value)}`))
-  return `${place}: ${[...values, notesOf([cell])].filter(Boolean).join(', ')}`
+  return `${place}: ${[...values, outcome.busiestThread && `busiest is ${outcome.busiestThread}`, notesOf([cell])].filter(Boolean).join(', ')}`
 }
 
 /** The build, which all published cells share, and each run. The rows are named if they come from several runs. */
-function conditionsOf(cells: readonly Cell[]): string {
+export function conditionsOf(cells: readonly Cell[]): string {
   const [first] = cells
   if (first === undefined) return 'Nothing has been measured.'
   const runs = [...new Set(cells.map(({ conditions }) => conditions))]
@@ -84,8 +86,8 @@ const LAYOUT_SUFFIXES = new Map(
   Object.entries(LAYOUTS).map(([layout, title]) => [layout, layout === 'loopback' ? '' : `, ${title}`]),
 )
 
-/** The rows and layouts of `slow-disks` are their own titles. */
-function titleOf(layout: string, row: string): string {
+/** Rows with a number of senders, and the layouts of `slow-disks`, are their own titles. */
+export function titleOf({ layout, row }: Pick<Cell, 'layout' | 'row'>): string {
   return (ROWS.find(({ name }) => name === row)?.title ?? row) + (LAYOUT_SUFFIXES.get(layout) ?? `, ${layout}`)
 }
 
@@ -93,22 +95,35 @@ const coldIn = (all: readonly Measurement[]): number[] =>
   valuesOf(all, 'compilingPercent').filter((percent) => percent > WARM_PERCENT)
 
 const distinct = (some: readonly Cell[], key: 'layout' | 'row'): string[] => [...new Set(some.map((one) => one[key]))]
-const rank = (row: string): number => ROWS.findIndex(({ name }) => name === row)
+const rank = (name: string): number => ROWS.findIndex((row) => row === rowOf(name).row)
+
+/** The rows of each layout, in the order of the tables. */
+export const placesOf = (cells: readonly Cell[]): Pick<Cell, 'layout' | 'row'>[] =>
+  distinct(cells, 'layout').flatMap((layout) =>
+    distinct(cellsAt(cells, { layout }), 'row')
+      .toSorted((a, b) => rank(a) - rank(b) || rowOf(a).senders - rowOf(b).senders)
+      .map((row) => ({ layout, row })),
+  )
+
+const ONLY_IN_DATA_FILE = new Set<NumberKey>([
+  'sendP50Ms',
+  'delayP50Ms',
+  'delayP99Ms',
+  'clientMicros',
+  'compilingPercent',
+])
 
 /** One table, with the systems of a row below each other, and then the conditions. The data file has all columns. */
 export function tableOf(cells: readonly Cell[]): string {
-  const lines = distinct(cells, 'layout').flatMap((layout) =>
-    distinct(cellsAt(cells, { layout }), 'row')
-      .toSorted((a, b) => rank(a) - rank(b) || a.localeCompare(b, 'en', { numeric: true }))
-      .flatMap((row) =>
-        Object.entries(SYSTEMS).flatMap(([system, name]) => {
-          const own = cellsAt(cells, { layout, row, system })
-          const ratios = system === 'raftmq' ? [] : ratiosOf(cells, { layout, row, system: 'raftmq' }, system)
-          return own.length === 0 ? [] : { title: titleOf(layout, row), name, own, ratios }
-        }),
-      ),
+  const lines = placesOf(cells).flatMap((place) =>
+    Object.entries(SYSTEMS).flatMap(([system, name]) => {
+      const own = cellsAt(cells, { ...place, system })
+      const ratios = system === 'raftmq' ? [] : ratiosOf(cells, { ...place, system: 'raftmq' }, system)
+      return own.length === 0 ? [] : { title: titleOf(place), name, own, ratios }
+    }),
   )
-  const columns = COLUMNS.filter(([, key]) => ['sent', 'delivered', 'sendP99Ms', 'leaderMicros'].includes(key))
+  const measured = measurementsAt(cells, {})
+  const columns = COLUMNS.filter(([, key]) => !ONLY_IN_DATA_FILE.has(key) && valuesOf(measured, key).length > 0)
   const table = markdownTable([
     ['Workload', 'System', 'RaftMQ delivers, times', ...columns.map(([head]) => head), 'Notes'],
     ...lines.map(({ title, name, own, ratios }, at) => {
@@ -198,51 +213,4 @@ export function comparisonOf(cells: readonly Cell[], language: keyof typeof READ
     ...(disturbed === 0 ? [] : [texts.disturbed(disturbed)]),
   ]
   return `${markdownTable([[...texts.heads, ...bases.map(([, head]) => head)], ...lines])}\n\n${remarks.join(' ')}`
-}
-
-/** The leader's cost per message for the sizing guide, and the rates that follow from its highest value. */
-export function sizingTableOf(cells: readonly Cell[]): string {
-  const own = cellsAt(cells, { system: 'raftmq' })
-  const lines = Object.keys(LAYOUTS).flatMap((layout) =>
-    ROWS.flatMap(({ name: row, deliveriesPerSend }) => {
-      // A send whose delivery is still owed has not cost its full price, so only complete messages count.
-      const micros = measurementsAt(own, { layout, row }).flatMap(({ mainThreadMicros, sent, delivered }) =>
-        mainThreadMicros === undefined || delivered === 0
-          ? []
-          : mainThreadMicros * Math.max(1, (sent * deliveriesPerSend) / delivered),
-      )
-      if (micros.length === 0) return []
-      const perCore = 1e6 / Math.max(...micros)
-      return [[titleOf(layout, row), rangeOf(micros), ...[perCore, perCore / 2].map(rounded(2))]]
-    }),
-  )
-  const heads = ["Measured: the leader's main thread, µs per message", 'Derived: messages/s on a core of its own']
-  return `${markdownTable([['Workload', ...heads, 'Plan for, per group'], ...lines])}\n\n${conditionsOf(own)}`
-}
-
-/** For the sizing guide. */
-export function scalingTableOf(cells: readonly Cell[]): string {
-  const { cores, periodMs } = SCALING_LIMIT
-  const lines = SERIES.flatMap(({ name: row, title, counts }) =>
-    COUNTS.flatMap((count) => {
-      const place = { row, system: String(count) }
-      const own = cellsAt(cells, place)
-      const all = measurementsAt(own, {})
-      if (own.length === 0) return []
-      const usage = all.map((one) => (one[counts === 'groups' ? 'leaderMicros' : 'proxyMicros'] ?? 0) * one.sent)
-      return [
-        [
-          title,
-          place.system,
-          rangeOf(valuesOf(all, 'delivered')),
-          count === 1 ? '' : ratioRange(ratiosOf(cells, place, '1')),
-          all.length === 0 ? '' : `${whole(median(usage) / cores / 1e4)}%`,
-          notesOf(own),
-        ],
-      ]
-    }),
-  )
-  const heads = ['Added', 'Number', 'Delivered/s', 'Times one', 'Share used by a leader or worker', 'Notes']
-  const limit = `Each process was limited to ${cores} cores, in periods of ${periodMs} ms.`
-  return `${markdownTable([heads, ...lines])}\n\n${limit} ${conditionsOf(cells)}`
 }

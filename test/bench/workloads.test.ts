@@ -1,24 +1,8 @@
 import { expect, test } from 'vitest'
-import { type Cell, checkDelay, type Measurement, withEarlier } from '../../bench/workloads/cells.ts'
+import { type Cell, checkDelay, withEarlier } from '../../bench/workloads/cells.ts'
 import { delaysTitle, select, turnsOf } from '../../bench/workloads/rows.ts'
-import { comparisonOf, scalingTableOf, sizingTableOf, tableOf } from '../../bench/workloads/tables.ts'
-
-const BUILD = { commit: 'abc123', node: 'v24.0.0', machine: 'two cores' }
-
-function cell(place: string, outcome: Partial<Measurement> | string = {}, build: Partial<Cell['build']> = {}): Cell {
-  const [layout = '', system = '', row = '', round = 1] = place.split(' ')
-  const latencies = { sendP99Ms: 20, delayP50Ms: 5, delayP99Ms: 9 }
-  const usual = { sent: 1_000, delivered: 1_000, failures: {}, undelivered: 0, duplicates: 0, ...latencies }
-  return {
-    layout,
-    system,
-    row,
-    round: Number(round),
-    build: { ...BUILD, ...build },
-    conditions: 'options',
-    outcome: typeof outcome === 'string' ? outcome : { ...usual, ...outcome },
-  }
-}
+import { comparisonOf, tableOf } from '../../bench/workloads/tables.ts'
+import { cell } from './cell.ts'
 
 test('the systems take turns in an order that is reversed after every round', () => {
   const turns = turnsOf(['x', 'y'], 2, ['A', 'B']).map(({ row, round, contender }) => `${row}${round}${contender}`)
@@ -59,7 +43,7 @@ test('ratios compare the measurements of one round, and a lost round is bold', (
   expect(text).toContain('| Plain | 1,000–3,000 | 1.50–2.00 | **0.80** |\n\n')
   expect(text).toMatch(/2 rounds on commit abc123, Node.js v24.0.0. .* in 1 of 3 .* disturbed measurements: 2\.$/)
   expect(comparisonOf(cells, 'zh')).toContain('| 普通消息 | 1,000–3,000 | 1.50–2.00 | **0.80** |')
-  expect(tableOf(cells)).toContain('| | Master/slave | 1.50–2.00 | 1,000–2,000 | 500–2,000 | 20 | | JIT 9% |')
+  expect(tableOf(cells)).toContain('| | Master/slave | 1.50–2.00 | 1,000–2,000 | 500–2,000 | 20 | JIT 9% |')
 })
 
 test('the tables show failed rounds, a busy machine, failed sends and missing deliveries', () => {
@@ -71,25 +55,6 @@ test('the tables show failed rounds, a busy machine, failed sends and missing de
   expect(text).toContain('| **round 1 failed:** `a consumer has not started`; **not idle** before round 2: busy |')
   expect(text).toContain('| 1,200 undelivered; 3 failed sends |')
   expect(text).toContain('- Push consumer in POP mode, RaftMQ: 3 × `refused: busy`')
-})
-
-test('the sizing table derives its rates from the highest cost of a message that was also delivered', () => {
-  const text = sizingTableOf([
-    cell('loopback raftmq groups 1', { sent: 3_000, delivered: 30_000, mainThreadMicros: 150 }),
-    cell('loopback raftmq groups 2', { sent: 3_000, delivered: 15_000, mainThreadMicros: 100 }),
-    cell('deployed raftmq sql 1', { sent: 4_000, delivered: 2_000, mainThreadMicros: 100 }),
-    cell('deployed raftmq sql 2', 'failed'),
-  ])
-  expect(text).toContain('| Ten groups | 150–200 | 5,000 | 2,500 |')
-  expect(text).toContain('| SQL filter, half match, as deployed | 100 | 10,000 | 5,000 |')
-})
-
-test('the scaling table compares each number with one, and shows how much of its share a leader used', () => {
-  const text = scalingTableOf([
-    cell('scaling 1 remoting', { sent: 400, delivered: 400, leaderMicros: 300 }),
-    cell('scaling 3 remoting', { sent: 1_000, delivered: 1_000, leaderMicros: 60 }),
-  ])
-  expect(text).toContain('| Groups, remoting | 1 | 400 | | 100% | |\n| Groups, remoting | 3 | 1,000 | 2.50 | 50% | |')
 })
 
 test('rejects an unknown name, and lists the known ones', () => {
@@ -114,10 +79,10 @@ test('a send that is faster than the delay of a sync fails the measurement', () 
 
 test('slow disks have ratios within a pair of delays, and the fewest senders first', () => {
   expect(tableOf(SLOW).split('\n').slice(2, 6)).toEqual([
-    '| Plain × 2, syncs +4 ms | Floor | | 1,000 | 900 | 20 | | |',
-    '| Plain × 16, syncs +4 ms | RaftMQ | | 1,000 | 1,000 | 20 | | |',
-    '| | Master/slave | 2.00 | 1,000 | 500 | 20 | | |',
-    '| Plain × 16, syncs +4 ms, round trips +2 ms | Master/slave | | 1,000 | 100 | 20 | | |',
+    '| Plain × 2, syncs +4 ms | Floor | | 1,000 | 900 | 20 | |',
+    '| Plain × 16, syncs +4 ms | RaftMQ | | 1,000 | 1,000 | 20 | |',
+    '| | Master/slave | 2.00 | 1,000 | 500 | 20 | |',
+    '| Plain × 16, syncs +4 ms, round trips +2 ms | Master/slave | | 1,000 | 100 | 20 | |',
   ])
 })
 
