@@ -47,6 +47,8 @@ public final class RemotingWorkload extends Workload {
     private static final int DELAY_LEVEL = 1;
     private static final int BACKLOG_BATCH = 200;
     private static final int SETUP_TIMEOUT_MS = 30_000;
+    /** The default of 3 s can expire in a cold JVM. The client then reconnects, and its TLS handshakes slow it further. */
+    private static final int SEND_TIMEOUT_MS = 10_000;
 
     private final List<DefaultMQPushConsumer> consumers = new ArrayList<>();
     private final List<String> connections = new ArrayList<>();
@@ -82,6 +84,7 @@ public final class RemotingWorkload extends Workload {
         configure(producer);
         // Producers with the same instance name would share their connections.
         producer.setInstanceName(text("name") + "_" + index);
+        producer.setSendMsgTimeout(SEND_TIMEOUT_MS);
         // Compressing large bodies would take most of the machine, and leave the brokers small ones.
         producer.setCompressMsgBodyOverHowmuch(Integer.MAX_VALUE);
         producer.setTransactionListener(new TransactionListener() {
