@@ -1,4 +1,4 @@
-/** The broker groups of the scenario `scaling`, with TLS and ACLs. They start once, and a measurement uses some of them. */
+/** The groups of the scenario `scaling`, with TLS and ACLs. They start once, and a measurement uses some of them. */
 import { startNamesrvProcess } from '../../src/local-cluster/namesrv-process.ts'
 import { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { distDir } from '../../testkit/paths.ts'

@@ -44,8 +44,7 @@ export const usageOf = (members: readonly Member[]): Usage[] =>
   })
 
 /** Linux shows the `name` of a `Worker` as the name of its thread. */
-export const ioThreadsOf = (threads: readonly Thread[]): Thread[] =>
-  threads.filter(({ name }) => /^io-\d+$/.test(name))
+export const ioThreadsOf = (threads: readonly Thread[]): Thread[] => threads.filter(({ name }) => /^io-\d+$/.test(name))
 
 const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0)
 const mean = (values: readonly number[]): number | undefined =>

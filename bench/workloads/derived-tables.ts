@@ -40,6 +40,9 @@ export function mainThreadTableOf(cells: readonly Cell[]): string {
   return markdownTable([['Workload', ...systems.map((system) => SYSTEMS[system]), ...totals], ...lines])
 }
 
+const stockRate = (groups: number, costs: Costs | undefined): number =>
+  costs === undefined ? Number.NaN : ceilingOf(costs, { ...HOSTS, groups, replicas: 2 }).rate
+
 const ceilingText = ({ rate, limit }: Ceiling): string => `${threeDigits(rate)} (${limit})`
 
 /**
@@ -49,15 +52,13 @@ const ceilingText = ({ rate, limit }: Ceiling): string => `${threeDigits(rate)} 
 export function ceilingsTableOf(cells: readonly Cell[]): string {
   const lines = placesOf(cells).flatMap((place) => {
     const stock = costsOf(measurementsAt(cells, { ...place, system: 'pair' }))
-    const stockRate = (groups: number, costs: Costs | undefined): number =>
-      costs === undefined ? Number.NaN : ceilingOf(costs, { ...HOSTS, groups, replicas: 2 }).rate
     const onAllCores = stock && { ...stock, busiestThread: 0 }
+    const against = (groups: number, { rate }: Ceiling): string => ratio(rate / stockRate(groups, onAllCores))
     const own = OURS.flatMap((system) => {
       const costs = costsOf(measurementsAt(cells, { ...place, system }), completing(place.row))
       if (costs === undefined) return []
       const one = ceilingOf(costs, { ...HOSTS, groups: 1, replicas: 3 })
       const proposed = ceilingOf(costs, { ...HOSTS, groups: PROPOSED_GROUPS, replicas: 3 })
-      const against = (groups: number, { rate }: Ceiling): string => ratio(rate / stockRate(groups, onAllCores))
       const ofOne = [ceilingText(one), against(1, one), against(HOSTS.hosts, one)]
       return [[SYSTEMS[system], ...ofOne, ceilingText(proposed), against(HOSTS.hosts, proposed)]]
     })

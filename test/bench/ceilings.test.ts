@@ -18,10 +18,10 @@ function usage(role: Usage['role'], pid: number, ticks: Record<string, number>, 
   return { role, pid, threads, micros: microsOfTicks(threads.reduce((sum, one) => sum + one.ticks, exitedTicks)) }
 }
 
-describe.skipIf(process.platform !== 'linux')('CPU times', () => {
-  /** With as many messages as a tick has microseconds, a tick is one microsecond per message. */
-  const timesOf = (before: Usage[], after: Usage[]): object => cpuTimesOf(before, after, microsOfTicks(1))
+/** With as many messages as a tick has microseconds, a tick is one microsecond per message. */
+const timesOf = (before: Usage[], after: Usage[]): object => cpuTimesOf(before, after, microsOfTicks(1))
 
+describe.skipIf(process.platform !== 'linux')('CPU times', () => {
   test('the busiest thread may be an I/O thread, and the client is no server', () => {
     const before = [usage('leader', 10, { 'node-MainThread': 500, 'io-0': 100, 'io-1': 900 })]
     const after = [
