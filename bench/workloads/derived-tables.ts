@@ -1,4 +1,5 @@
 /** The tables that are derived from CPU times: those of the scenarios `cores`, `sizing` and `scaling`. */
+import { proposedGroups } from '../../src/tools/init/capacity.ts'
 import { median } from '../../src/tools/report/statistics.ts'
 import { markdownTable } from '../../src/tools/report/text.ts'
 import { type Ceiling, ceilingOf, type Costs, costsOf } from './ceilings.ts'
@@ -7,8 +8,7 @@ import { IO_THREADS, pointOf, rowOf, SCALING_LIMIT, SYSTEMS, withSenders } from 
 import { conditionsOf, notesOf, placesOf, rangeOf, ratioRange, rounded, titleOf, valuesOf, whole } from './tables.ts'
 
 const HOSTS = { hosts: 3, cores: 8 }
-/** What `raftmq init` proposes for these hosts. */
-const PROPOSED_GROUPS = 3
+const PROPOSED_GROUPS = proposedGroups({ ...HOSTS, replicas: 3 })
 const OURS = ['other', 'raftmq', 'io-2', 'io-4'] as const
 
 const threeDigits = rounded(3)
@@ -49,7 +49,7 @@ const ceilingText = ({ rate, limit }: Ceiling): string => `${threeDigits(rate)} 
  * Both doubts are decided for RocketMQ. Its thread pools grow with the cores, so the ratios assume that it uses them
  * all, and it is not charged for deliveries that it still owes.
  */
-export function ceilingsTableOf(cells: readonly Cell[]): string {
+export function ceilingsTableOf(cells: readonly Cell[], moreGroups = PROPOSED_GROUPS): string {
   const lines = placesOf(cells).flatMap((place) => {
     const stock = costsOf(measurementsAt(cells, { ...place, system: 'pair' }))
     const onAllCores = stock && { ...stock, busiestThread: 0 }
@@ -58,7 +58,7 @@ export function ceilingsTableOf(cells: readonly Cell[]): string {
       const costs = costsOf(measurementsAt(cells, { ...place, system }), completing(place.row))
       if (costs === undefined) return []
       const one = ceilingOf(costs, { ...HOSTS, groups: 1, replicas: 3 })
-      const proposed = ceilingOf(costs, { ...HOSTS, groups: PROPOSED_GROUPS, replicas: 3 })
+      const proposed = ceilingOf(costs, { ...HOSTS, groups: moreGroups, replicas: 3 })
       const ofOne = [ceilingText(one), against(1, one), against(HOSTS.hosts, one)]
       return [[SYSTEMS[system], ...ofOne, ceilingText(proposed), against(HOSTS.hosts, proposed)]]
     })
@@ -68,7 +68,7 @@ export function ceilingsTableOf(cells: readonly Cell[]): string {
     return all.map((line, at) => [at === 0 ? titleOf(place) : ''].concat(line))
   })
   const ofOne = ['Derived: one group', '× one master', '× three masters']
-  const ofAll = [`Derived: ${PROPOSED_GROUPS} groups, or three masters`, '× three masters']
+  const ofAll = [`Derived: the ${moreGroups} groups that init proposes, or three masters`, '× three masters']
   return markdownTable([['Workload', 'System', ...ofOne, ...ofAll], ...lines])
 }
 

@@ -80,11 +80,14 @@ const linesOf = (table: string): string[] => table.split('\n\n')[0]?.split('\n')
 
 test('the ratios of the ceilings let RocketMQ use every core, and charge only RaftMQ for missing deliveries', () => {
   const costs = { leaderMicros: 100, followerMicros: 100, busiestThreadMicros: 25 }
-  const table = ceilingsTableOf([
-    with64('secured raftmq', { ...costs, delivered: 500 }),
-    with64('secured io-2', { ...costs, leaderMicros: 40 }),
-    with64('secured pair', { ...costs, delivered: 500 }),
-  ])
+  const table = ceilingsTableOf(
+    [
+      with64('secured raftmq', { ...costs, delivered: 500 }),
+      with64('secured io-2', { ...costs, leaderMicros: 40 }),
+      with64('secured pair', { ...costs, delivered: 500 }),
+    ],
+    3,
+  )
   expect(linesOf(table)).toEqual([
     '| Plain × 64, with TLS and ACLs | RaftMQ | 20,000 (thread) | 0.25 | 0.17 | 40,000 (cores) | 0.33 |',
     '| | RaftMQ, 2 I/O threads | 40,000 (thread) | 0.50 | 0.33 | 100,000 (cores) | 0.83 |',
