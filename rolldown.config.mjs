@@ -53,7 +53,7 @@ const server = {
         { name: 'lib', test: (id) => /src.(lib|domain).(?!bounded-msgpack)[\w-]+\.ts$/.test(id) },
         {
           name: 'process',
-          test: (id) => /src.process.(notify-supervisor|open-files|restart-backoff|stop-signal)\.ts$/.test(id),
+          test: (id) => /src.process.(notify-supervisor|open-files|stop-signal)\.ts$/.test(id),
         },
         { name: 'message', test: (id) => /src.message.[\w-]+\.ts$/.test(id) },
       ],

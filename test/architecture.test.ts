@@ -17,7 +17,7 @@ interface Import {
 }
 
 /** Lines of TypeScript in `src`, with comments. Only a new feature may raise this; lower it when code is deleted. */
-const SOURCE_LINES_MAX = 229_840
+const SOURCE_LINES_MAX = 233_800
 
 const base = ['lib', 'domain', 'net', 'message']
 const engine = [...base, 'raft', 'store', 'filter', 'object-store']
@@ -96,7 +96,10 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
   ],
   [/^@(aws-sdk|smithy)\//, ['src/object-store/s3-client.ts', 'src/object-store/s3-store.ts']],
   [/^level$/, ['src/store/']],
-  [/^node:(child_process|cluster|worker_threads)/, ['src/filter/script/thread-sandbox.ts', 'src/lib/platform.ts']],
+  [
+    /^node:(child_process|cluster|worker_threads)/,
+    ['src/filter/script/thread-sandbox.ts', 'src/lib/platform.ts', 'src/net/threads/'],
+  ],
 ]
 
 /** A call of `listen` or gRPC's `bindAsync` on a server of Node.js, or of `Sockets.listen`. */
@@ -106,6 +109,7 @@ const mayListen = [
   'src/net/listeners.ts',
   // Implementations of `Sockets`, which the layer calls.
   'src/net/sockets.ts',
+  'src/net/threads/io-threads.ts',
   'src/net/tls/listener.ts',
   'src/net/tls/server-sockets.ts',
   'src/server/proxy-ports.ts',

@@ -25,6 +25,13 @@ export interface Arrival {
   readonly hasWaited: boolean
 }
 
+/** What the thread that has accepted a connection knows of its time in the listen backlog. */
+export interface Waited {
+  readonly term: number
+  /** The pauses that it may have waited through. */
+  readonly ms: number
+}
+
 /** How far a connection has been read. */
 export interface Input {
   /** The bytes that have been passed to the protocol. */
@@ -55,6 +62,7 @@ export class Arrivals {
   readonly #open = new Set<ConnectionArrivals>()
   /** Those that have not been found empty since the last pause. */
   readonly #behind = new Set<ConnectionArrivals>()
+  readonly #deposedListeners: ((term: number) => void)[] = []
   #tickMs: number
   /** The sum of the pauses before the last tick. */
   #pausedMs = 0
@@ -77,15 +85,19 @@ export class Arrivals {
     return this.#pausedMs + (sinceTickMs > TICK_MS + PROCESS_PAUSE_MS ? sinceTickMs : 0)
   }
 
-  /** Must first be called as soon as the kernel has handed over `socket`, or the socket that it encrypts. */
-  of(socket: EventEmitter & Pick<StreamSocket, 'tcpSocket'>): ConnectionArrivals {
+  /**
+   * Must first be called as soon as the kernel has handed over `socket`, or the socket that it encrypts. If another
+   * thread has accepted it, that call needs `waited`.
+   */
+  of(socket: EventEmitter & Pick<StreamSocket, 'tcpSocket'>, waited?: Waited): ConnectionArrivals {
     const known = this.#connections.get(socket.tcpSocket ?? socket)
     if (known !== undefined) return known
-    const connection = new ConnectionArrivals(this, this.#backlog)
+    const backlog = waited === undefined ? this.#backlog : this.#backlogAfter(waited)
+    const connection = new ConnectionArrivals(this, backlog)
     this.#accepted++
     this.#connections.set(socket, connection)
     this.#open.add(connection)
-    if (this.#backlog.pausedMs < this.#pausedMs) this.#behind.add(connection)
+    if (backlog.pausedMs < this.#pausedMs) this.#behind.add(connection)
     socket.once('close', () => {
       this.#open.delete(connection)
       this.#behind.delete(connection)
@@ -94,17 +106,30 @@ export class Arrivals {
   }
 
   leaderKnown(term: number, isOwn: boolean): void {
-    if (term > this.#ledTerm) {
-      this.term = term
-      this.#ledTerm = Infinity
-      for (const connection of this.#open) connection.confirm(term)
-      this.#awaitEmptyBacklog()
-    }
+    if (term > this.#ledTerm) this.deposed(term)
     if (isOwn) this.#ledTerm = term
+  }
+
+  /** The leader of `term` has replaced this node. */
+  deposed(term: number): void {
+    this.term = term
+    this.#ledTerm = Infinity
+    for (const connection of this.#open) connection.confirm(term)
+    this.#awaitEmptyBacklog()
+    for (const listener of this.#deposedListeners) listener(term)
+  }
+
+  onDeposed(listener: (term: number) => void): void {
+    this.#deposedListeners.push(listener)
   }
 
   close(): void {
     this.#timer.cancel()
+  }
+
+  /** A pause of the process shows on both threads, and counts once. */
+  #backlogAfter({ term, ms }: Waited): { readonly term: number; readonly pausedMs: number } {
+    return { term, pausedMs: Math.min(this.#backlog.pausedMs, this.pausedMs(this.clock.monotonicMs()) - ms) }
   }
 
   #tick(): void {
@@ -173,6 +198,10 @@ export class ConnectionArrivals {
   /** The value of `Arrivals.pausedMs` before the input that is parsed now has arrived. */
   get pausedMs(): number {
     return this.#pausedMs
+  }
+
+  get waited(): Waited {
+    return { term: this.#term, ms: this.#shared.pausedMs(this.#shared.clock.monotonicMs()) - this.#pausedMs }
   }
 
   /** The term of a request that answers what is written now. */

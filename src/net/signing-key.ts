@@ -24,6 +24,7 @@ let scratch: Buffer | undefined
  * creating a Node `Hmac` object.
  */
 export class SigningKey {
+  readonly #text: string
   readonly #secret: Buffer
   /** The inner pad. */
   readonly #inner = Buffer.alloc(BLOCK_BYTES, 0x36)
@@ -31,12 +32,18 @@ export class SigningKey {
   readonly #outer = Buffer.alloc(BLOCK_BYTES + DIGEST_BYTES, 0x5c)
 
   constructor(secretKey: string) {
+    this.#text = secretKey
     this.#secret = Buffer.from(secretKey)
     const key = this.#secret.length > BLOCK_BYTES ? hash('sha1', this.#secret, 'buffer') : this.#secret
     for (const [at, byte] of key.entries()) {
       this.#inner[at] = byte ^ 0x36
       this.#outer[at] = byte ^ 0x5c
     }
+  }
+
+  /** The password, for an I/O thread that checks signatures with it. */
+  reveal(): string {
+    return this.#text
   }
 
   /** HMAC-SHA1 of `text` followed by `parts`, in base64. */

@@ -50,6 +50,8 @@ export interface ListenDeps extends HostPort {
   readonly alpnProtocols?: string[]
   /** Receives the connections that speak HTTP/2, in place of `accept`. Supported by the sockets of `serverSockets`. */
   readonly acceptHttp2?: (socket: StreamSocket) => void
+  /** Accepted sockets are not read, so that they can move to another thread. Supported by `nodeSockets`. */
+  readonly leavesUnread?: boolean
   /** The listener failed after it was opened. */
   readonly failed: (error: Error) => void
 }
@@ -126,8 +128,9 @@ export const nodeSockets: Sockets = {
  */
 export const BACKLOG = 4_096
 
-async function listenOn({ host, port, accept, failed }: ListenDeps, ipv6Only: boolean): Promise<Listener> {
-  const server = createServer({ noDelay: true, keepAlive: true }, accept)
+async function listenOn(deps: ListenDeps, ipv6Only: boolean): Promise<Listener> {
+  const { host, port, accept, failed, leavesUnread = false } = deps
+  const server = createServer({ noDelay: true, keepAlive: true, pauseOnConnect: leavesUnread }, accept)
   await once(server.listen({ host, port, ipv6Only, backlog: BACKLOG }), 'listening')
   server.on('error', failed)
   const address = server.address()

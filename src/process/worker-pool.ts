@@ -11,7 +11,7 @@ import type { Log } from '../lib/log.ts'
 import type { Metric } from '../net/metrics/exposition.ts'
 import { workerFamilies } from '../server/proxy-metrics.ts'
 import { type FromWorker, type ToWorker, WORKER_FLAG, type WorkerStart } from './proxy-channel.ts'
-import { countCrash, restartDelayMs } from './restart-backoff.ts'
+import { countCrash, restartDelayMs } from '../lib/restart-backoff.ts'
 import { type QuotaMember, SharedQuotas } from './shared-quotas.ts'
 import { describeError } from './user-errors.ts'
 

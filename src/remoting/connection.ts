@@ -44,14 +44,17 @@ export interface ConnectionDeps {
   readonly onDeadline: (deadlineMs: number) => void
   /** The owner's logger for warnings that a peer can trigger repeatedly. */
   readonly warnings: RateLimitedLogger
-  readonly damagedFrames?: DamagedFrames | undefined
+  readonly damagedFrames?: Pick<DamagedFrames, 'record'> | undefined
 }
 
 type CloseListener = (connection: Connection) => void
 
 const TLS_HANDSHAKE = 0x1603
 /** RocketMQ NettyRemotingAbstract.processRequestCommand. */
-const BUSY_REMARK = '[OVERLOAD]system busy, start flow control for a while'
+export const OVERLOADED: Reply = {
+  code: ResponseCode.SYSTEM_BUSY,
+  remark: '[OVERLOAD]system busy, start flow control for a while',
+}
 /** Remoting has no ping. Stock clients answer this query, which has no effect, also for a group that they lack. */
 const PROBE: Request = {
   code: RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT,
@@ -75,7 +78,7 @@ export class Connection implements Origin {
   readonly #clock: Clock
   readonly #log: Log
   readonly #warnings: RateLimitedLogger
-  readonly #damagedFrames: DamagedFrames | undefined
+  readonly #damagedFrames: ConnectionDeps['damagedFrames']
   readonly #splitter: FrameSplitter
   readonly #intake: Intake
   readonly #inbound: Inbound | undefined
@@ -144,6 +147,10 @@ export class Connection implements Origin {
 
   get closed(): boolean {
     return this.#closed
+  }
+
+  get socket(): StreamSocket {
+    return this.#socket
   }
 
   /** Incoming requests awaiting a response. */
@@ -315,7 +322,7 @@ export class Connection implements Origin {
     this.#mayGetOffer = false
     if (isOffer) this.#acceptChecksums(command)
     else if (command.isResponse) this.#invocations.settle(command)
-    else this.#request(command, frame.length, block)
+    else this.#request(command, frame, block)
     return !this.#closed
   }
 
@@ -325,19 +332,19 @@ export class Connection implements Origin {
     this.#outgoing.reply(offer, { code: ResponseCode.SUCCESS })
   }
 
-  #request(command: RemotingCommand, frameBytes: number, block: Block | undefined): void {
-    const isAdmitted = this.#requests.add(frameBytes)
-    const call = new IncomingCall(this, { command, frameBytes, block }, this.#on, this.#inbound?.arrivals?.stamp())
+  #request(command: RemotingCommand, frame: Buffer, block: Block | undefined): void {
+    const isAdmitted = this.#requests.add(frame.length)
+    const call = new IncomingCall(this, { command, frame, block }, this.#on, this.#inbound?.arrivals?.stamp())
     if (isAdmitted) this.#router.dispatch(call)
-    else this.#router.reject(call, { code: ResponseCode.SYSTEM_BUSY, remark: BUSY_REMARK })
+    else this.#router.reject(call, OVERLOADED)
     this.#applyBackpressure()
   }
 
   /** Ends a call's in-flight accounting. `reply` is undefined for a one-way request. */
-  readonly #onRespond = ({ command, frameBytes }: IncomingCall, reply: Reply | undefined): void => {
+  readonly #onRespond = ({ command, frame }: IncomingCall, reply: Reply | undefined): void => {
     // Closing has already released all accounting.
     if (this.#closed) return
-    this.#requests.remove(frameBytes)
+    this.#requests.remove(frame.length)
     if (reply !== undefined) this.#outgoing.reply(command, reply)
     if (this.#draining) this.#endWhenDrained()
   }
@@ -432,7 +439,7 @@ type OnHold = (bytes: number) => void
 class IncomingCall implements Call {
   readonly connection: Origin
   readonly command: RemotingCommand
-  readonly frameBytes: number
+  readonly frame: Buffer
   readonly arrival: Arrival | undefined
   #onRespond: OnRespond | undefined
   readonly #onHold: OnHold
@@ -441,15 +448,15 @@ class IncomingCall implements Call {
 
   constructor(
     connection: Origin,
-    request: { readonly command: RemotingCommand; readonly frameBytes: number; readonly block: Block | undefined },
+    request: { readonly command: RemotingCommand; readonly frame: Buffer; readonly block: Block | undefined },
     on: { readonly respond: OnRespond; readonly hold: OnHold },
     arrival: Arrival | undefined,
   ) {
-    const { command, frameBytes } = request
+    const { command, frame } = request
     this.connection = connection
     this.command = command
     this.arrival = arrival
-    this.frameBytes = frameBytes
+    this.frame = frame
     this.#block = request.block
     this.#onRespond = on.respond
     this.#onHold = on.hold
@@ -484,7 +491,7 @@ class IncomingCall implements Call {
   hold(): void {
     if (!this.command.isOneway || this.#isHeld || this.#onRespond === undefined) return
     this.#isHeld = true
-    this.#onHold(this.frameBytes)
+    this.#onHold(this.frame.length)
   }
 
   respond(reply: Reply): void {
@@ -492,7 +499,7 @@ class IncomingCall implements Call {
     assert(onRespond !== undefined, 'respond was called twice')
     this.#onRespond = undefined
     if (!this.command.isOneway) onRespond(this, reply)
-    else if (this.#isHeld) this.#onHold(-this.frameBytes)
+    else if (this.#isHeld) this.#onHold(-this.frame.length)
   }
 
   release(): void {

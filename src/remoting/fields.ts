@@ -21,17 +21,32 @@ export interface BinaryPairs {
   readonly end: number
 }
 
+/** The fields of a frame that another thread has decoded. */
+export interface DecodedFields {
+  /** The `HeaderSchema.decode` of which `header` is the result. */
+  readonly decode: object | undefined
+  readonly header: unknown
+  /** Some fields, and their values in the same order. */
+  readonly names: readonly string[]
+  readonly values: readonly (string | undefined)[]
+  /** Decodes the frame again, for any other question. */
+  readonly all: () => Fields
+}
+
 export class Fields {
   readonly bytes: Buffer
   /** `binary` or `json` locates the pairs in `bytes`. Both are undefined for fields created from a record. */
   readonly binary: BinaryPairs | undefined
   readonly json: readonly JsonPair[] | undefined
+  readonly decoded: DecodedFields | undefined
   #record: Readonly<Record<string, string>> | undefined
+  #located: Fields | undefined
 
-  private constructor(bytes: Buffer, binary?: BinaryPairs, json?: readonly JsonPair[]) {
+  private constructor(bytes: Buffer, binary?: BinaryPairs, json?: readonly JsonPair[], decoded?: DecodedFields) {
     this.bytes = bytes
     this.binary = binary
     this.json = json
+    this.decoded = decoded
   }
 
   static ofRecord(record: Readonly<Record<string, string>>): Fields {
@@ -51,7 +66,20 @@ export class Fields {
     return new Fields(bytes, undefined, pairs)
   }
 
+  static ofDecoded(bytes: Buffer, decoded: DecodedFields): Fields {
+    return new Fields(bytes, undefined, undefined, decoded)
+  }
+
+  /** The same fields, with `binary` or `json` if they are in a frame. */
+  get located(): Fields {
+    return this.decoded === undefined ? this : (this.#located ??= this.decoded.all())
+  }
+
   get(name: string): string | undefined {
+    if (this.decoded !== undefined) {
+      const at = this.decoded.names.indexOf(name)
+      return at < 0 ? this.located.get(name) : this.decoded.values[at]
+    }
     // Sends are asked for a field or two, and decoding all of them costs more than the header's schema.
     if (this.#record === undefined && !NOT_ASCII.test(name)) return this.#find(name)
     const record = this.toRecord()
@@ -60,6 +88,7 @@ export class Fields {
 
   /** All fields by name. Names are untrusted, so look them up with `Object.hasOwn`. */
   toRecord(): Readonly<Record<string, string>> {
+    if (this.decoded !== undefined) return this.located.toRecord()
     const { bytes, binary, json } = this
     this.#record ??= binary === undefined ? readTexts(bytes, json ?? []) : readPairs(bytes, binary)
     return this.#record

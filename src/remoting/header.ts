@@ -31,7 +31,7 @@ export function shortened<F extends Field>(short: string, field: F): F & { reado
 
 export interface HeaderSchema<Header> {
   /** Throws REMOTING_HEADER_INVALID, naming the field. */
-  decode(fields: Fields): Header
+  decode(this: void, fields: Fields): Header
   /** Maps a header to its wire fields. Undefined values are omitted from the frame. */
   encode(header: Header): HeaderRecord
 }
@@ -64,9 +64,11 @@ function rowsOf(fields: FieldTable, nameOf: (name: string, short: string | undef
 function schemaOf<Header>(rows: readonly Row[]): HeaderSchema<Header> {
   let built: HeaderCodec | undefined
   const codec = (): HeaderCodec => (built ??= new HeaderCodec(rows))
+  const decode = (fields: Fields): unknown =>
+    fields.decoded?.decode === decode ? fields.decoded.header : codec().decode(fields.located)
   return {
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the populated record matches Header
-    decode: (fields) => codec().decode(fields) as Header,
+    decode: decode as HeaderSchema<Header>['decode'],
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- Header is the type of a table of such values
     encode: (header) => codec().encode(header as HeaderRecord),
   }

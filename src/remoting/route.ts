@@ -61,6 +61,10 @@ export interface Origin {
   readonly isRestricted?: boolean
   /** Set if this connection is not authenticated and `username` has too many others. Respond with SYSTEM_BUSY. */
   refusalOf?(username: string): string | undefined
+  /** Unsent bytes. Set if the client connected to this server. */
+  readonly outgoingBytes?: number
+  /** A request was signed with this password, so an I/O thread should try it on the next ones (`Call.signedWith`). */
+  expectSecret?(username: string, secret: string): void
   /** Closes the connection once its requests have been answered. Set if the client connected to this server. */
   drain?(): void
   /** Calls `listener` once when the client disconnects, or immediately if it already has. */
@@ -81,6 +85,10 @@ export interface Call {
   readonly oneway: boolean
   readonly connection: Origin
   readonly arrival?: Arrival | undefined
+  /** All bytes of the request, without the length prefix. */
+  readonly frame?: Buffer
+  /** A password for which an I/O thread has found the signature valid. It need not be the user's current one. */
+  readonly signedWith?: string | undefined
   /**
    * Keeps a one-way request counted against the connection's limits until `respond` is called. For asynchronous
    * handlers; it has no effect on other requests, which always count.

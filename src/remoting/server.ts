@@ -4,15 +4,24 @@ import { withKeepAlive, type Clock, sleep } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
-import type { DamagedFrames } from '../net/frame-checksum.ts'
 import type { Inbound } from '../net/inbound.ts'
 import { Listeners, type Port } from '../net/listeners.ts'
 import { nodeSockets, type Sockets } from '../net/sockets.ts'
-import { Connection } from './connection.ts'
+import { Connection, type ConnectionDeps } from './connection.ts'
 import { type ConnectionLimits, defaultConnectionLimits } from './limits.ts'
 import { SharedLoad } from './requests-in-flight.ts'
-import type { Router } from './route.ts'
+import type { Origin, Router } from './route.ts'
 import { Sweeper } from './sweeper.ts'
+
+/** A client's connection. Its socket may be on an I/O thread. */
+export interface AcceptedConnection
+  extends Omit<Origin, 'drain' | 'authenticated'>,
+    Pick<Connection, 'requestsInFlight' | 'authenticated' | 'drain' | 'close' | 'sweep'> {}
+
+/** The I/O threads that own the connections of a server (`handed-connection.ts`). */
+export interface ServerThreads extends Pick<Port, 'isMemoryTight' | 'isBusy'> {
+  connect(inbound: Inbound, deps: ConnectionDeps): AcceptedConnection
+}
 
 export interface ServerDeps {
   readonly host: string
@@ -38,6 +47,10 @@ export interface ServerDeps {
   readonly servesAnonymous?: boolean
   /** See `PortDeps.isSheddable`. */
   readonly isSheddable?: boolean
+  /** Defaults to that of `listeners`. */
+  readonly damagedFrames?: ConnectionDeps['damagedFrames']
+  readonly threads?: ServerThreads | undefined
+  /** Called for the connections whose socket is on this thread. */
   readonly onConnection?: (connection: Connection) => void
 }
 
@@ -54,9 +67,9 @@ export class RemotingServer {
   readonly #deps: ServerDeps
   readonly #limits: ConnectionLimits
   readonly #shared: SharedLoad
-  readonly #connections = new Set<Connection>()
+  readonly #connections = new Set<AcceptedConnection>()
   readonly #port: Port
-  readonly #damagedFrames: DamagedFrames
+  readonly #damagedFrames: ConnectionDeps['damagedFrames']
   readonly #sweeper: Sweeper
   /** Rate-limited, because clients that were disconnected reconnect immediately. */
   readonly #warnings: RateLimitedLogger
@@ -67,7 +80,7 @@ export class RemotingServer {
     this.#limits = { ...defaultConnectionLimits, ...deps.limits }
     this.#shared = new SharedLoad(deps, new BufferPool(SPARE_BYTES))
     const { clock, log, listeners = new Listeners({ clock, log }) } = deps
-    this.#damagedFrames = listeners.damagedFrames
+    this.#damagedFrames = deps.damagedFrames ?? listeners.damagedFrames
     const deadlineMs = deps.servesAnonymous === true ? Infinity : AUTHENTICATE_WITHIN_MS
     this.#port = listeners.port({
       protocol: 'remoting',
@@ -99,7 +112,7 @@ export class RemotingServer {
     return this.#port.port
   }
 
-  get connections(): ReadonlySet<Connection> {
+  get connections(): ReadonlySet<AcceptedConnection> {
     return this.#connections
   }
 
@@ -108,12 +121,12 @@ export class RemotingServer {
    * faster than the network sends them, so thousands of consumers could exhaust memory.
    */
   get isBackedUp(): boolean {
-    return this.#port.isMemoryTight
+    return this.#port.isMemoryTight || this.#deps.threads?.isMemoryTight === true
   }
 
   /** See `ReadScheduler.isBusy`. */
   get isBusy(): boolean {
-    return this.#port.isBusy
+    return this.#port.isBusy || this.#deps.threads?.isBusy === true
   }
 
   /** Refuses new connections, and keeps serving the open ones. `close` waits for the result. */
@@ -150,8 +163,8 @@ export class RemotingServer {
   }
 
   #accept(inbound: Inbound): void {
-    const { router, clock, log, onConnection } = this.#deps
-    const connection = new Connection({
+    const { router, clock, log, threads, onConnection } = this.#deps
+    const deps: ConnectionDeps = {
       socket: inbound.socket,
       inbound,
       router,
@@ -162,12 +175,13 @@ export class RemotingServer {
       onDeadline: this.#sweeper.onDeadline,
       warnings: this.#warnings,
       damagedFrames: this.#damagedFrames,
-    })
+    }
+    const connection = threads?.connect(inbound, deps) ?? new Connection(deps)
     inbound.isBusy = () => connection.requestsInFlight > 0
     this.#connections.add(connection)
     this.#sweeper.opened()
     connection.onClose(() => this.#connections.delete(connection))
-    onConnection?.(connection)
+    if (connection instanceof Connection) onConnection?.(connection)
   }
 
   #closeAll(): void {

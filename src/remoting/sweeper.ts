@@ -11,12 +11,12 @@ const IDLE_CHECK_MS = 5_000
 
 export class Sweeper {
   readonly #clock: Clock
-  readonly #connections: () => Iterable<Connection>
+  readonly #connections: () => Iterable<Pick<Connection, 'sweep'>>
   readonly #alarm: Alarm
   #closed = false
 
   /** `connections` returns the open connections. No timer runs while there are none. */
-  constructor(clock: Clock, connections: () => Iterable<Connection>) {
+  constructor(clock: Clock, connections: () => Iterable<Pick<Connection, 'sweep'>>) {
     this.#clock = clock
     this.#connections = connections
     // Timers fire before sockets are read. After a stall, process buffered responses before expiring requests.

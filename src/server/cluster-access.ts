@@ -11,7 +11,7 @@ import type { ClusterApi } from '../gateway/routing/cluster-api.ts'
 import { ClusterClient } from '../gateway/routing/cluster-client.ts'
 import { GroupCalls } from '../gateway/routing/group-calls.ts'
 import type { ProtocolGateway } from '../gateway/routing/protocol-gateway.ts'
-import { RelayServer, type RelayServerDeps } from '../gateway/routing/relay-server.ts'
+import { RelayServer } from '../gateway/routing/relay-server.ts'
 import { verifyingBroker } from '../gateway/routing/verifying-broker.ts'
 import type { AccessCheck } from '../gateway/remoting/access-check.ts'
 import type { AuthThrottle } from '../net/auth-throttle.ts'
@@ -19,6 +19,7 @@ import { nodeSockets } from '../net/sockets.ts'
 import type { Route } from '../remoting/route.ts'
 import type { RegistryBudgets } from '../broker/foundation/limits/registries.ts'
 import type { NodeNetwork } from './node-network.ts'
+import { nodeIdentityOf } from './node-tls.ts'
 import { type BrokerParts, namesrvsOf } from './running-broker.ts'
 import type { WorkerGatewayDeps } from './worker-gateway.ts'
 
@@ -32,15 +33,6 @@ export interface ClusterAccessDeps {
   readonly connectionLimitOf: (username: string) => number
   /** Undefined until the node is open, while it is stale, or if access control is disabled. */
   readonly accessCheck: () => Pick<AccessCheck, 'verify'> | undefined
-}
-
-/** The proof that a proxy must present to relay operations: the same as this node requires of a peer. */
-export function nodeIdentityOf(
-  options: BrokerOptions,
-  { clusterSecret }: BrokerParts,
-): RelayServerDeps['nodeIdentity'] {
-  if (clusterSecret !== undefined && options.raftPeerSecretRequired) return clusterSecret
-  return options['tls.server.mode'] === 'enforcing' || controlsAccess(options) ? 'certificate' : 'none'
 }
 
 export class ClusterAccess {

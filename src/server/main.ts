@@ -1,14 +1,11 @@
 import { ResyncingNode } from './resyncing-node.ts'
-import { nodeIdentityOf } from './cluster-access.ts'
+import { nodeSocketsOf, nodeTlsOf, requiresSecret } from './node-tls.ts'
 import { SlaveNode } from './slave-node.ts'
 import { nodeSockets } from '../net/sockets.ts'
-import type { NodeNames } from '../net/tls/checks.ts'
-import { configuredNodeNames } from '../net/tls/options.ts'
-import { serverSockets } from '../net/tls/server-sockets.ts'
 import { childLog } from '../lib/log.ts'
 import { invalidOptions } from '../lib/options.ts'
 import { controlsAccess } from '../broker/foundation/config/options-access.ts'
-import { usesOutboundTls, type BrokerConfiguration, type BrokerOptions } from '../broker/foundation/config/options.ts'
+import type { BrokerConfiguration, BrokerOptions } from '../broker/foundation/config/options.ts'
 import type { BrokerParts, RunningBroker } from './running-broker.ts'
 import { nodeFileSystem } from '../store/index.ts'
 
@@ -25,7 +22,9 @@ export async function startBroker(configuration: BrokerConfiguration, parts: Bro
   const secured = withTls(options, parts)
   const plainAcl = options.aclEnable ? await openPlainAcl(options, parts) : undefined
   const { sockets = nodeSockets, peerSockets = sockets } = secured
-  const nodeParts = { ...secured, ...parts.wrapSockets?.({ sockets, peerSockets }), plainAcl }
+  const count = options.ioThreads ?? parts.defaultIoThreads ?? 0
+  const threads = count === 0 ? undefined : (await import('./node-threads.ts')).nodeThreads.bind(undefined, count)
+  const nodeParts = { ...secured, ...parts.wrapSockets?.({ sockets, peerSockets }), plainAcl, threads }
   const node =
     options.role === 'slave' ? new SlaveNode(configuration, nodeParts) : new ResyncingNode(configuration, nodeParts)
   try {
@@ -43,9 +42,6 @@ export async function openPlainAcl(options: BrokerOptions, { fileSystem = nodeFi
   const innerCredentials = options.innerClientAuthenticationCredentials
   return PlainAclFiles.open({ paths: options.aclPaths, innerCredentials, fileSystem, clock, log })
 }
-
-const requiresSecret = (options: BrokerOptions, { clusterSecret }: BrokerParts): boolean =>
-  clusterSecret !== undefined && options.raftPeerSecretRequired
 
 /** Every node has a peer port, even a standalone master, and peers are fully trusted. */
 function checkPeerAuthentication(options: BrokerOptions, parts: BrokerParts): void {
@@ -67,27 +63,12 @@ function checkPeerAuthentication(options: BrokerOptions, parts: BrokerParts): vo
   )
 }
 
-/** Undefined if no names are configured and the cluster secret distinguishes nodes from clients. */
-function nodeNamesOf(options: BrokerOptions, parts: BrokerParts): NodeNames | undefined {
-  const names = configuredNodeNames(options)
-  if (names.length > 0) return { names }
-  return requiresSecret(options, parts) ? undefined : { hosts: options.peers.map(({ host }) => host) }
-}
-
 function withTls(options: BrokerOptions, parts: BrokerParts): BrokerParts {
   const { clock, log, sockets = nodeSockets } = parts
-  const { clients, clientsAndNodes, nodes, inMode, certificates } = serverSockets({
-    options,
-    usesOutboundTls: usesOutboundTls(options),
-    hasPeers: options.peers.length > 1 || options.role === 'slave',
-    nodeNames: nodeNamesOf(options, parts),
-    sockets,
-    clock,
-    log,
-  })
+  const tls = nodeTlsOf(options, parts)
+  const { clientPort, nodes, inMode, certificates } = nodeSocketsOf(options, tls, { sockets, clock, log })
   const metricsMode = options.metricsPromExporterTls ?? options['tls.server.mode']
   const metricsSockets = inMode(metricsMode, childLog({ port: 'metrics' }, log))
-  const clientPort = nodeIdentityOf(options, parts) === 'certificate' ? clientsAndNodes : clients
   return {
     ...parts,
     sockets: clientPort,

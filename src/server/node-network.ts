@@ -15,12 +15,11 @@ import { remotingConnectionsMax } from './protocol-gateways.ts'
 import { NamesrvProbe } from './namesrv-probe.ts'
 import type { BrokerParts } from './running-broker.ts'
 import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
-import { INPUT_WAIT_MAX_MS } from '../domain/wait-limits.ts'
 import { RemotingClient } from '../remoting/client.ts'
 import { CONNECTIONS_MAX, RemotingServer } from '../remoting/server.ts'
 import { listenForHealthChecks } from '../net/health-server.ts'
 import { OVERDUE } from '../net/input-wait.ts'
-import { Listeners, UNAUTHENTICATED_BYTES_MAX } from '../net/listeners.ts'
+import { Listeners } from '../net/listeners.ts'
 import { type Listener, nodeSockets } from '../net/sockets.ts'
 import { Router } from '../remoting/route.ts'
 import { ClientRelay } from '../broker/foundation/sessions/client-relay.ts'
@@ -45,11 +44,12 @@ import type { MembershipEntry } from '../raft/protocol/types.ts'
 import { fromPeer } from '../broker/foundation/peers/peer-wire.ts'
 import { type AccessCheck, adminVerification } from '../gateway/remoting/access-check.ts'
 import { Forwarder } from '../broker/foundation/forwarding/forwarder.ts'
-import { WAITING_BYTES_MAX } from '../broker/foundation/quotas/write-throttle.ts'
 import { controlsAccess } from '../broker/foundation/config/options-access.ts'
 import { Arrivals } from '../net/arrivals.ts'
 import type { OtherWorkers } from '../net/worker-connections.ts'
 import { identityOf } from './node-identity.ts'
+import { clientPortLimits, listenerLimits } from './client-port.ts'
+import type { NodeThreads } from './node-threads.ts'
 
 export interface NodeNetworkDeps {
   readonly options: BrokerOptions
@@ -80,9 +80,6 @@ const isLeaderView = struct<LeaderView>({
   leader: either(isString, literal(null)),
 })
 const LINK_OPTIONS = { dialTimeoutMs: 1000, redialMinMs: 20, redialMaxMs: 500 }
-const OTHER_REQUESTS_BYTES = 8 * 1024 * 1024
-/** The memory budget per held pull. Long-polling pulls are numerous and idle most of the time. */
-const HELD_PULL_BYTES = 512
 
 export class NodeNetwork {
   /** For all ports of the node. */
@@ -98,6 +95,8 @@ export class NodeNetwork {
   readonly retrier: Retrier
   readonly dispatcher: RequestDispatcher
   readonly server: RemotingServer
+  /** Undefined if the main thread serves the clients itself. */
+  readonly threads: NodeThreads | undefined
   readonly metrics: MetricsServer | undefined
   /** For name servers. */
   readonly client: RemotingClient
@@ -124,10 +123,7 @@ export class NodeNetwork {
       log,
       connectionLimitOf: deps.connectionLimitOf,
       otherWorkers: deps.otherWorkers,
-      inputWaitMaxMs: () =>
-        options.brokerFastFailureEnable ? Math.max(INPUT_WAIT_MAX_MS, options.waitTimeMillsInSendQueue) : Infinity,
-      unauthenticatedBufferBytesMax:
-        options.authenticationEnabled || options.aclEnable ? UNAUTHENTICATED_BYTES_MAX : undefined,
+      ...listenerLimits(options),
     })
     this.listeners = listeners
     this.#addresses = new PeerAddresses(options)
@@ -188,7 +184,8 @@ export class NodeNetwork {
       clock,
       log,
     })
-    this.server = clientServerOf(deps, listeners, this.dispatcher.router)
+    this.threads = deps.parts.threads?.({ options, parts: deps.parts, listeners, arrivals, onRejected })
+    this.server = clientServerOf(deps, listeners, this.dispatcher.router, this.threads)
     this.metrics = metricsServerOf(deps, listeners)
     this.client = new RemotingClient({
       clock,
@@ -216,6 +213,10 @@ export class NodeNetwork {
 
   /** Opens the peer, client and metrics ports. Rejects if one cannot be bound. */
   async start(): Promise<void> {
+    await Promise.all([this.threads?.pool.start(), this.#listen()])
+  }
+
+  async #listen(): Promise<void> {
     this.#deps.groupClock.attach(this.peers)
     await this.peers.start()
     await this.server.listen()
@@ -304,7 +305,7 @@ export class NodeNetwork {
     this.retrier.close()
     this.clients.close()
     await Promise.all([this.#healthListener?.close(), this.server.close(graceMs)])
-    await this.metrics?.close()
+    await Promise.all([this.threads?.pool.stop(), this.metrics?.close()])
     this.client.close()
     this.namesrvProbe.close()
     await this.peers.close()
@@ -371,6 +372,7 @@ function clientServerOf(
   { options, parts }: NodeNetworkDeps,
   listeners: Listeners,
   router: RequestDispatcher['router'],
+  threads: NodeThreads | undefined,
 ): RemotingServer {
   const { clock, log, sockets = nodeSockets, openFilesMax } = parts
   const connectionsMax = remotingConnectionsMax(options, openFilesMax)
@@ -389,14 +391,10 @@ function clientServerOf(
     clock,
     log,
     sockets,
-    limits: { idleMs: options.serverChannelMaxIdleTimeSeconds * 1000 },
     connectionsMax,
-    bufferBytesMax: options.maxConnectionBufferBytes,
     listeners,
-    servesAnonymous: options.authenticationWhitelist.length > 0,
-    // In-flight proposals share these buffers. The rest is headroom for other requests.
-    requestBytesInFlightMax:
-      options.maxInFlightBytes + WAITING_BYTES_MAX + OTHER_REQUESTS_BYTES + options.maxHeldPulls * HELD_PULL_BYTES,
+    ...clientPortLimits(options),
+    ...threads?.clientPort,
   })
 }
 

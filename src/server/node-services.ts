@@ -175,6 +175,7 @@ function serveMetrics(deps: NodeServicesDeps, { provided }: NodeServices): void 
       metricsText({ ...provided, authFailures: deps.authThrottle.counts }, [
         ...provided.declared.metrics(),
         ...gateways.metrics(),
+        ...(network.threads?.pool.metrics() ?? []),
         network.listeners.damagedFrames.metric,
         ...tlsMetrics(parts.certificates?.status),
       ]),

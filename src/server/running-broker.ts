@@ -15,6 +15,7 @@ import type { Mode } from '../broker/foundation/config/mode.ts'
 import type { BrokerApi } from '../broker/foundation/api/broker-api.ts'
 import type { ClientTap } from '../gateway/routing/client-tap.ts'
 import type { CpuPressure } from '../net/metrics/cpu-pressure.ts'
+import type { NodeThreads, NodeThreadsDeps } from './node-threads.ts'
 import type { NodeWorkers } from './node-proxy-protocol.ts'
 
 export interface NodeSockets {
@@ -76,6 +77,10 @@ export interface BrokerParts {
   readonly clientTap?: ClientTap | undefined
   /** With `enableProxy`: creates the processes that serve its ports. Without it, the node serves them itself. */
   readonly proxyWorkers?: (() => NodeWorkers) | undefined
+  /** Applies if `ioThreads` is not set. Default 0. */
+  readonly defaultIoThreads?: number
+  /** Set by `startBroker` if the node has I/O threads, whose code is otherwise not loaded. */
+  readonly threads?: ((deps: NodeThreadsDeps) => NodeThreads) | undefined
   /** Sockets for `healthCheckPort`, without TLS. Defaults to real TCP sockets. */
   readonly healthSockets?: Sockets
   /** Persists run-time changes to the configuration file. Throws on I/O errors. */

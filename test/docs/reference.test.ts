@@ -12,6 +12,7 @@ import { namesrvFamilies } from '../../src/namesrv/metrics.ts'
 import { cpuMetrics, exposition } from '../../src/net/metrics/exposition.ts'
 import { certificateExpiryFamily } from '../../src/net/tls/status.ts'
 import { damagedFramesFamily } from '../../src/net/frame-checksum.ts'
+import { ioThreadFamilies } from '../../src/net/threads/families.ts'
 import { proxyFamilies, workerFamilies } from '../../src/server/proxy-metrics.ts'
 import { readPage, root } from './pages.ts'
 import { optionsPage } from './reference-options.ts'
@@ -109,7 +110,7 @@ test('the metrics page matches the metric definitions', async () => {
     '',
     '## Metrics of every server',
     '',
-    ...metricsTable([certificateExpiryFamily, damagedFramesFamily, ...cpuMetrics()]),
+    ...metricsTable([certificateExpiryFamily, damagedFramesFamily, ...ioThreadFamilies, ...cpuMetrics()]),
     '',
     `Servers also export the default metrics of prom-client, some of them only on Linux: ${codeList(await processMetricNames())}.`,
     '',
@@ -137,6 +138,7 @@ test.each(['deploy/prometheus/alerts.yml', 'deploy/grafana/raftmq.json'])('%s us
     ...namesrvFamilies,
     ...proxyFamilies,
     ...workerFamilies,
+    ...ioThreadFamilies,
     certificateExpiryFamily,
     damagedFramesFamily,
     ...cpuMetrics(),

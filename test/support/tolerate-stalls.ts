@@ -11,6 +11,8 @@ export const TOLERATE_STALLS = {
   slowDiskLimitMs: '60000',
   brokerFastFailureEnable: 'false',
   proposalTimeoutMs: '15000',
+  // Runs any test with that many I/O threads. Without it, the machine's cores would decide.
+  ioThreads: process.env['TEST_IO_THREADS'] ?? '0',
 }
 
 /** The same settings as lines of a configuration file. */

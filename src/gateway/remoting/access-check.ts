@@ -158,16 +158,22 @@ export class AccessCheck {
 
   #authenticationFailure(call: CheckedCall): Failure | undefined {
     const { body, code, connection, signedCode = code } = call
-    const signature = call.fields.get(AccessField.signature) ?? ''
+    const username = usernameOf(call)
     const isSignedBy = (key: SigningKey, isAcl1: boolean): boolean => {
+      if (call.signedWith === key.reveal()) return true
+      const signature = call.fields.get(AccessField.signature) ?? ''
       const covers = (fields: Readonly<Record<string, string>>): boolean =>
         this.#signatures.isSignedBy(key, { code: signedCode, fields, body }, signature)
       const fields = call.fields.toRecord()
-      if (covers(fields) || (!isAcl1 && repeatsOwnPassword(call, key))) return true
+      if (covers(fields)) {
+        connection.expectSecret?.(username, key.reveal())
+        return true
+      }
+      if (!isAcl1 && repeatsOwnPassword(call, key)) return true
       if ((!isAcl1 && call.version > Version.V4_9_3) || !Object.hasOwn(fields, UNSIGNED_FIELD)) return false
       return covers(Object.fromEntries(Object.entries(fields).filter(([name]) => name !== UNSIGNED_FIELD)))
     }
-    return this.#claimFailure({ code, connection, username: usernameOf(call), isSignedBy })
+    return this.#claimFailure({ code, connection, username, isSignedBy })
   }
 
   #claimFailure(claim: Claim): Failure | undefined {

@@ -45,8 +45,9 @@ const failedQueries = new WeakMap<Origin, LruCache<string, number>>()
 export function withClientFallbacks(call: Call, clock: Pick<Clock, 'after'>, lite: LiteNotifier): Call {
   const respond = responderOf(call, clock, lite)
   if (respond === undefined) return call
-  const { code, version, language, fields, body, oneway, connection, arrival } = call
-  return { code, version, language, fields, body, oneway, connection, arrival, hold: () => call.hold(), respond }
+  const { code, version, language, fields, body, oneway, connection, arrival, signedWith } = call
+  const hold = (): void => call.hold()
+  return { code, version, language, fields, body, oneway, connection, arrival, signedWith, hold, respond }
 }
 
 function responderOf(call: Call, clock: Pick<Clock, 'after'>, lite: LiteNotifier): Call['respond'] | undefined {

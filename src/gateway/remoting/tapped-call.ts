@@ -20,7 +20,7 @@ interface TappedCall extends Call {
 }
 
 export function tappedCall(call: Call, tap: ClientTap): TappedCall {
-  const { code, version, language, fields, body, oneway, connection, arrival } = call
+  const { code, version, language, fields, body, oneway, connection, arrival, signedWith } = call
   const exchange = tap.open(sessionOf(connection), SEND_CODES.has(code) ? (oneway ? 'oneWaySend' : 'send') : 'other')
   if (exchange === undefined) return call
   return {
@@ -32,6 +32,7 @@ export function tappedCall(call: Call, tap: ClientTap): TappedCall {
     oneway,
     connection,
     arrival,
+    signedWith,
     exchange,
     hold: () => call.hold(),
     release: () => call.release?.(),

@@ -30,7 +30,6 @@ import type { ClusterSecret } from '../../domain/cluster-secret.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import type { AuthThrottle } from '../../net/auth-throttle.ts'
 import { RelayCode, ResponseCode } from '../../remoting/codes.ts'
-import { Connection } from '../../remoting/connection.ts'
 import { EmptyHeader } from '../../remoting/header.ts'
 import { ProofVerifier } from '../../remoting/node-proof.ts'
 import { type Call, type Origin, type Reply, type Route, route } from '../../remoting/route.ts'
@@ -194,8 +193,7 @@ export class RelayServer {
     if (isHeld) session.polls.add(call)
     broker.call(operation, context, request, (...[error, result]) => {
       if (isHeld && !session.polls.delete(call)) return
-      const { connection } = call
-      const isBackedUp = connection instanceof Connection && connection.outgoingBytes > BACKLOG_BYTES_MAX
+      const isBackedUp = (call.connection.outgoingBytes ?? 0) > BACKLOG_BYTES_MAX
       if (isBackedUp && operation.runsOn === 'replica') return call.respond(BACKED_UP)
       const connectionLimit = error === undefined ? this.#deps.connectionLimitOf(principal.username) : Infinity
       const failure = this.#deps.isBrokerForwarding === true ? error : error && afterDelivery(operation, error)

@@ -1,5 +1,5 @@
 /** Builds a server's `Sockets` from its options: TLS and the PROXY protocol. */
-import type { PeerCertificate } from 'node:tls'
+import type { PeerCertificate, SecureContext } from 'node:tls'
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
@@ -11,8 +11,10 @@ import { clientCheck, nodeCheck, nodeNameError, type NodeNames } from './checks.
 import { createTlsDialer } from './dialer.ts'
 import { GeneratedCertificate } from './generated-certificate.ts'
 import { ownHandshakeError } from './own-handshake.ts'
-import { type CertificateCheck, type CertificateSource, tlsListener } from './listener.ts'
+import { type CertificateCheck, type CertificateSource, type ServerCertificate, tlsListener } from './listener.ts'
 import { certificatePaths, type TlsOptions, usesCertificateFiles } from './options.ts'
+
+export type LoadedCertificate = ServerCertificate & { readonly cert: Buffer; readonly context: SecureContext }
 
 export interface ServerSocketsDeps {
   readonly options: TlsOptions
@@ -22,6 +24,8 @@ export interface ServerSocketsDeps {
   readonly hasPeers?: boolean
   /** Names required in peer certificates, in both directions. Undefined accepts any name. */
   readonly nodeNames?: NodeNames | undefined
+  /** On an I/O thread: the contents of the certificate files, which the main thread reads. */
+  readonly loaded?: { readonly current: LoadedCertificate } | undefined
   readonly sockets: Sockets
   readonly clock: Clock
   readonly log: Log
@@ -40,7 +44,7 @@ export interface ServerSockets {
    */
   readonly inMode: (mode: TlsMode, log: Log) => Sockets
   /** Undefined without certificate files. */
-  readonly certificates?: CertificateFiles
+  readonly certificates?: CertificateFiles | undefined
 }
 
 type TlsMode = TlsOptions['tls.server.mode']
@@ -54,6 +58,7 @@ export function serverSockets({
   usesOutboundTls,
   hasPeers,
   nodeNames,
+  loaded,
   ...deps
 }: ServerSocketsDeps): ServerSockets {
   const { sockets } = deps
@@ -85,7 +90,8 @@ export function serverSockets({
     handshakeProblemOf: ({ cert, key, passphrase, ca }) =>
       ownHandshakeError({ cert, key, passphrase, ca }).then(rejection),
   }
-  const files = new CertificateFiles({ ...(usesOutboundTls && ownChecks), ...deps, paths: certificatePaths(options) })
+  const files =
+    loaded ?? new CertificateFiles({ ...(usesOutboundTls && ownChecks), ...deps, paths: certificatePaths(options) })
   const listening = (check: CertificateCheck, mode = options['tls.server.mode'], log = deps.log): Sockets['listen'] =>
     tlsListener({ ...deps, log, certificates: files, check, acceptsPlaintext: mode === 'permissive' })
   // Nodes are addressed by IP and may move, so verify the issuer but not the host name.
@@ -113,7 +119,7 @@ export function serverSockets({
   // Without a CA, nodes cannot be verified, so the peer port stays plain text.
   const hasTrust = options['tls.server.trustCertPath'] !== ''
   return {
-    certificates: files,
+    certificates: files instanceof CertificateFiles ? files : undefined,
     clients: { ...outbound, listen: forClients(files, clients) },
     clientsAndNodes: {
       ...outbound,

@@ -22,7 +22,7 @@ import {
   type NodePlan,
 } from '../../../src/local-cluster/cluster-plan.ts'
 import { statusEvents } from '../../../src/local-cluster/supervisor.ts'
-import { restartDelayMs } from '../../../src/process/restart-backoff.ts'
+import { restartDelayMs } from '../../../src/lib/restart-backoff.ts'
 import { isServing } from '../../../src/local-cluster/readiness.ts'
 import { formatProperties, parseProperties } from '../../../src/lib/properties.ts'
 import { LiveOptions } from '../../../src/namesrv/live-options.ts'

@@ -234,6 +234,10 @@ const transport = {
 } as const
 
 const proxy = {
+  ioThreads: optional(integer(0, 64), {
+    defaultDoc: 'half of the usable cores, up to 4 and one for each 512 MiB of memory; 0 on two cores',
+    doc: 'The threads that serve client connections: TLS, signatures, decoding and responses. With 0, the main thread does.',
+  }),
   enableProxy: option(boolean, {
     default: false,
     doc: 'Serves RocketMQ 5 gRPC clients on grpcServerPort, for every topic of the cluster. Also set by `--enable-proxy`.',

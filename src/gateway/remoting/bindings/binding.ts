@@ -28,8 +28,9 @@ import { sessionOf } from './session.ts'
 
 /** The parts of a call that decoding and authentication read. */
 export type RequestFrame = Pick<Call, 'code' | 'fields' | 'body' | 'version'> &
-  Partial<Pick<Call, 'language' | 'oneway'>> & {
-    readonly connection: Pick<Origin, 'remoteHost'> & Partial<Pick<Origin, 'remoteAddress' | 'authenticated'>>
+  Partial<Pick<Call, 'language' | 'oneway' | 'signedWith'>> & {
+    readonly connection: Pick<Origin, 'remoteHost'> &
+      Partial<Pick<Origin, 'remoteAddress' | 'authenticated' | 'expectSecret'>>
   }
 
 export interface BindingSpec<Request, Result, Header> {
@@ -79,6 +80,7 @@ export interface RouteDeps {
 
 export interface Binding extends Pick<BindingSpec<unknown, unknown, unknown>, 'bornMs'> {
   readonly code: number
+  readonly header: HeaderSchema<unknown>
   readonly operation: Operation
   /** Checks authorization without executing the request. Throws if the request must be decoded and is malformed. */
   denial(authorizer: Authorizer, requester: Requester, frame: RequestFrame, isFinal: boolean): string | undefined
@@ -121,6 +123,7 @@ export function bind(operation: Operation, spec: BindingSpec<unknown, unknown, u
   } = spec
   return {
     code,
+    header: schema,
     operation,
     bornMs,
     denial: (authorizer, requester, frame, isFinal) =>
@@ -212,7 +215,10 @@ export const protocolRequestOf = (code: number): ProtocolRequest => ({ code, nam
 export const usernameOf = ({ fields }: Pick<Call, 'fields'>): string => fields.get(AccessField.accessKey) ?? ''
 
 /** Java's `namespaceV2` (RocketMQ NamespaceRpcHook). */
-export const namespaceOf = ({ fields }: Pick<Call, 'fields'>): string | undefined => fields.get('ns') || undefined
+export const NAMESPACE_FIELD = 'ns'
+
+export const namespaceOf = ({ fields }: Pick<Call, 'fields'>): string | undefined =>
+  fields.get(NAMESPACE_FIELD) || undefined
 
 export class CallContext implements RequestContext {
   arrival: Arrival | undefined

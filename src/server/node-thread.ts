@@ -1,0 +1,45 @@
+/** What an I/O thread of a broker node runs. The main thread imports this module to learn where it is. */
+import type { BrokerOptions } from '../broker/foundation/config/options.ts'
+import { brokerDecoding } from '../gateway/remoting/thread-decoding.ts'
+import { Listeners } from '../net/listeners.ts'
+import { type MainThread, mainThread } from '../net/threads/main-thread.ts'
+import { ThreadServer } from '../remoting/thread-server.ts'
+import { CLIENT_PORT, clientPortLimits, listenerLimits } from './client-port.ts'
+import { type NodeTls, nodeSocketsOf } from './node-tls.ts'
+
+export interface NodeThreadSetup {
+  readonly options: BrokerOptions
+  readonly tls: NodeTls
+  readonly connectionsMax: number
+}
+
+export const NODE_THREAD = new URL(import.meta.url)
+
+async function serve(main: MainThread<NodeThreadSetup>): Promise<void> {
+  const { clock, log, certificates } = main
+  const { options, tls, connectionsMax } = main.setup
+  const arrivals = main.arrivals(options.proposalTimeoutMs)
+  const listeners = new Listeners({ ...listenerLimits(options), arrivals, clock, log })
+  const { server } = new ThreadServer({
+    ...brokerDecoding,
+    ...clientPortLimits(options),
+    main,
+    listeners,
+    connectionsMax,
+    sockets: nodeSocketsOf(options, tls, { sockets: main.sockets(CLIENT_PORT), loaded: certificates, clock, log })
+      .clientPort,
+  })
+  await server.listen()
+  main.serve({
+    get isMemoryTight() {
+      return server.isBackedUp
+    },
+    get isBusy() {
+      return server.isBusy
+    },
+    close: (graceMs) => server.close(graceMs),
+  })
+}
+
+const main = mainThread<NodeThreadSetup>()
+if (main !== undefined) void serve(main)
