@@ -46,6 +46,7 @@ export function enterLockstep(): void {
     after: (delayMs, run) => arm(delayMs, undefined, run),
     // Periods end at their multiples, so that a run of whole seconds includes the same ticks whenever they were set.
     every: (periodMs, run) => arm(periodMs - (elapsedMs % periodMs), periodMs, run),
+    threadTimes: () => ({ busyMs: 0, cpuMs: 0 }),
     endOfTurn(run) {
       events++
       real.endOfTurn(run)

@@ -6,7 +6,7 @@
  * would stall sends and elections.
  */
 import { performance } from 'node:perf_hooks'
-import { hrtime, nextTick } from 'node:process'
+import { hrtime, nextTick, threadCpuUsage } from 'node:process'
 import { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } from 'node:timers'
 import { Ticker } from './ticker.ts'
 import { toError } from './errors.ts'
@@ -17,6 +17,13 @@ const RESOLVED = Promise.resolve()
 
 export interface Timer {
   cancel(): void
+}
+
+/** Totals of the calling thread. */
+export interface ThreadTimes {
+  /** The time in which its event loop was not waiting for an event. */
+  readonly busyMs: number
+  readonly cpuMs: number
 }
 
 export interface Clock {
@@ -48,6 +55,8 @@ export interface Clock {
    * measured. A clock that stands still while code runs omits it.
    */
   afterMicrotasks?(run: () => void): void
+  /** A clock that stands still while code runs omits it. */
+  threadTimes?(): ThreadTimes
   /**
    * Keeps the process alive until cancelled. Timers are unreferenced and no socket may be open while reconnecting, so a
    * process awaiting a send would otherwise exit silently during a failover.
@@ -114,6 +123,10 @@ export const systemClock: Clock = {
   afterMicrotasks(run) {
     // Node drains the whole microtask queue before it returns to ticks.
     void RESOLVED.then(() => nextTick(run))
+  },
+  threadTimes() {
+    const { user, system } = threadCpuUsage()
+    return { busyMs: performance.eventLoopUtilization().active, cpuMs: (user + system) / 1_000 }
   },
   keepAlive() {
     const { port1 } = new MessageChannel()

@@ -212,6 +212,7 @@ export class NodeCore {
         },
       },
       transport: network.peers,
+      roundPeriodMs: () => this.#local.roundPeriodMs,
       clock: parts.clock,
       random: parts.random,
       events: this.#events(),
@@ -262,7 +263,7 @@ export class NodeCore {
 
   /** Proposes entries to the local log while this node is the leader. */
   #newLocalProposals(): LocalProposals {
-    const { options, parts, replicated, leadership, network } = this.#deps
+    const { options, parts, replicated, leadership } = this.#deps
     return new LocalProposals({
       log: this.replica,
       leadership,
@@ -284,7 +285,6 @@ export class NodeCore {
       formatError: (command) =>
         replicated.formatError(command) ??
         replicated.tables.featureLevel.refusal(replicated.featureLevelOf(command), command.table),
-      isSaturated: () => network.server.isBusy,
       clock: parts.clock,
       options: proposalOptionsOf(options),
     })

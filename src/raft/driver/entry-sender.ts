@@ -21,7 +21,7 @@ import type { Leader } from '../core/leader.ts'
 import type { Progress } from '../replication/progress.ts'
 import type { SendableRange } from '../replication/replication.ts'
 import type { Message, SnapshotReply } from '../protocol/message.ts'
-import type { EntryBytes, LogStore } from '../protocol/ports.ts'
+import type { EntryBytes, LogStore, ReplicaDeps } from '../protocol/ports.ts'
 import { SnapshotSender } from '../snapshot/snapshot-sender.ts'
 import type { Index, Membership, NodeId } from '../protocol/types.ts'
 import { isVoter } from '../membership/memberships.ts'
@@ -31,6 +31,7 @@ export interface EntrySenderDeps {
   readonly core: RaftCore
   readonly store: Pick<LogStore<unknown>, 'read' | 'byteLength' | 'openSnapshot' | 'state'>
   readonly config: RaftConfig
+  readonly roundPeriodMs?: ReplicaDeps<unknown>['roundPeriodMs']
   readonly clock: Clock
   readonly log: Log
   readonly send: (message: Message, payload: readonly Uint8Array[], loan?: BufferLoan) => void
@@ -113,9 +114,11 @@ export class EntrySender {
   }
 
   #scheduleDelayCheck(endMs: number): void {
-    const { core, clock, config, runStep } = this.#deps
+    const { core, clock, config, runStep, roundPeriodMs } = this.#deps
     const { commit } = core.node
-    this.#delayTimer = clock.after(config.commitDelayMs, () => runStep(() => this.#checkDelay(commit, endMs)))
+    // A check between two spaced rounds would find no progress, and end the delay in every round.
+    const periodMs = Math.max(config.commitDelayMs, Math.min(roundPeriodMs?.() ?? 0, config.spareDelayMs))
+    this.#delayTimer = clock.after(periodMs, () => runStep(() => this.#checkDelay(commit, endMs)))
   }
 
   /**

@@ -180,6 +180,8 @@ export interface ReplicaDeps<Draft> {
   readonly store: LogStore<Draft>
   readonly stableStore: StableStore
   readonly transport: PeerTransport
+  /** If the application spaces its proposals: the time within which the next one should commit. Otherwise 0. */
+  readonly roundPeriodMs?: (() => number) | undefined
   readonly clock: Clock
   readonly random: Random
   readonly events: ReplicaEvents

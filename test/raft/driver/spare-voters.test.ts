@@ -11,12 +11,13 @@ interface GroupOptions {
   readonly latencyMs: Record<string, number>
   readonly learners?: readonly string[]
   readonly config?: Partial<RaftConfig>
+  readonly roundPeriodMs?: number
 }
 
 const ENTRY_BYTES = 1_000
 
 /** Creates leader `a` with an instantaneous disk and an `EntrySender`. Times are milliseconds since its election. */
-function createGroup({ latencyMs, learners = [], config }: GroupOptions) {
+function createGroup({ latencyMs, learners = [], config, roundPeriodMs = 0 }: GroupOptions) {
   const followers = Object.keys(latencyMs)
   const voters = followers.filter((id) => !learners.includes(id))
   const node = new CoreHarness({ log: [1], membership: { voters: ['a', ...voters], outgoing: [], learners } })
@@ -43,6 +44,7 @@ function createGroup({ latencyMs, learners = [], config }: GroupOptions) {
   const sender = new EntrySender({
     core: node.core,
     config: raftConfig({ commitDelayMs: 5, spareDelayMs: 20, ...config }),
+    roundPeriodMs: () => roundPeriodMs,
     clock,
     log: silentLog,
     store: {
@@ -81,6 +83,16 @@ test('batches entries for a spare voter without delaying commits', () => {
   expect(group.sentTo('b')).toHaveLength(50)
   expect(group.sentTo('c', 10).map(({ atMs }) => atMs)).toEqual([20, 40, 60, 80, 100])
   expect(new Set(group.commitLatenciesMs)).toEqual(new Set([1]))
+})
+
+test.each([
+  [0, 25],
+  [12, 9],
+])('with rounds 8 ms apart and a declared period of %i ms, a spare voter gets %i appends', (roundPeriodMs, appends) => {
+  const group = createGroup({ latencyMs: { b: 6, c: 7 }, config: { commitDelayMs: 1 }, roundPeriodMs })
+  group.load(200, 8)
+  expect(group.sentTo('c')).toHaveLength(appends)
+  expect(new Set(group.commitLatenciesMs)).toEqual(new Set([6]))
 })
 
 test('sends all entries and the commit index within three checks after the load stops', () => {

@@ -88,6 +88,7 @@ export class GroupClock {
       endOfTurn: (run) => local.endOfTurn(run),
       keepAlive: () => local.keepAlive(),
       ...(local.afterMicrotasks && { afterMicrotasks: (run) => local.afterMicrotasks?.(run) }),
+      ...(local.threadTimes && { threadTimes: local.threadTimes.bind(local) }),
     }
   }
 

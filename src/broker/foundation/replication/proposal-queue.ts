@@ -81,6 +81,10 @@ export class ProposalQueue {
     return this.#records.size === 0 && this.#commands.first === undefined
   }
 
+  get hasCommand(): boolean {
+    return this.#commands.first !== undefined
+  }
+
   /** When the oldest item arrived, or Infinity. */
   get oldestMs(): number {
     let oldestMs = this.#commands.first?.queuedMs ?? Infinity

@@ -1,7 +1,7 @@
 /**
  * Proposes requests to the Raft log. `ProposalAdmission` admits them to a queue. Those that arrive in one event loop
- * turn are batched into as few entries as possible at the end of the turn, or later if the leader is saturated
- * (`#holdsBack`). `ProposalCompletion` then tracks the entries until their outcome is known.
+ * turn are batched into as few entries as possible at the end of the turn, or later if the leader lacks CPU time
+ * (`RoundPacing`). `ProposalCompletion` then tracks the entries until their outcome is known.
  *
  * Every request completes exactly once, with one of these outcomes:
  * - Stored: its entry is committed (sync replication) or stable on this node (async replication, within the bounds). An
@@ -45,11 +45,11 @@ import {
   charge,
   failItem,
 } from './proposal-flight.ts'
-import { HoldBack } from './hold-back.ts'
 import { busy, diskFull, notLeader } from './proposal-outcomes.ts'
 import { type Capacity, ProposalQueue } from './proposal-queue.ts'
 import type { QueueCounters } from './queue-counters.ts'
 import { emptiedQueue } from './queue-restarts.ts'
+import { RoundPacing } from './round-pacing.ts'
 import { type AdmissionOptions, ProposalAdmission, type ProposalAdmissionDeps } from './proposal-admission.ts'
 import { ProposalCompletion } from './proposal-completion.ts'
 
@@ -75,8 +75,6 @@ export interface ProposalsDeps extends ProposalAdmissionDeps {
   readonly gate: EarlyGate
   /** Called just before a command is proposed, to start any requirement that applies from its log position on. */
   readonly proposing: (command: Command) => void
-  /** Whether requests have lately been waiting for this node's CPU. */
-  readonly isSaturated: () => boolean
   readonly options: ProposalOptions
 }
 
@@ -90,7 +88,7 @@ export class LocalProposals implements Proposals {
   readonly #backlog: LogBacklog
   readonly #sharing = new LogSharing()
   readonly #proposeAtEndOfTurn: () => void
-  readonly #holdBack: HoldBack
+  readonly #pacing: RoundPacing
   /** The timeout check, which runs only while proposals are pending. */
   #sweep: Timer | undefined
   #hasDrainedLarge = false
@@ -113,7 +111,7 @@ export class LocalProposals implements Proposals {
     })
     this.commitLatency = this.#completion.commitLatency
     this.#proposeAtEndOfTurn = oncePerTurn(deps.clock, () => this.#propose())
-    this.#holdBack = new HoldBack(deps.clock, this.#proposeAtEndOfTurn)
+    this.#pacing = new RoundPacing(deps.clock, this.#proposeAtEndOfTurn)
   }
 
   /** See `EarlyAcks.bytes`. */
@@ -133,6 +131,11 @@ export class LocalProposals implements Proposals {
   /** See `LogBacklog.isStarved`. */
   get isStarved(): boolean {
     return this.#backlog.isStarved
+  }
+
+  /** See `RoundPacing.periodMs`. */
+  get roundPeriodMs(): number {
+    return this.#pacing.periodMs
   }
 
   admissionError(bytes: number, owner = BROKER_OWNER): Error | undefined {
@@ -226,6 +229,7 @@ export class LocalProposals implements Proposals {
     const item = this.#admission.admit(drafts, command, done, when, receipt, owner)
     if (item === undefined) return
     this.#queue.push(item)
+    if (command === undefined) this.#pacing.sendArrived()
     this.#sweep ??= everyUnlessPaused(this.#deps.clock, SWEEP_PERIOD_MS, () => this.#expire())
     this.#schedule()
   }
@@ -282,19 +286,18 @@ export class LocalProposals implements Proposals {
       isProposed = true
     }
     if (!isProposed) return
-    this.#holdBack.proposed(nowMs)
+    this.#pacing.proposed(nowMs)
     log.flush()
   }
 
-  /** The end of the round in flight, the next request and the sweep each schedule `#propose` again. */
+  /** The end of the round in flight, the next request and the end of the spacing each schedule `#propose` again. */
   #holdsBack(nowMs: number): boolean {
-    const { leadership, options, isSaturated } = this.#deps
+    const { leadership, options } = this.#deps
     return (
       leadership.isReady &&
-      this.#sharing.logged.total > 0 &&
+      !this.#queue.isEmpty &&
       this.#queue.bytes < options.maxEntryBytes &&
-      isSaturated() &&
-      this.#holdBack.holds(this.#queue.oldestMs, nowMs)
+      this.#pacing.holds(nowMs, this.#sharing.logged.total > 0, this.#queue.hasCommand)
     )
   }
 
@@ -357,7 +360,11 @@ export class LocalProposals implements Proposals {
     this.#backlog.waited(flight.depthBytes, nowMs - flight.proposedMs, nowMs)
     this.#hasDrainedLarge ||= largeBytes > 0
     charge(this.#sharing.logged, flight.items, -1)
-    this.#holdBack.roundEnded(nowMs - flight.proposedMs, nowMs)
+    this.#pacing.roundEnded(
+      flight.items[0]?.command === undefined ? flight.items.length : 0,
+      nowMs - flight.proposedMs,
+      nowMs,
+    )
     this.#sharing.drained(flight.bytes, flight.depthBytes, nowMs - flight.proposedMs)
     // The log has capacity again.
     this.#schedule()

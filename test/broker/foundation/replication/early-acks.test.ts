@@ -69,7 +69,6 @@ class Fixture {
         gate: { isClosed: () => true, close() {} },
         proposing: () => {},
         formatError: () => undefined,
-        isSaturated: () => false,
         clock: this.clock,
         options: {
           maxInFlightBytes: 100_000,

@@ -26,7 +26,6 @@ interface Setup {
   readonly send: (topic: string, count?: number, bytes?: number) => void
   mode: 'sync' | 'async'
   formatError: Error | undefined
-  isSaturated: boolean
 }
 
 export function setup(options: Partial<ConstructorParameters<typeof LocalProposals>[0]['options']> = {}): Setup {
@@ -41,7 +40,6 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
     outcomes,
     mode: 'sync',
     formatError: undefined,
-    isSaturated: false,
     send: (topic, count = 1, bytes = 10) => {
       const drafts = Array.from({ length: count }, () => record(topic, 0, bytes))
       proposals.records(drafts, (error, stored) => {
@@ -76,7 +74,6 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
       gate: { isClosed: () => true, close() {} },
       proposing: (command) => log.proposing.push(command.table),
       formatError: () => fixture.formatError,
-      isSaturated: () => fixture.isSaturated,
       clock,
       options: {
         maxInFlightBytes: 100_000,
