@@ -31,6 +31,7 @@ import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 import org.apache.rocketmq.common.topic.TopicValidator;
 import org.apache.rocketmq.remoting.RPCHook;
+import org.apache.rocketmq.remoting.netty.NettySystemConfig;
 import org.apache.rocketmq.remoting.protocol.ResponseCode;
 import org.apache.rocketmq.remoting.protocol.header.SendMessageRequestHeader;
 import org.apache.rocketmq.remoting.protocol.heartbeat.HeartbeatData;
@@ -47,7 +48,7 @@ public final class RemotingWorkload extends Workload {
     private static final int DELAY_LEVEL = 1;
     private static final int BACKLOG_BATCH = 200;
     private static final int SETUP_TIMEOUT_MS = 30_000;
-    /** The default of 3 s can expire in a cold JVM. The client then reconnects, and its TLS handshakes slow it further. */
+    /** The default of 3 s can expire while the JVMs are cold. */
     private static final int SEND_TIMEOUT_MS = 10_000;
 
     private final List<DefaultMQPushConsumer> consumers = new ArrayList<>();
@@ -62,6 +63,8 @@ public final class RemotingWorkload extends Workload {
     private int delayMs;
 
     public static void main(String[] args) {
+        // After one timeout, the TLS handshakes of reconnecting producers would keep cold JVMs from catching up.
+        System.setProperty(NettySystemConfig.COM_ROCKETMQ_REMOTING_CLIENT_CLOSE_SOCKET_IF_TIMEOUT, "false");
         serve(RemotingWorkload::new);
     }
 

@@ -165,6 +165,9 @@ async function startRaftmq(
   }
 }
 
+/** With 512 senders, the default of 200 ms can refuse sends, which would add to the cost of the others. */
+const PATIENT = { waitTimeMillsInSendQueue: 10_000 }
+
 const provider = (kind: string, name: string): string => `org.apache.rocketmq.${kind}.${name}MetadataProvider`
 
 /** RocketMQ accepts TLS by default, with a certificate that it generates. */
@@ -172,6 +175,7 @@ async function startStock(topology: Topology, options: SystemOptions): Promise<R
   const credentials = { innerClientAuthenticationCredentials: JSON.stringify(ADMIN) }
   const secured = {
     broker: {
+      ...PATIENT,
       ...ACCESS_CONTROL,
       ...credentials,
       authenticationMetadataProvider: provider('auth.authentication.provider', 'LocalAuthentication'),
@@ -186,7 +190,7 @@ async function startStock(topology: Topology, options: SystemOptions): Promise<R
       authorizationMetadataProvider: provider('proxy.auth', 'ProxyAuthorization'),
     },
   }
-  const running = await startRocketmq(options, topology, options.isSecured ? secured : {})
+  const running = await startRocketmq(options, topology, options.isSecured ? secured : { broker: PATIENT })
   const admin = new AdminConnection({
     namesrv: running.address,
     requestTimeoutMs: REQUEST_TIMEOUT_MS,
