@@ -5,7 +5,18 @@ import { markdownTable } from '../../src/tools/report/text.ts'
 import { type Ceiling, ceilingOf, type Costs, costsOf } from './ceilings.ts'
 import { type Cell, cellsAt, type Measurement, measurementsAt, type Place, ratiosOf } from './cells.ts'
 import { IO_THREADS, pointOf, rowOf, SCALING_LIMIT, SYSTEMS, withSenders } from './rows.ts'
-import { conditionsOf, notesOf, placesOf, rangeOf, ratioRange, rounded, titleOf, valuesOf, whole } from './tables.ts'
+import {
+  coldIn,
+  conditionsOf,
+  notesOf,
+  placesOf,
+  rangeOf,
+  ratioRange,
+  rounded,
+  titleOf,
+  valuesOf,
+  whole,
+} from './tables.ts'
 
 const HOSTS = { hosts: 3, cores: 8 }
 const PROPOSED_GROUPS = proposedGroups({ ...HOSTS, replicas: 3 })
@@ -51,7 +62,10 @@ const ceilingText = ({ rate, limit }: Ceiling): string => `${threeDigits(rate)} 
  */
 export function ceilingsTableOf(cells: readonly Cell[], moreGroups = PROPOSED_GROUPS): string {
   const lines = placesOf(cells).flatMap((place) => {
-    const stock = costsOf(measurementsAt(cells, { ...place, system: 'pair' }))
+    const stockRounds = measurementsAt(cells, { ...place, system: 'pair' })
+    const stock = costsOf(stockRounds)
+    const cold = rangeOf(coldIn(stockRounds))
+    const stockTitle = SYSTEMS.pair + (cold && `, **not warm (JIT ${cold}%): the ratios are too high**`)
     const onAllCores = stock && { ...stock, busiestThread: 0 }
     const against = (groups: number, { rate }: Ceiling): string => ratio(rate / stockRate(groups, onAllCores))
     const own = OURS.flatMap((system) => {
@@ -64,7 +78,7 @@ export function ceilingsTableOf(cells: readonly Cell[], moreGroups = PROPOSED_GR
     })
     const range = (groups: number): string =>
       rangeOf([stockRate(groups, stock), stockRate(groups, onAllCores)], threeDigits)
-    const all = stock === undefined ? own : [...own, [SYSTEMS.pair, range(1), '', '', range(HOSTS.hosts), '']]
+    const all = stock === undefined ? own : [...own, [stockTitle, range(1), '', '', range(HOSTS.hosts), '']]
     return all.map((line, at) => [at === 0 ? titleOf(place) : ''].concat(line))
   })
   const ofOne = ['Derived: one group', '× one master', '× three masters']

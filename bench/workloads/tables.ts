@@ -91,7 +91,7 @@ export function titleOf({ layout, row }: Pick<Cell, 'layout' | 'row'>): string {
   return (ROWS.find(({ name }) => name === row)?.title ?? row) + (LAYOUT_SUFFIXES.get(layout) ?? `, ${layout}`)
 }
 
-const coldIn = (all: readonly Measurement[]): number[] =>
+export const coldIn = (all: readonly Measurement[]): number[] =>
   valuesOf(all, 'compilingPercent').filter((percent) => percent > WARM_PERCENT)
 
 const distinct = (some: readonly Cell[], key: 'layout' | 'row'): string[] => [...new Set(some.map((one) => one[key]))]

@@ -95,6 +95,13 @@ test('the ratios of the ceilings let RocketMQ use every core, and charge only Ra
   ])
 })
 
+test('the ceilings say that a RocketMQ that is still compiling makes the ratios too high', () => {
+  const table = ceilingsTableOf([
+    with64('secured pair', { busiestThreadMicros: 9, leaderMicros: 99, compilingPercent: 30 }),
+  ])
+  expect(table).toContain('| Master/slave, **not warm (JIT 30%): the ratios are too high** |')
+})
+
 test('the main thread is compared with the plain row of the other build that has as many senders', () => {
   const table = mainThreadTableOf([
     with64('loopback other', { mainThreadMicros: 40, serversMicros: 100 }),
