@@ -188,10 +188,25 @@ test.each(['a,b,c', 'a,b,c,d,e'])(
     const { out: text } = await plan('--groups', groups)
     expect(text).toContain(`With ${groups} groups, plan for ${rate} messages/s`)
     expect(text).not.toContain('would use all cores')
+    expect(contentsOf(out)['hosts/a/broker-a.properties']).toContain(/ioThreads=\d/.exec(text)?.[0] ?? 'no ioThreads')
     expect((await init(out, '--update', '--cores', '8')).out).toContain(`plan for ${rate} messages/s`)
     expect((await plan('--dry-run')).error).toContain('is not empty')
   },
 )
+
+test('--cores gives the nodes that share a host fewer threads, also when a group is added', async () => {
+  const out = temporaryDirectory()
+  const threadsOf = async (host: string, group: string) => (await optionsOf(out, host, group)).ioThreads
+  await init(out, '--hosts', 'a,b,c', '--cores', '4')
+  await init(out, '--add-group', 'apart', '--hosts', 'd,e,f', '--cores', '4')
+  expect(await threadsOf('a', 'broker-a')).toBeUndefined()
+  expect((await init(out, '--add-group', 'second', '--hosts', 'a,b,c')).out).toMatch(/init --update .* --cores N/)
+  await init(out, '--update', '--cores', '64')
+  expect([await threadsOf('a', 'broker-a'), await threadsOf('c', 'second')]).toEqual([4, 4])
+  await init(out, '--add-group', 'third', '--hosts', 'a,b,c', '--cores', '2')
+  expect([await threadsOf('a', 'broker-a'), await threadsOf('c', 'third')]).toEqual([0, 0])
+  expect(await threadsOf('d', 'apart')).toBeUndefined()
+})
 
 test('adds and replaces nodes under ids that were never used', async () => {
   const out = temporaryDirectory()

@@ -170,6 +170,8 @@ test.skipIf(!has('helm')).each([
     const notes = await run('helm', ['install', 'mq', CHART, '--dry-run=client', EXISTING, `--set-json=${values}`], {
       KUBECONFIG: '/dev/null',
     })
+    const threads = /RAFTMQ_BROKER_IO_THREADS\s+value: "(\d+)"/.exec(notes)?.[1]
+    expect(threads).toBe(groups * replicas > count ? String(capacityOf(hosts, groups).ioThreads) : undefined)
     const proposed = proposedGroups(hosts)
     expect(notes).toContain(`plan for ${capacityOf(hosts, groups).plannedRate} messages/s`)
     expect(notes).toContain(`\n${proposed} groups would use all cores, for ${capacityOf(hosts, proposed).plannedRate} `)

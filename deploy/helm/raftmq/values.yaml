@@ -14,7 +14,8 @@ clusterDomain: cluster.local
 groups:
   - name: broker-a
 
-# The machines that run the brokers. With their cores, the notes propose a number of groups and say what rate to plan for.
+# The machines that run the brokers. With their cores, the notes propose a number of groups and say what rate to plan for,
+# and brokers that share a machine get the ioThreads that fit it.
 hosts:
   count: 3
   # Of each machine. 0 means unknown.

@@ -2,6 +2,7 @@
  * How many groups use a set of hosts, and what rate they carry (docs/operations/sizing.md). The Helm chart has the same
  * model in `_sizing.tpl`.
  */
+import { defaultIoThreads } from '../../process/io-thread-count.ts'
 
 /**
  * CPU time per message of 1 KiB with one consumer group, for remoting clients with TLS and ACLs. After a change,
@@ -11,7 +12,6 @@ export const MESSAGE_COST_US = { leaderMainThread: 82, leader: 100, follower: 36
 
 /** Their default names end with a letter. */
 export const GROUPS_MAX = 26
-const IO_THREADS_MAX = 4
 /** The rest absorbs bursts and failovers. */
 const PLANNED_SHARE = 0.5
 
@@ -39,7 +39,7 @@ export function capacityOf(
   const leaders = Math.ceil(nodes / replicas)
   const hostUs = leaders * leader + (nodes - leaders) * follower
   const leaderCores = Math.round((cores * leader) / hostUs)
-  const ioThreads = cores <= 2 ? 0 : Math.max(0, Math.min(leaderCores - 1, Math.floor(cores / 2), IO_THREADS_MAX))
+  const ioThreads = Math.max(0, Math.min(leaderCores - 1, defaultIoThreads(cores, Infinity)))
   const threadUs = ioThreads === 0 ? leader : Math.max(leaderMainThread, (leader - leaderMainThread) / ioThreads)
   const rate = (PLANNED_SHARE * groups * 1e6) / Math.max(threadUs, hostUs / cores)
   return { plannedRate: Number(Math.round(rate).toPrecision(2)), ioThreads }

@@ -319,6 +319,14 @@ export class ConfigDirectory {
     }
   }
 
+  /** Changes every node of the groups that `threads` names. */
+  setIoThreads(threads: ReadonlyMap<string, number>): void {
+    for (const { path, settings } of this.#nodes()) {
+      const count = threads.get(settings['brokerName'] ?? '')
+      if (count !== undefined) this.#edit(path, (file) => withSettings(file, { ioThreads: String(count) }))
+    }
+  }
+
   /**
    * Derives the administrator's password, the trusted CAs and the stable address from files that were copied from the
    * hosts. The keys of the CAs are on no host.

@@ -1,6 +1,6 @@
 {{/* The model of src/tools/init/capacity.ts. A test compares the two. */}}
 
-{{/* Takes "root" and "groups", a number. Returns plannedRate and ioThreads as JSON. */}}
+{{/* Takes "root" and "groups", a number. Returns plannedRate, ioThreads and the nodes on the fullest host, as JSON. */}}
 {{- define "raftmq.capacity" -}}
 {{- $cost := .root.Files.Get "message-cost.json" | fromJson }}
 {{- $cores := .root.Values.hosts.cores }}

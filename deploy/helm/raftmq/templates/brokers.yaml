@@ -44,6 +44,10 @@
   "enableDLegerCommitLog" true
   "dLegerPeers" (join ";" $peers)
 }}
+{{- if ($.Values.hosts).cores }}
+{{- $capacity := include "raftmq.capacity" (dict "root" $ "groups" (len $.Values.groups)) | fromJson }}
+{{- if gt (int $capacity.nodes) 1 }}{{ $_ := set $config "ioThreads" $capacity.ioThreads }}{{ end }}
+{{- end }}
 {{- if $.Values.auth.enabled }}
 {{- $_ := set $config "authenticationEnabled" true }}
 {{- $_ := set $config "authorizationEnabled" true }}

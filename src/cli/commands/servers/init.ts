@@ -13,11 +13,12 @@ import {
 import { OWN_DIST_DIR } from '../../../local-cluster/node-process.ts'
 import { WITHOUT_STABLE_ADDRESS } from '../../../tools/doctor/stock-clients.ts'
 import { ADMIN_USER, DEFAULT_DIRECTORY } from '../../../tools/init/admin-files.ts'
-import { capacityOf, GROUPS_MAX, proposedGroups } from '../../../tools/init/capacity.ts'
+import { GROUPS_MAX } from '../../../tools/init/capacity.ts'
 import { type ClusterPlan, ConfigDirectory } from '../../../tools/init/config-directory.ts'
 import { grpcEndpointOf, type StableAddress, stableSettings } from '../../../tools/init/host-files.ts'
 import { INVENTORY_FILE, type Layout } from '../../../tools/init/inventory.ts'
 import { defaultReplicas, MEMBERS_MAX, placeGroups } from '../../../tools/init/placement.ts'
+import { type Sizing, sizingOf, type SizingRequest } from '../../../tools/init/sizing.ts'
 import { argument, directoryArgument, integerArgument, usageError, listArgument } from '../../support/arguments.ts'
 import {
   type ClientIo,
@@ -107,7 +108,10 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         .conflicts(['addNode', 'require', 'update', 'replaceHost', 'recover']),
     )
     .addOption(
-      new Option('--cores <n>', 'cores of each host: propose a number of groups, and say what rate to plan for')
+      new Option(
+        '--cores <n>',
+        'cores of each host: propose a number of groups, say what rate to plan for, and set ioThreads',
+      )
         .argParser(integerArgument(1, 1_024))
         .conflicts(['addNode', 'require', 'replaceHost', 'recover']),
     )
@@ -248,31 +252,11 @@ function placementOf(hosts: readonly string[], flags: InitFlags, command: Comman
   return placeGroups(hosts, groups, replicas)
 }
 
-const hostsOfGroups = ({ groups }: Layout): string[][] => groups.map(({ members }) => members.map(({ host }) => host))
-
-/** What groups on these hosts can carry, and how to use all cores. */
-function sizing(groups: readonly (readonly string[])[], { cores, out, dryRun, replicas }: Omit<InitFlags, 'groups'>) {
-  if (cores === undefined) return { lines: [], details: {} }
-  const nodes = [...Map.groupBy(groups.flat(), (host) => host).values()].map(({ length }) => length)
-  const hosts = { hosts: nodes.length, cores, replicas: Math.min(...groups.map(({ length }) => length)) }
-  const { plannedRate } = capacityOf(hosts, groups.length, Math.max(...nodes))
-  // Added groups are like the existing ones, whereas a new cluster of several groups has its own default.
-  const grown = dryRun === true ? { ...hosts, replicas: replicas ?? defaultReplicas(hosts.hosts, GROUPS_MAX) } : hosts
-  const proposed = proposedGroups(grown)
-  const proposedRate = capacityOf(grown, proposed).plannedRate
-  const toGrow =
-    dryRun === true
-      ? `pass --groups ${proposed}`
-      : `add each with "${commandText(['raftmq', 'init', '--out', out, '--add-group', 'NAME', '--cores', String(cores)])}"`
-  const lines = [
-    `With ${pluralize(groups.length, 'group')}, plan for ${plannedRate.toLocaleString('en-US')} messages/s of 1 KiB from remoting clients (docs/operations/sizing.md).`,
-  ]
-  if (proposed > groups.length && proposedRate > plannedRate) {
-    lines.push(
-      `${proposed} groups would use all cores, for ${proposedRate.toLocaleString('en-US')} messages/s: ${toGrow}.`,
-    )
-  }
-  return { lines, details: { plannedRate, proposal: { groups: proposed, plannedRate: proposedRate } } }
+/** Gives the nodes of the written cluster the threads that fit their hosts. */
+function fitToHosts(directory: ConfigDirectory, { groups }: Layout, request: SizingRequest): Sizing {
+  const sizing = sizingOf(new Map(groups.map(({ name, members }) => [name, members.map(({ host }) => host)])), request)
+  directory.setIoThreads(sizing.ioThreads)
+  return sizing
 }
 
 function changeRequirements(out: string, requirements: ClientRequirements): Outcome {
@@ -333,7 +317,7 @@ async function update(directory: ConfigDirectory, flags: InitFlags): Promise<Out
   const { out } = flags
   await directory.applyStableAddress()
   const layout = directory.writeInventory()
-  const size = sizing(hostsOfGroups(layout), flags)
+  const size = fitToHosts(directory, layout, flags)
   const lines = [
     directory.written.length === 0 ? `${out} is up to date` : `Changed ${directory.written.join(', ')} in ${out}`,
     ...size.lines,
@@ -402,7 +386,7 @@ async function createCluster(
   io: ClientIo,
 ): Promise<Outcome> {
   const { hosts, groups, tls, out, dryRun: isDryRun = false } = plan
-  const size = sizing([...groups.values()], plan)
+  const size = sizingOf(groups, plan)
   const placement = Array.from(groups, ([name, members]) => `  ${name}: ${members.join(', ')}`)
   const details = { groups: Object.fromEntries(groups), ...size.details }
   warnOfSize(groups.get('broker-a') ?? [], io)
@@ -414,6 +398,7 @@ async function createCluster(
     }
   }
   const { namesrvAddr } = await directory.createCluster(plan)
+  directory.setIoThreads(size.ioThreads)
   const environment = writeEnvironment(directory, out, { namesrvAddr, tls })
   const layout = directory.writeInventory()
   const verify = commandText([
@@ -467,7 +452,7 @@ async function addGroup(directory: ConfigDirectory, group: string, flags: InitFl
   const { cluster, ...added } = await directory.addGroup(group, flags.hosts, flags.replicas)
   const { hosts, clientPort, peerPort } = added
   const layout = directory.writeInventory()
-  const size = sizing(hostsOfGroups(layout), flags)
+  const size = fitToHosts(directory, layout, flags)
   warnOfSize(hosts, io)
   const lines = [
     `Wrote the configuration of ${group} on ${hosts.join(', ')} to ${flags.out}`,
