@@ -40,7 +40,7 @@ function stopCounting(): void {
 enterLockstep()
 if (workload.counted !== 'clients') {
   tuneGarbageCollector(process.execArgv)
-  await startNode(site, workload.counted, workload.hasWorker)
+  await startNode(site, workload.counted)
 }
 const baton = new Baton(3, 4)
 for (let turn = baton.pass(0, 0); turn !== undefined;) {

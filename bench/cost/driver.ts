@@ -16,7 +16,6 @@ import { QUEUES, TOPIC } from './clients.ts'
 import { namesrvOf, plansOf, PORTS, startNode } from './group.ts'
 import { Load } from './load.ts'
 import { Baton, enterLockstep, Order, runUntilIdle } from './lockstep.ts'
-import { startWorker } from './worker.ts'
 import { workloadNamed } from './workloads.ts'
 
 const V8_FLAGS = [
@@ -114,7 +113,7 @@ baton.take()
 enterLockstep()
 await startNamesrv(localNamesrvOptions(dir, site.firstPort), silentLog)
 for (const index of plansOf(site).keys()) if (index !== workload.counted) await startNode(site, index)
-await setUpUntil(ELECTED_MS, workload.hasWorker === true ? startWorker(dir) : undefined)
+await setUpUntil(ELECTED_MS)
 const admin = new Admin({ namesrv: namesrvOf(site) })
 await setUpUntil(ELECTED_MS + 1_000, admin.createTopic({ topic: TOPIC, queues: QUEUES }))
 admin.close()

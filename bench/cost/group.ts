@@ -9,7 +9,6 @@ import { HOST, type NodePlan, planCluster } from '../../src/local-cluster/cluste
 import { thisMachine } from '../../src/process/machine.ts'
 import { startBroker } from '../../src/server/main.ts'
 import type { RunningBroker } from '../../src/server/running-broker.ts'
-import { workersInDriver } from './worker.ts'
 
 export interface Site {
   readonly dir: string
@@ -39,7 +38,7 @@ export const plansOf = ({ dir, firstPort, hasGrpc }: Site): readonly NodePlan[] 
     },
   })
 
-export function startNode(site: Site, node: number, hasWorker = false): Promise<RunningBroker> {
+export function startNode(site: Site, node: number): Promise<RunningBroker> {
   const properties = {
     ...Object.fromEntries(plansOf(site)[node]?.properties ?? []),
     namesrvAddr: namesrvOf(site),
@@ -48,7 +47,6 @@ export function startNode(site: Site, node: number, hasWorker = false): Promise<
   }
   const configuration = readBrokerOptions(propertiesOf(properties, 'the cost benchmark'), thisMachine())
   const log = { ...silentLog, error: console.error }
-  const proxyWorkers = hasWorker ? () => workersInDriver(site.dir) : undefined
   const random = seededRandom(node + 1)
-  return startBroker(configuration, { log, clock: systemClock, random, pid: node + 1, proxyWorkers })
+  return startBroker(configuration, { log, clock: systemClock, random, pid: node + 1 })
 }

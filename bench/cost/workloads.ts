@@ -8,8 +8,6 @@ export interface Workload {
   readonly hasGrpc: boolean
   /** The node in the counted process, or `clients`. Everything else runs in the driver. */
   readonly counted: number | 'clients'
-  /** The counted node has a worker for its gRPC port. */
-  readonly hasWorker?: boolean
   /** The node to which the clients connect. */
   readonly gateway: number
   /** The messages that are sent together, once per `periodMs`. */
@@ -47,7 +45,6 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
   timers: { ...plain, clients: remotingClients({ consumer: 'pull', properties: timer }), warmBatches: 250 },
   pop: { ...plain, clients: remotingClients({ consumer: 'pop' }) },
   'grpc-push': grpc,
-  'grpc-worker': { ...grpc, hasWorker: true },
   // One send at a time, without a consumer.
   round: {
     ...plain,

@@ -15,7 +15,6 @@ export interface InboundDeps {
   readonly refusalOf: (inbound: Inbound, username: string) => string | undefined
   /** Moves the connection to its user, and returns its new owner. */
   readonly onAuthenticated: (inbound: Inbound, username: string) => string
-  readonly onReplaced: (inbound: Inbound) => void
   readonly onRenewed: (inbound: Inbound) => void
 }
 
@@ -29,8 +28,8 @@ export class Inbound {
    */
   isBusy: (() => boolean) | undefined
   /**
-   * Set by a protocol in which a connection replaces the user's earlier connection of the same name. If the earlier one
-   * is at another worker, the two count once towards the user's quota. The name must not start with a digit.
+   * Set by a protocol in which a connection replaces the user's earlier connection of the same name. The two count once
+   * towards the user's quota. Such a name must not start with a digit.
    */
   name: string | undefined
   readonly #deps: InboundDeps
@@ -87,14 +86,6 @@ export class Inbound {
     this.setPendingBytes(pendingBytes)
     this.#intake?.moveTo(this.#pool, this.#owner)
     return undefined
-  }
-
-  /**
-   * Reports that a new connection takes over from this one, which is about to close and no longer counts towards its
-   * user's quota.
-   */
-  replaced(): void {
-    this.#deps.onReplaced(this)
   }
 
   /**

@@ -20,7 +20,7 @@ import type { Pool } from './intake.ts'
 import { PendingWork } from './pending-work.ts'
 import { type Reader, ReadScheduler } from './read-scheduler.ts'
 import { type HostPort, type Listener, plainHost, type Sockets, type StreamSocket } from './sockets.ts'
-import type { OtherWorkers } from './worker-connections.ts'
+import { UserConnections } from './user-connections.ts'
 
 /** The memory for a server's unauthenticated connections: twice the largest frame, which may be a first request. */
 export const UNAUTHENTICATED_BYTES_MAX = 32 * 1024 * 1024
@@ -35,12 +35,21 @@ export interface ListenersDeps {
   readonly unauthenticatedBufferBytesMax?: number | undefined
   /** How many connections a user may have over all ports of this server, or Infinity. Called for each new one. */
   readonly connectionLimitOf?: ((username: string) => number) | undefined
-  /** If the server has several processes. `connectionLimitOf` then applies to them together. */
-  readonly otherWorkers?: OtherWorkers | undefined
+  /** On an I/O thread, for ports that the main thread does not serve itself. */
+  readonly standIns?: StandIns | undefined
   /** For a server whose requests can be late. */
   readonly arrivals?: Arrivals | undefined
   /** How long a send may wait to be read, or Infinity. Default `INPUT_WAIT_MAX_MS`. */
   readonly inputWaitMaxMs?: () => number
+}
+
+/** Reports to the main thread, which keeps a stand-in for each connection (`threads/shared-ports.ts`). */
+export interface StandIns {
+  /** Includes the connections of the other threads. */
+  readonly users: UserConnections
+  listening(port: PortDeps, address: HostPort, option: string | undefined): void
+  opened(inbound: Inbound, protocol: string): void
+  authenticated(inbound: Inbound, username: string): void
 }
 
 export interface PortDeps {
@@ -84,8 +93,9 @@ interface Shared extends ListenersDeps {
   readonly unauthenticated: Pool | undefined
   readonly work: PendingWork
   readonly inputWaits: InputWaits
-  /** By user name. */
-  readonly users: ConnectionLimiter<Inbound>
+  readonly users: UserConnections
+  /** For the connections that have no name. */
+  lastName: number
   isShedding: boolean
 }
 
@@ -103,7 +113,7 @@ export class Listeners {
       clock,
       log,
       connectionLimitOf,
-      otherWorkers: deps.otherWorkers,
+      standIns: deps.standIns,
       arrivals: deps.arrivals,
       scheduler: new ReadScheduler(clock, false),
       budget: new BufferBudget(0, clock),
@@ -113,13 +123,18 @@ export class Listeners {
           : { budget: new BufferBudget(bytesMax, clock), scheduler: new ReadScheduler(clock, true) },
       work: new PendingWork(),
       inputWaits: new InputWaits(clock, deps.inputWaitMaxMs),
-      users: new ConnectionLimiter(),
+      users: deps.standIns?.users ?? new UserConnections(),
+      lastName: 0,
       isShedding: false,
     }
   }
 
   get authenticates(): boolean {
     return this.#shared.unauthenticated !== undefined
+  }
+
+  get users(): UserConnections {
+    return this.#shared.users
   }
 
   /** Creates a port. It accepts connections after `listen`. */
@@ -157,8 +172,8 @@ export class Port {
   /** By address. They may be evicted. */
   readonly #unauthenticated = new ConnectionLimiter<Inbound>()
   readonly #deadlines = new Map<Inbound, Timer>()
-  /** Releases what a connection has claimed from the other workers. */
-  readonly #claims = new Map<Inbound, () => void>()
+  /** Those that count towards the quota of a user. */
+  readonly #counted = new Map<Inbound, readonly [username: string, name: string]>()
   readonly #listeners: Listener[] = []
   /** Rate-limited, because rejected clients reconnect immediately. */
   readonly #warnings: RateLimitedLogger
@@ -177,7 +192,6 @@ export class Port {
       pools: { regular, unauthenticated: unauthenticated ?? regular },
       refusalOf: (inbound, username) => this.#refusalOf(inbound, username),
       onAuthenticated: (inbound, username) => this.#authenticated(inbound, username),
-      onReplaced: (inbound) => this.#uncount(inbound),
       onRenewed: (inbound) => {
         if (this.#stopWaiting(inbound)) this.#awaitAuthentication(inbound)
       },
@@ -210,6 +224,7 @@ export class Port {
     const listener = await sockets.listen({
       host,
       port,
+      protocol,
       ...(alpnProtocols && { alpnProtocols }),
       firstByteTimeoutMs: authenticateWithinMs,
       onHandshake: (socket) => {
@@ -228,6 +243,7 @@ export class Port {
 
   /** Like `bind`, but rejects with `REMOTING_LISTEN_FAILED`, which names the `option` that sets the port. */
   async listen(address: HostPort, option?: string): Promise<void> {
+    this.#shared.standIns?.listening(this.#deps, address, option)
     try {
       await this.bind(address)
     } catch (error) {
@@ -243,6 +259,7 @@ export class Port {
     this.#connections.add(inbound, inbound.remoteHost)
     this.#awaitAuthentication(inbound)
     socket.on('error', ignore).once('close', () => this.#forget(inbound))
+    this.#shared.standIns?.opened(inbound, this.#deps.protocol)
     this.#deps.accept(inbound)
   }
 
@@ -362,9 +379,9 @@ export class Port {
 
   #refusalOf({ name }: Inbound, username: string): string | undefined {
     if (!this.#isUser(username)) return undefined
-    const { users, connectionLimitOf, otherWorkers } = this.#shared
+    const { users, connectionLimitOf } = this.#shared
     const limit = connectionLimitOf?.(username) ?? Infinity
-    if (users.countFrom(username) + (otherWorkers?.connections.countOf(username, name) ?? 0) >= limit) {
+    if (users.countOf(username, name) >= limit) {
       return `user ${username} has reached its limit of ${limit} connections to this server; close one or raise its quota`
     }
     // Allow one more, because the connection that is authenticating is already counted under its address.
@@ -374,34 +391,17 @@ export class Port {
 
   #authenticated(inbound: Inbound, username: string): string {
     const isOpen = this.#stopWaiting(inbound)
+    if (isOpen) this.#shared.standIns?.authenticated(inbound, username)
     if (!this.#isUser(username)) return inbound.remoteHost
     const owner = ownerOfUser(username)
     if (isOpen) {
       this.#connections.delete(inbound)
       this.#connections.add(inbound, owner)
-      this.#count(inbound, username)
+      const name = inbound.name ?? `${++this.#shared.lastName}`
+      this.#counted.set(inbound, [username, name])
+      this.#shared.users.change(username, name, 1)
     }
     return owner
-  }
-
-  /** Counts a connection towards the quota of its user. */
-  #count(inbound: Inbound, username: string): void {
-    const { users, connectionLimitOf, otherWorkers } = this.#shared
-    users.add(inbound, username)
-    if (otherWorkers === undefined) return
-    const quota = connectionLimitOf?.(username)
-    const limit = quota === Infinity ? undefined : quota
-    const release = otherWorkers.claim({ username, name: inbound.name, limit }, () => {
-      this.#warn({ peer: inbound.remoteHost, user: username, limit }, 'connection closed: its user has too many')
-      this.#disconnect(inbound)
-    })
-    this.#claims.set(inbound, release)
-  }
-
-  #uncount(inbound: Inbound): void {
-    this.#shared.users.delete(inbound)
-    this.#claims.get(inbound)?.()
-    this.#claims.delete(inbound)
   }
 
   #disconnect(inbound: Inbound): void {
@@ -412,7 +412,9 @@ export class Port {
   #forget(inbound: Inbound): void {
     this.#stopWaiting(inbound)
     this.#connections.delete(inbound)
-    this.#uncount(inbound)
+    const counted = this.#counted.get(inbound)
+    this.#counted.delete(inbound)
+    if (counted !== undefined) this.#shared.users.change(...counted, -1)
   }
 }
 

@@ -34,6 +34,8 @@ export interface Listener {
 }
 
 export interface ListenDeps extends HostPort {
+  /** See `PortDeps`. */
+  readonly protocol?: string
   readonly accept: (socket: StreamSocket) => void
   /**
    * Admission check for listeners that perform a handshake before `accept`. `pending` counts the other connections

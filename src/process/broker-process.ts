@@ -4,7 +4,7 @@ import { devNull } from 'node:os'
 import { formatAddress } from '../broker/foundation/config/options-values.ts'
 import type { BrokerConfiguration } from '../broker/foundation/config/options.ts'
 import { startBroker } from '../server/main.ts'
-import type { BrokerParts, RunningBroker } from '../server/running-broker.ts'
+import type { RunningBroker } from '../server/running-broker.ts'
 import { systemClock, withKeepAlive } from '../lib/clock.ts'
 import { errorCode } from '../lib/errors.ts'
 import { childLog, type Log } from '../lib/log.ts'
@@ -99,7 +99,6 @@ async function run(
         const overridden = environmentKeys.filter((key) => changes.has(key))
         if (overridden.length > 0) throw new Error(`an environment variable overrides ${overridden.join(', ')}`)
       },
-      proxyWorkers: await proxyWorkersOf(options, overrides, { log, verbose }),
       // Simulated network faults reach only the sockets of the main thread.
       defaultIoThreads: overrides.wrapSockets === undefined ? defaultIoThreads() : 0,
       ...overrides,
@@ -128,24 +127,6 @@ async function run(
   supervisor?.close()
   // Open handles, such as a half-open client socket, must not delay the exit.
   process.exit(0)
-}
-
-/** Undefined if the node serves its proxy ports itself. */
-async function proxyWorkersOf(
-  { enableProxy, proxyWorkers }: BrokerConfiguration['options'],
-  { clientTap }: Pick<BrokerParts, 'clientTap'>,
-  { log, verbose }: { readonly log: Log; readonly verbose: boolean },
-): Promise<BrokerParts['proxyWorkers']> {
-  if (!enableProxy || proxyWorkers === 0) return undefined
-  // Simulated faults and recordings reach only the sockets and requests of this process.
-  if (clientTap !== undefined) {
-    if (proxyWorkers !== undefined) log.warn({}, 'proxyWorkers has no effect on a node that can simulate faults')
-    return undefined
-  }
-  const count = proxyWorkers ?? (await import('./spare-cores.ts')).defaultNodeWorkerCount()
-  if (count === 0) return undefined
-  const [{ nodeWorkers }, { forkWorker }] = await Promise.all([import('./node-workers.ts'), import('./worker-pool.ts')])
-  return () => nodeWorkers({ count, fork: forkWorker, verbose, clock: systemClock, log })
 }
 
 /** Exits successfully after the node was removed from its group, so that it is not restarted. */

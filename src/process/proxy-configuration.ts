@@ -103,7 +103,7 @@ export function withLocalProxy(
     if (value === '' || proxyKeys.of(key).class !== 'honoured' || STARTUP_KEYS.has(key)) continue
     if (key === 'workers') {
       warnings.push(
-        `${locationOf(entry)}: workers has no effect in local mode: set proxyWorkers in the broker's configuration file`,
+        `${locationOf(entry)}: workers has no effect in local mode: set ioThreads in the broker's configuration file`,
       )
       continue
     }

@@ -95,10 +95,10 @@ export class RemotingServer {
     this.#warnings = new RateLimitedLogger(deps)
   }
 
-  /** Resolves when the port is open. Rejects with REMOTING_LISTEN_FAILED. */
-  async listen(): Promise<void> {
+  /** Resolves when the port is open. Rejects with REMOTING_LISTEN_FAILED, which names `option`. */
+  async listen(option?: string): Promise<void> {
     const { host, port, sidePort, log } = this.#deps
-    await this.#port.listen({ host, port })
+    await this.#port.listen({ host, port }, option)
     if (sidePort === undefined) return
     try {
       await this.#port.bind({ host, port: sidePort })

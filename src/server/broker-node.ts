@@ -115,13 +115,7 @@ export class BrokerNode implements RunningBroker {
       this.#core === undefined || replicated.isAdministrator(username)
         ? Infinity
         : quotas.limitOf('user', username, 'connections')
-    const workers = parts.proxyWorkers?.()
-    const isAdministrator = (username: string): boolean => replicated.isAdministrator(username)
-    this.#gateways = new ProtocolGateways(
-      workers && ((connectionsMax) => this.#clusterAccess.workerGateway({ workers, isAdministrator, connectionsMax })),
-    )
     this.#network = new NodeNetwork({
-      otherWorkers: workers,
       connectionLimitOf,
       budgets,
       options,
@@ -153,6 +147,11 @@ export class BrokerNode implements RunningBroker {
       leadership: this.#leadership,
       accessCheck: () => this.#currentAccessCheck,
     })
+    const { threads, locator } = this.#network
+    const users = { connectionLimitOf, isAdministrator: (username: string) => replicated.isAdministrator(username) }
+    this.#gateways = new ProtocolGateways(
+      threads && (() => threads.proxyPorts({ broker: this.#clusterAccess.ownGroup, operations, locator, users })),
+    )
   }
 
   get listenAddress(): RunningBroker['listenAddress'] {

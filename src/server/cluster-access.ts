@@ -10,7 +10,6 @@ import type { Leadership } from '../broker/foundation/replication/leadership.ts'
 import type { ClusterApi } from '../gateway/routing/cluster-api.ts'
 import { ClusterClient } from '../gateway/routing/cluster-client.ts'
 import { GroupCalls } from '../gateway/routing/group-calls.ts'
-import type { ProtocolGateway } from '../gateway/routing/protocol-gateway.ts'
 import { RelayServer } from '../gateway/routing/relay-server.ts'
 import { verifyingBroker } from '../gateway/routing/verifying-broker.ts'
 import type { AccessCheck } from '../gateway/remoting/access-check.ts'
@@ -21,13 +20,12 @@ import type { RegistryBudgets } from '../broker/foundation/limits/registries.ts'
 import type { NodeNetwork } from './node-network.ts'
 import { nodeIdentityOf } from './node-tls.ts'
 import { type BrokerParts, namesrvsOf } from './running-broker.ts'
-import type { WorkerGatewayDeps } from './worker-gateway.ts'
 
 export interface ClusterAccessDeps {
   readonly options: BrokerOptions
   readonly parts: BrokerParts
   readonly budgets: RegistryBudgets
-  readonly network: Pick<NodeNetwork, 'forwarder' | 'retrier' | 'peers' | 'listeners' | 'locator'>
+  readonly network: Pick<NodeNetwork, 'forwarder' | 'retrier' | 'peers' | 'listeners'>
   readonly operations: ReadonlyMap<string, Operation>
   readonly leadership: Leadership
   readonly connectionLimitOf: (username: string) => number
@@ -55,7 +53,7 @@ export class ClusterAccess {
     const { clock, log, random, clusterSecret, sockets = nodeSockets } = parts
     return new ClusterClient({
       budgets: this.#deps.budgets,
-      own: { brokerName: options.brokerName, broker: network.retrier.around(this.#verifying(network.forwarder)) },
+      own: { brokerName: options.brokerName, broker: network.retrier.around(this.ownGroup) },
       namesrvs: namesrvsOf(options, parts),
       clusterSecret,
       sockets,
@@ -105,12 +103,9 @@ export class ClusterAccess {
     }).routes
   }
 
-  /** The proxy ports of this node, in `workers`. */
-  async workerGateway(
-    given: Pick<WorkerGatewayDeps, 'workers' | 'isAdministrator' | 'connectionsMax'>,
-  ): Promise<ProtocolGateway> {
-    const { workerGateway } = await import('./worker-gateway.ts')
-    return workerGateway({ ...this.#deps, ...given, broker: this.#verifying(this.#deps.network.forwarder) })
+  /** Verifies the credentials of a call for this node's group, and attempts it once. */
+  get ownGroup(): BrokerApi {
+    return this.#verifying(this.#deps.network.forwarder)
   }
 
   close(): void {

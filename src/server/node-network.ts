@@ -46,7 +46,6 @@ import { type AccessCheck, adminVerification } from '../gateway/remoting/access-
 import { Forwarder } from '../broker/foundation/forwarding/forwarder.ts'
 import { controlsAccess } from '../broker/foundation/config/options-access.ts'
 import { Arrivals } from '../net/arrivals.ts'
-import type { OtherWorkers } from '../net/worker-connections.ts'
 import { identityOf } from './node-identity.ts'
 import { clientPortLimits, listenerLimits } from './client-port.ts'
 import type { NodeThreads } from './node-threads.ts'
@@ -61,7 +60,6 @@ export interface NodeNetworkDeps {
   readonly leadership: Leadership
   readonly isDiskFull: () => boolean
   readonly connectionLimitOf: (username: string) => number
-  readonly otherWorkers: OtherWorkers | undefined
   /** See `Fitness.isInService`. */
   readonly isInService: () => boolean
   /** Undefined until the node is open, while it is stale, or if access control is disabled. */
@@ -122,7 +120,6 @@ export class NodeNetwork {
       clock,
       log,
       connectionLimitOf: deps.connectionLimitOf,
-      otherWorkers: deps.otherWorkers,
       ...listenerLimits(options),
     })
     this.listeners = listeners

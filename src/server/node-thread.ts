@@ -5,9 +5,10 @@ import { Listeners } from '../net/listeners.ts'
 import { type MainThread, mainThread } from '../net/threads/main-thread.ts'
 import { ThreadServer } from '../remoting/thread-server.ts'
 import { CLIENT_PORT, clientPortLimits, listenerLimits } from './client-port.ts'
+import type { GatewayThreadSetup } from './gateway-thread.ts'
 import { type NodeTls, nodeSocketsOf } from './node-tls.ts'
 
-export interface NodeThreadSetup {
+export interface NodeThreadSetup extends GatewayThreadSetup {
   readonly options: BrokerOptions
   readonly tls: NodeTls
   readonly connectionsMax: number
@@ -30,6 +31,7 @@ async function serve(main: MainThread<NodeThreadSetup>): Promise<void> {
       .clientPort,
   })
   await server.listen()
+  if (options.enableProxy) await (await import('./node-proxy-ports.ts')).serveProxyPorts(main, {})
   main.serve({
     get isMemoryTight() {
       return server.isBackedUp

@@ -1,17 +1,23 @@
 /** The I/O threads of a broker node, from its main thread. `node-thread.ts` is what they run. */
+import type { LeaderLocator } from '../broker/foundation/group/leader-locator.ts'
 import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import { brokerDecoding } from '../gateway/remoting/thread-decoding.ts'
+import { serveThreadCalls, type ThreadCallsDeps } from '../gateway/routing/thread-broker.ts'
+import { oncePerTurn } from '../lib/clock.ts'
 import type { Arrivals } from '../net/arrivals.ts'
 import type { Listeners } from '../net/listeners.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import { IoThreads } from '../net/threads/io-threads.ts'
+import { connectSiblings } from '../net/threads/siblings.ts'
 import { handedConnections } from '../remoting/handed-connection.ts'
 import type { ServerDeps } from '../remoting/server.ts'
 import { CLIENT_PORT } from './client-port.ts'
+import { GatewayNotices } from './gateway-notices.ts'
 import { NODE_THREAD, type NodeThreadSetup } from './node-thread.ts'
 import { nodeTlsOf } from './node-tls.ts'
 import { remotingConnectionsMax } from './protocol-gateways.ts'
-import type { BrokerParts } from './running-broker.ts'
+import { type BrokerParts, namesrvsOf } from './running-broker.ts'
+import { ThreadGateways, type ThreadGatewaysDeps } from './thread-gateways.ts'
 
 export interface NodeThreadsDeps {
   readonly options: BrokerOptions
@@ -22,10 +28,16 @@ export interface NodeThreadsDeps {
   readonly onRejected: () => void
 }
 
+interface OwnGroup extends Pick<ThreadCallsDeps, 'broker' | 'operations'>, Required<Pick<ThreadGatewaysDeps, 'users'>> {
+  readonly locator: LeaderLocator
+}
+
 export interface NodeThreads {
   readonly pool: IoThreads
   /** For the `RemotingServer`. */
   readonly clientPort: Required<Pick<ServerDeps, 'sockets' | 'threads'>>
+  /** With `enableProxy`, it must be called before the threads start. */
+  proxyPorts(group: OwnGroup): ThreadGateways
 }
 
 export function nodeThreads(count: number, deps: NodeThreadsDeps): NodeThreads {
@@ -35,9 +47,26 @@ export function nodeThreads(count: number, deps: NodeThreadsDeps): NodeThreads {
     options,
     tls: nodeTlsOf(options, parts),
     connectionsMax: remotingConnectionsMax(options, parts.openFilesMax),
+    openFilesMax: parts.openFilesMax,
+    clusterSecret: parts.clusterSecret?.reveal(),
+    homes,
   })
   const pool = new IoThreads({ count, entry: NODE_THREAD, setup, sockets, certificates, arrivals, clock, log })
+  const homes = connectSiblings(pool)
   const { damagedFrames } = listeners
   const threads = handedConnections({ ...brokerDecoding, threads: pool, damagedFrames, onRejected })
-  return { pool, clientPort: { sockets: pool.sockets(CLIENT_PORT), threads } }
+
+  function proxyPorts({ broker, operations, locator, users }: OwnGroup): ThreadGateways {
+    const namesrvs = namesrvsOf(options, parts)
+    const gateways = new ThreadGateways({ pool, listeners, options, namesrvs, users, clock, log })
+    const onAccepted = (username: string): void => gateways.ports.setLimit(username, users.connectionLimitOf(username))
+    locator.onChange(oncePerTurn(clock, () => pool.broadcast(GatewayNotices.leader, [locator.current()?.term])))
+    pool.onThread(({ channel, ended }) => {
+      channel.send(GatewayNotices.leader, [locator.current()?.term])
+      void ended.then(serveThreadCalls(channel, { broker, operations, onAccepted }))
+    })
+    return gateways
+  }
+
+  return { pool, proxyPorts, clientPort: { sockets: pool.sockets(CLIENT_PORT), threads } }
 }

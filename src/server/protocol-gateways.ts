@@ -15,17 +15,26 @@ import type { BrokerParts } from './running-broker.ts'
 type GatewayOptions = ProtocolGatewayDeps['options'] &
   ProxyPortsDeps['options'] & { readonly bindAddress: string; readonly enableProxy?: boolean }
 
-/** Serves the proxy ports in other processes, with this connection limit for each port. */
-type InWorkers = (connectionsMax: number) => Promise<ProtocolGateway>
-
 interface Protocol {
   readonly isEnabled: (options: GatewayOptions) => boolean
   /** The descriptors reserved for this protocol, if any. Other protocols divide what the remoting port leaves. */
   readonly connectionsMax?: (options: GatewayOptions, openFilesMax: number) => number
-  readonly load: (
-    deps: ProtocolGatewayDeps & { readonly options: GatewayOptions },
-    inWorkers: InWorkers | undefined,
-  ) => Promise<ProtocolGateway>
+  readonly load: (deps: ProtocolGatewayDeps & { readonly options: GatewayOptions }) => Promise<ProtocolGateway>
+}
+
+const proxyPorts: Protocol = {
+  isEnabled: ({ enableProxy }) => enableProxy === true,
+  async load(deps) {
+    const { ProxyPorts } = await import('./proxy-ports.ts')
+    const ports = new ProxyPorts({ ...deps, connectionsMax: perProxyPort(deps.options, deps.connectionsMax) })
+    return {
+      listen: () => ports.listen(),
+      close: (graceMs) => ports.close(graceMs),
+      metrics: () => grpcMetrics(ports.grpc.stats),
+      // Empty, because the proxy's clients are already listed as producers and consumers.
+      connections: () => [],
+    }
+  },
 }
 
 const protocols: readonly Protocol[] = [
@@ -35,23 +44,7 @@ const protocols: readonly Protocol[] = [
       Math.min(mqttMaxConnections, Math.floor((descriptorShare(openFilesMax) * 5) / 8)),
     load: async (deps) => new (await import('../gateway/mqtt/gateway.ts')).MqttGateway(deps),
   },
-  {
-    isEnabled: ({ enableProxy }) => enableProxy === true,
-    async load(deps, inWorkers) {
-      const portCount = deps.options.remotingListenPort === undefined ? 1 : 2
-      const connectionsMax = Math.min(Math.floor(deps.connectionsMax / portCount), maxConnectionsFor())
-      if (inWorkers !== undefined) return inWorkers(connectionsMax)
-      const { ProxyPorts } = await import('./proxy-ports.ts')
-      const ports = new ProxyPorts({ ...deps, connectionsMax })
-      return {
-        listen: () => ports.listen(),
-        close: (graceMs) => ports.close(graceMs),
-        metrics: () => grpcMetrics(ports.grpc.stats),
-        // Empty, because the proxy's clients are already listed as producers and consumers.
-        connections: () => [],
-      }
-    },
-  },
+  proxyPorts,
   {
     isEnabled: ({ enableAmqp }) => enableAmqp,
     load: async (deps) => new (await import('../gateway/amqp/gateway.ts')).AmqpGateway(deps),
@@ -76,12 +69,27 @@ export function remotingConnectionsMax(options: GatewayOptions, openFilesMax = I
   return Math.min(maxConnectionsFor(files), files < openFilesMax ? Math.floor(descriptorShare(files) / 2) : Infinity)
 }
 
+/** The descriptors of each protocol that has none reserved. */
+function shareOf(options: GatewayOptions, openFilesMax = Infinity): number {
+  const sharing = protocols.filter(({ isEnabled, connectionsMax }) => isEnabled(options) && !connectionsMax).length
+  const files = unreservedFiles(options, openFilesMax) - remotingConnectionsMax(options, openFilesMax)
+  return Math.floor(descriptorShare(files) / sharing)
+}
+
+const perProxyPort = ({ remotingListenPort }: GatewayOptions, share: number): number =>
+  Math.min(Math.floor(share / (remotingListenPort === undefined ? 1 : 2)), maxConnectionsFor())
+
+/** The connection limit of each proxy port of a node. */
+export const proxyConnectionsMax = (options: GatewayOptions, openFilesMax: number | undefined): number =>
+  perProxyPort(options, shareOf(options, openFilesMax))
+
 export class ProtocolGateways {
   readonly #gateways: ProtocolGateway[] = []
-  readonly #inWorkers: InWorkers | undefined
+  readonly #onThreads: (() => ProtocolGateway) | undefined
 
-  constructor(inWorkers?: InWorkers) {
-    this.#inWorkers = inWorkers
+  /** `onThreads` serves the proxy ports, if the node has I/O threads. */
+  constructor(onThreads?: () => ProtocolGateway) {
+    this.#onThreads = onThreads
   }
 
   /** `cluster` is called only if a protocol is enabled. */
@@ -94,15 +102,12 @@ export class ProtocolGateways {
   ): Promise<void> {
     const { clock, log, sockets = nodeSockets, openFilesMax = Infinity, clientTap } = parts
     const enabled = protocols.filter(({ isEnabled }) => isEnabled(options))
-    // All ports draw on the same file descriptors.
-    const files = unreservedFiles(options, openFilesMax)
-    const sharing = enabled.filter(({ connectionsMax }) => connectionsMax === undefined).length
-    const share = Math.floor(descriptorShare(files - remotingConnectionsMax(options, openFilesMax)) / sharing)
     const host = options.bindAddress
     for (const protocol of enabled) {
-      const connectionsMax = protocol.connectionsMax?.(options, openFilesMax) ?? share
+      const connectionsMax = protocol.connectionsMax?.(options, openFilesMax) ?? shareOf(options, openFilesMax)
       const deps = { budgets, host, listeners, sockets, connectionsMax, clientTap, options, clock, log }
-      this.#gateways.push(await protocol.load({ cluster: cluster(), ...deps }, this.#inWorkers))
+      const onThreads = protocol === proxyPorts ? this.#onThreads?.() : undefined
+      this.#gateways.push(onThreads ?? (await protocol.load({ cluster: cluster(), ...deps })))
     }
   }
 

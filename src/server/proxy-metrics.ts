@@ -1,4 +1,4 @@
-/** The metrics and health endpoint of a proxy. With several workers, the primary process serves it. */
+/** The metrics and health endpoint of a proxy. */
 import { childLog, type Log } from '../lib/log.ts'
 import type { Listeners } from '../net/listeners.ts'
 import { exposition, type Metric } from '../net/metrics/exposition.ts'
@@ -24,13 +24,9 @@ export function proxyMetricsServer(
   })
 }
 
-/** Renders `metrics` and those of this process. `worker` names the process if the proxy has several. */
-export async function proxyExposition(
-  { metricsLabel }: ProxyOptions,
-  metrics: readonly Metric[],
-  worker?: string,
-): Promise<string> {
-  const labels = { ...Object.fromEntries(metricsLabel), node_type: 'proxy', ...(worker !== undefined && { worker }) }
+/** Renders `metrics` and those of this process. */
+export async function proxyExposition({ metricsLabel }: ProxyOptions, metrics: readonly Metric[]): Promise<string> {
+  const labels = { ...Object.fromEntries(metricsLabel), node_type: 'proxy' }
   let text = ''
   for await (const chunk of exposition(metrics, labels)) text += chunk
   return text
@@ -42,11 +38,7 @@ export const proxyFamilies = [
     name: 'raftmq_proxy_leader_connected',
     type: 'gauge',
     help: '1 if the proxy is connected to the leader of a group.',
+    isFlag: true,
   },
   { name: 'raftmq_proxy_held_requests', type: 'gauge', help: 'Requests that wait for the leader of a group.' },
-] as const
-
-export const workerFamilies = [
-  { name: 'raftmq_proxy_worker_ready', type: 'gauge', help: '1 if a worker is ready, and answered this scrape.' },
-  { name: 'raftmq_proxy_worker_restarts_total', type: 'counter', help: 'How often a worker was replaced.' },
 ] as const

@@ -44,7 +44,7 @@ export const proxyOptionTable = {
   }),
   workers: optional(integer(1, 64), {
     defaultDoc: 'half of the cores, but at most 4, and at most one per 512 MiB of memory',
-    doc: 'The number of processes that serve the client ports in cluster mode. Buffer sizes and the connection limits of ports apply to each.',
+    doc: 'The threads that serve the client ports in cluster mode. Buffer sizes apply to each.',
   }),
   bindAddress: option(host, { default: '0.0.0.0', doc: 'The address to listen on.' }),
   ...grpcOptions,
@@ -120,7 +120,7 @@ const ALIASES: ReadonlyMap<string, string> = new Map([
 /** RocketMQ keys that have no observable effect in RaftMQ. */
 const inapplicable: readonly (readonly [reason: string, keys: string])[] = [
   [
-    'each worker serves its requests on one event loop, without thread pools or request queues',
+    'each thread serves its requests on one event loop, without thread pools or request queues',
     `
       heartbeatSyncerThreadPoolNums heartbeatSyncerThreadPoolQueueCapacity enablePrintJstack printJstackInMillis
       printThreadPoolStatusInMillis grpcBossLoopNum grpcWorkerLoopNum enableGrpcEpoll grpcThreadPoolNums

@@ -3,14 +3,13 @@ import { formatAddress } from '../broker/foundation/config/options-values.ts'
 import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import { GrpcGateway, type GrpcGatewayDeps } from '../gateway/grpc/gateway.ts'
 import { ProxyGateway } from '../gateway/remoting/proxy-gateway.ts'
-import { errorMessage } from '../lib/errors.ts'
-import { remotingErrors } from '../net/errors.ts'
 import type { Sockets } from '../net/sockets.ts'
 import { RemotingServer } from '../remoting/server.ts'
 
 export interface ProxyPortsDeps extends Pick<GrpcGatewayDeps, 'cluster' | 'host' | 'listeners' | 'clock' | 'log'> {
   readonly budgets: GrpcGatewayDeps['budgets']
   readonly clientTap?: GrpcGatewayDeps['clientTap']
+  readonly siblings?: GrpcGatewayDeps['siblings']
   readonly sockets: Sockets
   /** Without `remotingAccessAddr`: the `host:port` in the routes of the client at that host, if it is known. */
   readonly advertisedTo?: ((client: string) => string | undefined) | undefined
@@ -69,9 +68,7 @@ export class ProxyPorts {
   /** Rejects with `REMOTING_LISTEN_FAILED`; call `close` in that case too. */
   async listen(): Promise<void> {
     await this.grpc.listen()
-    await this.remoting?.listen().catch((error: unknown) => {
-      throw remotingErrors.create('REMOTING_LISTEN_FAILED', `remotingListenPort: ${errorMessage(error)}`, error)
-    })
+    await this.remoting?.listen('remotingListenPort')
   }
 
   /** Stops accepting connections and gives the requests in flight `graceMs` to complete. */

@@ -8,15 +8,15 @@ import type { Clock } from '../lib/clock.ts'
 import type { ClusterSecret } from '../domain/cluster-secret.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
-import type { DamagedFrames } from '../net/frame-checksum.ts'
 import { Listeners, UNAUTHENTICATED_BYTES_MAX } from '../net/listeners.ts'
 import { nodeSockets, type Sockets } from '../net/sockets.ts'
 import { serverSockets } from '../net/tls/server-sockets.ts'
 import type { CertificateFiles } from '../net/tls/certificate-files.ts'
 import { tlsMetrics } from '../net/tls/status.ts'
-import type { OtherWorkers } from '../net/worker-connections.ts'
+import { ConnectionLimits } from '../net/user-connections.ts'
 import { maxConnectionsFor } from '../remoting/server.ts'
 import { standaloneBudgets } from '../broker/foundation/limits/registries.ts'
+import type { GatewayThread } from './gateway-thread.ts'
 import { ProtocolGateways, remotingConnectionsMax } from './protocol-gateways.ts'
 import { proxyExposition, proxyFamilies, proxyMetricsServer, STOPPING } from './proxy-metrics.ts'
 import type { ProxyOptions } from './proxy-options.ts'
@@ -31,17 +31,17 @@ export interface ProxyParts extends Pick<BrokerParts, 'namesrvs'>, Pick<ProxyPor
   /** The file descriptor limit of the process. Undefined means unlimited. */
   readonly openFilesMax?: number | undefined
   readonly sockets?: Sockets
-  /** Set if this is one of several workers. */
-  readonly otherWorkers?: OtherWorkers | undefined
+  /** On an I/O thread, whose main thread reads the certificate files and serves the metrics. */
+  readonly thread?: GatewayThread
 }
 
 export class ProxyServer {
+  readonly listeners: Listeners
   readonly #options: ProxyOptions
   readonly #log: Log
   readonly #arrivals: Arrivals
   readonly #cluster: ClusterClient
   readonly #ports: ProxyPorts
-  readonly #damagedFrames: DamagedFrames
   readonly #gateways = new ProtocolGateways()
   readonly #loadGateways: () => Promise<void>
   readonly #metrics: MetricsServer | undefined
@@ -50,7 +50,7 @@ export class ProxyServer {
 
   /** @throws `REMOTING_TLS_FILE` */
   constructor(options: ProxyOptions, parts: ProxyParts) {
-    const { clock, log, clusterSecret, advertisedTo, clientTap } = parts
+    const { clock, log, clusterSecret, advertisedTo, clientTap, thread } = parts
     const { bindAddress: host } = options
     this.#options = options
     this.#log = log
@@ -62,18 +62,20 @@ export class ProxyServer {
       options,
       usesOutboundTls: options['tls.enable'],
       sockets: parts.sockets ?? nodeSockets,
+      loaded: thread?.main.certificates,
       clock,
       log,
     })
     this.#certificates = certificates
     const budgets = standaloneBudgets()
-    this.#arrivals = new Arrivals(clock, options.requestHoldMs)
-    const listeners: Listeners = new Listeners({
+    this.#arrivals = thread?.main.arrivals(options.requestHoldMs) ?? new Arrivals(clock, options.requestHoldMs)
+    const limits = thread?.ports.limits ?? new ConnectionLimits()
+    const listeners = new Listeners({
       arrivals: this.#arrivals,
       clock,
       log,
-      connectionLimitOf: (username) => cluster.connectionLimitOf(username),
-      otherWorkers: parts.otherWorkers,
+      connectionLimitOf: (username) => limits.of(username),
+      standIns: thread?.ports,
       unauthenticatedBufferBytesMax: UNAUTHENTICATED_BYTES_MAX,
     })
     const cluster = new ClusterClient({
@@ -81,6 +83,7 @@ export class ProxyServer {
       random: systemRandom,
       namesrvs: namesrvsOf(options, parts),
       holdMs: options.requestHoldMs,
+      onConnectionLimit: (username, limit) => limits.change(username, limit) && thread?.ports.reportLimit(username),
       clusterName: options.rocketMQClusterName,
       requires: { authentication: options.authenticationEnabled, authorization: options.authorizationEnabled },
       clusterSecret,
@@ -90,7 +93,7 @@ export class ProxyServer {
       log,
     })
     this.#cluster = cluster
-    this.#damagedFrames = listeners.damagedFrames
+    this.listeners = listeners
     // All ports draw on the same file descriptors.
     const { openFilesMax = Infinity } = parts
     const connectionsMax =
@@ -107,12 +110,13 @@ export class ProxyServer {
       sockets,
       advertisedTo,
       clientTap,
+      siblings: thread?.siblings,
       clock,
       log,
     })
     this.#loadGateways = () =>
       this.#gateways.load(options, { clock, log, sockets, openFilesMax }, () => cluster, budgets, listeners)
-    this.#metrics = proxyMetricsServer(options, { listeners, inMode, log })
+    this.#metrics = thread === undefined ? proxyMetricsServer(options, { listeners, inMode, log }) : undefined
   }
 
   get grpcPort(): number {
@@ -139,10 +143,7 @@ export class ProxyServer {
   /** Opens the ports. The cluster need not be up. Rejects with `REMOTING_LISTEN_FAILED`. */
   async start(): Promise<void> {
     try {
-      await this.#loadGateways()
-      await this.#ports.listen()
-      await this.#gateways.listen()
-      await this.#metrics?.listen()
+      await this.listen()
     } catch (error) {
       await this.close(0)
       throw error
@@ -151,6 +152,18 @@ export class ProxyServer {
       metrics: () => this.scrape(),
       notReadyReason: () => Promise.resolve(this.notReadyReason),
     })
+    this.connect()
+  }
+
+  async listen(): Promise<void> {
+    await this.#loadGateways()
+    await this.#ports.listen()
+    await this.#gateways.listen()
+    await this.#metrics?.listen()
+  }
+
+  /** Looks for the broker groups at once. */
+  connect(): void {
     this.#cluster.brokerNames().catch((error: unknown) => this.#log.warn({}, errorMessage(error)))
   }
 
@@ -159,15 +172,24 @@ export class ProxyServer {
     return (this.#closing ??= this.#close(graceMs))
   }
 
-  async #close(graceMs: number): Promise<void> {
+  /** The first step of `close`. The connections to the cluster stay open. */
+  async drain(graceMs: number): Promise<void> {
     await Promise.all([this.#ports.close(graceMs), this.#gateways.close(graceMs)])
+  }
+
+  async #close(graceMs: number): Promise<void> {
+    await this.drain(graceMs)
     this.#arrivals.close()
     this.#cluster.close()
     await this.#metrics?.close()
   }
 
-  /** The metrics in the Prometheus text format, with the label `worker` if it is given. */
-  scrape(worker?: string): Promise<string> {
+  /** The metrics in the Prometheus text format. */
+  scrape(): Promise<string> {
+    return proxyExposition(this.#options, [...this.metrics(), ...tlsMetrics(this.#certificates?.status)])
+  }
+
+  metrics(): Metric[] {
     const byGroup = (value: (group: GroupStatus) => number): Metric['samples'] =>
       this.#cluster.groups.map((group) => ({ labels: { broker: group.brokerName }, value: value(group) }))
     const samples = {
@@ -179,13 +201,11 @@ export class ProxyServer {
       raftmq_proxy_held_requests: byGroup(({ heldCount }) => heldCount),
     }
     const metrics = proxyFamilies.map((family) => ({ ...family, samples: samples[family.name] }))
-    const all = [
+    return [
       ...metrics,
       ...grpcMetrics(this.#ports.grpc.stats),
       ...this.#gateways.metrics(),
-      this.#damagedFrames.metric,
-      ...tlsMetrics(this.#certificates?.status),
+      this.listeners.damagedFrames.metric,
     ]
-    return proxyExposition(this.#options, all, worker)
   }
 }

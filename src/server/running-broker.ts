@@ -16,7 +16,6 @@ import type { BrokerApi } from '../broker/foundation/api/broker-api.ts'
 import type { ClientTap } from '../gateway/routing/client-tap.ts'
 import type { CpuPressure } from '../net/metrics/cpu-pressure.ts'
 import type { NodeThreads, NodeThreadsDeps } from './node-threads.ts'
-import type { NodeWorkers } from './node-proxy-protocol.ts'
 
 export interface NodeSockets {
   readonly sockets: Sockets
@@ -75,8 +74,6 @@ export interface BrokerParts {
   readonly wrapSockets?: (sockets: NodeSockets) => NodeSockets
   /** Local clusters use it to record the traffic of clients, and to lose parts of it. */
   readonly clientTap?: ClientTap | undefined
-  /** With `enableProxy`: creates the processes that serve its ports. Without it, the node serves them itself. */
-  readonly proxyWorkers?: (() => NodeWorkers) | undefined
   /** Applies if `ioThreads` is not set. Default 0. */
   readonly defaultIoThreads?: number
   /** Set by `startBroker` if the node has I/O threads, whose code is otherwise not loaded. */

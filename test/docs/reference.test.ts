@@ -13,7 +13,7 @@ import { cpuMetrics, exposition } from '../../src/net/metrics/exposition.ts'
 import { certificateExpiryFamily } from '../../src/net/tls/status.ts'
 import { damagedFramesFamily } from '../../src/net/frame-checksum.ts'
 import { ioThreadFamilies } from '../../src/net/threads/families.ts'
-import { proxyFamilies, workerFamilies } from '../../src/server/proxy-metrics.ts'
+import { proxyFamilies } from '../../src/server/proxy-metrics.ts'
 import { readPage, root } from './pages.ts'
 import { optionsPage } from './reference-options.ts'
 import { codeList, expectReferencePage, table } from './reference-page.ts'
@@ -90,9 +90,9 @@ test('the metrics page matches the metric definitions', async () => {
     '',
     '## Proxy metrics',
     '',
-    'These have the label `node_type="proxy"`. With several [workers](../operations/proxy.md#workers), every series also has the label `worker`.',
+    'These have the label `node_type="proxy"`.',
     '',
-    ...metricsTable([...proxyFamilies, ...workerFamilies]),
+    ...metricsTable(proxyFamilies),
     '',
     '## gRPC metrics',
     '',
@@ -137,7 +137,6 @@ test.each(['deploy/prometheus/alerts.yml', 'deploy/grafana/raftmq.json'])('%s us
     ...brokerFamilies,
     ...namesrvFamilies,
     ...proxyFamilies,
-    ...workerFamilies,
     ...ioThreadFamilies,
     certificateExpiryFamily,
     damagedFramesFamily,

@@ -16,6 +16,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { isOperationalError } from '../../lib/errors.ts'
 import { Liveness } from '../../lib/liveness.ts'
 import { present } from '../../lib/assert.ts'
+import type { Siblings } from '../../net/threads/siblings.ts'
 import { decodeProperties, PropertyName } from '../../message/properties.ts'
 import { decodeRecord } from '../../message/record.ts'
 import { retryTopic } from '../../message/topic-name.ts'
@@ -32,7 +33,7 @@ import { Code, type Message, type Status } from './protocol.ts'
 import type { Recipients } from './recipients.ts'
 import { Session } from './session.ts'
 import { StatusError } from './status.ts'
-import type { Call } from './transport.ts'
+import type { Call } from './call.ts'
 
 /** What the calls of a client have shown. Without `consumer`, it is a producer. */
 export interface Registration {
@@ -54,7 +55,10 @@ export interface ConsumerFacts {
   readonly subscription?: { readonly topic: string; readonly type: string; readonly expression: string }
 }
 
-type ClientsDeps = HandlerDeps & { readonly recipients: Pick<Recipients, 'add'> }
+type ClientsDeps = HandlerDeps & {
+  readonly recipients: Pick<Recipients, 'add'>
+  readonly siblings?: Siblings | undefined
+}
 
 /** The `messageModel` of a lite consumer. */
 export const LITE_MODEL = 'LITE_SELECTIVE'
@@ -228,7 +232,7 @@ export class Clients {
   /** Finds or adds the client, and postpones its expiry. Throws `TOO_MANY_REQUESTS`. */
   touch(context: CallContext): Client {
     const key = keyOf(context)
-    const client = this.#clients.get(key) ?? this.#add(key, new Client(context, this.#deps))
+    const client = this.#clients.get(key) ?? this.#add(key, context)
     this.#heardFrom(client, context.session)
     return client
   }
@@ -408,9 +412,13 @@ export class Clients {
     this.#liveness.heardFrom(client)
   }
 
-  #add(key: string, client: Client): Client {
+  #add(key: string, context: CallContext): Client {
+    const client = new Client(context, this.#deps)
     this.#resize(client, CLIENT_BYTES + 4 * key.length)
     this.#clients.set(key, client)
+    // This thread stays the client's home (`homes.ts`).
+    const release = this.#deps.siblings?.claim(context.clientId)
+    if (typeof release === 'function') client.onClose(release)
     client.onClose(() => {
       this.#clients.delete(key)
       client.telemetry?.close()

@@ -7,7 +7,7 @@ import type { Exchange } from '../routing/client-tap.ts'
 import type { ClusterApi } from '../routing/cluster-api.ts'
 import type { RegistryBudgets } from '../../broker/foundation/limits/registries.ts'
 import type { MethodName, Requests } from './protocol.ts'
-import type { Call } from './transport.ts'
+import type { Call } from './call.ts'
 
 export type GrpcOptions = OptionValues<typeof grpcOptions> & { readonly maxMessageSize: number }
 

@@ -9,16 +9,20 @@ import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import type { Listeners } from '../../net/listeners.ts'
 import { nodeSockets, type Sockets, type StreamSocket } from '../../net/sockets.ts'
+import type { Siblings } from '../../net/threads/siblings.ts'
 import { CONNECTIONS_MAX } from '../../remoting/server.ts'
 import type { ClientTap, Exchange } from '../routing/client-tap.ts'
+import type { Call } from './call.ts'
 import { Clients } from './clients.ts'
 import { consumeHandlers } from './consume.ts'
 import type { CallContext, HandlerDeps, MethodHandlers, Response } from './context.ts'
+import { Homes } from './homes.ts'
+import { bornMsOf } from './messages.ts'
 import { header, namespaceOf } from './sdk.ts'
 import { liteHandlers } from './lite.ts'
 import { Metadata } from './metadata.ts'
 import type { GrpcStats } from './metrics.ts'
-import { produceHandlers } from './produce.ts'
+import { isOverdue, produceHandlers } from './produce.ts'
 import { Code, type MethodName, type Requests, type Status } from './protocol.ts'
 import { pullHandlers } from './pull.ts'
 import { Renewals } from './renewals.ts'
@@ -26,7 +30,7 @@ import { routeHandlers } from './routes.ts'
 import { stalenessOf } from './signature-time.ts'
 import { StatusError, statusOf } from './status.ts'
 import { telemetryHandlers } from './telemetry.ts'
-import { type Call, type GrpcStatus, Transport } from './transport.ts'
+import { type GrpcStatus, type StreamCall, Transport } from './transport.ts'
 import { receiveHandlers } from './receive.ts'
 import { Recipients } from './recipients.ts'
 
@@ -39,6 +43,8 @@ export interface GrpcGatewayDeps extends HandlerDeps {
   readonly sockets?: Sockets | undefined
   readonly connectionsMax?: number | undefined
   readonly clientTap?: ClientTap | undefined
+  /** On an I/O thread. */
+  readonly siblings?: Siblings | undefined
   readonly log: Log
 }
 
@@ -68,6 +74,7 @@ export class GrpcGateway {
   readonly #recipients: Recipients
   readonly #handlers: MethodHandlers
   readonly #transport: Transport
+  readonly #homes: Homes | undefined
   readonly #warnings: RateLimitedLogger
   readonly #requests = new Map<string, Map<string, number>>()
   /** By connection. */
@@ -75,7 +82,7 @@ export class GrpcGateway {
 
   constructor(deps: GrpcGatewayDeps) {
     this.#deps = deps
-    const { options, sockets = nodeSockets, connectionsMax = CONNECTIONS_MAX } = deps
+    const { options, siblings, clock, sockets = nodeSockets, connectionsMax = CONNECTIONS_MAX } = deps
     this.#warnings = new RateLimitedLogger(deps)
     this.#renewals = new Renewals(deps)
     this.#recipients = new Recipients(deps)
@@ -103,10 +110,11 @@ export class GrpcGateway {
       sendBytesMax: options.grpcMaxInboundMessageSize ?? 4 * Math.max(options.maxMessageSize, 1024 * 1024),
       bufferBytesMax: options.grpcMaxBufferBytes,
       methods: Object.keys(this.#handlers),
-      // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- only the methods that have a handler are served
-      handle: (call, request) => this.#handle(call, call.method.name as MethodName, request),
+      handle: (call, request) => this.#handle(call, request, this.#knownPrincipal(call) ?? this.#authenticate(call)),
       onRejected: (method, reason) => this.#count(method, reason),
     })
+    const bufferBytesMax = options.grpcMaxBufferBytes
+    this.#homes = siblings && new Homes({ siblings, clock, bufferBytesMax, handle: (...call) => this.#handle(...call) })
   }
 
   /** The bound port. */
@@ -141,11 +149,17 @@ export class GrpcGateway {
 
   // The type parameter ties the handler to its request.
   // oxlint-disable-next-line typescript/no-unnecessary-type-parameters
-  async #handle<Name extends MethodName>(call: Call, name: Name, bytes: Buffer): Promise<void> {
-    const exchange = this.#deps.clientTap?.open(call.connection, name === 'SendMessage' ? 'send' : 'other')
+  async #handle<Name extends MethodName>(call: Call, bytes: Buffer, user: Principal | Promise<Principal>) {
+    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- only the methods that have a handler are served
+    const name = call.method.name as Name
+    const { siblings, clientTap } = this.#deps
+    const home = siblings?.claim(header(call, 'x-mq-client-id'))
+    const isHere = typeof home !== 'number'
+    const exchange = isHere ? clientTap?.open(call.connection, name === 'SendMessage' ? 'send' : 'other') : undefined
     let sent: Partial<Requests['SendMessage']> = {}
     try {
-      const context = this.#contextOf(call, this.#knownPrincipal(call) ?? (await this.#authenticate(call)), exchange)
+      const context = this.#contextOf(call, user instanceof Promise ? await user : user, exchange)
+      if (!isHere) return await call.decode(bytes, (request) => this.#pass(home, context, bytes, request))
       this.#clients.heardFrom(context)
       const response = await call.decode(bytes, (request) => {
         if (exchange !== undefined) sent = request
@@ -166,7 +180,16 @@ export class GrpcGateway {
       if (!mayRespond(call, exchange, sent)) return
       // Echo the request's receipt handle, because SDKs adopt the returned one before they check the status.
       this.#respond(call, { status, receiptHandle: call.method.request.peek(bytes, 'receiptHandle') })
+    } finally {
+      if (isHere) home?.()
     }
+  }
+
+  async #pass(home: number, context: CallContext, bytes: Buffer, { messages }: Partial<Requests['SendMessage']>) {
+    const { call, principal } = context
+    const first = messages?.[0]
+    const isLate = first !== undefined && isOverdue(this.#deps, context, bornMsOf(first, this.#deps.clock.nowMs()))
+    await this.#homes?.pass(home, call, bytes, { principal, isOverdue: isLate })
   }
 
   #respond(call: Call, response: Response): void {
@@ -188,7 +211,7 @@ export class GrpcGateway {
     return isRepeated && !call.method.requestStream ? last.principal : undefined
   }
 
-  async #authenticate(call: Call): Promise<Principal> {
+  async #authenticate(call: StreamCall): Promise<Principal> {
     const { cluster, options } = this.#deps
     const { connection: session } = call
     const authorization = header(call, 'authorization')

@@ -103,7 +103,7 @@ export function toOutgoing(message: Message, context: SendContext): Outgoing {
     pair(PropertyName.LITE_TOPIC, liteTopic) +
     pair(PropertyName.TRACE_CONTEXT, checkText(system.traceContext ?? '', 'trace context', 'BAD_REQUEST')) +
     pair(PropertyName.BORN_HOST, checkText(system.bornHost?.trim() ?? '', 'born host', 'BAD_REQUEST'))
-  const bornMs = system.bornTimestamp ? toMs(system.bornTimestamp) : nowMs
+  const bornMs = bornMsOf(message, nowMs)
   const plainType = liteTopic === '' ? 'NORMAL' : 'LITE'
   const immediateType = messageGroup !== '' ? 'FIFO' : priority !== '' ? 'PRIORITY' : plainType
   const type = isTransaction ? 'TRANSACTION' : deliveryTimestamp ? 'DELAY' : immediateType
@@ -115,7 +115,7 @@ export function toOutgoing(message: Message, context: SendContext): Outgoing {
     orderKey: messageGroup || liteTopic,
     body,
     properties,
-    bornMs: Number.isSafeInteger(bornMs) ? bornMs : nowMs,
+    bornMs,
   }
 }
 
@@ -217,4 +217,10 @@ function ipText({ ip }: Host): string {
   return Buffer.from(ip)
     .toString('hex')
     .replace(/(.{4})(?!$)/g, '$1:')
+}
+
+/** `nowMs` if the message has no valid time. */
+export function bornMsOf({ systemProperties: system }: Message, nowMs: number): number {
+  const bornMs = system?.bornTimestamp ? toMs(system.bornTimestamp) : nowMs
+  return Number.isSafeInteger(bornMs) ? bornMs : nowMs
 }

@@ -91,9 +91,7 @@ export function produceHandlers(deps: ProduceDeps) {
           : received,
       )
       const [first] = messages
-      // The age of the message includes the time since the call began, so it is compared with the whole timeout.
-      const timeoutMs = context.deadlineMs - clock.monotonicMs() + (clock.nowMs() - context.call.startedAtMs)
-      if (context.call.connection.socket.inbound.inputWait.isOverdue(first.bornMs, '', spareMsOf(timeoutMs))) {
+      if (isOverdue(deps, context, first.bornMs)) {
         const errors = messages.map(({ properties }) => unknownOutcomes.errorFor(topic, properties, overdue))
         throw errors.find((error) => error !== overdue) ?? notStored
       }
@@ -147,6 +145,11 @@ export function produceHandlers(deps: ProduceDeps) {
       return { status: OK, messageId: uniqueKey }
     },
   } satisfies Partial<MethodHandlers>
+}
+
+/** The age of a message includes the time since its call began, so it is compared with the whole timeout. */
+export function isOverdue({ clock }: HandlerDeps, { call, deadlineMs }: CallContext, bornMs: number): boolean {
+  return call.isOverdue(bornMs, spareMsOf(deadlineMs - clock.monotonicMs() + (clock.nowMs() - call.startedAtMs)))
 }
 
 function validate(

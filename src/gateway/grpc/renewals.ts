@@ -179,7 +179,7 @@ export class Renewals {
   }
 
   /**
-   * Whether the consumer is still in its group, through another gateway such as another worker of this proxy. It may
+   * Whether the consumer is still in its group, through another gateway. It may
    * then be processing the message, and can acknowledge it there. `asked` holds the answers of one scan. Never rejects.
    */
   #hasMoved(asked: Map<string, Promise<boolean>>, { context, clientId, message }: Renewal): Promise<boolean> {

@@ -1,6 +1,6 @@
 /** Reads what SDKs say about themselves, which each does in its own way. */
 import type { OfGroup, OfQueue, OfTopic, Requests } from './protocol.ts'
-import type { Call } from './transport.ts'
+import type { Call } from './call.ts'
 
 export function header({ headers }: Pick<Call, 'headers'>, name: string): string {
   const value = headers[name]

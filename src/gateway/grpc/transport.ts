@@ -18,9 +18,9 @@ import type { Inbound } from '../../net/inbound.ts'
 import type { Listeners, Port } from '../../net/listeners.ts'
 import { MeteredSocket } from '../../net/metered-socket.ts'
 import type { Sockets, StreamSocket } from '../../net/sockets.ts'
+import { Call, type CallConnection } from './call.ts'
 import { type MethodDefinition, methodDefinitions, PREFIX_BYTES } from './definitions.ts'
 import { Session } from './session.ts'
-import type { Arrival } from '../../net/arrivals.ts'
 
 const STATUS_CODES = {
   OK: 0,
@@ -54,7 +54,7 @@ export interface TransportDeps {
    * handled one at a time. Its opening counts as an empty message, so that a stream on which the client writes nothing
    * is authenticated too, and then kept. Must not reject.
    */
-  readonly handle: (call: Call, request: Buffer) => Promise<void>
+  readonly handle: (call: StreamCall, request: Buffer) => Promise<void>
   /** A call failed before its request was handled, or was aborted by a limit. */
   readonly onRejected: (method: string, reason: GrpcStatus) => void
 }
@@ -106,9 +106,9 @@ function timeoutMsOf({ 'grpc-timeout': text }: IncomingHttpHeaders): number {
   return Number.parseInt(text, 10) * (TIMEOUT_UNITS_MS[text.slice(-1)] ?? Number.NaN)
 }
 
-class Connection extends Session {
+class Connection extends Session implements CallConnection {
   readonly socket: MeteredSocket
-  readonly calls = new Set<Call>()
+  readonly calls = new Set<StreamCall>()
   bytes = 0
   /** Undefined until the connection has had its first time slice. */
   http2: Http2Session | undefined
@@ -135,10 +135,7 @@ class Connection extends Session {
     inbound.isBusy = () => this.calls.values().some(({ isHandling }) => isHandling)
   }
 
-  /**
-   * Whether the client answers a ping that follows everything written so far. Calls share pings, because Node.js allows
-   * only ten.
-   */
+  /** Calls share pings, because Node.js allows only ten. */
   ping(): Promise<boolean> {
     const send = (resolve: (isAnswered: boolean) => void): void => {
       this.#nextPing = undefined
@@ -185,19 +182,9 @@ interface CallDeps {
   readonly transport: TransportDeps
 }
 
-/** Closes when its response has ended, or the client has cancelled it. */
-export class Call extends Session {
-  readonly method: MethodDefinition
-  readonly connection: Connection
-  readonly headers: Readonly<IncomingHttpHeaders>
-  /** Set during a long poll or a telemetry stream. Completes it early, for a shutdown. */
-  interrupt: (() => void) | undefined
-  /** The wall-clock time at which the call began. */
-  readonly startedAtMs: number
-  /** Undefined for a stream of requests, which outlasts elections. */
-  readonly arrival: Arrival | undefined
+export class StreamCall extends Call {
+  declare readonly connection: Connection
   readonly #deps: CallDeps
-  readonly #deadlineMs: number
   readonly #requests: Buffer[] = []
   /** What the request being handled has grown to, besides its encoded size. */
   #decodedBytes = 0
@@ -219,20 +206,13 @@ export class Call extends Session {
   #stalledSinceMs: number | undefined
 
   constructor(deps: CallDeps) {
-    super(deps.connection)
+    const { method, connection, headers } = deps
+    const { clock } = deps.transport
+    const timeoutMs = timeoutMsOf(headers)
+    const deadlineMs = clock.monotonicMs() + timeoutMs
+    const arrival = method.requestStream ? undefined : connection.socket.inbound.arrivals?.stamp(timeoutMs)
+    super({ method, connection, headers, startedAtMs: clock.nowMs(), deadlineMs, arrival }, clock)
     this.#deps = deps
-    this.method = deps.method
-    this.connection = deps.connection
-    this.headers = deps.headers
-    this.startedAtMs = deps.transport.clock.nowMs()
-    const timeoutMs = timeoutMsOf(deps.headers)
-    this.#deadlineMs = deps.transport.clock.monotonicMs() + timeoutMs
-    this.arrival = deps.method.requestStream ? undefined : deps.connection.socket.inbound.arrivals?.stamp(timeoutMs)
-  }
-
-  /** The time left until the client's deadline; Infinity if it has none. */
-  get remainingMs(): number {
-    return this.#deadlineMs - this.#deps.transport.clock.monotonicMs()
   }
 
   get stream(): ServerHttp2Stream {
@@ -270,16 +250,12 @@ export class Call extends Session {
     if ((headers['grpc-encoding'] ?? 'identity') !== 'identity') {
       return this.#reject('UNIMPLEMENTED', 'grpc-encoding is not supported; compress the message body instead')
     }
-    if (Number.isNaN(this.#deadlineMs)) return this.#reject('INTERNAL', 'grpc-timeout is malformed')
+    if (Number.isNaN(this.deadlineMs)) return this.#reject('INTERNAL', 'grpc-timeout is malformed')
     if (!this.method.requestStream) return
     if (this.#charge(PREFIX_BYTES)) this.#onMessage(Buffer.alloc(0))
     else this.#exhausted()
   }
 
-  /**
-   * Decodes a request in the owner's time slice, charges for its decoded size, and calls `use` in the same slice.
-   * Resolves with undefined if the call has ended instead.
-   */
   decode<Result>(bytes: Buffer, use: (request: object) => Promise<Result>): Promise<Result | undefined> {
     return this.inTimeSlice<Result | undefined>(() => {
       const request = this.#decode(bytes)
@@ -287,22 +263,22 @@ export class Call extends Session {
     })
   }
 
-  /** Starts expensive work in the time slice of the connection's owner. `work` must reject instead of throwing. */
   inTimeSlice<Result>(work: () => Promise<Result>): Promise<Result> {
     return new Promise((resolve, reject) => this.connection.socket.run(() => void work().then(resolve, reject)))
   }
 
-  /** Charges for memory that the request being handled has caused, such as a decompressed body. False: refuse it. */
   chargeDecoded(bytes: number): boolean {
     this.#decodedBytes += bytes
     return this.#charge(bytes)
   }
 
-  /** Sends the messages with one write. */
-  write(...responses: readonly object[]): void {
-    if (this.closed || responses.length === 0) return
+  isOverdue(bornMs: number, extraMs: number): boolean {
+    return this.connection.socket.inbound.inputWait.isOverdue(bornMs, '', extraMs)
+  }
+
+  writeFrames(bytes: Buffer): void {
+    if (this.closed) return
     const { stream } = this.#deps
-    const bytes = this.method.response.frames(responses)
     // A response that exceeds the budget is still sent, because its operation has taken effect.
     if (!this.#charge(bytes.length) && this.method.requestStream) return this.#exhausted()
     if (!this.#isWritable) return
@@ -325,17 +301,10 @@ export class Call extends Session {
     this.#finish()
   }
 
-  /** Resolves with whether the whole response has reached the client, as far as that can be told. */
-  async isReceived(): Promise<boolean> {
+  onSent(listener: (isComplete: boolean) => void): void {
     const { stream } = this.#deps
-    if (!this.#isStreamClosed) await new Promise((resolve) => stream.once('close', resolve))
-    return !stream.rstCode && this.connection.ping()
-  }
-
-  /** Calls `listener` once the response has left this process, or has been dropped. */
-  onSent(listener: () => void): void {
-    if (this.#isStreamClosed) listener()
-    else this.#deps.stream.once('close', listener)
+    if (this.#isStreamClosed) listener(!stream.rstCode)
+    else stream.once('close', () => listener(!stream.rstCode))
   }
 
   /** Frees the memory of a stalled call at once. */
@@ -348,7 +317,7 @@ export class Call extends Session {
 
   sweep(nowMs: number): void {
     this.#commands = 0
-    if (nowMs > this.#deadlineMs) this.#reject('DEADLINE_EXCEEDED', 'the deadline has passed')
+    if (nowMs > this.deadlineMs) this.#reject('DEADLINE_EXCEEDED', 'the deadline has passed')
     if (this.#stalledSinceMs === undefined || nowMs - this.#stalledSinceMs < TRANSFER_TIMEOUT_MS) return
     if (this.closed) this.#deps.stream.destroy()
     else this.#reject('DEADLINE_EXCEEDED', `no complete request arrived within ${TRANSFER_TIMEOUT_MS} ms`)
@@ -628,7 +597,9 @@ export class Transport {
     }
     if (headers[':method'] !== 'POST') return stream.respond({ ':status': 405 }, WITHOUT_BODY)
     const method = this.#methods.get(headers[':path'])
-    if (method !== undefined) return new Call({ method, stream, headers, connection, transport: this.#deps }).start(raw)
+    if (method !== undefined) {
+      return new StreamCall({ method, stream, headers, connection, transport: this.#deps }).start(raw)
+    }
     const details = `the server does not implement the method ${headers[':path']?.slice(0, 200)}`
     stream.respond({ ...RESPONSE_HEADERS, ...trailersOf('UNIMPLEMENTED', details) }, WITHOUT_BODY)
   }

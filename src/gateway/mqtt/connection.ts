@@ -47,8 +47,6 @@ export interface ConnectionDeps extends ChannelDeps {
     readonly maxMessageSize: number
     readonly mqttMaxInflight: number
   }
-  /** All connections of this node. */
-  readonly connections: () => Iterable<Connection>
   /** The socket is closed and the session is released. */
   readonly onEnded: (connection: Connection) => void
 }
@@ -100,11 +98,6 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   /** The size of a CONNECT that awaits its outcome. */
   #connectBytes = 0
   #isScheduled = false
-  /**
-   * If the user is at its connection quota: the same client's earlier connection, whose place this one takes if it is
-   * accepted.
-   */
-  #replaces: Inbound | undefined
   /** Assignments that arrived while the state was `connecting`. */
   #early: (readonly MqttAssignment[])[] = []
   /** The memory held by topic aliases and stalled output at the last sweep. */
@@ -338,13 +331,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     this.#context = { principal: principalOf(packet), session: this, protocolRequest: PROTOCOL_REQUEST }
     this.#socket.inbound.name = `MQTT ${request.clientId}`
     // Check the connection quota before calling the broker, because `mqttConnect` takes over any existing session.
+    // Through its name, a device that has lost its network can still replace its own dead connection.
     const refusal = this.#socket.inbound.refusalOf(this.#context.principal.username)
-    if (refusal !== undefined) {
-      // The quota is used up, but a device that has lost its network must still be able to replace its own dead
-      // connection.
-      this.#replaces = this.#findPredecessor()
-      if (this.#replaces === undefined) throw new ProtocolError('serverBusy', refusal)
-    }
+    if (refusal !== undefined) throw new ProtocolError('serverBusy', refusal)
     this.#state = 'connecting'
     const context = { arrival: this.#socket.inbound.arrivals?.stamp(), ...this.#context }
     void this.#open(
@@ -352,15 +341,6 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       packet,
       request.expirySeconds,
     )
-  }
-
-  #findPredecessor(): Inbound | undefined {
-    const { username } = this.#context.principal
-    for (const other of this.#deps.connections()) {
-      const isSame = other.#clientId === this.#clientId && other.#context.principal.username === username
-      if (isSame && other.#state === 'connected') return other.#socket.inbound
-    }
-    return undefined
   }
 
   async #open(connecting: Promise<MqttSessionState>, packet: IConnectPacket, requestedSeconds: number): Promise<void> {
@@ -371,8 +351,6 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     try {
       const state = await connecting
       this.recoveryTerm = state.recoveryTerm
-      this.#replaces?.replaced()
-      this.#replaces = undefined
       if (this.#state === 'connecting') {
         const connack = encodeConnack(this.#format, state, {
           assignedId: packet.clientId === '' ? this.#clientId : undefined,

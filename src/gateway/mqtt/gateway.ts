@@ -98,7 +98,6 @@ export class MqttGateway implements ProtocolGateway {
         this.#unflushed.push(channel)
         flush()
       },
-      connections: () => this.#connections.values(),
       onEnded: ({ token }) => void this.#connections.delete(token),
     }
     this.#port = deps.listeners.port({

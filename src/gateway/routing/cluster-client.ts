@@ -35,6 +35,8 @@ export interface ClusterClientDeps extends LinkDeps {
   readonly clusterName?: string
   /** How long a call without a deadline waits for a leader. */
   readonly holdMs?: number
+  /** Reports a user's connection quota, or Infinity, after each of its successful calls to another process. */
+  readonly onConnectionLimit?: (username: string, limit: number) => void
   readonly random: Random
 }
 
@@ -64,7 +66,6 @@ const HELD_MAX = { count: 65_536, bytes: 256 * 1024 * 1024 }
  */
 const VERIFICATION_MS = 5_000
 const VERIFICATIONS_PER_SESSION = 16
-const CONNECTION_LIMITS_MAX = 100_000
 
 export class ClusterClient implements ClusterApi {
   readonly #deps: ClusterClientDeps
@@ -78,7 +79,6 @@ export class ClusterClient implements ClusterApi {
   /** Every group that a name server has listed. */
   readonly #listed = new Map<string, BrokerData>()
   readonly #verifications = new WeakMap<ClientSession, LruCache<string, Verification>>()
-  readonly #connectionLimits = lruCache<string, number>(CONNECTION_LIMITS_MAX)
   #lastHome: string | undefined
   #isClosed = false
 
@@ -197,11 +197,6 @@ export class ClusterClient implements ClusterApi {
     return principal
   }
 
-  /** The user's connection quota as of its last successful call to another process, or Infinity. */
-  connectionLimitOf(username: string): number {
-    return this.#connectionLimits.get(username) ?? Infinity
-  }
-
   close(): void {
     this.#isClosed = true
     this.#directory.close()
@@ -274,11 +269,6 @@ export class ClusterClient implements ClusterApi {
       brokerName,
       directAddressesOf: (address) => this.#directory.groups.get(brokerName)?.raftmqDirectAddrs?.get(address),
       onLeader: () => retrier.retry(),
-      onConnectionLimit: (username, limit) => {
-        if (limit === this.connectionLimitOf(username)) return
-        if (limit === Infinity) this.#connectionLimits.delete(username)
-        else this.#connectionLimits.set(username, limit)
-      },
     })
     const broker = retrier.around(remote)
     this.#remotes.set(brokerName, remote)

@@ -30,9 +30,7 @@ export interface LinkDeps {
   readonly log: Log
 }
 
-export interface MemberLinkDeps extends Omit<LinkDeps, 'damagedFrames'> {
-  /** Undefined if frames need no checksums. */
-  readonly damagedFrames: DamagedFrames | undefined
+export interface MemberLinkDeps extends LinkDeps {
   readonly brokerName: string
   readonly address: string
   /** Where else to try a member that does not accept this proxy at its advertised address. */
@@ -97,7 +95,7 @@ export class MemberLink {
       clock,
       log,
       sockets,
-      ...(damagedFrames && { checksums: { serverAt: () => 'relay', damagedFrames } }),
+      checksums: { serverAt: () => 'relay', damagedFrames },
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
       limits: { frameBytesMax: RESPONSE_BYTES_MAX },
       router: new Router({ routes: [statusRoute, ...deps.routes], log }),

@@ -51,8 +51,6 @@ import {
 export interface RelayServerDeps {
   /** Verifies the principal's credentials and executes on this node. */
   readonly broker: BrokerApi
-  /** `broker` forwards to the leader too. Its `BROKER_NOT_LEADER` then means that no leader has had the call. */
-  readonly isBrokerForwarding?: boolean
   /** Like `broker`, but forwards to the leader. `term` is undefined while this node is not a fit follower. */
   readonly forwarding?: { readonly broker: BrokerApi; term(): number | undefined }
   readonly leadership: Pick<Leadership, 'isReady' | 'isAlone' | 'isReadOnly' | 'isServing' | 'term' | 'onChange'>
@@ -196,8 +194,7 @@ export class RelayServer {
       const isBackedUp = (call.connection.outgoingBytes ?? 0) > BACKLOG_BYTES_MAX
       if (isBackedUp && operation.runsOn === 'replica') return call.respond(BACKED_UP)
       const connectionLimit = error === undefined ? this.#deps.connectionLimitOf(principal.username) : Infinity
-      const failure = this.#deps.isBrokerForwarding === true ? error : error && afterDelivery(operation, error)
-      const reply = relayReply(failure, result)
+      const reply = relayReply(error && afterDelivery(operation, error), result)
       call.respond(connectionLimit === Infinity ? reply : { header: { connectionLimit }, ...reply })
     })
   }

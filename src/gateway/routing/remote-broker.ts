@@ -35,7 +35,7 @@ export interface RemoteBrokerDeps extends Omit<MemberLinkDeps, 'address' | 'rout
   /** Calls can be made to a new leader. */
   readonly onLeader: () => void
   /** Reports a user's connection quota, or Infinity, after each of its successful calls. */
-  readonly onConnectionLimit: (username: string, limit: number) => void
+  readonly onConnectionLimit?: (username: string, limit: number) => void
 }
 
 interface SessionState {
@@ -181,7 +181,7 @@ export class RemoteBroker implements BrokerApi {
       }
       const outcome = outcomeOf(result, response)
       if (outcome[0] === undefined) {
-        this.#deps.onConnectionLimit(principal.username, Number(response.fields.get('connectionLimit') ?? Infinity))
+        this.#deps.onConnectionLimit?.(principal.username, Number(response.fields.get('connectionLimit') ?? Infinity))
       }
       if (runsOn === 'session' && outcome[0] === undefined && !session.closed) {
         const key = registrationKey(request)

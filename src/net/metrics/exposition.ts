@@ -18,6 +18,8 @@ export interface Metric {
   readonly type: 'counter' | 'gauge' | 'histogram'
   readonly help: string
   readonly samples: readonly Sample[]
+  /** Its values are 0 or 1, and it is 1 for several threads only if it is for each. */
+  readonly isFlag?: boolean
 }
 
 export const CONTENT_TYPE = 'text/plain; version=0.0.4; charset=utf-8'
@@ -125,17 +127,17 @@ export async function* exposition(metrics: Iterable<Metric>, common: Labels): As
   yield text + (await labelled.metrics())
 }
 
-/**
- * Joins the texts of several processes, whose labels must differ. The format allows each metric only one group of
- * lines.
- */
-export function mergeExpositions(texts: readonly string[]): string {
-  const families = new Map<string, string[]>()
-  for (const family of texts.flatMap((text) => text.split(/^(?=# HELP )/m))) {
-    const [help, type, ...samples] = family.split('\n').filter((line) => line !== '')
-    if (help !== undefined && type !== undefined) {
-      families.set(type, (families.get(type) ?? [help, type]).concat(samples))
+/** Adds up the samples that have the same name and labels, such as those of several threads. */
+export function sumOfMetrics(metrics: readonly Metric[]): Metric[] {
+  const families = new Map<string, { readonly metric: Metric; readonly sums: Map<string, Sample> }>()
+  for (const metric of metrics) {
+    const { sums } = families.getOrInsert(metric.name, { metric, sums: new Map() })
+    for (const sample of metric.samples) {
+      const key = JSON.stringify([sample.suffix, sample.labels])
+      const value = sums.get(key)?.value
+      if (value === undefined) sums.set(key, sample)
+      else sums.set(key, { ...sample, value: metric.isFlag === true ? value * sample.value : value + sample.value })
     }
   }
-  return Array.from(families.values(), (lines) => `${lines.join('\n')}\n`).join('')
+  return Array.from(families.values(), ({ metric, sums }) => ({ ...metric, samples: [...sums.values()] }))
 }

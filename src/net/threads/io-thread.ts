@@ -25,6 +25,8 @@ export interface IoThreadDeps {
 
 export class IoThread {
   readonly number: number
+  /** See `MainThread.id`. */
+  readonly id: number
   readonly channel: Channel
   readonly startedMs: number
   /** Resolves once the thread serves connections. */
@@ -60,6 +62,7 @@ export class IoThread {
     }
     const worker = new Worker(entry, { name: `io-${number}`, workerData, transferList: [sockets], execArgv: [] })
     const channel = new Channel({ end, wakeOther: () => worker.postMessage(0, []), clock })
+    this.id = worker.threadId
     this.#worker = worker
     this.#socketPort = port1
     this.channel = channel
@@ -84,6 +87,11 @@ export class IoThread {
   /** Including those in a handshake. */
   get connections(): number {
     return this.#sockets.size
+  }
+
+  /** The time in which its event loop was not waiting for events. */
+  get busyMs(): number {
+    return this.#worker.performance.eventLoopUtilization().active
   }
 
   /** The stand-in for `socket`, which the port must admit before `handOver`. */
@@ -148,6 +156,7 @@ export class HandedSocket extends Duplex implements StreamSocket {
   remoteAddress: string | undefined
   remotePort: number | undefined
   hasNodeCertificate = false
+  servedBy: string | undefined
   readonly #onDestroy: () => void
 
   constructor(thread: IoThread, id: number, socket: StreamSocket, onDestroy: () => void) {

@@ -65,6 +65,7 @@ export class IoThreads {
   readonly #listeners: ((thread: IoThread) => void)[] = []
   /** The connections that have not ended their handshakes. */
   readonly #pending = new ConnectionLimiter<StreamSocket>()
+  readonly #ports = new Map<string, ListenDeps>()
   readonly #failed = Promise.withResolvers<never>()
   #state: 'starting' | 'running' | 'stopping' = 'starting'
 
@@ -120,6 +121,7 @@ export class IoThreads {
       connect: (endpoint, connected) => sockets.connect(endpoint, connected),
       listen: async (deps) => {
         const handshakes = new Set<HandedSocket>()
+        this.#ports.set(name, deps)
         const accept = (socket: StreamSocket): void => this.#accept(socket, name, deps, handshakes)
         const { host, port, failed } = deps
         const listener = await sockets.listen({ host, port, failed, accept, leavesUnread: true })
@@ -162,6 +164,7 @@ export class IoThreads {
     const values = {
       raftmq_io_thread_ready: ({ thread }: Slot) => Number(thread !== undefined && this.#responds(thread)),
       raftmq_io_thread_connections: ({ thread }: Slot) => thread?.connections ?? 0,
+      raftmq_io_thread_busy_seconds_total: ({ thread }: Slot) => (thread?.busyMs ?? 0) / 1_000,
       raftmq_io_thread_restarts_total: ({ restarts }: Slot) => restarts,
     }
     return ioThreadFamilies.map((family) => ({
@@ -185,7 +188,8 @@ export class IoThreads {
     this.#pending.add(handed, plainHost(handed.remoteAddress))
     handed.once('lost', settle).once('opened', () => {
       settle()
-      port.accept(handed)
+      const serving = this.#ports.get(handed.servedBy ?? name) ?? port
+      serving.accept(handed)
     })
     if (certificates !== undefined) thread.useCertificate(certificates.current)
     thread.handOver(socket, handed, name, arrivals.of(handed).waited)
@@ -203,12 +207,15 @@ export class IoThreads {
 
   /** Returns the threads, after it has noted which of them have sent anything since the last call. */
   #beat(): IoThread[] {
+    const { certificates } = this.#deps
     for (const slot of this.#slots) {
       const { thread } = slot
       if (thread === undefined) continue
       if (thread.channel.received !== slot.received) this.#liveness.heardFrom(thread)
       slot.received = thread.channel.received
       thread.beat()
+      // Also for the connections that the thread opens.
+      if (certificates !== undefined) thread.useCertificate(certificates.current)
     }
     return this.threads
   }

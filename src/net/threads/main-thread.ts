@@ -3,7 +3,7 @@
  */
 import { Buffer } from 'node:buffer'
 import { createSecureContext } from 'node:tls'
-import { type MessagePort, parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
+import { type MessagePort, parentPort, receiveMessageOnPort, threadId, workerData } from 'node:worker_threads'
 import { present } from '../../lib/assert.ts'
 import { type Clock, machineMs, systemClock } from '../../lib/clock.ts'
 import { isObject } from '../../lib/guards.ts'
@@ -29,6 +29,8 @@ export function mainThread<Setup>(): MainThread<Setup> | undefined {
 }
 
 export class MainThread<Setup = unknown> {
+  /** Unique in the process. */
+  readonly id = threadId
   readonly setup: Setup
   readonly channel: Channel
   /** Has the server's time. Monotonic times mean the same on all threads. */
@@ -97,11 +99,11 @@ export class MainThread<Setup = unknown> {
    * Reports that the handshakes of a connection have ended, and returns its id. The main thread then admits it, or
    * calls `close`.
    */
-  opened(socket: StreamSocket, close: () => void): number {
+  opened(socket: StreamSocket, close: () => void, servedBy?: string): number {
     const id = present(this.#ids.get(socket.tcpSocket ?? socket), 'the id of a socket')
     const { remoteAddress, remotePort, hasNodeCertificate = false } = socket
     if (this.#closers.has(id)) this.#closers.set(id, close)
-    this.channel.send(FromThread.opened, [id, { remoteAddress, remotePort, hasNodeCertificate }])
+    this.channel.send(FromThread.opened, [id, { remoteAddress, remotePort, hasNodeCertificate, servedBy }])
     return id
   }
 
@@ -119,6 +121,7 @@ export class MainThread<Setup = unknown> {
       this.reportLoad()
     })
     this.channel.send(FromThread.ready, [])
+    this.channel.wake()
   }
 
   /** Tells the main thread if the load has changed. */

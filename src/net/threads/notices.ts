@@ -25,6 +25,8 @@ export interface Opened {
   readonly remoteAddress: string | undefined
   readonly remotePort: number | undefined
   readonly hasNodeCertificate: boolean
+  /** The port that serves it, which need not be the one that has accepted it. */
+  readonly servedBy: string | undefined
 }
 
 export const ToThread = {

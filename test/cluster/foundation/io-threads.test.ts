@@ -1,11 +1,11 @@
 /** A node whose client connections are on I/O threads. Any other test runs that way with `TEST_IO_THREADS=2`. */
 import { randomBytes } from 'node:crypto'
-import type { Worker } from 'node:worker_threads'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Access, Admin, AdminConnection, Producer, PushConsumer } from '../../../src/client/index.ts'
 import { Signatures } from '../../../src/remoting/signature.ts'
 import { tlsProperties } from '../../support/certificates.ts'
 import { startCluster } from '../../support/cluster.ts'
+import { watchIoThreads } from '../../support/io-threads.ts'
 import { opened } from '../../support/open.ts'
 import { PATIENT_SENDS } from '../../support/tolerate-stalls.ts'
 import { untilPasses } from '../../support/until.ts'
@@ -15,10 +15,7 @@ const app = { accessKey: 'app', secretKey: 'app-secret' }
 const topic = 'orders'
 
 async function start(nodes = 1) {
-  const threads: Worker[] = []
-  const onWorker = (worker: Worker): void => void (worker.threadName?.startsWith('io-') && threads.push(worker))
-  process.on('worker', onWorker)
-  onTestFinished(() => void process.off('worker', onWorker))
+  const threads = watchIoThreads()
   const properties = {
     ioThreads: '2',
     authenticationEnabled: 'true',

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { Pops } from '../../../src/broker/messaging/pop/pops.ts'
 import { Admin } from '../../../src/client/admin/admin.ts'
 import { defaultGroupConfig, defineGroup } from '../../../src/client/admin/consumer-groups/group-settings.ts'
-import { Call } from '../../../src/gateway/grpc/transport.ts'
+import { StreamCall } from '../../../src/gateway/grpc/transport.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { message } from '../../../testkit/grpc-client.ts'
 import { opened } from '../../support/open.ts'
@@ -75,7 +75,9 @@ test('a receive takes no messages until the responses before it have left room f
 
   // The responses stay in the gateway, as for a client that does not read.
   const unsent: (() => void)[] = []
-  const onSent = vi.spyOn(Call.prototype, 'onSent').mockImplementation((listener) => void unsent.push(listener))
+  const onSent = vi
+    .spyOn(StreamCall.prototype, 'onSent')
+    .mockImplementation((listener) => void unsent.push(() => listener(true)))
   const take = (overrides = {}) => client.receive(topic, 'g', { batchSize: 1, ...overrides })
   expect((await take()).messages).toHaveLength(1)
   expect(await take({ longPollingTimeout: {} })).toMatchObject({ code: 'MESSAGE_NOT_FOUND' })

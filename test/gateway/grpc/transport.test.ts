@@ -11,7 +11,7 @@ import { Duplex } from 'node:stream'
 import { status } from '@grpc/grpc-js'
 import { expect, onTestFinished, test } from 'vitest'
 import { Listeners } from '../../../src/net/listeners.ts'
-import { type Call, Transport, type TransportDeps } from '../../../src/gateway/grpc/transport.ts'
+import { type StreamCall, Transport, type TransportDeps } from '../../../src/gateway/grpc/transport.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { nodeSockets } from '../../../src/net/sockets.ts'
@@ -138,7 +138,7 @@ test('fails a call whose request does not arrive, or whose deadline passes', asy
 })
 
 test('keeps a stream on which the client writes nothing', async () => {
-  const calls: Call[] = []
+  const calls: StreamCall[] = []
   const { dial, clock } = await start({ handle: async (opened) => void calls.push(opened) })
   const session = dial()
   const outcome = statusOf(open(session, 'Telemetry'))

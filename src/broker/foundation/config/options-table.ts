@@ -242,10 +242,6 @@ const proxy = {
     default: false,
     doc: 'Serves RocketMQ 5 gRPC clients on grpcServerPort, for every topic of the cluster. Also set by `--enable-proxy`.',
   }),
-  proxyWorkers: optional(integer(0, 64), {
-    defaultDoc: '1 with at least 4 cores and 3 GiB of memory, otherwise 0',
-    doc: 'With enableProxy, the number of processes that serve its ports. With 0, the node serves them itself.',
-  }),
   ...grpcOptions,
   remotingListenPort: optional(port, {
     defaultDoc: 'not set; 8080 with `--enable-proxy`, if that port is free',

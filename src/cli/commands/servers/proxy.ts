@@ -1,13 +1,11 @@
 import { type Command, Option } from 'commander'
 import { announce, proxyBootLine, whenBooted } from '../../../process/boot-lines.ts'
+import { defaultIoThreads } from '../../../process/io-thread-count.ts'
 import { withAddressServer } from '../../../process/java-properties.ts'
 import { thisMachine } from '../../../process/machine.ts'
 import { pinoLog } from '../../../process/pino-log.ts'
-import { WORKER_FLAG } from '../../../process/proxy-channel.ts'
 import { loadProxyProperties, type Setting, valueOf, withDefaults } from '../../../process/proxy-configuration.ts'
-import { defaultWorkerCount, ProxyWorkers } from '../../../process/proxy-workers.ts'
 import { stopSignal } from '../../../process/stop-signal.ts'
-import { forkWorker } from '../../../process/worker-pool.ts'
 import { systemClock } from '../../../lib/clock.ts'
 import { reviewArguments } from '../../../domain/file-policy.ts'
 import { invalidOptions, maskedOptions } from '../../../lib/options.ts'
@@ -31,7 +29,6 @@ interface ProxyFlags {
   readonly bindAddress?: string
   readonly advertise?: string
   readonly workers?: string
-  readonly asWorker?: boolean
   readonly set?: readonly Setting[]
   readonly printConfig?: boolean
 }
@@ -54,18 +51,14 @@ export function register(program: Command): void {
     .option('--metrics-port <port>', 'serve /metrics, /health and /ready on this port')
     .option('--bind-address <host>', 'address to listen on (default: 0.0.0.0)')
     .option('--advertise <host[:port]>', 'address in the routes of remoting clients, such as a load balancer')
-    .option('--workers <count>', 'number of processes that serve clients (default: half of the cores, at most 4)')
+    .option('--workers <count>', 'number of threads that serve clients (default: half of the cores, at most 4)')
     .option('--set <key=value>', 'set any option; repeatable', settingsArgument)
     .option('-p, --printConfig', 'print the effective configuration and exit')
-    .addOption(new Option(WORKER_FLAG).hideHelp())
     // For compatibility with mqproxy.
     .addOption(new Option('--proxyMode <mode>').hideHelp())
     .addOption(new Option('--brokerConfigPath <file>').hideHelp())
     .allowExcessArguments()
     .action(async (flags: ProxyFlags, { args }: Command) => {
-      if (flags.asWorker === true && process.connected) {
-        return (await import('../../../process/proxy-process.ts')).runProxyWorker()
-      }
       const verbose = program.opts()['verbose'] === true
       return runProxy(flags, { args, printConfig: flags.printConfig === true, verbose, version: program.version() })
     })
@@ -103,7 +96,7 @@ async function runClusterMode(configured: Properties, { args, printConfig, verbo
   const hasNamesrvAddr = valueOf(listed, 'namesrvAddr') !== '' && valueOf(listed, 'rmqAddressServerDomain') === ''
   const properties = hasNamesrvAddr ? listed : withAddressServer(listed)
   const { options, warnings: fileWarnings } = readProxyOptions(properties)
-  const count = options.workers ?? defaultWorkerCount()
+  const count = options.workers ?? Math.max(1, defaultIoThreads())
   const effective = maskedOptions(proxyOptionTable, { ...options, workers: count })
   const stray = args.find((word) => word.endsWith('.json'))
   if (stray !== undefined) throw invalidOptions([`${stray} would be ignored: pass it as -pc ${stray}`])
@@ -116,11 +109,7 @@ async function runClusterMode(configured: Properties, { args, printConfig, verbo
   const log = await pinoLog({ verbose, isTerminal: process.stderr.isTTY, files: ['proxy'] })
   const signal = stopSignal()
   for (const warning of warnings) log.warn({}, warning)
-  // The primary of several workers does not load the gateways.
-  const proxy =
-    count === 1
-      ? await (await import('../../../process/proxy-process.ts')).createProxy(options, log)
-      : new ProxyWorkers(options, { count, properties, verbose, fork: forkWorker, clock: systemClock, log })
+  const proxy = await (await import('../../../process/proxy-process.ts')).createProxy(options, count, log)
   await proxy.start()
   const ports = { grpcPort: proxy.grpcPort, remotingPort: proxy.remotingPort }
   log.info({ ...ports, workers: count }, 'started')

@@ -1,4 +1,4 @@
-/** `raftmq proxy` with worker processes. Consecutive connections to a port reach different workers. */
+/** `raftmq proxy` with two I/O threads. Each new connection goes to the one that has fewer. */
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
@@ -11,7 +11,6 @@ import { AdminConnection } from '../../src/client/admin/base/connection.ts'
 import { Admin, Producer } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { GrpcClient, message } from '../../testkit/grpc-client.ts'
-import { parseJson } from '../../testkit/json.ts'
 import { freePorts } from '../../testkit/ports.ts'
 import { bodies as amqpBodies, Client } from '../gateway/amqp/harness.ts'
 import { bodies, receiveAll } from '../gateway/grpc/harness.ts'
@@ -49,40 +48,26 @@ function launch(namesrv: string, first: number, secretFile = '') {
   return {
     run,
     address,
-    pidOf: (worker: number): number => {
-      const lines = run.errors().match(/^.*"worker started".*$/gm) ?? []
-      const started = lines.map((line) => parseJson<{ worker: number; pid: number }>(line))
-      return present(
-        started.findLast((entry) => entry.worker === worker),
-        'the worker has started',
-      ).pid
-    },
-    /** The values of the series that match `series`, for workers 1 and 2. */
+    /** The values of the series that match `series`. */
     metric: async (series: string): Promise<number[]> => {
       const text = await (
         await fetch(`http://${address('metrics')}/metrics`, { headers: { connection: 'close' } })
       ).text()
-      const lines = text.match(new RegExp(`^${series}.*$`, 'gm')) ?? []
-      return [1, 2].map((worker) =>
-        Number(
-          lines
-            .find((line) => line.includes(`worker="${worker}"`))
-            ?.split(' ')
-            .at(-1),
-        ),
-      )
+      return Array.from(text.matchAll(new RegExp(`^${series}.* (\\S+)$`, 'gm')), ([, value]) => Number(value))
     },
   }
 }
 
+const areAllSet = (flags: readonly number[]): boolean => flags.length > 0 && flags.every((flag) => flag === 1)
+
 async function proxyOf(namesrv: string, secretFile: string) {
   const proxy = launch(namesrv, await freePorts(5), secretFile)
   await proxy.run.waitForOutput('startup successfully')
-  await expect.poll(() => proxy.metric('raftmq_proxy_worker_ready'), eventually).toEqual([1, 1])
+  await expect.poll(() => proxy.metric('raftmq_proxy_leader_connected'), eventually).toSatisfy(areAllSet)
   return proxy
 }
 
-test('serves every protocol and two groups, with clients that span workers, through a worker kill and a leader kill', async () => {
+test('serves every protocol and two groups, with clients that span threads, through a leader kill', async () => {
   const properties = { mqttNodeTimeoutMs: '60000', transactionCheckInterval: '200', transactionTimeOut: '100' }
   const secretFile = clusterSecretFile()
   const secured = { clusterSecretFile: secretFile, ...properties }
@@ -90,8 +75,9 @@ test('serves every protocol and two groups, with clients that span workers, thro
   const admin = opened(new Admin({ namesrv: cluster.namesrv }))
   for (const topic of ['sdk', 'plain']) await admin.createTopic({ topic })
   await admin.createTopic({ topic: 'half', messageType: 'TRANSACTION' })
-  const { run, address, metric, pidOf } = await proxyOf(cluster.namesrv, secretFile)
+  const { run, address, metric } = await proxyOf(cluster.namesrv, secretFile)
   const grpcConnections = (): Promise<number[]> => metric('raftmq_proxy_connections.*"grpc"')
+  const byThread = (): Promise<number[]> => metric('raftmq_io_thread_connections')
 
   const script = new URL('../gateway/grpc/sdk-client.mjs', import.meta.url)
   const sdk = fork(script, [address('grpc'), 'sdk'], { execArgv: [] })
@@ -99,25 +85,22 @@ test('serves every protocol and two groups, with clients that span workers, thro
   const exited = once(sdk, 'exit')
   const received = async (): Promise<unknown> => (await Promise.race([once(sdk, 'message'), exited]))[0]
   expect(await received()).toBe('before')
-  const victim = (await grpcConnections()).findIndex((count) => count > 0) + 1
-  process.kill(pidOf(victim), 'SIGKILL')
   cluster.kill(present(cluster.leader('broker-a'), 'a leader'))
-  await expect.poll(() => metric('raftmq_proxy_worker_restarts'), eventually).toEqual(victim === 1 ? [1, 0] : [0, 1])
-  await expect.poll(() => metric('raftmq_proxy_worker_ready'), eventually).toEqual([1, 1])
   sdk.send('continue')
   expect(await received()).toBe('after')
   sdk.kill('SIGKILL')
-  await expect.poll(grpcConnections, eventually).toEqual([0, 0])
+  await expect.poll(byThread, eventually).toEqual([0, 0])
 
-  // One gRPC client, whose telemetry stream is at the other worker than its send.
+  // One gRPC client, whose telemetry stream is at the other thread than its send.
   const [one, two] = [0, 1].map(() =>
     opened(new GrpcClient(address('grpc'), { headers: { 'x-mq-client-id': 'split' } })),
   )
   if (one === undefined || two === undefined) throw new Error('no clients')
-  const { first, commands } = one.asProducer('half')
+  const { first, commands } = one.asProducer()
   await first
   expect((await two.send(message('half', 'pending', { messageType: 4 }))).code).toBe('OK')
-  expect(await grpcConnections()).toEqual([1, 1])
+  expect(await byThread()).toEqual([1, 1])
+  await expect.poll(grpcConnections, eventually).toEqual([2])
   await until('a transaction check', () => commands.some((command) => command.recoverOrphanedTransactionCommand))
   await one.receive('plain', 'group', { longPollingTimeout: { seconds: 0 } })
   const producer = opened(new Producer({ namesrv: address('remoting') }))
@@ -132,21 +115,23 @@ test('serves every protocol and two groups, with clients that span workers, thro
   const device = await mqtt.connect({ clientId: 'device', ...PERSISTENT })
   await old.closed
   await (await mqtt.connect()).publish('commands', 'end')
-  expect([await device.receiveUntil('end'), await metric('raftmq_mqtt_connections')]).toEqual([[], [1, 1]])
+  expect(await device.receiveUntil('end')).toEqual([])
+  await expect.poll(() => metric('raftmq_mqtt_connections'), eventually).toEqual([2])
   const webSocket = new WebSocket(`ws://${address('mqtt')}`, 'mqtt')
   await once(webSocket, 'open')
   webSocket.terminate()
 
   const orders = await new Client({ amqp: address('amqp') }, 0).receiver('orders')
   await new Client({ amqp: address('amqp') }, 0).send('orders', 'amqp')
-  expect([amqpBodies(await orders.take(1)), await metric('raftmq_amqp_connections')]).toEqual([['amqp'], [1, 1]])
+  expect(amqpBodies(await orders.take(1))).toEqual(['amqp'])
+  await expect.poll(() => metric('raftmq_amqp_connections'), eventually).toEqual([2])
 
   run.child.kill('SIGTERM')
   expect((await device.next('disconnect')).reasonCode).toBe(0x8b)
   expect(await run.exit).toBe(0)
 })
 
-test("shares a user's connection quota between the workers, which exit when the primary dies", async () => {
+test("shares a user's connection quota between the threads", async () => {
   const secretFile = clusterSecretFile()
   const initAuthenticationUser = '{"username":"root","password":"root-secret"}'
   const properties = { authenticationEnabled: 'true', initAuthenticationUser, clusterSecretFile: secretFile }
@@ -158,11 +143,10 @@ test("shares a user's connection quota between the workers, which exit when the 
   await until('the root user exists', () => access.users().catch(() => undefined))
   await access.createUser('app', { password: 'app-secret' })
   await new Admin(connection).setQuota({ type: 'user', name: 'app', connections: 1 })
-  const { run, address, metric } = await proxyOf(cluster.namesrv, secretFile)
+  const { address, metric } = await proxyOf(cluster.namesrv, secretFile)
   const mqtt = opened(new Clients([address('mqtt')]))
   const app = { username: 'app', password: Buffer.from('app-secret') }
-  /** A scrape passes through the same channels as the counts. */
-  const settled = async (): Promise<unknown> => [await metric('x'), await metric('x')]
+  const settled = () => expect.poll(() => metric('raftmq_mqtt_connections'), eventually).toEqual([1])
 
   const old = await mqtt.connect({ ...app, clientId: 'device' })
   await settled()
@@ -173,10 +157,6 @@ test("shares a user's connection quota between the workers, which exit when the 
   expect([await other(), await other()]).toEqual([0x89, 0x89])
   await device.disconnect()
   await expect.poll(other, eventually).toBe(0)
-
-  // The workers hold the pipes of the primary open.
-  run.child.kill('SIGKILL')
-  expect(await run.exit).toBe('SIGKILL')
 })
 
 test('stops with one error if a port is in use', async () => {
@@ -186,6 +166,6 @@ test('stops with one error if a port is in use', async () => {
   const { run } = launch('127.0.0.1:1', first)
   expect(await run.exit).toBe(1)
   expect(run.errors().match(/^raftmq: .*/gm)).toEqual([
-    expect.stringMatching(/worker \d failed to start: remotingListenPort: .*EADDRINUSE/),
+    expect.stringMatching(/cannot listen on .*\(remotingListenPort\).*EADDRINUSE/),
   ])
 })
