@@ -6,7 +6,8 @@
 import { type Clock, sleep } from '../../lib/clock.ts'
 
 export const SLOW_FLUSH_MS = 1
-const SAMPLE_PERIOD_MS = 20
+/** A sample costs a timer and a probe, which a busy machine with a fast disk should seldom pay. */
+const SAMPLE_PERIOD_MS = { usual: 20, whileFast: 200 }
 /** A flush wakes more threads than a probe, so on a busy machine it loses some races by chance. */
 const SCORE = { slow: 1, fast: -3, enough: 10, max: 24 }
 
@@ -44,6 +45,6 @@ export class DiskSpeed {
     if (!hasEnded()) await probe().catch(() => undefined)
     this.#score = Math.max(0, Math.min(SCORE.max, this.#score + (hasEnded() ? SCORE.fast : SCORE.slow)))
     this.#isSlow = this.#score >= (this.#isSlow ? 1 : SCORE.enough)
-    this.#nextSampleMs = startMs + SAMPLE_PERIOD_MS
+    this.#nextSampleMs = startMs + (this.#score === 0 ? SAMPLE_PERIOD_MS.whileFast : SAMPLE_PERIOD_MS.usual)
   }
 }

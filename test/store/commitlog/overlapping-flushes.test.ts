@@ -29,6 +29,7 @@ describe('the depth', () => {
     const clock = new ManualClock()
     const endsMs: number[] = []
     let overlapping = 0
+    let probes = 0
     const seenAt = (endMs: number): Promise<void> =>
       sleep(clock, (turnMs === 0 ? endMs : (Math.floor(endMs / turnMs) + 1) * turnMs) - clock.monotonicMs())
     const flush = (): Promise<void> => {
@@ -46,7 +47,10 @@ describe('the depth', () => {
       truncate: done,
       writeDurable: flush,
       sync: flush,
-      probe: () => seenAt(clock.monotonicMs()),
+      probe() {
+        probes++
+        return seenAt(clock.monotonicMs())
+      },
       canOverlap: () => true,
       writeOverlapping,
     }
@@ -66,6 +70,7 @@ describe('the depth', () => {
       waitMs: waitsMs.slice(-800).reduce((sum, ms) => sum + ms) / 800,
       longestMs: Math.max(...waitsMs.slice(-800)),
       overlapping,
+      probes,
     }
   }
 
@@ -94,7 +99,9 @@ describe('the depth', () => {
   })
 
   test.each([2, 5, 20])('stays at one on a fast disk if each turn of the event loop takes %i ms', async (turnMs) => {
-    expect((await run((nowMs) => nowMs + 0.3, 0.5, turnMs)).overlapping).toBe(0)
+    const { overlapping, probes } = await run((nowMs) => nowMs + 0.3, 0.5, turnMs)
+    expect(overlapping).toBe(0)
+    expect(probes).toBeLessThanOrEqual(10)
   })
 
   test('overlaps on a slow disk although the event loop is busy', async () => {
