@@ -13,7 +13,7 @@ export const starvationMutants: readonly Mutant[] = [
   },
   {
     name: 'a slow leader is taken for a dead one',
-    seed: 7,
+    seed: 4,
     file: 'raft/state/slow-peers',
     find: 'Math.max(0, this.#lateMs - this.#config.electionTimeoutMinMs)',
     replace: '0',

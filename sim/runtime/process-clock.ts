@@ -2,7 +2,7 @@
  * The clock of one simulated process. Its timers are canceled when it dies. A paused process runs nothing; when it
  * resumes, timers fire before pending I/O, as in the Node.js event loop.
  */
-import type { Clock, Timer } from '../../src/lib/clock.ts'
+import type { Clock, ThreadTimes, Timer } from '../../src/lib/clock.ts'
 import type { Event, Scheduler } from './scheduler.ts'
 import { StarvedCpu } from './starved-cpu.ts'
 
@@ -78,6 +78,10 @@ export class ProcessClock implements Clock {
       // The input that has waited through a pause is read before the turn ends.
       this.#arm(0, () => (this.#inputs.length > 0 ? this.input(endTurn) : endTurn()))
     }
+  }
+
+  threadTimes(): ThreadTimes {
+    return this.cpu.times
   }
 
   /** A no-op: simulated processes must not keep the simulator alive. */

@@ -2,6 +2,7 @@
  * The CPU of a process that has a small quota, as in a cgroup. Code otherwise takes no simulated time. Here it does, so
  * callbacks queue up and run in the phases of the Node.js event loop, and the clock advances within one.
  */
+import type { ThreadTimes } from '../../src/lib/clock.ts'
 import type { Random } from '../../src/lib/prng.ts'
 import type { Scheduler } from './scheduler.ts'
 
@@ -29,6 +30,7 @@ export class StarvedCpu {
   #periodEndMs = 0
   #usedMs = 0
   #nextBurstMs = 0
+  readonly #times = { busyMs: 0, cpuMs: 0 }
 
   constructor(scheduler: Scheduler) {
     this.#scheduler = scheduler
@@ -42,6 +44,11 @@ export class StarvedCpu {
   /** The time that the running code has reached, which is ahead of the scheduler's. */
   get nowMs(): number {
     return Math.max(this.#scheduler.nowMs, this.#busyUntilMs)
+  }
+
+  /** A throttled thread is busy, but does not run. */
+  get times(): ThreadTimes {
+    return { ...this.#times }
   }
 
   /** Undefined lifts the limit. */
@@ -64,6 +71,8 @@ export class StarvedCpu {
       nowMs = Math.max(nowMs, this.#periodEndMs)
       this.#periodEndMs += PERIOD_MS
     }
+    this.#times.busyMs += nowMs - this.nowMs
+    this.#times.cpuMs += cpuMs
     this.#busyUntilMs = nowMs
   }
 

@@ -55,7 +55,7 @@ export interface Clock {
    * measured. A clock that stands still while code runs omits it.
    */
   afterMicrotasks?(run: () => void): void
-  /** A clock that stands still while code runs omits it. */
+  /** Without it, the thread counts as idle. */
   threadTimes?(): ThreadTimes
   /**
    * Keeps the process alive until cancelled. Timers are unreferenced and no socket may be open while reconnecting, so a
