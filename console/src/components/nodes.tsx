@@ -29,6 +29,7 @@ export function HealthBadge(broker: Health) {
 export function RoleBadge({ name }: { readonly name: string }) {
   const roles: Record<string, readonly [string, string]> = {
     leader: [t('Leader'), 'indigo'],
+    'deposed leader': [t('Deposed leader'), 'yellow'],
     follower: [t('Follower'), 'gray'],
     candidate: [t('Candidate'), 'yellow'],
     preCandidate: [t('Candidate'), 'yellow'],

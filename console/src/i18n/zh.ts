@@ -61,6 +61,7 @@ export const zh = {
   'Bytes in per second': '每秒写入字节数',
   Cancel: '取消',
   Candidate: 'Candidate',
+  'Deposed leader': '已被取代的 Leader',
   Capacity: '容量',
   Change: '变化',
   'Change address': '修改地址',

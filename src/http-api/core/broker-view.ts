@@ -3,7 +3,14 @@ import { compareText } from '../../client/core/message-queue.ts'
 import { describeLoss, lossFactsOf, lossText } from '../../domain/loss-description.ts'
 import type { TierReport } from '../../domain/tier-report.ts'
 import { countsSince, quantileMs } from '../../lib/histogram.ts'
-import { groupView, hasStatus, isResponding, type Reading, SILENT_AFTER_MS } from '../../net/status/group-view.ts'
+import {
+  DEPOSED,
+  groupView,
+  hasStatus,
+  isResponding,
+  type Reading,
+  SILENT_AFTER_MS,
+} from '../../net/status/group-view.ts'
 import type { FollowerStatus, NodeStatus } from '../../net/status/node-status.ts'
 import { type Broker, type ClusterNode, Mode, type SeriesPoint } from '../api/schemas.ts'
 
@@ -42,8 +49,8 @@ export function brokerView(name: Pick<Broker, 'broker' | 'cluster'>, readings: r
     })
     .sort((a, b) => compareText(a.id ?? a.address ?? '', b.id ?? b.address ?? ''))
   const isHealthy = nodes.every(
-    ({ up, silentMs, conditions, lastContactMs }) =>
-      up && silentMs === null && conditions.length === 0 && (lastContactMs ?? 0) < SILENT_AFTER_MS,
+    ({ up, role, silentMs, conditions, lastContactMs }) =>
+      up && role !== DEPOSED && silentMs === null && conditions.length === 0 && (lastContactMs ?? 0) < SILENT_AFTER_MS,
   )
   const saverOf = (node: string) => readings.find(({ id }) => id === node)?.status
   return {

@@ -22,12 +22,15 @@ export interface GroupView<Node extends Reading> {
   readonly source: Reported<Node> | undefined
   /** The IDs of the voters and learners, according to `source`. */
   readonly members: readonly string[]
-  /** What a node says that it is. A deposed leader may still say `leader`. */
+  /** What a node says that it is, or `DEPOSED`. */
   readonly roleOf: (node: Reported<Reading>) => string
 }
 
 /** Followers respond to heartbeats many times per second, so one that is silent for this long is down or cut off. */
 export const SILENT_AFTER_MS = 2_000
+
+/** The role of a node that still claims to lead, although it has been replaced. */
+export const DEPOSED = 'deposed leader'
 
 export const hasStatus = <Node extends Reading>(node: Node): node is Reported<Node> => node.status !== undefined
 
@@ -50,6 +53,7 @@ export function groupView<Node extends Reading>(readings: readonly Node[]): Grou
     members: [...voters, ...learners],
     roleOf({ brokerId, status }) {
       if (status.isStock) return brokerId === LEADER_ID ? 'master' : 'slave'
+      if (claimsToLead({ brokerId, status }) && status !== elected?.status) return DEPOSED
       // A new member reports no membership until it has caught up, so the leader's list counts.
       return status.role === 'follower' && learners.includes(status.nodeId) ? 'learner' : status.role
     },

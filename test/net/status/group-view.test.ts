@@ -57,3 +57,17 @@ test('a group whose routes lead to a silent node is leaderless, and one whose no
   expect(leaderlessIn([node(0), node(1, LEADS)])).toEqual(['a'])
   expect(leaderlessIn([{ ...node(0), responseCode: 16 }])).toEqual([])
 })
+
+test('the HTTP API shows one leader while its predecessor still claims to lead', () => {
+  const nodes = [node(0, LEADS), node(1, { ...LEADS, term: 8 }), node(2, { term: 8 })]
+  const view = brokerView(
+    { broker: 'a', cluster: 'c' },
+    nodes.map((one) => ({ ...one, readAtMs: 0 })),
+  )
+  expect([view.health, ...view.nodes.map(({ role }) => role)]).toEqual([
+    'degraded',
+    'deposed leader',
+    'leader',
+    'follower',
+  ])
+})

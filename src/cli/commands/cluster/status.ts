@@ -112,8 +112,7 @@ function rowOf(node: NodeWithStatus, group: GroupView<NodeWithStatus>) {
 
 function roleOf(node: NodeWithStatus, group: GroupView<NodeWithStatus>): string {
   if (!hasStatus(node)) return node.responseCode === undefined ? 'unreachable' : 'rejected'
-  const role = group.roleOf(node)
-  return role.startsWith('leader') && node !== group.elected ? 'deposed leader' : role
+  return group.roleOf(node)
 }
 
 /** A table for each broker group. */
