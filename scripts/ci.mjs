@@ -56,14 +56,11 @@ await main(async (args) => {
   const steps = withTimes(select(positionals, values.since), readTimes(RECORDED_TIMES))
   const excluded = values.exclude.map((name) => posix.normalize(name))
   const isAll = positionals.includes('all')
-  if (values.list) {
-    for (const step of steps) console.log(`${step.name}: ${isExcluded(step, excluded) ? 'excluded' : step.command}`)
-    if (isAll) console.log(['', forecast(steps.filter((step) => !isExcluded(step, excluded))), ...leftOut()].join('\n'))
-    return 0
-  }
-
+  excluded.forEach(checkStepName)
   // Other runs also work in a copy of the sources, and store their results only in a clone.
   const evidence = isAll || existsSync(join(root, '.git')) ? new Evidence() : undefined
+  if (values.list) return list(steps, { isAll, excluded, evidence })
+
   evidence?.prepare()
   const results = await runSteps(steps, { isAll, excluded, evidence })
   const times = new Map(results.flatMap((result) => result.times))
@@ -88,6 +85,22 @@ function select(names, since) {
   const steps = stepsOf([...names, ...suites])
   if (steps.length === 0) console.log(`The changes since ${since} affect no suite. Run the gate: .ci/run`)
   return steps
+}
+
+/** Any other name may be that of a file or scenario, which is known only once it has been skipped. */
+function checkStepName(name) {
+  const siblings = STEP_NAMES.filter((step) => posix.dirname(step) === posix.dirname(name))
+  if (siblings.length > 0 && !siblings.includes(name)) {
+    throw new Error(`--exclude ${name} names no step; choose from ${siblings.join(', ')}`)
+  }
+}
+
+function list(steps, run) {
+  const whyNot = (step) => (isExcluded(step, run.excluded) ? 'excluded' : earlierResult(step, run) && 'passed earlier')
+  for (const step of steps) console.log(`${step.name}: ${whyNot(step) ?? step.command}`)
+  if (run.isAll)
+    console.log(['', forecast(steps.filter((step) => whyNot(step) === undefined)), ...leftOut()].join('\n'))
+  return 0
 }
 
 function isExcluded({ name, suite }, excluded) {
@@ -120,9 +133,9 @@ async function runSteps(steps, run) {
   const { isAll, excluded, evidence } = run
   const results = new Map()
   for (const step of steps) {
-    const stored = isAll && !step.prepares ? evidence.read(step.name) : undefined
+    const stored = earlierResult(step, run)
     if (isExcluded(step, excluded)) results.set(step, notRun(step, 'excluded', { skipped: 1 }))
-    else if (stored !== undefined && isReusable(stored, excluded)) {
+    else if (stored !== undefined) {
       results.set(step, { ...stored, line: `${stored.line}, in an earlier run` })
     }
   }
@@ -148,8 +161,11 @@ async function runSteps(steps, run) {
   return steps.map((step) => results.get(step))
 }
 
-function isReusable(stored, excluded) {
-  return !hasFailed(stored) && (stored.tests.skipped === 0 || isDeepStrictEqual(stored.excluded, excluded))
+/** The stored result that makes it unnecessary to run `step`. */
+function earlierResult(step, { isAll, excluded, evidence }) {
+  const stored = isAll && !step.prepares ? evidence.read(step.name) : undefined
+  if (stored === undefined || hasFailed(stored)) return undefined
+  return stored.tests.skipped === 0 || isDeepStrictEqual(stored.excluded, excluded) ? stored : undefined
 }
 
 function notRun({ name }, reason, counts) {
@@ -205,6 +221,7 @@ async function runStep({ name, npmArgs, env }, { excluded, abortSignal, log }) {
   const output = stripVTControlCharacters(Buffer.concat(chunks).toString())
   const result = judge(code, output, excluded)
   if (abortSignal.aborted) result.failures.push('killed after its timeout')
+  else if (isInterrupted && code !== 0) result.failures.push('interrupted')
   // A step that could not start has printed only the reason.
   if (code !== 0 && result.failures.length === 0) result.failures.push(...output.trimEnd().split('\n').slice(-3))
   const times = readTimes(timesFile)

@@ -178,6 +178,13 @@ describe.skipIf(process.platform === 'win32')('.ci/run all', () => {
     expect(repository.run('all').started).toEqual(['tools', 'first', 'second'])
   })
 
+  test('lists the steps that have passed, says which was interrupted, and refuses a misspelled step', () => {
+    const repository = small()
+    expect(repository.run('all', { second: 'interrupt' }).stdout).toContain('suite/second: interrupted')
+    expect(repository.run('all --list').stdout).toMatch(/^gate\/check: passed earlier$.*^suite\/second: npm second$/ms)
+    expect(repository.run('all --exclude suite/secnd')).toMatchObject({ status: 1, started: [] })
+  })
+
   test('runs two steps at a time, after those that need the machine for themselves', () => {
     // The steps a and b end only if they run together, and so do c and d.
     const { status, events } = new Repository({
