@@ -6,10 +6,22 @@ import { clientPackages, PACKAGES } from './scripts/client-packages.mjs'
 
 const inputOf = (entries) => Object.fromEntries(entries.map((entry) => [entry, `src/${entry}.ts`]))
 
+const minimum = /\d[\d.]*/.exec(JSON.parse(readFileSync('package.json', 'utf8')).engines.node)[0]
+const [major, minor] = minimum.split('.')
+/** What `bin/node-version.cjs` says for a command, for a program that imports a package. Any chunk may run first. */
+const intro =
+  `if (process.versions.node.split('.', 2).reduce((a, b) => a * 1000 + Number(b)) < ${major * 1000 + Number(minor)}) ` +
+  `throw new Error(\`RaftMQ needs Node.js ${minimum} or later, but this is \${process.versions.node}.\`);`
+
+/** Loading the whole of zod would slow down every process start. The other is Rolldown's helper for `using`. */
+const BUNDLED = /^(zod\/mini$|@oxc-project\/runtime\/)/
+
 const common = {
   platform: 'node',
-  // The parts of zod that we use are bundled: loading the whole package would slow down every process start.
-  external: (id) => !id.startsWith('.') && !id.startsWith('src/') && !isAbsolute(id) && id !== 'zod/mini',
+  // An older Node.js must be able to parse the code, or it would never reach `intro`. For the same reason, the sources
+  // import no new function of Node.js by name.
+  transform: { target: 'es2024' },
+  external: (id) => !id.startsWith('.') && !id.startsWith('src/') && !isAbsolute(id) && !BUNDLED.test(id),
   checks: { pluginTimings: false },
   onLog: (level, log, handle) => handle(level === 'warn' ? 'error' : level, log),
 }
@@ -45,6 +57,7 @@ const server = {
   plugins: [serverFiles],
   output: {
     dir: 'dist',
+    intro,
     chunkFileNames: 'chunks/[name].js',
     // Each command uses other parts of these groups, which would otherwise become dozens of tiny chunks.
     // The exception loads a native addon, which most commands do not need.
@@ -76,6 +89,7 @@ const clients = (format, fileNames) => ({
   output: {
     format,
     dir: 'dist/packages',
+    intro,
     entryFileNames: fileNames,
     chunkFileNames: fileNames,
     codeSplitting: {

@@ -17,6 +17,7 @@ const ALLOWED = new Set([
 /** What the build copies into `dist/`, besides the scripts of the console, which Vite lists. */
 const COPIED = {
   zod: 'Parts of it are bundled with the server and the client.',
+  rolldown: 'Its helper functions are bundled with the server.',
   '@fontsource-variable/inter': 'The font of the web console.',
   'rocketmq-client-nodejs':
     'Its definitions of the gRPC protocol, from Apache RocketMQ. Copyright The Apache Software Foundation.\n' +

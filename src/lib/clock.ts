@@ -6,7 +6,7 @@
  * would stall sends and elections.
  */
 import { performance } from 'node:perf_hooks'
-import { hrtime, nextTick, threadCpuUsage } from 'node:process'
+import { hrtime, nextTick } from 'node:process'
 import { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } from 'node:timers'
 import { Ticker } from './ticker.ts'
 import { toError } from './errors.ts'
@@ -125,7 +125,7 @@ export const systemClock: Clock = {
     void RESOLVED.then(() => nextTick(run))
   },
   threadTimes() {
-    const { user, system } = threadCpuUsage()
+    const { user, system } = process.threadCpuUsage()
     return { busyMs: performance.eventLoopUtilization().active, cpuMs: (user + system) / 1_000 }
   },
   keepAlive() {

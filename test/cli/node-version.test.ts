@@ -27,6 +27,18 @@ test.each([
   expect(runOn('26.9.1', `${command} --help`)).toEqual([1, '', sentence])
 })
 
+test.each([
+  'index.js',
+  'client/index.js',
+  'raft/index.js',
+  'cli/main.js',
+  'packages/client/index.js',
+  'packages/client/index.cjs',
+])('dist/%s refuses an old Node.js in the same sentence', (file) => {
+  const sentence = 'Error: RaftMQ needs Node.js 26.10.0 or later, but this is 24.11.0.\n'
+  expect(runOn('24.11.0', `node dist/${file}`)).toEqual([1, '', expect.stringContaining(sentence)])
+})
+
 test.each(['26.10.0', '27.0.0-pre', '100.0.0'])('Node.js %s is accepted', (version) => {
   expect(runOn(version, 'node bin/node-version.cjs')).toEqual([0, '', ''])
 })

@@ -1,4 +1,4 @@
-import { mkdtempDisposable } from 'node:fs/promises'
+import fs from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Command } from 'commander'
@@ -67,7 +67,7 @@ async function consume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
     return printStatus(io, `${pluralize(printed, 'message')} consumed by group ${group}`)
   }
   // A broadcast consumer reads every queue and stores its offsets in a local file, which is discarded here.
-  await using dir = await mkdtempDisposable(join(tmpdir(), 'raftmq-consume-'))
+  await using dir = await fs.mkdtempDisposable(join(tmpdir(), 'raftmq-consume-'))
   const membership = { group: DEFAULT_GROUP, model: 'broadcast', offsetFile: join(dir.path, 'offsets.json') } as const
   printStatus(io, `${pluralize(await printMessages(flags, membership, io), 'message')} consumed`)
 }
