@@ -105,6 +105,13 @@ export class Arrivals {
     return connection
   }
 
+  /** `connection` was not read for `ms`, because the main thread took nothing more. If long, that is like a pause. */
+  unread(connection: ConnectionArrivals, ms: number): void {
+    if (ms <= PROCESS_PAUSE_MS || !this.#open.has(connection)) return
+    connection.waitedSince(this.pausedMs(this.clock.monotonicMs()) - ms)
+    this.#behind.add(connection)
+  }
+
   leaderKnown(term: number, isOwn: boolean): void {
     if (term > this.#ledTerm) this.deposed(term)
     if (isOwn) this.#ledTerm = term
@@ -204,6 +211,11 @@ export class ConnectionArrivals {
     return { term: this.#term, ms: this.#shared.pausedMs(this.#shared.clock.monotonicMs()) - this.#pausedMs }
   }
 
+  /** See `Arrivals.timeoutMs`. */
+  get timeoutMs(): number {
+    return this.#shared.timeoutMs
+  }
+
   /** The term of a request that answers what is written now. */
   get currentTerm(): number {
     return this.#shared.term
@@ -221,6 +233,17 @@ export class ConnectionArrivals {
     const waitedMs = this.#shared.pausedMs(nowMs) - this.#pausedMs
     if (waitedMs === 0) this.#timelyBytes = this.input.parsedBytes
     return { term: this.#term, deadlineMs: nowMs - waitedMs + timeoutMs, hasWaited: waitedMs > 0 }
+  }
+
+  /** See `Arrivals.unread`. */
+  wasUnread(ms: number): void {
+    this.#shared.unread(this, ms)
+  }
+
+  /** A pause of the process that overlaps the wait counts once. */
+  waitedSince(pausedMs: number): void {
+    this.#pausedMs = Math.min(this.#pausedMs, pausedMs)
+    this.#drain = undefined
   }
 
   confirm(term: number): void {

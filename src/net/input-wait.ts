@@ -76,6 +76,8 @@ export class InputWait {
   /** Infinity while reading is paused. */
   #resumedMs = -Infinity
   #bytes = 0
+  /** Whether the socket had more than one read's worth when reading last continued. */
+  #wasFull = false
   /** The latest time at which a request was made, by our wall clock. */
   #newestMs = 0
   #clocks: LruCache<string, ClientClock> | undefined
@@ -89,6 +91,12 @@ export class InputWait {
   get isBehind(): boolean {
     const { polledMs, clock, maxMs } = this.#shared
     return this.#resumedMs > polledMs && clock.monotonicMs() - this.#sinceMs > maxMs()
+  }
+
+  /** For how long input has been arriving faster than it is read. */
+  get backlogMs(): number {
+    const { polledMs, clock } = this.#shared
+    return this.#wasFull && this.#resumedMs > polledMs ? clock.monotonicMs() - this.#sinceMs : 0
   }
 
   /** Whether `isOverdue` has any use for the next request. This is cheaper than finding the request's timestamp. */
@@ -134,6 +142,7 @@ export class InputWait {
   resumed(): void {
     if (this.#resumedMs !== Infinity) return
     if (this.#bytes < SHORT_READ_BYTES) this.#caughtUp()
+    else this.#wasFull = true
     this.#bytes = 0
     this.#resumedMs = this.#shared.clock.monotonicMs()
     this.#shared.awaitPoll()
@@ -151,5 +160,6 @@ export class InputWait {
 
   #caughtUp(): void {
     this.#sinceMs = this.#pausedMs
+    this.#wasFull = false
   }
 }

@@ -55,8 +55,9 @@ export class Intake implements BufferHolder, Input, Reader {
   /** The tasks queued by `run`. They run before further input is parsed, and even after a close. */
   readonly #tasks: (() => void)[] = []
   #pool: Pool | undefined
-  /** Reading pauses for any of three reasons: backpressure, the scheduler, or a large frame awaiting admission. */
+  /** Reading pauses for backpressure, another thread, the scheduler, or a large frame awaiting admission. */
   #isBlocked = false
+  #isHeld = false
   #isQueued = false
   #admissionRetry: Timer | undefined
   #isAdmitted = false
@@ -157,6 +158,15 @@ export class Intake implements BufferHolder, Input, Reader {
     this.#pool?.budget.update(this)
   }
 
+  /** Stops reading until another thread has time for more. Unlike backpressure, that makes the input overdue. */
+  hold(isHeld: boolean): void {
+    if (isHeld === this.#isHeld || this.#isClosed) return
+    this.#isHeld = isHeld
+    if (!isHeld) return this.#enqueue()
+    this.#deps.inputWait?.paused()
+    this.#applyFlow()
+  }
+
   account(): void {
     this.#pool?.budget.update(this)
   }
@@ -198,7 +208,7 @@ export class Intake implements BufferHolder, Input, Reader {
     // Read synchronously: a resumed stream would flow only in the next tick, outside the scheduler's time slice.
     const { socket } = this.#deps
     while (!this.#isPaused && !this.#isClosed && socket.readableLength > 0) if (socket.read() === null) break
-    if (!this.#isQueued) this.#deps.inputWait?.resumed()
+    if (!this.#isQueued && !this.#isHeld) this.#deps.inputWait?.resumed()
   }
 
   stillQueued(): void {
@@ -261,7 +271,7 @@ export class Intake implements BufferHolder, Input, Reader {
   }
 
   #applyFlow(): void {
-    const isPaused = this.#isBlocked || this.#isQueued || this.#admissionRetry !== undefined
+    const isPaused = this.#isBlocked || this.#isHeld || this.#isQueued || this.#admissionRetry !== undefined
     if (isPaused === this.#isPaused) return
     this.#isPaused = isPaused
     this.flowChanges++

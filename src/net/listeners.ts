@@ -10,7 +10,7 @@ import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import type { Arrivals } from './arrivals.ts'
-import { BufferBudget } from './buffer-budget.ts'
+import { BufferBudget, type OtherThreads } from './buffer-budget.ts'
 import { ConnectionLimiter } from './connection-limiter.ts'
 import { remotingErrors } from './errors.ts'
 import { DamagedFrames } from './frame-checksum.ts'
@@ -97,6 +97,7 @@ interface Shared extends ListenersDeps {
   /** For the connections that have no name. */
   lastName: number
   isShedding: boolean
+  otherThreads?: (budget: string) => OtherThreads | undefined
 }
 
 /** The ports of one server. */
@@ -135,6 +136,13 @@ export class Listeners {
 
   get users(): UserConnections {
     return this.#shared.users
+  }
+
+  /** Makes the memory budgets hold for all threads together. Call it before their ports are created. */
+  shareBudgets(otherThreads: (budget: string) => OtherThreads | undefined): void {
+    this.#shared.otherThreads = otherThreads
+    this.#shared.budget.shareWith(otherThreads('all'))
+    this.#shared.unauthenticated?.budget.shareWith(otherThreads('unauthenticated'))
   }
 
   /** Creates a port. It accepts connections after `listen`. */
@@ -185,6 +193,7 @@ export class Port {
     this.#warnings = new RateLimitedLogger(shared)
     const { clock, work, inputWaits, scheduler, unauthenticated } = shared
     const regular = { budget: shared.budget.part(deps.bufferBytesMax), scheduler }
+    regular.budget.shareWith(shared.otherThreads?.(deps.protocol))
     this.#inboundDeps = {
       clock,
       work,

@@ -27,6 +27,7 @@ import type { ConnectionLimits } from './limits.ts'
 import { Outgoing } from './outgoing.ts'
 import { type SharedLoad, RequestsInFlight } from './requests-in-flight.ts'
 import { type Call, CALL_OVERHEAD_BYTES, type Origin, type Reply, type Router, type Request } from './route.ts'
+import { type Overload, SendWindow } from './send-window.ts'
 import { plainHost, shareReadBuffer, type StreamSocket } from '../net/sockets.ts'
 
 export interface ConnectionDeps {
@@ -45,6 +46,8 @@ export interface ConnectionDeps {
   /** The owner's logger for warnings that a peer can trigger repeatedly. */
   readonly warnings: RateLimitedLogger
   readonly damagedFrames?: Pick<DamagedFrames, 'record'> | undefined
+  /** Set if the excess of the peer's sends is refused here. */
+  readonly overload?: Overload | undefined
 }
 
 type CloseListener = (connection: Connection) => void
@@ -54,6 +57,7 @@ const TLS_HANDSHAKE = 0x1603
 export const OVERLOADED: Reply = {
   code: ResponseCode.SYSTEM_BUSY,
   remark: '[OVERLOAD]system busy, start flow control for a while',
+  overload: 'inFlightBytes',
 }
 /** Remoting has no ping. Stock clients answer this query, which has no effect, also for a group that they lack. */
 const PROBE: Request = {
@@ -86,6 +90,8 @@ export class Connection implements Origin {
   readonly #invocations: Invocations
   readonly #slowReader: SlowReaderTimeout
   readonly #requests: RequestsInFlight
+  readonly #overload: Overload | undefined
+  readonly #sends: SendWindow | undefined
   readonly #closeListeners = new Set<CloseListener>()
   /** True until the first frame of an accepted connection. */
   #mayGetOffer: boolean
@@ -93,6 +99,10 @@ export class Connection implements Origin {
   #draining = false
   #ended = false
   #isYielding = false
+  /** Undefined unless another thread executes the requests. */
+  #isHeld: boolean | undefined
+  /** Since when reading has waited for that thread. */
+  #heldSinceMs: number | undefined
   #closed = false
 
   constructor(deps: ConnectionDeps) {
@@ -111,6 +121,9 @@ export class Connection implements Origin {
     this.#outgoing = new Outgoing({ ...deps, activity: this.#activity, flushed: () => this.#flushed() })
     this.remoteHost = plainHost(deps.socket.remoteAddress)
     this.#requests = new RequestsInFlight(deps.limits, deps.shared, this.remoteHost)
+    this.#overload = deps.overload
+    this.#sends =
+      deps.overload && deps.inbound && new SendWindow(deps.overload.limits, deps.inbound.inputWait, deps.clock)
     this.hasNodeCertificate = deps.socket.hasNodeCertificate === true
     this.remotePort = deps.socket.remotePort ?? 0
     this.remoteAddress = deps.peer ?? `${this.remoteHost}:${this.remotePort}`
@@ -265,6 +278,18 @@ export class Connection implements Origin {
     })
   }
 
+  /**
+   * For a connection whose requests another thread executes. `isFed`: that thread has enough of them for now.
+   * `isHeld`: it has got more than that, so that reading must wait.
+   */
+  handedOver(isFed: boolean, isHeld: boolean): void {
+    if (this.#sends !== undefined) this.#sends.isBrokerFed = isFed
+    if (isHeld === this.#isHeld) return
+    this.#isHeld = isHeld
+    this.#intake.hold(isHeld)
+    this.#applyBackpressure()
+  }
+
   /** Enforces timeouts and returns the next deadline. Called by `Sweeper`. */
   sweep(nowMs: number): number {
     const dueMs = this.#invocations.sweep(nowMs, this.remoteAddress)
@@ -333,19 +358,30 @@ export class Connection implements Origin {
   }
 
   #request(command: RemotingCommand, frame: Buffer, block: Block | undefined): void {
+    const sends = this.#overload?.isSend(command) === true ? this.#sends : undefined
+    const cause = sends?.excessCause(frame.length)
+    const refusal = cause === undefined ? undefined : this.#overload?.refuse(command.fields, cause, this.remoteHost)
+    if (refusal !== undefined) {
+      this.#outgoing.reply(command, refusal)
+      return block?.release()
+    }
     const isAdmitted = this.#requests.add(frame.length)
-    const call = new IncomingCall(this, { command, frame, block }, this.#on, this.#inbound?.arrivals?.stamp())
+    const request = { command, frame, block, sendStartMs: sends?.started(frame.length) }
+    const call = new IncomingCall(this, request, this.#on, this.#inbound?.arrivals?.stamp())
     if (isAdmitted) this.#router.dispatch(call)
     else this.#router.reject(call, OVERLOADED)
     this.#applyBackpressure()
   }
 
   /** Ends a call's in-flight accounting. `reply` is undefined for a one-way request. */
-  readonly #onRespond = ({ command, frame }: IncomingCall, reply: Reply | undefined): void => {
+  readonly #onRespond = ({ command, frame, sendStartMs }: IncomingCall, reply: Reply | undefined): void => {
     // Closing has already released all accounting.
     if (this.#closed) return
     this.#requests.remove(frame.length)
-    if (reply !== undefined) this.#outgoing.reply(command, reply)
+    if (reply !== undefined) {
+      if (sendStartMs !== undefined) this.#sends?.ended(frame.length, sendStartMs, reply)
+      this.#outgoing.reply(command, reply)
+    }
     if (this.#draining) this.#endWhenDrained()
   }
 
@@ -373,7 +409,17 @@ export class Connection implements Origin {
     this.#slowReader.update(slow)
     // Only a socket that will emit 'drain' may be blocked for its backlog: nothing else would unblock it.
     const isBacklogged = this.#socket.writableNeedDrain && this.#socket.writableLength > 0 && this.#intake.isMemoryTight
+    if (this.#isHeld !== undefined) this.#timeHold(this.#isHeld || this.#requests.isFull)
     this.#intake.block(slow || isBacklogged || this.#requests.isFull || this.#ended || this.#isYielding)
+  }
+
+  /** This thread does not notice a pause of the other one, but the requests that stay in the socket meanwhile age. */
+  #timeHold(isHeld: boolean): void {
+    if (isHeld) this.#heldSinceMs ??= this.#clock.monotonicMs()
+    else if (this.#heldSinceMs !== undefined) {
+      this.#inbound?.arrivals?.wasUnread(this.#clock.monotonicMs() - this.#heldSinceMs)
+      this.#heldSinceMs = undefined
+    }
   }
 
   #endWhenDrained(): void {
@@ -441,6 +487,8 @@ class IncomingCall implements Call {
   readonly command: RemotingCommand
   readonly frame: Buffer
   readonly arrival: Arrival | undefined
+  /** The result of `SendWindow.started`, if this is a send. */
+  readonly sendStartMs: number | undefined
   #onRespond: OnRespond | undefined
   readonly #onHold: OnHold
   #isHeld = false
@@ -448,7 +496,7 @@ class IncomingCall implements Call {
 
   constructor(
     connection: Origin,
-    request: { readonly command: RemotingCommand; readonly frame: Buffer; readonly block: Block | undefined },
+    request: Pick<IncomingCall, 'command' | 'frame' | 'sendStartMs'> & { readonly block: Block | undefined },
     on: { readonly respond: OnRespond; readonly hold: OnHold },
     arrival: Arrival | undefined,
   ) {
@@ -457,6 +505,7 @@ class IncomingCall implements Call {
     this.command = command
     this.arrival = arrival
     this.frame = frame
+    this.sendStartMs = request.sendStartMs
     this.#block = request.block
     this.#onRespond = on.respond
     this.#onHold = on.hold

@@ -4,6 +4,8 @@
  */
 import { assert } from '../lib/assert.ts'
 import type { Block } from '../lib/buffer-pool.ts'
+import type { Clock } from '../lib/clock.ts'
+import { PROCESS_PAUSE_MS } from '../lib/pause-detector.ts'
 import type { Arrival } from '../net/arrivals.ts'
 import { remotingErrors } from '../net/errors.ts'
 import type { DamagedFrames } from '../net/frame-checksum.ts'
@@ -23,13 +25,14 @@ import { type OnResponse, requestTimeoutError } from './invocations.ts'
 import { RequestsInFlight } from './requests-in-flight.ts'
 import type { Call, Reply, Request, Router } from './route.ts'
 import type { AcceptedConnection, ServerThreads } from './server.ts'
+import { CREDIT_STEP_BYTES, creditOf } from './thread-credit.ts'
 import { type CallArgs, type Decoding, FromMain, ToMain } from './thread-notices.ts'
 
 export interface HandedConnectionsDeps extends Decoding {
   readonly threads: IoThreads
   readonly damagedFrames: DamagedFrames
-  /** See `RouterDeps.onRejected`. */
-  readonly onRejected: () => void
+  /** A thread has refused requests. */
+  readonly onRefused: (cause: string, client: string, count: number) => void
 }
 
 /** A connection whose users and passwords exceed this number has its further signatures checked on the main thread. */
@@ -40,7 +43,7 @@ const NO_INPUT = { pushWhile: () => 0, assemblyBytes: 0, pendingFrameBytes: 0, m
 
 /** For a `RemotingServer` that listens with the sockets of `threads`. */
 export function handedConnections(deps: HandedConnectionsDeps): ServerThreads {
-  const { threads, damagedFrames, onRejected } = deps
+  const { threads, damagedFrames, onRefused } = deps
   const byThread = new WeakMap<IoThread, Map<number, HandedConnection>>()
   threads.onThread((thread) => {
     const { channel } = thread
@@ -53,7 +56,7 @@ export function handedConnections(deps: HandedConnectionsDeps): ServerThreads {
     channel.on(ToMain.noResponse, ([id, invocation, isTimeout]) => connections.get(id)?.fail(invocation, isTimeout))
     channel.on(ToMain.written, ([id, bytes]) => connections.get(id)?.written(bytes))
     channel.on(ToMain.damaged, ([from, reason]) => damagedFrames.record('remoting', from, reason))
-    channel.on(ToMain.rejected, onRejected)
+    channel.on(ToMain.refused, (args) => onRefused(...args))
   })
   return {
     get isMemoryTight() {
@@ -87,6 +90,7 @@ class HandedConnection implements AcceptedConnection {
   readonly #inbound: Inbound
   readonly #intake: Intake
   readonly #router: Router
+  readonly #clock: Clock
   readonly #decoding: Decoding
   readonly #requests: RequestsInFlight
   readonly #closeListeners = new Set<() => void>()
@@ -94,12 +98,16 @@ class HandedConnection implements AcceptedConnection {
   /** What the thread has been told, in order. */
   readonly #secrets: { readonly username: string; readonly secret: string }[] = []
   #lastInvocation = 0
+  /** Of the requests that have been started since the thread was last told. */
+  #startedCredit = 0
   #replyBytes = 0
   #writtenBytes = 0
   #isAuthenticated = false
   #isDraining = false
 
-  constructor(socket: HandedSocket, inbound: Inbound, { router, limits, shared }: ConnectionDeps, decoding: Decoding) {
+  constructor(socket: HandedSocket, inbound: Inbound, deps: ConnectionDeps, decoding: Decoding) {
+    const { router, limits, shared, clock } = deps
+    this.#clock = clock
     this.#socket = socket
     this.#channel = socket.thread.channel
     this.#inbound = inbound
@@ -184,14 +192,22 @@ class HandedConnection implements AcceptedConnection {
   }
 
   receive(args: CallArgs, frame: Buffer, block: Block | undefined): void {
-    const [, , code, , , , , , , , signedWith, common, header] = args
+    const [, , code, , , , , term, deadlineMs, hasWaited, signedWith, common, header] = args
     const { schemaOf, commonFields } = this.#decoding
     const decode = header === undefined ? undefined : schemaOf(code)?.decode
     const decoded = { decode, header, names: commonFields, values: common, all: () => decodeCommand(frame).fields }
     const secret = signedWith < 0 ? undefined : this.#secrets[signedWith]?.secret
-    const call = new HandedCall(this, args, frame, Fields.ofDecoded(frame, decoded), secret, block)
+    // The thread cannot know of a pause that came after its stamp, or that only this thread has had.
+    const stampedMs = deadlineMs - (this.#inbound.arrivals?.timeoutMs ?? 0)
+    const arrival = {
+      term,
+      deadlineMs,
+      hasWaited: hasWaited || this.#clock.monotonicMs() - stampedMs > PROCESS_PAUSE_MS,
+    }
+    const call = new HandedCall(this, args, { frame, block, arrival }, Fields.ofDecoded(frame, decoded), secret)
     const isAdmitted = this.#requests.add(frame.length)
     this.#intake.run(() => {
+      this.#started(frame)
       if (isAdmitted) this.#router.dispatch(call)
       else this.#router.reject(call, OVERLOADED)
       if (call.oneway && !call.isHeld) call.end(DONE)
@@ -201,10 +217,10 @@ class HandedConnection implements AcceptedConnection {
   reply({ number, frame, oneway }: HandedCall, reply: Reply): void {
     if (this.closed) return
     this.#requests.remove(frame.length)
-    const { code, header, remark, body, loan } = oneway ? DONE : reply
+    const { code, header, remark, overload, body, loan } = oneway ? DONE : reply
     const parts = partsOf(body)
     for (const part of parts) this.#replyBytes += part.length
-    this.#channel.send(FromMain.reply, [this.#socket.id, number, code, header, remark], parts, loan)
+    this.#channel.send(FromMain.reply, [this.#socket.id, number, code, header, remark, overload], parts, loan)
   }
 
   settle(invocation: number, response: RemotingCommand): void {
@@ -217,6 +233,13 @@ class HandedConnection implements AcceptedConnection {
 
   written(bytes: number): void {
     this.#writtenBytes = bytes
+  }
+
+  #started(frame: Buffer): void {
+    this.#startedCredit += creditOf(frame)
+    if (this.#startedCredit < CREDIT_STEP_BYTES) return
+    this.#channel.send(FromMain.started, [this.#socket.id, this.#startedCredit])
+    this.#startedCredit = 0
   }
 
   #take(invocation: number): OnResponse | undefined {
@@ -238,7 +261,8 @@ class HandedConnection implements AcceptedConnection {
 
   #finish(): void {
     this.closed = true
-    this.#requests.clear()
+    // The requests that wait for their turn stay in memory, so a client that reconnects gets no room for more.
+    this.#intake.run(() => this.#requests.clear())
     this.#intake.close()
     for (const invocation of this.#invocations.keys()) this.fail(invocation, false)
     for (const listener of this.#closeListeners) listener()
@@ -265,11 +289,10 @@ class HandedCall implements Call {
 
   constructor(
     connection: HandedConnection,
-    [, number, code, version, language, isOneway, bodyStart, term, deadlineMs, hasWaited]: CallArgs,
-    frame: Buffer,
+    [, number, code, version, language, isOneway, bodyStart]: CallArgs,
+    { frame, block, arrival }: Pick<HandedCall, 'frame' | 'arrival'> & { readonly block: Block | undefined },
     fields: Fields,
     signedWith: string | undefined,
-    block: Block | undefined,
   ) {
     this.connection = connection
     this.number = number
@@ -280,7 +303,7 @@ class HandedCall implements Call {
     this.frame = frame
     this.fields = fields
     this.body = frame.subarray(bodyStart)
-    this.arrival = { term, deadlineMs, hasWaited }
+    this.arrival = arrival
     this.signedWith = signedWith
     this.#block = block
   }

@@ -37,6 +37,8 @@ export interface Reply {
   readonly body?: Body | undefined
   /** Loan on the body, ended after a successful write. */
   readonly loan?: BufferLoan | undefined
+  /** Why this node lacks capacity, if it refuses the request for that (`send-window.ts`). It is not sent. */
+  readonly overload?: string | undefined
 }
 
 /** The source of a request: a local `Connection`, or a client whose requests another node forwards. */
@@ -146,7 +148,7 @@ export interface RouterDeps {
   /** Wraps every call first, including rejected ones, to adapt responses for particular clients. */
   readonly adapt?: (call: Call) => Call
   /** Called for each request that is rejected because the requests in flight have used up their memory. */
-  readonly onRejected?: (() => void) | undefined
+  readonly onRejected?: ((connection: Origin) => void) | undefined
   /** Called before routing. Returns true if it takes over the call and will respond to it. */
   readonly intercept?: (call: Call) => boolean
   /** Explains why a request code is unsupported, for the remark. */
@@ -159,7 +161,7 @@ export class Router {
   readonly #log: Log
   readonly #intercept: ((call: Call) => boolean) | undefined
   readonly #unsupportedReason: (code: number) => string | undefined
-  readonly #onRejected: (() => void) | undefined
+  readonly #onRejected: RouterDeps['onRejected']
   readonly #adapt: ((call: Call) => Call) | undefined
 
   constructor(deps: RouterDeps) {
@@ -177,7 +179,7 @@ export class Router {
 
   /** Rejects a request without dispatching it. */
   reject(original: Call, reply: Reply): void {
-    this.#onRejected?.()
+    this.#onRejected?.(original.connection)
     const call = this.#adapt?.(original) ?? original
     call.respond(reply)
   }

@@ -49,6 +49,7 @@ export interface ServerDeps {
   readonly isSheddable?: boolean
   /** Defaults to that of `listeners`. */
   readonly damagedFrames?: ConnectionDeps['damagedFrames']
+  readonly overload?: ConnectionDeps['overload']
   readonly threads?: ServerThreads | undefined
   /** Called for the connections whose socket is on this thread. */
   readonly onConnection?: (connection: Connection) => void
@@ -175,6 +176,7 @@ export class RemotingServer {
       onDeadline: this.#sweeper.onDeadline,
       warnings: this.#warnings,
       damagedFrames: this.#damagedFrames,
+      overload: this.#deps.overload,
     }
     const connection = threads?.connect(inbound, deps) ?? new Connection(deps)
     inbound.isBusy = () => connection.requestsInFlight > 0

@@ -36,6 +36,15 @@ export type CallArgs = [
   header: unknown,
 ]
 
+type ReplyArgs = [
+  connection: number,
+  call: number,
+  code: number,
+  header: HeaderRecord | undefined,
+  remark: string | undefined,
+  overload: string | undefined,
+]
+
 /** A response of a client, without its body. */
 export type ResponseHead = Omit<RemotingCommand, 'fields' | 'body' | 'isResponse' | 'isOneway'> & {
   readonly fields: readonly (readonly [name: string, value: string])[]
@@ -49,16 +58,15 @@ export const ToMain = {
   /** How many bytes of the connection's reply bodies have left the thread. */
   written: notice<[connection: number, bytes: number]>('remoting.written'),
   damaged: notice<[from: string, reason: string]>('remoting.damaged'),
-  /** The thread has refused a request, because its requests in flight have used up their memory. */
-  rejected: notice('remoting.rejected'),
+  /** The thread has refused requests, the first of them from `client`. */
+  refused: notice<[cause: string, client: string, count: number]>('remoting.refused'),
 } as const
 
 export const FromMain = {
   /** Also ends a one-way request. */
-  reply:
-    notice<
-      [connection: number, call: number, code: number, header?: HeaderRecord | undefined, remark?: string | undefined]
-    >('remoting.reply'),
+  reply: notice<ReplyArgs>('remoting.reply'),
+  /** Requests have been started since the last such notice (`thread-credit.ts`). */
+  started: notice<[connection: number, creditBytes: number]>('remoting.started'),
   /** `request` is JSON, because an administrator chooses the names in its header. Invocation 0 is one-way. */
   invoke: notice<[connection: number, invocation: number, request: string, timeoutMs: number]>('remoting.invoke'),
   authenticated: notice<[connection: number, username: string]>('remoting.authenticated'),

@@ -8,14 +8,19 @@ import { SigningKey } from '../net/signing-key.ts'
 import type { MainThread } from '../net/threads/main-thread.ts'
 import type { Connection } from './connection.ts'
 import { type Call, type Origin, type Request, Router } from './route.ts'
+import type { Overload, Refuse } from './send-window.ts'
 import { RemotingServer, type ServerDeps } from './server.ts'
 import { AccessField, Signatures } from './signature.ts'
+import { Credit, creditOf } from './thread-credit.ts'
 import { type Decoding, FromMain, ToMain } from './thread-notices.ts'
 
 export interface ThreadServerDeps
   extends Decoding,
     Omit<ServerDeps, 'host' | 'port' | 'router' | 'clock' | 'log' | 'onConnection' | 'damagedFrames'> {
   readonly main: MainThread
+  readonly overload: Overload
+  /** Responds and returns true if `call` has waited too long. */
+  readonly refuseOverdue: (call: Call, refuse: Refuse) => boolean
 }
 
 /** A connection, and what the main thread knows of it. */
@@ -24,6 +29,8 @@ interface Link {
   readonly connection: Connection
   readonly calls: TransitMap<number, Call>
   lastCall: number
+  readonly credit: Credit
+  isHeld: boolean
   /** By user name. */
   readonly keys: Map<string, { readonly key: SigningKey; readonly position: number }>
   secrets: number
@@ -35,6 +42,8 @@ interface Link {
 /** The main thread overestimates the unsent bytes of a connection by at most this much, after a short delay. */
 const REPORT_BYTES = 1024 * 1024
 const REPORT_PERIOD_MS = 20
+/** Refusals are reported in sums, so that they cost the main thread nothing. */
+const REFUSALS_PERIOD_MS = 100
 
 export class ThreadServer {
   readonly server: RemotingServer
@@ -43,6 +52,9 @@ export class ThreadServer {
   readonly #byConnection = new Map<Origin, Link>()
   /** The links that have at least `REPORT_BYTES` to report. */
   readonly #unreported = new Set<Link>()
+  readonly #sharedCredit = { bytes: 0 }
+  /** Not yet reported, by cause. */
+  readonly #refusals = new Map<string, { count: number }>()
   readonly #signatures = new Signatures()
   readonly #reportAtEndOfTurn: () => void
   #isReportDue = false
@@ -51,12 +63,17 @@ export class ThreadServer {
     this.#deps = deps
     const { channel, clock, log } = deps.main
     this.#reportAtEndOfTurn = oncePerTurn(clock, () => this.#report())
+    const refuse: Refuse = (fields, cause, client) => {
+      const reply = deps.overload.refuse(fields, cause, client)
+      if (reply !== undefined) this.#refused(cause, client)
+      return reply
+    }
     const router = new Router({
       routes: [],
       log,
-      onRejected: () => channel.send(ToMain.rejected, []),
+      onRejected: ({ remoteHost }) => this.#refused('inFlightBytes', remoteHost),
       intercept: (call) => {
-        this.#pass(call)
+        if (!deps.refuseOverdue(call, refuse)) this.#pass(call)
         return true
       },
     })
@@ -65,24 +82,33 @@ export class ThreadServer {
       host: '',
       port: 0,
       router,
+      overload: { ...deps.overload, refuse },
       clock,
       log,
       damagedFrames: { record: (_protocol, from, reason) => channel.send(ToMain.damaged, [from, reason]) },
       onConnection: (connection) => this.#open(connection),
     })
-    channel.on(FromMain.reply, ([id, number, code, header, remark], body, block) => {
+    channel.on(FromMain.reply, ([id, number, code, header, remark, overload], body, block) => {
       const link = this.#byId.get(id)
       if (link === undefined) return
       present(link.calls.take(number), 'the call of a reply').respond({
         code,
         header,
         remark,
+        overload,
         body,
         loan: loanOf(block),
       })
       link.replyBytes += body.length
       if (link.replyBytes - link.reportedBytes >= REPORT_BYTES) this.#unreported.add(link)
       if (body.length > 0) this.#reportAtEndOfTurn()
+    })
+    channel.on(FromMain.started, ([id, creditBytes]) => {
+      const link = this.#byId.get(id)
+      if (link === undefined) return
+      link.credit.use(-creditBytes)
+      link.isHeld &&= link.credit.isUsedUp
+      link.connection.handedOver(link.credit.isUsedUp, link.isHeld)
     })
     channel.on(FromMain.invoke, ([id, invocation, request, timeoutMs], body) =>
       this.#invoke(id, invocation, { ...JSON.parse(request), body }, timeoutMs),
@@ -103,6 +129,8 @@ export class ThreadServer {
       connection,
       calls: new TransitMap(),
       lastCall: 0,
+      credit: new Credit(this.#sharedCredit),
+      isHeld: false,
       keys: new Map(),
       secrets: 0,
       replyBytes: 0,
@@ -114,6 +142,7 @@ export class ThreadServer {
       this.#byId.delete(id)
       this.#byConnection.delete(connection)
       this.#unreported.delete(link)
+      link.credit.close()
       main.closed(id)
     })
   }
@@ -148,6 +177,22 @@ export class ThreadServer {
       [frame],
       { end: () => call.release?.() },
     )
+    // Reading stops only for a request beyond the credit, so that an overloaded connection can refuse it instead.
+    link.isHeld = link.credit.isUsedUp
+    link.credit.use(creditOf(frame))
+    link.connection.handedOver(link.credit.isUsedUp, link.isHeld)
+  }
+
+  #refused(cause: string, client: string): void {
+    const { channel, clock } = this.#deps.main
+    const sum = this.#refusals.get(cause)
+    if (sum !== undefined) return void sum.count++
+    const first = { count: 1 }
+    this.#refusals.set(cause, first)
+    clock.after(REFUSALS_PERIOD_MS, () => {
+      this.#refusals.delete(cause)
+      channel.send(ToMain.refused, [cause, client, first.count])
+    })
   }
 
   /** The main thread decodes an invalid header again, and responds with the error. */

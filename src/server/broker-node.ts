@@ -367,6 +367,7 @@ export class BrokerNode implements RunningBroker {
     cluster.onServingChange(advertise)
     this.#metadataInit = metadataInit
     this.#configuration.onChange(() => {
+      this.#network.threads?.optionsChanged()
       metadataInit.settingsChanged()
       this.#registration?.settingsChanged()
     })

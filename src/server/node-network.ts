@@ -8,7 +8,6 @@ import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import { Retrier } from '../broker/foundation/forwarding/retrier.ts'
 import type { RegistryBudgets } from '../broker/foundation/limits/registries.ts'
 import { levelRefusal } from '../broker/foundation/metadata/feature-level.ts'
-import { busy } from '../broker/foundation/replication/proposal-outcomes.ts'
 import { oncePerTurn, sleep } from '../lib/clock.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import { remotingConnectionsMax } from './protocol-gateways.ts'
@@ -18,12 +17,12 @@ import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
 import { RemotingClient } from '../remoting/client.ts'
 import { CONNECTIONS_MAX, RemotingServer } from '../remoting/server.ts'
 import { listenForHealthChecks } from '../net/health-server.ts'
-import { OVERDUE } from '../net/input-wait.ts'
 import { Listeners } from '../net/listeners.ts'
 import { type Listener, nodeSockets } from '../net/sockets.ts'
 import { Router } from '../remoting/route.ts'
 import { ClientRelay } from '../broker/foundation/sessions/client-relay.ts'
 import { Clients } from '../broker/foundation/sessions/clients.ts'
+import { refusalFor, sendOverload } from '../gateway/remoting/overdue-sends.ts'
 import { RequestDispatcher } from '../gateway/remoting/request-dispatcher.ts'
 import { MetricsServer } from '../net/metrics/metrics-server.ts'
 import { RemoteChecks } from '../broker/foundation/group/balancer-reach.ts'
@@ -105,7 +104,7 @@ export class NodeNetwork {
   /** Counts the health checks from other hosts, if the group has a stable address. */
   readonly balancerChecks = new RemoteChecks()
   #healthListener: Listener | undefined
-  #failed: (error: Error) => void = () => {}
+  #failed: (error: Error, count?: number) => void = () => {}
   #namesrvLost: (address: string) => void = () => {}
 
   constructor(deps: NodeNetworkDeps) {
@@ -160,14 +159,12 @@ export class NodeNetwork {
     this.forwarder = forwarder
     this.retrier = retrier
     this.api = retrier.around(forwarder)
-    const overdue = busy(OVERDUE, 'inputWait')
     const warnings = new RateLimitedLogger({ clock, log })
-    const onOverdue = (client: string): void => {
-      this.#failed(overdue)
-      warnings.warn({ reason: OVERDUE, client }, 'rejecting sends: the broker is busy')
+    const onRefused = (cause: string, client: string, count?: number): void => {
+      const { error } = refusalFor(cause)
+      this.#failed(error, count)
+      warnings.warn({ reason: error.message, client }, 'rejecting sends: the broker is busy')
     }
-    const outOfMemory = busy('too many bytes are in flight', 'inFlightBytes')
-    const onRejected = (): void => this.#failed(outOfMemory)
     this.dispatcher = new RequestDispatcher({
       options,
       identity: identityOf(options),
@@ -175,14 +172,13 @@ export class NodeNetwork {
       leadership,
       forwarder,
       retrier,
-      onOverdue,
-      onRejected,
+      onRefused,
       clientTap: deps.parts.clientTap,
       clock,
       log,
     })
-    this.threads = deps.parts.threads?.({ options, parts: deps.parts, listeners, arrivals, onRejected })
-    this.server = clientServerOf(deps, listeners, this.dispatcher.router, this.threads)
+    this.threads = deps.parts.threads?.({ options, parts: deps.parts, listeners, arrivals, onRefused })
+    this.server = clientServerOf(deps, listeners, this.dispatcher, this.threads)
     this.metrics = metricsServerOf(deps, listeners)
     this.client = new RemotingClient({
       clock,
@@ -199,7 +195,7 @@ export class NodeNetwork {
   /**
    * Calls `listener` for each request that could not be forwarded to a leader, or was refused before it was decoded.
    */
-  onFailed(listener: (error: Error) => void): void {
+  onFailed(listener: (error: Error, count?: number) => void): void {
     this.#failed = listener
   }
 
@@ -368,7 +364,7 @@ function peersOf(deps: NodeNetworkDeps, listeners: Listeners, addresses: PeerAdd
 function clientServerOf(
   { options, parts }: NodeNetworkDeps,
   listeners: Listeners,
-  router: RequestDispatcher['router'],
+  { router, refuse }: RequestDispatcher,
   threads: NodeThreads | undefined,
 ): RemotingServer {
   const { clock, log, sockets = nodeSockets, openFilesMax } = parts
@@ -390,6 +386,7 @@ function clientServerOf(
     sockets,
     connectionsMax,
     listeners,
+    overload: sendOverload(options, refuse),
     ...clientPortLimits(options),
     ...threads?.clientPort,
   })

@@ -46,6 +46,7 @@ export async function serveProxyPorts(
     clock,
     log,
   })
+  listeners.shareBudgets(main.otherThreads())
   let leaderTerm: number | undefined
   const limits = { count: FORWARDED_REQUESTS_MAX, bytes: options.forwardMaxInFlightBytes }
   const retrier = new Retrier({ holdMs, limits, leaderTerm: () => leaderTerm, clock, random })

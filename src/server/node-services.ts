@@ -155,11 +155,12 @@ function connect({ core, network }: NodeServicesDeps, { provided }: NodeServices
   core.spaceRefusal = provided.retention.admission.spaceRefusal.bind(provided.retention.admission)
   const { unknownOutcomes } = provided.writePath
   network.dispatcher.unknownOutcomes = unknownOutcomes
+  unknownOutcomes.sharedIds = network.threads?.unknownIds
   network.forwarder.refusalOf = (topic, properties, error) => {
     provided.stats.rejected(error)
     return unknownOutcomes.errorFor(topic, properties, error)
   }
-  network.onFailed((error) => provided.stats.rejected(error))
+  network.onFailed((error, count) => provided.stats.rejected(error, count))
   const { fitness } = provided.group
   fitness.onChange(() => {
     // The held pulls end, so that their clients repeat them and this node can forward them.

@@ -1,7 +1,10 @@
 /** What an I/O thread of a broker node runs. The main thread imports this module to learn where it is. */
 import type { BrokerOptions } from '../broker/foundation/config/options.ts'
+import { UnknownIds } from '../broker/messaging/produce/unknown-outcomes.ts'
+import { propertiesOf, refusalFor, refuseOverdue, sendOverload } from '../gateway/remoting/overdue-sends.ts'
 import { brokerDecoding } from '../gateway/remoting/thread-decoding.ts'
 import { Listeners } from '../net/listeners.ts'
+import { notice } from '../net/threads/channel.ts'
 import { type MainThread, mainThread } from '../net/threads/main-thread.ts'
 import { ThreadServer } from '../remoting/thread-server.ts'
 import { CLIENT_PORT, clientPortLimits, listenerLimits } from './client-port.ts'
@@ -10,21 +13,34 @@ import { type NodeTls, nodeSocketsOf } from './node-tls.ts'
 
 export interface NodeThreadSetup extends GatewayThreadSetup {
   readonly options: BrokerOptions
+  /** The memory of `UnknownIds`. */
+  readonly unknownIds: SharedArrayBuffer
   readonly tls: NodeTls
   readonly connectionsMax: number
 }
 
 export const NODE_THREAD = new URL(import.meta.url)
+export const LIVE_OPTIONS = notice<[options: Partial<BrokerOptions>]>('remoting.options')
 
 async function serve(main: MainThread<NodeThreadSetup>): Promise<void> {
   const { clock, log, certificates } = main
   const { options, tls, connectionsMax } = main.setup
   const arrivals = main.arrivals(options.proposalTimeoutMs)
   const listeners = new Listeners({ ...listenerLimits(options), arrivals, clock, log })
+  listeners.shareBudgets(main.otherThreads())
+  const unknownIds = new UnknownIds(main.setup.unknownIds)
+  main.channel.on(LIVE_OPTIONS, ([changed]) => Object.assign(options, changed))
   const { server } = new ThreadServer({
     ...brokerDecoding,
     ...clientPortLimits(options),
     main,
+    refuseOverdue,
+    // Only the main thread can answer the retry of a send whose outcome is unknown.
+    overload: sendOverload(options, (fields, cause) => {
+      const nowMs = clock.monotonicMs()
+      const isRetry = !unknownIds.isEmpty(nowMs) && unknownIds.mayHave(propertiesOf(fields), nowMs)
+      return isRetry ? undefined : refusalFor(cause).reply
+    }),
     listeners,
     connectionsMax,
     sockets: nodeSocketsOf(options, tls, { sockets: main.sockets(CLIENT_PORT), loaded: certificates, clock, log })

@@ -1,6 +1,7 @@
 /** The I/O threads of a broker node, from its main thread. `node-thread.ts` is what they run. */
 import type { LeaderLocator } from '../broker/foundation/group/leader-locator.ts'
 import type { BrokerOptions } from '../broker/foundation/config/options.ts'
+import { UnknownIds } from '../broker/messaging/produce/unknown-outcomes.ts'
 import { brokerDecoding } from '../gateway/remoting/thread-decoding.ts'
 import { serveThreadCalls, type ThreadCallsDeps } from '../gateway/routing/thread-broker.ts'
 import { oncePerTurn } from '../lib/clock.ts'
@@ -9,11 +10,11 @@ import type { Listeners } from '../net/listeners.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import { IoThreads } from '../net/threads/io-threads.ts'
 import { connectSiblings } from '../net/threads/siblings.ts'
-import { handedConnections } from '../remoting/handed-connection.ts'
+import { handedConnections, type HandedConnectionsDeps } from '../remoting/handed-connection.ts'
 import type { ServerDeps } from '../remoting/server.ts'
 import { CLIENT_PORT } from './client-port.ts'
 import { GatewayNotices } from './gateway-notices.ts'
-import { NODE_THREAD, type NodeThreadSetup } from './node-thread.ts'
+import { LIVE_OPTIONS, NODE_THREAD, type NodeThreadSetup } from './node-thread.ts'
 import { nodeTlsOf } from './node-tls.ts'
 import { remotingConnectionsMax } from './protocol-gateways.ts'
 import { type BrokerParts, namesrvsOf } from './running-broker.ts'
@@ -24,8 +25,7 @@ export interface NodeThreadsDeps {
   readonly parts: BrokerParts
   readonly listeners: Listeners
   readonly arrivals: Arrivals
-  /** See `RouterDeps.onRejected`. */
-  readonly onRejected: () => void
+  readonly onRefused: HandedConnectionsDeps['onRefused']
 }
 
 interface OwnGroup extends Pick<ThreadCallsDeps, 'broker' | 'operations'>, Required<Pick<ThreadGatewaysDeps, 'users'>> {
@@ -34,6 +34,9 @@ interface OwnGroup extends Pick<ThreadCallsDeps, 'broker' | 'operations'>, Requi
 
 export interface NodeThreads {
   readonly pool: IoThreads
+  readonly unknownIds: UnknownIds
+  /** Passes the live options to the threads. */
+  readonly optionsChanged: () => void
   /** For the `RemotingServer`. */
   readonly clientPort: Required<Pick<ServerDeps, 'sockets' | 'threads'>>
   /** With `enableProxy`, it must be called before the threads start. */
@@ -41,10 +44,12 @@ export interface NodeThreads {
 }
 
 export function nodeThreads(count: number, deps: NodeThreadsDeps): NodeThreads {
-  const { options, parts, listeners, arrivals, onRejected } = deps
+  const { options, parts, listeners, arrivals, onRefused } = deps
   const { plainSockets: sockets = nodeSockets, certificates, clock, log } = parts
+  const unknownIds = new UnknownIds()
   const setup = (): NodeThreadSetup => ({
     options,
+    unknownIds: unknownIds.memory,
     tls: nodeTlsOf(options, parts),
     connectionsMax: remotingConnectionsMax(options, parts.openFilesMax),
     openFilesMax: parts.openFilesMax,
@@ -52,9 +57,10 @@ export function nodeThreads(count: number, deps: NodeThreadsDeps): NodeThreads {
     homes,
   })
   const pool = new IoThreads({ count, entry: NODE_THREAD, setup, sockets, certificates, arrivals, clock, log })
+  listeners.shareBudgets(pool.otherThreads)
   const homes = connectSiblings(pool)
   const { damagedFrames } = listeners
-  const threads = handedConnections({ ...brokerDecoding, threads: pool, damagedFrames, onRejected })
+  const threads = handedConnections({ ...brokerDecoding, threads: pool, damagedFrames, onRefused })
 
   function proxyPorts({ broker, operations, locator, users }: OwnGroup): ThreadGateways {
     const namesrvs = namesrvsOf(options, parts)
@@ -68,5 +74,10 @@ export function nodeThreads(count: number, deps: NodeThreadsDeps): NodeThreads {
     return gateways
   }
 
-  return { pool, proxyPorts, clientPort: { sockets: pool.sockets(CLIENT_PORT), threads } }
+  function optionsChanged(): void {
+    const { brokerFastFailureEnable, waitTimeMillsInSendQueue } = options
+    pool.broadcast(LIVE_OPTIONS, [{ brokerFastFailureEnable, waitTimeMillsInSendQueue }])
+  }
+
+  return { pool, unknownIds, optionsChanged, proxyPorts, clientPort: { sockets: pool.sockets(CLIENT_PORT), threads } }
 }

@@ -78,6 +78,7 @@ export class ProxyServer {
       standIns: thread?.ports,
       unauthenticatedBufferBytesMax: UNAUTHENTICATED_BYTES_MAX,
     })
+    if (thread !== undefined) listeners.shareBudgets(thread.main.otherThreads())
     const cluster = new ClusterClient({
       budgets,
       random: systemRandom,

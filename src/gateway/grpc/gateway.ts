@@ -93,6 +93,7 @@ export class GrpcGateway {
       clients: this.#clients,
       renewals: this.#renewals,
       recipients: this.#recipients,
+      threads: siblings?.threads ?? 1,
     }
     this.#handlers = {
       ...routeHandlers(shared),

@@ -41,6 +41,8 @@ interface ReceiveDeps extends HandlerDeps {
   readonly clients: Clients
   readonly renewals: Renewals
   readonly recipients: Recipients
+  /** How many gateways share `grpcMaxBufferBytes`. */
+  readonly threads: number
 }
 
 /** A validated request. */
@@ -211,7 +213,7 @@ async function readableGroups(metadata: Metadata, topic: string): Promise<string
 function poller(deps: ReceiveDeps) {
   const { clock, options } = deps
   const arrivals = new Arrivals(clock)
-  const responseRoom = new ResponseRoom(options.grpcMaxBufferBytes)
+  const responseRoom = new ResponseRoom(options.grpcMaxBufferBytes / deps.threads)
   return poll
 
   /** Waits for messages. Resolves with undefined if the call is cancelled or the gateway stops. */

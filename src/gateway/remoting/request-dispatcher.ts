@@ -20,6 +20,7 @@ import { errorCode } from '../../lib/errors.ts'
 import { isRelayCode, ResponseCode, RequestCode } from '../../remoting/codes.ts'
 import { Fields } from '../../remoting/fields.ts'
 import { type Reply, Router, type Call, type Route, retainedBytes } from '../../remoting/route.ts'
+import type { Refuse } from '../../remoting/send-window.ts'
 import type { ClientTap } from '../routing/client-tap.ts'
 import type { AccessCheck } from './access-check.ts'
 import {
@@ -36,7 +37,7 @@ import { errorReplies, errorReply } from './bindings/response-codes.ts'
 import { sessionOf } from './bindings/session.ts'
 import { withClientFallbacks } from './client-fallbacks.ts'
 import { LiteNotifier } from './lite-notifier.ts'
-import { refuseOverdue } from './overdue-sends.ts'
+import { refusalReply, refuseOverdue } from './overdue-sends.ts'
 import { checkRemotingRequest, requestOf } from './peer-requests.ts'
 import { brokerRoutes, policyOf } from './routes.ts'
 import { callThrough, tappedCall } from './tapped-call.ts'
@@ -49,10 +50,8 @@ export interface RequestDispatcherDeps extends Pick<RouteDeps, 'identity' | 'log
   readonly leadership: LeadershipState & Partial<Pick<Leadership, 'isLeaderless'>>
   readonly forwarder: Pick<Forwarder, 'call' | 'execute' | 'forward' | 'serve'>
   readonly retrier: Pick<Retrier, 'run'>
-  /** Called for each send that is refused as overdue. */
-  readonly onOverdue?: (client: string) => void
-  /** See `RouterDeps.onRejected`. */
-  readonly onRejected?: () => void
+  /** Called for each request that is refused before it is decoded. */
+  readonly onRefused?: (cause: string, client: string) => void
   readonly clientTap?: ClientTap | undefined
   readonly clock: Clock
 }
@@ -113,14 +112,14 @@ export class RequestDispatcher {
     this.router = new Router({
       routes: [],
       log: deps.log,
-      onRejected: deps.onRejected,
+      onRejected: ({ remoteHost }) => deps.onRefused?.('inFlightBytes', remoteHost),
       adapt(call) {
         const adapted = withClientFallbacks(call, deps.clock, lite)
         return clientTap === undefined ? adapted : tappedCall(adapted, clientTap)
       },
       intercept: (call) => {
-        if (refuseOverdue(call, this.unknownOutcomes)) deps.onOverdue?.(call.connection.remoteHost)
-        else if (this.#isSendingAway) this.#sendAway(call)
+        if (refuseOverdue(call, this.refuse)) return true
+        if (this.#isSendingAway) this.#sendAway(call)
         else this.#dispatch(call)
         return true
       },
@@ -130,6 +129,11 @@ export class RequestDispatcher {
       const frame = { code, language, version, fields: Fields.ofRecord(fields), body, connection: session }
       done(undefined, this.#access?.precheck(frame) ?? SUCCESS)
     })
+  }
+
+  readonly refuse: Refuse = (fields, cause, client) => {
+    this.#deps.onRefused?.(cause, client)
+    return refusalReply(fields, cause, this.unknownOutcomes)
   }
 
   /** Recovery has finished: requests can be executed on this node. `routes` are those that have no binding. */

@@ -19,6 +19,8 @@ export interface IoThreadDeps {
   readonly entry: URL
   /** Cloned for the thread. */
   readonly setup: unknown
+  readonly threads: number
+  readonly ledger: SharedArrayBuffer
   readonly clock: Clock
   readonly log: Log
 }
@@ -46,7 +48,7 @@ export class IoThread {
   #failure: string | undefined
 
   /** Throws if the system cannot create a thread. */
-  constructor({ number, entry, setup, clock, log }: IoThreadDeps) {
+  constructor({ number, entry, setup, threads, ledger, clock, log }: IoThreadDeps) {
     this.number = number
     this.#clock = clock
     this.startedMs = clock.monotonicMs()
@@ -56,6 +58,8 @@ export class IoThread {
       ioThread: number,
       end: otherEnd,
       sockets,
+      threads,
+      ledger,
       bufferPoolBytes: Buffer.poolSize,
       clockOffsetMs: this.#clockOffsetMs(),
       setup,

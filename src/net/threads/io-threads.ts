@@ -12,6 +12,7 @@ import { ConnectionLimiter } from '../connection-limiter.ts'
 import type { Metric } from '../metrics/exposition.ts'
 import { type ListenDeps, plainHost, type Sockets, type StreamSocket } from '../sockets.ts'
 import type { LoadedCertificate } from '../tls/server-sockets.ts'
+import { budgetLedger, clearLedger, ledgerMemory } from './budget-ledger.ts'
 import type { Notice } from './channel.ts'
 import { ioThreadFamilies } from './families.ts'
 import { type HandedSocket, IoThread } from './io-thread.ts'
@@ -55,11 +56,14 @@ const SILENCE_MAX_MS = 10_000
 const START_MAX_MS = 60_000
 /** In addition to the time that the requests in flight get. */
 const STOP_MARGIN_MS = 2_000
-/** Responses wait for a thread to take them. Above this, further ones should be small. */
+/** Responses wait for the threads to take them. Above this, further ones should be small. */
 const BACKLOG_BYTES_TIGHT = 16 * 1024 * 1024
 
 export class IoThreads {
+  /** For the main thread's `Listeners.shareBudgets`. */
+  readonly otherThreads: ReturnType<typeof budgetLedger>
   readonly #deps: IoThreadsDeps
+  readonly #ledger: SharedArrayBuffer
   readonly #slots: readonly Slot[]
   readonly #liveness: Liveness<IoThread>
   readonly #listeners: ((thread: IoThread) => void)[] = []
@@ -71,6 +75,8 @@ export class IoThreads {
 
   constructor(deps: IoThreadsDeps) {
     this.#deps = deps
+    this.#ledger = ledgerMemory(deps.count)
+    this.otherThreads = budgetLedger(this.#ledger, 0, deps.clock)
     this.#slots = Array.from({ length: deps.count }, (_, at) => ({
       number: at + 1,
       thread: undefined,
@@ -94,10 +100,8 @@ export class IoThreads {
 
   /** See `Port.isMemoryTight`. */
   get isMemoryTight(): boolean {
-    return this.#slots.some(
-      ({ thread }) =>
-        thread !== undefined && (thread.isMemoryTight || thread.channel.backlogBytes > BACKLOG_BYTES_TIGHT),
-    )
+    const backlogBytes = this.#slots.reduce((sum, { thread }) => sum + (thread?.channel.backlogBytes ?? 0), 0)
+    return backlogBytes > BACKLOG_BYTES_TIGHT || this.#slots.some(({ thread }) => thread?.isMemoryTight === true)
   }
 
   /** See `Port.isBusy`. */
@@ -224,7 +228,15 @@ export class IoThreads {
     const { entry, setup, arrivals, certificates, clock, log } = this.#deps
     let thread: IoThread
     try {
-      thread = new IoThread({ number: slot.number, entry, setup: setup(), clock, log })
+      thread = new IoThread({
+        number: slot.number,
+        entry,
+        setup: setup(),
+        threads: this.#slots.length,
+        ledger: this.#ledger,
+        clock,
+        log,
+      })
     } catch (error) {
       return this.#replace(slot, 0, errorMessage(error))
     }
@@ -240,6 +252,7 @@ export class IoThreads {
   #replace(slot: Slot, uptimeMs: number, reason: string): void {
     const { clock, log } = this.#deps
     slot.thread = undefined
+    clearLedger(this.#ledger, slot.number)
     if (this.#state === 'stopping') return
     if (this.#state === 'starting') {
       return this.#failed.reject(ioThreadErrors.create('IO_THREAD_FAILED', `an I/O thread failed to start: ${reason}`))

@@ -11,6 +11,7 @@ import type { Log } from '../../lib/log.ts'
 import { Arrivals, type Waited } from '../arrivals.ts'
 import { type ListenDeps, nodeSockets, type Sockets, type StreamSocket } from '../sockets.ts'
 import type { LoadedCertificate } from '../tls/server-sockets.ts'
+import { budgetLedger } from './budget-ledger.ts'
 import { Channel } from './channel.ts'
 import { BEAT_MS, FromThread, type ThreadData, ToThread } from './notices.ts'
 
@@ -45,6 +46,7 @@ export class MainThread<Setup = unknown> {
   readonly #closers = new Map<number, () => void>()
   readonly #ids = new WeakMap<object, number>()
   #arrivals: Arrivals | undefined
+  #layers = 0
   #served: Served | undefined
   #load = { isMemoryTight: false, isBusy: false }
   #certificate: LoadedCertificate | undefined
@@ -77,6 +79,16 @@ export class MainThread<Setup = unknown> {
     channel.on(ToThread.socket, ([port, id, waited]) => this.#adopt(port, id, waited))
     channel.on(ToThread.close, ([id]) => this.#closers.get(id)?.())
     channel.on(ToThread.stop, ([graceMs]) => void this.#stop(graceMs))
+  }
+
+  /** The number of I/O threads, this one included. */
+  get threads(): number {
+    return this.#data.threads
+  }
+
+  /** For `Listeners.shareBudgets`, once for each listener layer of this thread. */
+  otherThreads(): ReturnType<typeof budgetLedger> {
+    return budgetLedger(this.#data.ledger, this.#data.ioThread, this.clock, this.#layers++)
   }
 
   /** The stamps of this thread's requests. They follow the term of the main thread. */

@@ -11,6 +11,9 @@ export interface ThreadData<Setup> {
   readonly end: ChannelEnd
   /** Carries the accepted sockets, in the order of `ToThread.socket`. */
   readonly sockets: MessagePort
+  readonly threads: number
+  /** See `budget-ledger.ts`. */
+  readonly ledger: SharedArrayBuffer
   readonly bufferPoolBytes: number
   /** As in `ToThread.beat`. */
   readonly clockOffsetMs: number

@@ -36,14 +36,17 @@ export function connectSiblings(pool: IoThreads): Uint32Array {
 
 /** Threads are known by `MainThread.id`, which a replacement does not inherit. */
 export class Siblings {
-  readonly #main: Pick<MainThread, 'id' | 'channel'>
+  /** This one included. */
+  readonly threads: number
+  readonly #main: Pick<MainThread, 'id' | 'channel' | 'threads'>
   readonly #homes: Uint32Array
   /** The number of claims on each entry that this thread has. */
   readonly #claims = new Map<number, number>()
 
-  constructor(main: Pick<MainThread, 'id' | 'channel'>, homes: Uint32Array) {
+  constructor(main: Pick<MainThread, 'id' | 'channel' | 'threads'>, homes: Uint32Array) {
     this.#main = main
     this.#homes = homes
+    this.threads = main.threads
   }
 
   /** Returns the other thread that is the home of `key`. Otherwise this thread is, until it calls the result. */

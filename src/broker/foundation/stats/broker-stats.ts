@@ -196,12 +196,12 @@ export class BrokerStats {
     return countsSince(this.latencies.send.counts, this.#sendCounts[0] ?? [])
   }
 
-  rejected(error: Error): void {
+  rejected(error: Error, count = 1): void {
     const code = errorCode(error) ?? 'UNKNOWN'
     if (code === 'BROKER_BUSY') {
       const cause = busyCauseOf(error)
-      this.busyRejections.set(cause, (this.busyRejections.get(cause) ?? 0) + 1)
-    } else if (!NOT_REJECTIONS.has(code)) this.rejections.set(code, (this.rejections.get(code) ?? 0) + 1)
+      this.busyRejections.set(cause, (this.busyRejections.get(cause) ?? 0) + count)
+    } else if (!NOT_REJECTIONS.has(code)) this.rejections.set(code, (this.rejections.get(code) ?? 0) + count)
   }
 
   /** Counts each term at most once. The only voter of a group becomes leader without being seen as a candidate. */

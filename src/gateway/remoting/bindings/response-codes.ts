@@ -4,8 +4,8 @@
  * `UNKNOWN` remark means "possibly stored". A remark describes only this attempt, because stock clients report only the
  * last attempt's error.
  */
-import type { BrokerErrorCode } from '../../../broker/foundation/common/errors.ts'
-import { errorCode, errorMessage } from '../../../lib/errors.ts'
+import { type BrokerErrorCode, busyCauseOf } from '../../../broker/foundation/common/errors.ts'
+import { errorCode, errorMessage, toError } from '../../../lib/errors.ts'
 import { ResponseCode, RaftmqCode } from '../../../remoting/codes.ts'
 import type { ErrorReplies, ErrorReply, Reply } from '../../../remoting/route.ts'
 
@@ -101,8 +101,14 @@ export function replyForCode(
   return { code: row?.code ?? ResponseCode.SYSTEM_ERROR, remark: row?.remark?.(message) ?? message }
 }
 
+/** Not `remote`: the sends that the leader refuses must reach it, because only it knows their earlier outcomes. */
+const OVERLOADS: ReadonlySet<string> = new Set(['inputWait', 'logWait', 'logBacklog', 'inFlightBytes'])
+
 export function errorReply(error: unknown): Reply {
-  return replyForCode(errorCode(error), errorMessage(error))
+  const code = errorCode(error)
+  const reply = replyForCode(code, errorMessage(error))
+  const cause = code === 'BROKER_BUSY' ? busyCauseOf(toError(error)) : ''
+  return OVERLOADS.has(cause) ? { code: reply.code, remark: reply.remark, overload: cause } : reply
 }
 
 /**

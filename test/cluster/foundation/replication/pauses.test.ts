@@ -21,7 +21,7 @@ import { RemotingClient } from '../../../../src/remoting/client.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { distDir } from '../../../../testkit/paths.ts'
 import { opened } from '../../../support/open.ts'
-import { PATIENT_SENDS } from '../../../support/tolerate-stalls.ts'
+import { PATIENT_SENDS, TOLERATE_STALLS } from '../../../support/tolerate-stalls.ts'
 import { until, untilPasses } from '../../../support/until.ts'
 
 const WAIT_MS = 90_000
@@ -30,12 +30,13 @@ const MESSAGES = 5
 const addressOf = ({ ports }: NodeProcess): string => `127.0.0.1:${ports.client}`
 const newClient = (): RemotingClient => opened(new RemotingClient({ clock: systemClock, log: silentLog }))
 const retry = <T>(work: () => Promise<T>): Promise<T> => untilPasses(work, WAIT_MS)
+const environment = () => ({ RAFTMQ_BROKER_IOTHREADS: TOLERATE_STALLS.ioThreads })
 
 let cluster: ProcessCluster
 beforeAll(async () => {
   const dir = mkdtempSync(join(tmpdir(), 'raftmq-pauses-'))
   const modes = { flush: 'sync', replication: 'sync' } as const
-  cluster = await ProcessCluster.start({ nodes: 3, dir, distDir, startTimeoutMs: 2 * WAIT_MS, ...modes })
+  cluster = await ProcessCluster.start({ nodes: 3, dir, distDir, environment, startTimeoutMs: 2 * WAIT_MS, ...modes })
   return () => cluster.kill().then(() => rmSync(dir, { recursive: true }))
 })
 
