@@ -119,9 +119,8 @@ export class Session {
     return measurement
   }
 
-  /** The brokers. */
-  get pids(): readonly number[] {
-    return this.#deps.running.pids
+  get running(): Running {
+    return this.#deps.running
   }
 
   /**
@@ -134,8 +133,13 @@ export class Session {
     else await generator.run('start', bodyBytes, offered, UNLIMITED, this.#bodies(bodyBytes))
     await sleep(settleMs)
     await generator.run('report')
+    return this.watch(forMs)
+  }
+
+  /** Resolves with what happens in the next `forMs`. */
+  async watch(forMs: number): Promise<Window> {
     await sleep(forMs)
-    return generator.run('report')
+    return this.#deps.generator.run('report')
   }
 
   /** Waits for the sends in flight. */

@@ -35,7 +35,7 @@ export const endToEnd: Scenario = {
 
 export const goodput: Scenario = {
   name: 'goodput',
-  title: 'acknowledged sends at 0.5 to 5 times the capacity of RaftMQ and DLedger, with a CPU limit on every broker',
+  title: 'acknowledged sends at 0.5 to 5 times the capacity of RaftMQ and DLedger, with a CPU limit on every thread',
   async run(bench) {
     const obstacle = await cpuLimitObstacle(LIMIT)
     if (obstacle !== undefined) return { skipped: obstacle }

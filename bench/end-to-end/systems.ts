@@ -159,7 +159,7 @@ const rocketmq = (name: Topology, title: string): System => ({
 export const GOODPUT_SYSTEMS: readonly System[] = [
   {
     name: 'raftmq',
-    start: (run) => startRaftmq(run, process.execPath),
+    start: (run) => startRaftmq(run, process.execPath, ['ioThreads=0']),
     rows: [
       {
         ...goodputRow,
@@ -169,8 +169,13 @@ export const GOODPUT_SYSTEMS: readonly System[] = [
         mode: 'unbatched',
         warmSeconds: 18,
       },
-      stockRow('RaftMQ'),
+      { ...stockRow('RaftMQ'), warmSeconds: OWN_WARM_SECONDS },
     ],
+  },
+  {
+    name: 'io-2',
+    start: (run) => startRaftmq(run, process.execPath, ['ioThreads=2']),
+    rows: [{ ...stockRow('RaftMQ with 2 I/O threads'), warmSeconds: OWN_WARM_SECONDS }],
   },
   rocketmq('dledger', 'DLedger (no fsync)'),
   rocketmq('pair', 'RocketMQ master and slave (fsync)'),

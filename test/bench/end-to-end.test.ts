@@ -48,6 +48,19 @@ test('the goodput table shows the rate that was really offered, and refusals apa
   expect(text).toContain('- raftmq: 600 × `refused: backlogged with N bytes`; 140 × `unknown: timed out`')
 })
 
+test('the goodput table marks each requirement that an overload has missed', () => {
+  const step = { title: '1 ×', seconds: 1, started: 100, acknowledged: 100, delivered: 0, backlog: 0, p50: 0, p99: 0 }
+  const curve = { bodyBytes: 1_024, steps: [{ ...step, failures: {} }] }
+  const met = { goodput: 50, leaders: 1, sent: 9, acknowledged: 9, slowestMs: 20, recoverySeconds: 5 }
+  const missed = { ...met, goodput: 49.9, leaders: 2, acknowledged: 8, recoverySeconds: 10 }
+  const text = goodputTable([
+    { title: 'a', overload: met, ...curve },
+    { title: 'b', overload: missed, ...curve },
+  ])
+  expect(text).toContain('| a | 50% | stayed | 9 of 9, within 20 ms | 5 s |')
+  expect(text).toContain('| b | 49%: MISSED | changed: MISSED | 8 of 9, within 20 ms: MISSED | over 9 s: MISSED |')
+})
+
 test('the chart leaves out missing values', () => {
   expect(chartOf(points)).toContain('>8K<')
   expect(chartOf(points)).not.toContain('NaN')
