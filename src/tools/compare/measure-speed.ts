@@ -1,9 +1,15 @@
-/** Measures a group's latency at a fixed rate, its maximum throughput and the bytes it writes, in each mode. */
+/**
+ * Measures a group's latency at a fixed rate, with a waiting consumer, and without one its maximum throughput and the
+ * bytes it writes, in each mode.
+ */
 import { once } from 'node:events'
+import type { SendResult } from '../../client/producer/send-request.ts'
+import { present } from '../../lib/assert.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { SendLoad } from '../load/send-load.ts'
 import { producersFor, type SendPattern } from '../load/senders.ts'
 import { sustainedRate } from '../load/sustained-rate.ts'
+import { DeliveryProbe } from './delivery-probe.ts'
 import { ABANDON_SENDS_MS, type Group } from './group.ts'
 import type { SpeedResult } from './results.ts'
 import { type Meter, speedRounds, type SpeedRoundsDeps } from './speed-rounds.ts'
@@ -26,8 +32,28 @@ export async function measureSpeed(deps: SpeedDeps): Promise<Omit<SpeedResult, '
   const sends = { clock, producers, inFlight, message: () => message }
 
   const measure: Meter['measure'] = async (lengthSeconds, ratePerSecond) => {
+    if (ratePerSecond === undefined) return measureSends(lengthSeconds)
+    // The delivery of this message shows that the consumer has connected and waits at the end of its queue.
+    const { queue, queueOffset } = await present(producers[0], 'a producer').send(message)
+    const probe = new DeliveryProbe(clock, group, queue, queueOffset)
+    try {
+      if (!(await probe.whenDelivered(queueOffset, signal)))
+        throw new Error('a consumer received no message, so the delivery latency cannot be measured')
+      const sent = await measureSends(lengthSeconds, ratePerSecond, probe)
+      return { ...sent, deliveryP50Ms: await probe.medianMs(signal) }
+    } finally {
+      await Promise.race([probe.close(), aborted])
+    }
+  }
+
+  async function measureSends(
+    lengthSeconds: number,
+    ratePerSecond?: number,
+    probe?: DeliveryProbe,
+  ): ReturnType<Meter['measure']> {
     const before = await group.bytesWritten()
-    const load = new SendLoad({ ...sends, ratePerSecond })
+    const onAcknowledged = (result: SendResult, dueMs: number): void => probe?.acknowledged(result, dueMs)
+    const load = new SendLoad({ ...sends, ratePerSecond, onAcknowledged })
     try {
       // A measurement without an acknowledgement would report a latency of zero.
       do await sleep(clock, lengthSeconds * 1_000, signal)

@@ -18,6 +18,8 @@ export interface Measurement {
   readonly p99Ms: number
   readonly p999Ms: number
   readonly maxMs: number
+  /** The median from the scheduled send time to the delivery to a waiting consumer. Only at a fixed rate. */
+  readonly deliveryP50Ms?: number | undefined
   /** Total of all nodes during the run. */
   readonly bytesWritten: number
 }

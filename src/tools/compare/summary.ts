@@ -33,7 +33,7 @@ export interface LossSummary {
   readonly violations: readonly string[]
 }
 
-export type SpeedMetric = 'acksPerSecond' | 'p50Ms' | 'p99Ms'
+export type SpeedMetric = 'acksPerSecond' | 'p50Ms' | 'p99Ms' | 'deliveryP50Ms'
 
 export interface SetupSummary extends Readonly<Record<Fault, LossSummary>> {
   readonly setup: Setup
@@ -46,6 +46,7 @@ export interface SetupSummary extends Readonly<Record<Fault, LossSummary>> {
   readonly acksPerSecond: readonly number[]
   readonly p50Ms: readonly number[]
   readonly p99Ms: readonly number[]
+  readonly deliveryP50Ms: readonly number[]
   /** Bytes written per message by all nodes, at maximum throughput and at the fixed rate; one value per round. */
   readonly bytesSaturated: readonly number[]
   readonly bytesPaced: readonly number[]
@@ -72,6 +73,7 @@ export function summaries({
       acksPerSecond: new Map(saturated.map(({ round, acknowledged, seconds }) => [round, acknowledged / seconds])),
       p50Ms: new Map(paced.map(({ round, p50Ms }) => [round, p50Ms])),
       p99Ms: new Map(paced.map(({ round, p99Ms }) => [round, p99Ms])),
+      deliveryP50Ms: new Map(paced.flatMap(({ round, deliveryP50Ms: ms }) => (ms === undefined ? [] : [[round, ms]]))),
     }
     const lossOf = (fault: Fault): LossSummary => lossSummary(setup, fault, matching, parameters.running?.bounds)
     const kill = lossOf('kill')
@@ -85,6 +87,7 @@ export function summaries({
       acksPerSecond: [...byRound.acksPerSecond.values()],
       p50Ms: [...byRound.p50Ms.values()],
       p99Ms: [...byRound.p99Ms.values()],
+      deliveryP50Ms: [...byRound.deliveryP50Ms.values()],
       bytesSaturated: saturated.map(bytesPerMessage),
       bytesPaced: paced.map(bytesPerMessage),
       gapsMs: kill.outcomes.map(({ gapMs }) => gapMs),

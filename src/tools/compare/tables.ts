@@ -51,10 +51,11 @@ export function speedRows(all: readonly SetupSummary[], parameters: Parameters, 
     ['acksPerSecond', ''],
     ['p50Ms', 'ms'],
     ['p99Ms', 'ms'],
+    ['deliveryP50Ms', 'ms'],
     ...(kills > 0 ? [['gapsMs', 'ms'] as const] : []),
   ] as const
   return [
-    [SETUP, 'max messages/s', `p50 at ${rate}`, `p99 at ${rate}`, ...(kills > 0 ? ['failover'] : [])],
+    [SETUP, 'max messages/s', `p50 at ${rate}`, `p99 at ${rate}`, 'delivery p50', ...(kills > 0 ? ['failover'] : [])],
     ...all.map((summary) => [
       setupName(summary.setup),
       ...metrics.map(([metric, unit]) => {

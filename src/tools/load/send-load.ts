@@ -20,6 +20,8 @@ export interface SendLoadDeps {
   /** The total rate of all producers. If undefined, only `inFlight` limits the rate. */
   readonly ratePerSecond?: number | undefined
   message(producer: number, sequence: number): OutgoingMessage
+  /** Called for each acknowledged message, with the time for which it was scheduled. */
+  onAcknowledged?(result: SendResult, dueMs: number): void
   /** Called once per message, with either an error or a result. */
   onOutcome?(producer: number, sequence: number, error: Error | undefined, result: SendResult | undefined): void
 }
@@ -103,6 +105,7 @@ export class SendLoad {
         this.#acknowledged += 1
         this.#latency.record(nowMs - dueMs)
         this.#gap.mark(nowMs)
+        if (result !== undefined) this.#deps.onAcknowledged?.(result, dueMs)
       } else this.#countError(error)
       this.#deps.onOutcome?.(n, sequence, failure, result)
       // Overload is reported synchronously. Without a pause the loop would spin and starve response handling.

@@ -35,6 +35,7 @@ const load = (acknowledged: number, p50Ms: number) => ({
   p50Ms,
   p99Ms: 4,
   p999Ms: 9,
+  deliveryP50Ms: 6,
   maxMs: 20,
   bytesWritten: acknowledged * 900,
 })

@@ -36,6 +36,7 @@ describe('the tables', () => {
       '50,300 (50,200–50,400)',
       '4.10 (4–4.20) ms',
       '4 (4–4) ms',
+      '6 (6–6) ms',
       '400 (400–400) ms',
     ])
     expect([second?.[2], third?.[2]]).toEqual(['≈ 4 (3.90–4.10) ms', '1.10 (1–1.20) ms'])
@@ -44,7 +45,7 @@ describe('the tables', () => {
 
   test('show only medians in the narrow form', () => {
     const [, first] = speedRows(summaries(withReportedLoss), parameters, medianCell)
-    expect(first).toEqual(['3 nodes, sync × sync', '50,300', '4.10 ms', '4 ms', '400 ms'])
+    expect(first).toEqual(['3 nodes, sync × sync', '50,300', '4.10 ms', '4 ms', '6 ms', '400 ms'])
   })
 
   test('show the observed loss beside the promised bound', () => {
@@ -65,7 +66,7 @@ describe('the tables', () => {
 
   test('show dashes for missing measurements', () => {
     const partial = comparisonOf(() => [], [])
-    expect(rowsOf(partial)[2]?.slice(1)).toEqual(['–', '–', '–', '–'])
+    expect(rowsOf(partial)[2]?.slice(1)).toEqual(['–', '–', '–', '–', '–'])
     expect(lossRows(summaries(partial), parameters)[1]?.[1]).toBe('– (bound 0)')
     expect(markdown(partial)).toContain('0 of 13 steps complete')
   })
