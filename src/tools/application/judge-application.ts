@@ -141,10 +141,17 @@ function safetyOf({ traffic, readError }: ApplicationEvidence, rounds: readonly 
   return traffic && conclude(safetyChecks(traffic, rounds), doubts)
 }
 
-function safetyChecks({ total, lostElsewhere }: Traffic, rounds: readonly Round[]): readonly Check[] {
+function safetyChecks(
+  { total, lostElsewhere, lostAfterDelivery }: Traffic,
+  rounds: readonly Round[],
+): readonly Check[] {
   return [
     count('lost', total.lost, 'acknowledged, but missing from the log'),
     boundCheck(rounds, lostElsewhere, []),
+    {
+      ...count('lost after delivery', lostAfterDelivery, 'received by a consumer, but missing from the log'),
+      result: resultOf(lostAfterDelivery === 0),
+    },
     ...(rounds.some(({ boundMs }) => boundMs > 0) ? [untestedCheck(rounds)] : []),
     count('stored twice', total.storedTwice, 'sent again after a lost response, as at-least-once delivery allows'),
     count('delivered again', total.deliveredAgain, 'received again by a consumer group that had not asked for a retry'),

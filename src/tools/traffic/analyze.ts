@@ -45,12 +45,13 @@ export async function analyzeTraffic(deps: AnalysisDeps): Promise<Traffic> {
   messages.linkResends()
   consumption.endSubscriptions()
   const log = new GroupLog(deps)
-  const lost = await compareWithLog({ findings, sends, consumption, log, deletedMs })
+  const isLost = await compareWithLog({ findings, sends, consumption, log, deletedMs })
     .catch((error: unknown) => {
       signal.throwIfAborted()
       unseen.add(`The log could not be read, so lost and unconsumed messages were not counted: ${errorMessage(error)}.`)
     })
     .finally(() => log.close())
+  const lost = isLost && sends.acknowledged.filter(isLost)
   await findings.each(new RecordingReader(clock, recording, 'deliveries').read(), (one) => consumption.delivered(one))
   if (wasCut) unseen.add(CUT)
   else if (lost !== undefined) consumption.countUnconsumed()
@@ -73,6 +74,7 @@ export async function analyzeTraffic(deps: AnalysisDeps): Promise<Traffic> {
       return { ...sent, delivered, deliveredAgain, retried, deliveryGapMs, ...loss, duplicates: sent.storedTwice }
     }),
     lostElsewhere: losses.reduce((rest, loss) => rest - loss.lost, total.lost),
+    lostAfterDelivery: messages.all.filter((one) => one.isDelivered && one.isRecorded && isLost?.(one)).length,
     lastAcknowledgedMs: sinceStart(findings.sends.lastMs),
     lastDeliveredMs: sinceStart(findings.deliveries.lastMs),
     messages: findings.noted,

@@ -158,6 +158,7 @@ export class Consumption {
     const { deliveries: tally, deliveryLatency, run } = this.#findings
     const { name, group, deliveredMs, positions } = subscriber
     const { number, firstSentMs } = message
+    message.isDelivered = true
     const previous = deliveredMs.get(number)
     const previousMs = run.startMs + previous - 1
     const isSentBack = sentBackTimes > subscriber.sentBackTimes.get(number)

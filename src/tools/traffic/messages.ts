@@ -21,6 +21,7 @@ export class Message {
   queueId = 0
   queueOffset = 0
   isOneWay = false
+  isDelivered = false
   /** In its topic in the final log. */
   copies = 0
   /** The final log has it as a half message or a scheduled one. */

@@ -28,14 +28,14 @@ interface Deps {
   readonly deletedMs: ReadonlyMap<string, number>
 }
 
-/** Resolves with the lost messages, in the order of their acknowledgements. */
+/** Resolves with a test of whether a message that was acknowledged or delivered is lost. */
 export async function compareWithLog({
   findings,
   sends,
   consumption,
   log,
   deletedMs,
-}: Deps): Promise<readonly Message[]> {
+}: Deps): Promise<(message: Message) => boolean> {
   const { messages, run } = findings
   const endedAtMs = run.clock.nowMs() - (run.clock.monotonicMs() - run.endMs)
   const idempotencyKeys = new Set<string>()
@@ -79,7 +79,7 @@ export async function compareWithLog({
   }
   countCopies(findings)
   const keptAsResend = new Set(messages.all.flatMap((one) => (isKept(one) ? (one.original ?? []) : [])))
-  return sends.acknowledged.filter((message) => {
+  return (message) => {
     const { topic, idempotencyKey, queueId, queueOffset, firstSentMs, original = message } = message
     if (isKept(original) || keptAsResend.has(original)) return false
     const { isCompacted, isDeduplicated, below } = present(removals.get(topic), 'a topic that was read')
@@ -89,7 +89,7 @@ export async function compareWithLog({
     const cause = wasDeleted ? 'deleted' : isCompacted ? 'compacted' : 'purged or trimmed'
     findings.unseen.add(`${topic} was ${cause}, so the messages that it no longer has were not counted as lost.`)
     return false
-  })
+  }
 }
 
 const isKept = ({ copies, isHeld }: Message): boolean => copies > 0 || isHeld

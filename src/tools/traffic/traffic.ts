@@ -74,6 +74,8 @@ export interface Traffic {
   readonly rounds: readonly RoundTraffic[]
   /** The part of `total.lost` that was acknowledged after the last round. */
   readonly lostElsewhere: number
+  /** Delivered to a consumer, and not in the final log. No mode allows that. */
+  readonly lostAfterDelivery: number
   /** Since `startMs`. Null if there was none. */
   readonly lastAcknowledgedMs: number | null
   readonly lastDeliveredMs: number | null

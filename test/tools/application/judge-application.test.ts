@@ -43,6 +43,11 @@ test.each<[string, Scenario, RegExp]>([
   ['a loss within the bound', { mode: ASYNC, counts: { lost: 4, lostMs: 20, declared: 5 } }, /^PASSED.* 4 lost/],
   ['an undeclared loss', { mode: ASYNC, counts: { lost: 6, declared: 5 } }, /^FAILED.*the group declared 5/],
   ['a loss without a fault', { mode: ASYNC, traffic: { lostElsewhere: 1 } }, /^FAILED.*1 lost without a fault/],
+  [
+    'the loss of a delivered message',
+    { mode: ASYNC, counts: { lost: 4, lostMs: 20, declared: 5 }, traffic: { lostAfterDelivery: 1 } },
+    /^FAILED.*lost after delivery/,
+  ],
   ['a running cluster', { traffic: null }, /^PASSED: [^.]*\.$/],
   ['an idle running cluster', { traffic: null, run: { hasTraffic: false } }, /^INCONCLUSIVE: the command sent nothing/],
 ])('judges %s, and the JUnit report agrees', (_, scenario, verdict) => {

@@ -53,6 +53,7 @@ export function resultOf(scenario: Scenario = {}): ApplicationResult {
     groups: [],
     rounds: struck.map(() => counts),
     lostElsewhere: 0,
+    lostAfterDelivery: 0,
     lastAcknowledgedMs: 9_000,
     lastDeliveredMs: 9_000,
     messages: { lost: [], storedTwice: [], deliveredAgain: [], neverConsumed: [] },
