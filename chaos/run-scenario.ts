@@ -2,7 +2,6 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { durability } from '../src/broker/foundation/config/options-durability.ts'
 import { sleep, systemClock } from '../src/lib/clock.ts'
 import { errorMessage } from '../src/lib/errors.ts'
 import { unusedPorts } from '../src/local-cluster/free-ports.ts'
@@ -26,7 +25,7 @@ import {
   isPowerLoss,
   longGaps,
   type LossEvidence,
-  mayLoseCommitted,
+  mayBeUnclean,
   monotonicOriginMs,
   STOCK_PULL_TIMEOUT_MS,
   verify,
@@ -148,7 +147,7 @@ async function runIn(
     brokerName: BROKER,
     seed,
     historyPath: `${historyPath}.features`,
-    exposure: { isReplicationAsync: mode.replication === 'async', mayHaveLostCommitted: mayLoseCommitted(request) },
+    exposure: { isReplicationAsync: mode.replication === 'async', mayBeUnclean: mayBeUnclean(request) },
   })
   const context: FaultContext = {
     cluster,
@@ -316,12 +315,9 @@ async function round(
   await load.moreDelivered(1, scenario.recoverWithinMs)
   await featureLoad.waitForFinished(FEATURE_MESSAGES, withinMs)
   await load.recordBaseline()
-  // A power failure may lose commits within the flush window, so let the recorded state age beyond it.
-  if (context.mode.flush === 'async') await context.sleep(2 * durability.maxUnflushedMs.default)
   load.resetGaps()
   load.faultBegins()
-  // It may also lose topics created within the flush window, so create none.
-  let isExpired = mayLoseCommitted({ scenario, mode: context.mode })
+  let isExpired = false
   const topicsMade = load.createTopics(() => isExpired)
   try {
     const heal = await scenario.fault(context)

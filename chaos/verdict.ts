@@ -40,8 +40,8 @@ export interface LossEvidence {
   readonly declared: readonly LossStatus[]
 }
 
-/** Whether the run may lose committed messages. */
-export const mayLoseCommitted = ({ scenario, mode }: Pick<LossEvidence, 'scenario' | 'mode'>): boolean =>
+/** Whether the run may lose the flush window. */
+export const mayBeUnclean = ({ scenario, mode }: Pick<LossEvidence, 'scenario' | 'mode'>): boolean =>
   isPowerLoss(scenario) && mode.flush === 'async'
 
 /** The wall-clock time at which the monotonic clock read 0. */
@@ -51,13 +51,12 @@ export const monotonicOriginMs = (): number => systemClock.nowMs() - systemClock
 export function allowedLosses(evidence: LossEvidence, bodyBytes: number): AllowedLoss[] {
   const { scenario, mode, rounds, declared } = evidence
   const boundMs = lossBound(mode, isPowerLoss(scenario)).ms
-  const translation = { bodyBytes, originMs: monotonicOriginMs(), skewMs: CLOCK_DRIFT_MS }
+  const translation = { bodyBytes, originMs: monotonicOriginMs(), skewMs: CLOCK_DRIFT_MS, mayLackCommitted: false }
   const afterRounds = { startMs: rounds.at(-1)?.endMs ?? 0, endMs: systemClock.monotonicMs() }
   return (boundMs === 0 ? [] : declared).flatMap((loss) => {
     const { startMs, endMs } = rounds.find(({ lastTerm }) => lastTerm >= loss.term) ?? afterRounds
     const within = { fromMs: startMs - boundMs, untilMs: endMs + boundMs }
-    const isUnclean = loss.isUnclean && mayLoseCommitted(evidence)
-    return allowedLossOf({ ...loss, isUnclean }, { within, ...translation })
+    return allowedLossOf(loss, { within, ...translation })
   })
 }
 
@@ -81,6 +80,7 @@ export async function verify(
   const report = await checkHistory(everything({ histories, logs: compared, run }), {
     isComplete: true,
     isDrained: isRead,
+    isDense: isPowerLoss(scenario),
     isIdempotent: workload === 'own',
     hasRetention: scenario.deletesOldMessages === true || (!isRead && scenario.skipsLogs === true),
     allowedLosses: allowedLosses(deps, BODY_BYTES),

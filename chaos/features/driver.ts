@@ -22,11 +22,11 @@ export interface RealDriverDeps extends Pick<Driver, 'brokerName' | 'random' | '
 }
 
 /** What the mode and the faults of a run may lose. */
-export interface Exposure extends Pick<Exemptions, 'mayHaveLostCommitted' | 'losses'> {
+export interface Exposure extends Pick<Exemptions, 'mayBeUnclean' | 'losses'> {
   readonly isReplicationAsync: boolean
 }
 
-export const LOSSLESS: Exposure = { isReplicationAsync: false, mayHaveLostCommitted: false }
+export const LOSSLESS: Exposure = { isReplicationAsync: false, mayBeUnclean: false }
 
 export function realDriver({ namesrv, access, exposure = LOSSLESS, ...deps }: RealDriverDeps): RealDriver {
   const options = { namesrv, log: silentLog, ...access }
@@ -42,7 +42,8 @@ export function realDriver({ namesrv, access, exposure = LOSSLESS, ...deps }: Re
     exemptions: {
       isTimeShifted: () => false,
       wasReplicationAsync: () => exposure.isReplicationAsync,
-      mayHaveLostCommitted: exposure.mayHaveLostCommitted,
+      mayBeUnclean: exposure.mayBeUnclean,
+      mayHaveLostCommitted: false,
       get losses() {
         return exposure.losses
       },
@@ -65,7 +66,7 @@ export function realDriver({ namesrv, access, exposure = LOSSLESS, ...deps }: Re
       const send = {
         isDurable: false,
         acknowledged: (): void => {
-          send.isDurable = !exposure.isReplicationAsync && !exposure.mayHaveLostCommitted
+          send.isDurable = !exposure.isReplicationAsync && !exposure.mayBeUnclean
         },
       }
       return send

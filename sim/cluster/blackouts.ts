@@ -1,7 +1,7 @@
 /**
- * A blackout is a power loss on every machine of one group. With async flush it loses committed entries, but only those
- * that the group had not flushed. This class records when they were written, so that the workloads can still insist on
- * everything else: in particular, on an older message that a move has just copied.
+ * A blackout is a power loss on every machine of one group. With async flush it loses acknowledged messages, but only
+ * those that the group had not flushed. This class records when they were written, so that the workloads can still
+ * insist on everything else: in particular, on an older message that a move has just copied.
  */
 import type { Random } from '../../src/lib/prng.ts'
 import type { Cluster } from '../node/cluster.ts'
@@ -20,14 +20,11 @@ export class Blackouts {
   /** Called when a queue has moved to the group `target`. The fault schedule sets it. */
   onMoved: ((target: string) => void) | undefined
   readonly #cluster: Cluster
-  readonly #areEnabled: boolean
   /** For each blackout: from the group's oldest unflushed write until the power loss. */
   readonly #unflushed: Period[] = []
-  readonly #deferred: (Period & { readonly check: () => void })[] = []
 
-  constructor(cluster: Cluster, areEnabled: boolean) {
+  constructor(cluster: Cluster) {
     this.#cluster = cluster
-    this.#areEnabled = areEnabled
   }
 
   cutPower(brokerName: string, random: Random): void {
@@ -50,23 +47,9 @@ export class Blackouts {
   }
 
   /**
-   * Whether a request that was in progress during `period` may have written or read an entry that a blackout has lost.
+   * Whether a send that was in progress during `period` may have written an entry that a blackout has lost.
    */
   mayHaveUndone({ fromMs, toMs }: Period): boolean {
     return this.#unflushed.some((unflushed) => fromMs <= unflushed.toMs && toMs >= unflushed.fromMs)
-  }
-
-  /**
-   * Runs `check` on the result of a request that began at `fromMs` and has just ended. In a run with blackouts, only
-   * the future shows whether that result lasts, so the check waits for `runDeferredChecks`.
-   */
-  unlessUndone(fromMs: number, check: () => void): void {
-    if (this.#areEnabled) this.#deferred.push({ fromMs, toMs: this.#cluster.scheduler.nowMs, check })
-    else check()
-  }
-
-  /** Call it after the last blackout. */
-  runDeferredChecks(): void {
-    for (const deferred of this.#deferred.splice(0)) if (!this.mayHaveUndone(deferred)) deferred.check()
   }
 }

@@ -44,12 +44,11 @@ const WORKLOAD_SHARE = 0.4
 export function createHarness(
   { seed, nodes = 3, without, trace }: SeedRequest,
   modes: Modes = { flush: 'sync', replication: 'sync' },
-  hasBlackouts = false,
 ): Harness {
   const cluster = new Cluster({ seed: seed ^ 0xc1a5, nodes, modes, tracesLogs: true, trace })
   const host = new ClientHost(cluster)
   const operator = new Operator(cluster, host, nodes)
-  const blackouts = new Blackouts(cluster, hasBlackouts)
+  const blackouts = new Blackouts(cluster)
   function featureOf(workload: Workload, own: ClientHost): Feature {
     const driver: Driver = {
       ...simulatedDriver(cluster, own),
@@ -80,7 +79,7 @@ export function createHarness(
     features.push({ ...feature, fixture: { ...feature.fixture, prepare } })
   }
   const messages = new BaseWorkload(cluster, host)
-  const offsets = new OffsetsWorkload(cluster, host, operator, blackouts)
+  const offsets = new OffsetsWorkload(cluster, host, operator)
   return {
     cluster,
     host,
@@ -88,7 +87,7 @@ export function createHarness(
     blackouts,
     messages,
     offsets,
-    metadata: new MetadataWorkload(cluster, host, operator, blackouts),
+    metadata: new MetadataWorkload(cluster, host, operator),
     features,
   }
 }

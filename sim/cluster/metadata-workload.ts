@@ -11,7 +11,6 @@ import type { ClientHost } from '../node/client-host.ts'
 import type { Cluster } from '../node/cluster.ts'
 import { pick } from '../node/faults.ts'
 import { addressOf, type Machine, nameOf } from '../node/machine.ts'
-import type { Blackouts } from './blackouts.ts'
 import type { Operator } from './operator.ts'
 import { ACL_USER, call, createUser, type RowKind, rowKinds, type Send, senderTo } from './row-kinds.ts'
 
@@ -33,7 +32,6 @@ export class MetadataWorkload {
   readonly #cluster: Cluster
   readonly #host: ClientHost
   readonly #operator: Operator
-  readonly #blackouts: Blackouts
   readonly #rows: readonly Rows[] = Object.entries(rowKinds).map(([label, kind]) => ({
     label,
     kind,
@@ -47,11 +45,10 @@ export class MetadataWorkload {
   #isStopped = false
   #latest = { epoch: -1, metadataGroup: '' }
 
-  constructor(cluster: Cluster, host: ClientHost, operator: Operator, blackouts: Blackouts) {
+  constructor(cluster: Cluster, host: ClientHost, operator: Operator) {
     this.#cluster = cluster
     this.#host = host
     this.#operator = operator
-    this.#blackouts = blackouts
   }
 
   /** As of the highest epoch that a node has reported. Empty before the first report. */
@@ -126,10 +123,9 @@ export class MetadataWorkload {
         const acknowledged = register.begin(value)
         const change = `${name}=${value ?? 'none'} through ${nameOf(machine)}`
         this.#cluster.log(`${change} is requested`)
-        const startMs = this.#cluster.scheduler.nowMs
         try {
           await (value === undefined ? kind.delete(send, name) : kind.set(send, name, value))
-          this.#blackouts.unlessUndone(startMs, acknowledged)
+          acknowledged()
           this.#cluster.counts.add('metadata changed')
           this.#cluster.log(`${change} is acknowledged`)
         } catch (error) {
@@ -156,16 +152,13 @@ export class MetadataWorkload {
    */
   async #compareHistory(machine: Machine): Promise<number> {
     const send = this.#senderTo(machine)
-    const startMs = this.#cluster.scheduler.nowMs
     const { clusterId, epoch, metadataGroup } = checked(View, await call(send, 'describeCluster'))
     const { version, digest } = checked(Digest, await call(send, 'digestClusterMetadata'))
     if (clusterId === '' || version === 0) return 0
     if (epoch >= this.#latest.epoch) this.#latest = { epoch, metadataGroup }
-    this.#blackouts.unlessUndone(startMs, () => {
-      this.#agree(machine, 'the cluster id', clusterId)
-      this.#agree(machine, `the metadata group of epoch ${epoch}`, metadataGroup)
-      this.#agree(machine, `the digest of version ${version}`, digest)
-    })
+    this.#agree(machine, 'the cluster id', clusterId)
+    this.#agree(machine, `the metadata group of epoch ${epoch}`, metadataGroup)
+    this.#agree(machine, `the digest of version ${version}`, digest)
     return version
   }
 
@@ -187,18 +180,15 @@ export class MetadataWorkload {
     const term = termOf()
     if (term < (this.#terms.get(brokerName) ?? 0)) return
     const { label, kind, registers } = pick(this.#rowsOf(machine), this.#host.random)
-    const startMs = this.#cluster.scheduler.nowMs
     const values = await kind.list(this.#senderTo(machine))
     if (termOf() !== term) return
     this.#terms.set(brokerName, term)
-    this.#blackouts.unlessUndone(startMs, () => {
-      for (const [name, register] of registers) {
-        const value = values.get(name)
-        if (register.read(brokerName, value)) continue
-        const text = `${label} ${name} went back to ${value ?? 'none'} on ${nameOf(machine)} after the writes ${String(register)}`
-        this.#cluster.fail(new Violation('metadata', text))
-      }
-    })
+    for (const [name, register] of registers) {
+      const value = values.get(name)
+      if (register.read(brokerName, value)) continue
+      const text = `${label} ${name} went back to ${value ?? 'none'} on ${nameOf(machine)} after the writes ${String(register)}`
+      this.#cluster.fail(new Violation('metadata', text))
+    }
   }
 }
 

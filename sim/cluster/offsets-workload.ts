@@ -6,7 +6,6 @@ import type { ClientHost } from '../node/client-host.ts'
 import type { Cluster } from '../node/cluster.ts'
 import { CommittedOffsets } from '../node/committed-offsets.ts'
 import { addressOf, type Machine, nameOf } from '../node/machine.ts'
-import { BLACKOUT, type Blackouts } from './blackouts.ts'
 import type { Operator } from './operator.ts'
 
 /** Each offset is committed only for a while, because a later commit would hide that a move has lost it. */
@@ -17,17 +16,15 @@ export class OffsetsWorkload {
   readonly #cluster: Cluster
   readonly #host: ClientHost
   readonly #operator: Operator
-  readonly #blackouts: Blackouts
   readonly #offsets = GROUPS.flatMap((group) =>
     Array.from({ length: QUEUES }, (_, queueId) => ({ group, queueId, committed: new CommittedOffsets() })),
   )
   #isStopped = false
 
-  constructor(cluster: Cluster, host: ClientHost, operator: Operator, blackouts: Blackouts) {
+  constructor(cluster: Cluster, host: ClientHost, operator: Operator) {
     this.#cluster = cluster
     this.#host = host
     this.#operator = operator
-    this.#blackouts = blackouts
   }
 
   async prepare(): Promise<void> {
@@ -64,12 +61,9 @@ export class OffsetsWorkload {
         const machine = this.#operator.randomMachine()
         const queue = { topic: TOPIC, brokerName: machine.brokerName, queueId }
         const acknowledged = committed.begin(queueOffset)
-        const startMs = this.#cluster.scheduler.nowMs
         try {
-          const isStored = await updateOffset(host.invoke, addressOf(machine), { group, queue, queueOffset })
-          // This client has not read the queue, so after a blackout the broker takes its position for a stale one.
-          if (!isStored && this.#cluster.counts.of(BLACKOUT) > 0) continue
-          this.#blackouts.unlessUndone(startMs, acknowledged)
+          await updateOffset(host.invoke, addressOf(machine), { group, queue, queueOffset })
+          acknowledged()
           this.#cluster.log(`${nameOf(machine)} acknowledges offset ${queueOffset} of ${group} in queue ${queueId}`)
         } catch {
           // The outcome is unknown.

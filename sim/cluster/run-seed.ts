@@ -19,7 +19,6 @@ const BOOTSTRAP_MS = 20_000
 const WRITES_MS = 10_000
 const SETTLE_MS = 30_000
 const POLL_MS = 100
-const FLUSHED_WITHIN_MS = 1_000
 const LOST_IN_BLACKOUT = 'message lost in a blackout'
 
 export async function runClusterSeed(request: SeedRequest): Promise<SeedReport> {
@@ -34,9 +33,9 @@ export async function runClusterSeed(request: SeedRequest): Promise<SeedReport> 
     }
     request.trace?.(line)
   }
-  // The node scope runs the feature workloads through losses of committed entries.
+  // The node scope runs the feature workloads through power losses.
   const skipped = hasBlackouts ? new Set([...without, ...WORKLOAD_STEPS]) : without
-  const harness = createHarness({ ...request, without: skipped, trace }, modes, hasBlackouts)
+  const harness = createHarness({ ...request, without: skipped, trace }, modes)
   const { cluster, messages, offsets, metadata, features } = harness
   if (modes.flush === 'async') cluster.hasBattery = (machine) => !isVictim(machine)
   let steps: { readonly last: number; readonly endMs: number } | undefined
@@ -44,8 +43,6 @@ export async function runClusterSeed(request: SeedRequest): Promise<SeedReport> 
   try {
     await cluster.startNameServers()
     await runWithTimeout(cluster, BOOTSTRAP_MS, 'the cluster starts and creates its topics', bootstrap(harness))
-    // A blackout must not lose the topics and groups of the workloads.
-    if (hasBlackouts) await cluster.run(cluster.scheduler.nowMs + FLUSHED_WITHIN_MS)
     for (const workload of [messages, offsets, metadata, ...features]) workload.start()
     const options = { harness, seed, without }
     if (hasBlackouts) steps = scheduleFaults(blackoutSchedule, options)
@@ -122,8 +119,7 @@ async function waitForConvergence({ cluster, host, operator }: Harness): Promise
  * Every node must serve every queue: those of its home from their own logs, and the others by passing the requests on.
  */
 async function audit(harness: Harness): Promise<void> {
-  const { cluster, host, operator, blackouts, messages, offsets, metadata, features } = harness
-  blackouts.runDeferredChecks()
+  const { cluster, host, operator, messages, offsets, metadata, features } = harness
   const declared = await operator.declaredLoss()
   cluster.declared = declared
   for (const machine of operator.machines) {

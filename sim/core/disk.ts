@@ -97,7 +97,9 @@ export class Disk {
     for (const change of this.#pending.slice(0, reached)) change(this.#durable)
     this.#discardPending()
     this.#crashHard(random)
-    if (this.isUnsynced) this.#durableHard = { ...this.#durableHard, trusted: false }
+    if (this.isUnsynced && this.#durableHard.trusted) {
+      this.#durableHard = { ...this.#durableHard, trusted: false, keptDurable: true }
+    }
     this.isUnsynced = false
   }
 

@@ -15,8 +15,8 @@ export interface DurabilityCheckerDeps {
 
 export class DurabilityChecker {
   readonly #deps: DurabilityCheckerDeps
-  /** Whether async flush was ever enabled, so that unsynced entries may have been committed. */
-  usedAsyncFlush = false
+  /** Whether unsynced entries may have been committed, as they are beside nodes of the previous release. */
+  commitsUnsynced = false
 
   constructor(deps: DurabilityCheckerDeps) {
     this.#deps = deps
@@ -65,7 +65,7 @@ export class DurabilityChecker {
     const machine = this.#deps.machine(id)
     if (isDurableOn(machine.disk, index, entry)) return true
     // The node may have acknowledged the entry before it lost power.
-    if (this.usedAsyncFlush && (machine.disk.isWritten(index, entry) || !machine.disk.hard.trusted)) return true
+    if (this.commitsUnsynced && (machine.disk.isWritten(index, entry) || !machine.disk.hard.trusted)) return true
     // An acknowledgement from before a wipe counts until the leader sees a later incarnation. If it saw one in this
     // event loop turn, the commit was decided before that.
     const seenIncarnation = leader.peerSeenMs === this.#deps.nowMs() ? 0 : (leader.peerIncarnations.get(id) ?? 0)

@@ -181,6 +181,11 @@ export class OpenDisk implements LogStore<number>, StableStore {
     if (!durable) this.#disk.isUnsynced = true
   }
 
+  flush(): Promise<void> {
+    const upTo = this.#changes
+    return this.#sync('sync', () => this.#syncTo(upTo))
+  }
+
   /** Excludes entries with a pending truncation. */
   durableIndex(): Index {
     return Math.min(this.#disk.lastDurableIndex, ...this.#pendingTruncations.map(({ index }) => index))

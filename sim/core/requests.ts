@@ -24,6 +24,9 @@ export class Requests {
     let accepted = false
     running?.clock.input(() => {
       accepted = running.replica.propose(++this.#proposed) !== undefined
+      // Under async flush, some entries are flushed on request and the others on the disks' own schedule.
+      if (this.#proposed % 3 === 0) running.replica.expedite()
+      if (this.#proposed % 7 === 0) running.replica.setAwaited(this.#proposed % 2 === 0)
     })
     return accepted
   }

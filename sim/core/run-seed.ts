@@ -60,6 +60,7 @@ export async function runCoreSeed(request: CoreSeedRequest): Promise<SeedReport>
     trace,
   })
   const isAsyncFlush = drawAsyncFlush(request.flush, random)
+  if (isAsyncFlush && seed % 3 === 0) sim.commitPoint = 'held'
   if (isAsyncFlush) sim.setFlushPolicy(random.next() < 0.5 ? 'written' : 'writtenWhileHealthy')
   const plan = drawPlan(random, { changesMembership, isAsyncFlush })
   for (const id of sim.ids) sim.scheduler.after(random.next() * 300, () => sim.boot(id))

@@ -7,7 +7,7 @@ import { silentLog } from '../../src/lib/log.ts'
 import { INVALID_MESSAGE } from '../../src/raft/core/message-validation.ts'
 import { seededRandom, type Random } from '../../src/lib/prng.ts'
 import { raftConfig, type RaftConfig } from '../../src/raft/protocol/config.ts'
-import type { FlushPolicy } from '../../src/raft/replication/flush-rule.ts'
+import type { CommitPoint, FlushPolicy } from '../../src/raft/replication/flush-rule.ts'
 import { Replica as RealReplica } from '../../src/raft/driver/replica.ts'
 import type { RoleState } from '../../src/raft/protocol/ports.ts'
 import type { Index, Membership, NodeId } from '../../src/raft/protocol/types.ts'
@@ -65,6 +65,7 @@ export class Simulation {
   highestCommit: Index = 0
   violation: unknown
   #flushPolicy: FlushPolicy = 'durable'
+  commitPoint: CommitPoint = 'durable'
   readonly #lossReports: LossReportChecker
   /** Processes whose in-flight messages are dropped. */
   readonly #lost = new Set<string>()
@@ -196,7 +197,7 @@ export class Simulation {
   /** Sets the durability that leaders require for a commit. */
   setFlushPolicy(policy: FlushPolicy): void {
     this.#flushPolicy = policy
-    if (policy !== 'durable') this.durability.usedAsyncFlush = true
+    if (policy !== 'durable' && this.commitPoint === 'held') this.durability.commitsUnsynced = true
     const running = this.leader?.process
     running?.clock.input(() => this.#applyFlushDemand(running))
   }
@@ -301,7 +302,7 @@ export class Simulation {
     } = running
     if (role !== 'leader' || disk.entryAt(committed)?.term !== term) return
     this.#lossReports.note(running, term)
-    replica.setFlushPolicy(this.#flushPolicy)
+    replica.setFlushPolicy(this.#flushPolicy, this.commitPoint)
   }
 
   /** Records a permitted loss of the committed entries from `first` onward. */
@@ -351,10 +352,10 @@ export class Simulation {
     this.note(`${machine.id} is ${role.role} in term ${role.term}, leader: ${role.leader ?? 'none'}`)
     if (role.role !== 'leader') return
     this.elections.recordLeader(machine.id, role.term)
-    const isUntrusted = running.replica.status().electedUncleanly
+    const { electedUncleanly: isUntrusted, mayLackDurable } = running.replica.status()
     const lostFrom = isUntrusted ? this.durability.checkUntrustedElection(machine) : undefined
     this.#lossReports.elected(machine.id, isUntrusted, lostFrom !== undefined)
-    this.#recordLoss(lostFrom)
+    if (mayLackDurable || this.durability.commitsUnsynced) this.#recordLoss(lostFrom)
     this.committed.checkLeader(viewOf(machine))
   }
 

@@ -25,6 +25,7 @@ import { Disk } from './disk.ts'
 import { simulatedSandbox } from './simulated-sandbox.ts'
 import { DiskView } from './disk-view.ts'
 import { earlyGapsFeature } from './early-gaps.ts'
+import { lostCommitsFeature } from './lost-commits.ts'
 import { ExpiredMessages } from './expired-messages.ts'
 import { reportEntries } from './written-entries.ts'
 import { BROKER, type Machine, nameOf, type NodeProcess, type NodeAddress } from './machine.ts'
@@ -57,6 +58,8 @@ export interface ClusterDeps {
   readonly hasLowLimits?: boolean
   /** Queues skip offsets after their first message (`early-gaps.ts`). */
   readonly hasEarlyGaps?: boolean
+  /** A power loss may undo commits (`lost-commits.ts`). */
+  readonly losesCommits?: boolean
   /** Lowers the size of the tier's objects, so that a run has many. */
   readonly tierPackBytes?: number
   /** Adds the logs of the nodes to the trace. */
@@ -103,6 +106,9 @@ export class Cluster {
   declared: DeclaredLoss | undefined
   /** Ids of machines that have lost power at least once. */
   readonly lostPower = new Set<string>()
+  /** An operator has forced an election. */
+  wasForced = false
+  readonly losesCommits: boolean
   readonly memory: MemoryBounds
   readonly nameServers: readonly NameServer[]
   /** What the build that is installed on a machine has beyond this one. It takes effect at the next start. */
@@ -131,7 +137,11 @@ export class Cluster {
       memory: this.memory,
       tierPackBytes: deps.tierPackBytes,
     }
-    this.#ownFeatures = deps.hasEarlyGaps === true ? [earlyGapsFeature] : []
+    this.losesCommits = deps.losesCommits === true
+    this.#ownFeatures = [
+      ...(deps.hasEarlyGaps === true ? [earlyGapsFeature] : []),
+      ...(this.losesCommits ? [lostCommitsFeature] : []),
+    ]
     this.expired = new ExpiredMessages(this.counts, this.scheduler, this.#settings.reservedHours * 3_600_000)
     this.modes = new ModeTracker(deps.modes, this.scheduler)
     this.random = seededRandom(deps.seed)

@@ -7,18 +7,21 @@ import { type AllowedLoss, allowedLossOf } from '../../src/tools/history/allowed
 import { WALL_START_MS } from '../runtime/process-clock.ts'
 import { BROKER, type Machine } from './machine.ts'
 import { ELECTION_TIMEOUT_MAX_MS } from './node-options.ts'
+import { isDamaged } from './untrusted-logs.ts'
 import type { WallClocks } from './wall-clocks.ts'
 
 export interface DeclaredLoss {
-  /** An election relied on untrusted logs, so committed entries may be lost too. */
+  /** An election relied on untrusted logs, so the flush window may be lost. */
   readonly isUntrusted: boolean
+  /** A disk was damaged or a single node was recovered, so such an election may have lost committed entries too. */
+  readonly mayLackCommitted: boolean
   /** Their intervals are in true wall-clock time. */
   readonly losses: readonly LossStatus[]
   /** Node and term of each loss report, such as `n0 7`. */
   readonly reportedBy: ReadonlySet<string>
 }
 
-export const noLoss: DeclaredLoss = { isUntrusted: false, losses: [], reportedBy: new Set() }
+export const noLoss: DeclaredLoss = { isUntrusted: false, mayLackCommitted: false, losses: [], reportedBy: new Set() }
 
 /** Brokers report whole milliseconds. */
 const ROUNDING_MS = 1
@@ -28,6 +31,7 @@ const AFTER_ELECTION_MS = ELECTION_TIMEOUT_MAX_MS + CLOCK_TOLERANCE_MS
 /** What the simulator knows about a cluster. */
 interface Observer {
   readonly wallClocks: WallClocks
+  readonly losesCommits?: boolean
   electedMs(brokerName: string, term: number): number
   machinesOf(brokerName: string): readonly Machine[]
 }
@@ -54,6 +58,10 @@ export function declaredLossOf(runtime: ReadonlyMap<string, string>, cluster: Ob
   })
   return {
     isUntrusted: rows.some(({ isUnclean }) => isUnclean),
+    mayLackCommitted:
+      cluster.losesCommits === true ||
+      cluster.machinesOf(group).some(isDamaged) ||
+      rows.some(({ maxBytes }) => maxBytes === Infinity),
     losses,
     reportedBy: new Set(rows.flatMap(({ found }) => found?.reports.map(({ node, term }) => `${node} ${term}`) ?? [])),
   }
@@ -63,5 +71,13 @@ export function declaredLossOf(runtime: ReadonlyMap<string, string>, cluster: Ob
 const within = { fromMs: -Infinity, untilMs: Infinity }
 
 /** @param originMs the true wall-clock time at which the caller's clock read 0. The default is the scheduler's. */
-export const allowedLossesOf = ({ losses }: DeclaredLoss, bodyBytes: number, originMs = WALL_START_MS): AllowedLoss[] =>
-  losses.flatMap((loss) => allowedLossOf(loss, { bodyBytes, originMs, within, skewMs: ROUNDING_MS }))
+export function allowedLossesOf(
+  { losses, mayLackCommitted }: DeclaredLoss,
+  bodyBytes: number,
+  originMs = WALL_START_MS,
+): (AllowedLoss & { readonly isUnclean: boolean })[] {
+  const translation = { bodyBytes, originMs, within, mayLackCommitted, skewMs: ROUNDING_MS }
+  return losses.flatMap((loss) =>
+    allowedLossOf(loss, translation).map((one) => ({ ...one, isUnclean: loss.isUnclean })),
+  )
+}

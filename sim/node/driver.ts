@@ -1,6 +1,6 @@
 /** The simulator's side of the workloads in `testkit/workloads`. */
 import { present } from '../../src/lib/assert.ts'
-import type { AllowedLoss, Period } from '../../src/tools/history/allowed-losses.ts'
+import type { Period } from '../../src/tools/history/allowed-losses.ts'
 import type { Driver, PendingSend } from '../../testkit/workloads/driver.ts'
 import { BODY_BYTES } from '../../testkit/workloads/workload.ts'
 import { WALL_START_MS } from '../runtime/process-clock.ts'
@@ -9,7 +9,7 @@ import type { ClientHost } from './client-host.ts'
 import type { Cluster } from './cluster.ts'
 import { allowedLossesOf } from './declared-loss.ts'
 import { addressOf, BROKER } from './machine.ts'
-import { mayHaveLostCommitted } from './untrusted-logs.ts'
+import { mayBeUnclean, mayHaveLostCommitted } from './untrusted-logs.ts'
 
 const TENANT_HOST = '10.0.2.2'
 
@@ -22,13 +22,16 @@ export function simulatedDriver(cluster: Cluster, host: ClientHost): Driver {
     exemptions: {
       isTimeShifted: (period) => cluster.wallClocks.isShifted(period),
       wasReplicationAsync: (period) => wasReplicationAsync(cluster, period),
+      get mayBeUnclean() {
+        return mayBeUnclean(cluster)
+      },
       get mayHaveLostCommitted() {
         return mayHaveLostCommitted(cluster)
       },
       get losses() {
         const { declared } = cluster
-        const isAllowed = (loss: AllowedLoss) => loss.includesCommitted || wasReplicationAsync(cluster, loss)
-        return declared && allowedLossesOf(declared, BODY_BYTES, 0).filter(isAllowed)
+        const losses = declared && allowedLossesOf(declared, BODY_BYTES, 0)
+        return losses?.filter((loss) => loss.isUnclean || wasReplicationAsync(cluster, loss))
       },
       isExpired: (id) => cluster.expired.has(id),
     },
@@ -80,7 +83,7 @@ function beginSend(cluster: Cluster, id: string): PendingSend {
       if (stored !== undefined) copies.acknowledged(pending, stored)
     },
     get isDurable() {
-      return isStrict || (isReplicated && !mayHaveLostCommitted(cluster))
+      return isStrict || (isReplicated && !mayBeUnclean(cluster))
     },
   }
 }

@@ -3,7 +3,7 @@
  * violations.
  *
  * A message acknowledged while the group may have been in an async mode may be lost, within the interval and the
- * bound of one loss that the group declares. Consumed messages must still survive, unless untrusted logs decided that
+ * bound of one loss that the group declares. Consumed messages must still survive, unless damaged logs decided that
  * election.
  */
 import { present } from '../../src/lib/assert.ts'
@@ -61,6 +61,7 @@ export class History {
   /** As reported by the replica that was audited last. */
   #declared = noLoss
   #lost: ReadonlySet<number> = new Set()
+  #highestOffset = 0
 
   constructor(deps: HistoryDeps) {
     this.#deps = deps
@@ -73,6 +74,11 @@ export class History {
 
   get totals(): HistoryChecker['totals'] {
     return this.#checker.totals
+  }
+
+  /** The highest queue offset that a replica has returned. */
+  get highestOffset(): number {
+    return this.#highestOffset
   }
 
   /** Whether the group has received every acknowledged message that the audit found. */
@@ -138,6 +144,7 @@ export class History {
   ): void {
     this.expired(queue, contents.minimum)
     for (const { queueOffset, body } of contents.messages) {
+      this.#highestOffset = Math.max(this.#highestOffset, queueOffset)
       this.#checker.append({ type: 'received', reader: replica, ...this.#placed({ ...queue, queueOffset, body }) })
     }
   }
@@ -160,7 +167,7 @@ export class History {
     // An election with untrusted logs may undo the change to sync replication.
     const mayHaveUndoneChange = this.#declared.isUntrusted && modes.wasAsync.replication
     const allowedLosses = allowedLossesOf(this.#declared, bodyBytes).filter(
-      (loss) => loss.includesCommitted || modes.wasReplicationAsync(loss) || mayHaveUndoneChange,
+      (loss) => loss.isUnclean || modes.wasReplicationAsync(loss) || mayHaveUndoneChange,
     )
     const report = this.#checker.report({ isComplete: true, isDrained, isIdempotent: true, allowedLosses })
     const [finding] = report.findings

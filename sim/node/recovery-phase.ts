@@ -4,10 +4,11 @@ import { BODY_BYTES } from '../../testkit/workloads/workload.ts'
 import { compareLogs, convergedIndex, readAll } from './audit.ts'
 import type { Cluster } from './cluster.ts'
 import { allowedLossesOf, type DeclaredLoss } from './declared-loss.ts'
-import { untrustedLogs, isDamaged, mayHaveLostCommitted } from './untrusted-logs.ts'
+import { untrustedLogs, isDamaged, mayBeUnclean } from './untrusted-logs.ts'
 import { addressOf, type Machine, nameOf } from './machine.ts'
 import { flushBounds } from './node-options.ts'
 import { MinOffsetChecker } from './min-offset-checker.ts'
+import { GAP_STEP } from './reference-queues.ts'
 import { restoreMachine } from './missing-machine.ts'
 import { expectNoFalseLoss } from './false-losses.ts'
 import type { Harness } from './harness.ts'
@@ -94,7 +95,9 @@ function scheduleUnsafeRecovery({ cluster, operator, victim }: Harness, written:
   cluster.scheduler.after(OPERATOR_MS, () => {
     const isMissing = isDamaged(victim) || victim.missing !== undefined
     const mayRecover = isMissing && cluster.modes.wasAsync.flush && cluster.lostPower.size > 0
-    if (isWaiting && mayRecover) operator.recover()
+    if (!isWaiting || !mayRecover) return
+    cluster.wasForced = true
+    operator.recover()
   })
 }
 
@@ -132,7 +135,7 @@ export async function expectDeliveredUnlessLost(
 ): Promise<void> {
   const { cluster, host } = harness
   const { flush, replication } = cluster.modes.wasAsync
-  if (!flush && !replication && !mayHaveLostCommitted(cluster)) return expectDelivered(harness)
+  if (!flush && !replication && !mayBeUnclean(cluster)) return expectDelivered(harness)
   const read = async (): Promise<void> => {
     cluster.declared = await readDeclared()
   }
@@ -189,14 +192,22 @@ async function audit(harness: Harness, { members, index }: ConvergedState): Prom
     cluster.expired.checkMinimums(starts)
     expectLostMessagesSaved(cluster, messages.history.checkReplicas(declared))
     expectNoFalseLoss(cluster, declared, messages.history)
+    expectDenseOffsets(harness, declared)
     await tables.check(addressOf(machine), allowedLossesOf(declared, BODY_BYTES))
     for (const feature of features) await feature.check(machine, { declared })
   }
 }
 
+/** Only damage or a forced election may add a gap to that of `early-gaps.ts`. */
+function expectDenseOffsets({ cluster, messages }: Harness, { isUntrusted, mayLackCommitted }: DeclaredLoss): void {
+  const { highestOffset } = messages.history
+  if (highestOffset < 2 * GAP_STEP || (isUntrusted && (mayLackCommitted || cluster.wasForced))) return
+  throw new Violation('gap', `a queue has jumped to offset ${highestOffset}, although no commit can have been lost`)
+}
+
 /** An election may rely on untrusted logs only if every quorum includes one. */
 function expectUntrustedElectionJustified(cluster: Cluster, { isUntrusted }: DeclaredLoss): void {
-  if (!isUntrusted || mayHaveLostCommitted(cluster)) return
+  if (!isUntrusted || mayBeUnclean(cluster)) return
   const untrusted = [...untrustedLogs(cluster)].join(', ')
   throw new Violation(
     'untrusted-election',

@@ -108,11 +108,11 @@ export function runSlavesSeed(request: SeedRequest): Promise<SeedReport> {
 
   let lostUntilMs = Infinity
   let recoveredEndOffset = 0
-  const mayHaveLostCommitted = (): boolean => flush === 'async' && cluster.lostPower.has(master.id)
+  const mayHaveLostUnflushed = (): boolean => flush === 'async' && cluster.lostPower.has(master.id)
   const run = new RecoveryRun(cluster, request, {
     onAcknowledged: checkCopies,
     mayBeLost: (id, result) =>
-      mayHaveLostCommitted() &&
+      mayHaveLostUnflushed() &&
       cluster.scheduler.nowMs < lostUntilMs &&
       copyOn(master, id, result).durableMs === Infinity,
     // The master replicates while it writes, so a slave can have what a killed master never wrote.
@@ -149,7 +149,7 @@ export function runSlavesSeed(request: SeedRequest): Promise<SeedReport> {
     await run.until('the slaves follow the master', () =>
       slaves.every(({ process }) => (process?.broker?.status.leader ?? null) !== null),
     )
-    if (mayHaveLostCommitted()) {
+    if (mayHaveLostUnflushed()) {
       cluster.declared = await run.complete('the declared losses are known', operator.declaredLoss(master))
     }
     await run.verify({ acknowledgedBeforeMs: driver.nowMs() + 1 })

@@ -27,6 +27,8 @@ export const LEVEL_OF = {
   timerBuckets: 5,
   /** A data directory has a manifest, which reveals a missing journal or an older file. A journal has a header. */
   manifest: LATEST_LEVEL,
+  /** Under async flush too, an entry commits only once a quorum has fsynced it. Followers fsync on request. */
+  durableCommits: LATEST_LEVEL,
 } as const
 
 export const allows = (level: number, format: keyof typeof LEVEL_OF): boolean => level >= LEVEL_OF[format]

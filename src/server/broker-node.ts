@@ -99,6 +99,7 @@ export class BrokerNode implements RunningBroker {
     this.#leadership = new Leadership({
       readIndex: () => this.#openCore().replica.readIndex(),
       whenApplied: (index) => this.#openCore().machine.whenApplied(index),
+      sendsApplied: () => this.#openCore().ownSends.applied(),
       isSlave: options.role === 'slave',
       clock: parts.clock,
       electionTimeoutMaxMs: options.raftElectionTimeoutMaxMs,

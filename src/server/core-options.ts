@@ -47,6 +47,8 @@ export function proposalOptionsOf(options: BrokerOptions): ProposalOptions {
       return options.brokerFastFailureEnable ? options.waitTimeMillsInSendQueue : Infinity
     },
     proposalTimeoutMs: options.proposalTimeoutMs,
+    maxUnflushedBytes: options.maxUnflushedBytes,
+    expediteBytes: Math.min(options.tailCacheBytes, options.maxUnflushedBytes) / 2,
     maxUnreplicatedBytes: options.maxUnreplicatedBytes,
     maxUnreplicatedMs: options.maxUnreplicatedMs,
   }

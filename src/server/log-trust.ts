@@ -25,7 +25,7 @@ export class LogTrust {
    */
   async onCorruptTail(corruption: TailCorruption, damage: string): Promise<void> {
     if (corruption === 'unwritten' && !this.#deps.trust.isSameBoot) return
-    await this.#markUntrusted(damage)
+    await this.#markUntrusted(damage, false)
   }
 
   /** Called once the log is open and durable. The trust file is cleared only after the hard state is saved. */
@@ -33,17 +33,20 @@ export class LogTrust {
     const { trust } = this.#deps
     if (trust.isLogUntrusted(lastStop)) {
       const boot = trust.isBootKnown ? 'the machine has restarted' : 'it is unknown whether the machine has restarted'
-      await this.#markUntrusted(`this node did not stop cleanly in async flush mode, and ${boot}`)
+      await this.#markUntrusted(`this node did not stop cleanly in async flush mode, and ${boot}`, true)
     }
     await trust.endUnsynced()
   }
 
-  async #markUntrusted(reason: string): Promise<void> {
+  async #markUntrusted(reason: string, isPowerLoss: boolean): Promise<void> {
     const { hardState, log } = this.#deps
     log.warn(
       {},
       `${reason}: acknowledged entries may be missing, so this node's vote cannot complete a quorum until it has caught up with a leader`,
     )
-    await hardState.save({ ...hardState.value, trusted: false })
+    const { keptDurable, ...before } = hardState.value
+    // A power loss does not make up for damage that was found earlier.
+    const isKept = isPowerLoss && (before['trusted'] !== false || keptDurable === true)
+    await hardState.save({ ...before, trusted: false, ...(isKept && { keptDurable: true }) })
   }
 }

@@ -38,6 +38,7 @@ import {
 } from '../broker/foundation/replication/state-machine.ts'
 import { EarlyGate } from '../broker/foundation/replication/early-gate.ts'
 import { EarlyLease, earlyLeaseMsOf } from '../broker/foundation/replication/early-lease.ts'
+import { OwnSends } from '../broker/foundation/replication/own-sends.ts'
 import { notLeader } from '../broker/foundation/replication/proposal-outcomes.ts'
 import { SlaveAcks } from '../broker/foundation/replication/slave-acks.ts'
 import { brokerError } from '../broker/foundation/common/errors.ts'
@@ -75,6 +76,7 @@ export class NodeCore {
   readonly proposals: Proposals
   readonly counters: QueueCounters
   readonly members: Members
+  readonly ownSends: OwnSends
   /** Defined only on a SYNC_MASTER. */
   readonly slaveAcks: SlaveAcks | undefined
   readonly hardStateSaves = { started: 0, completed: 0 }
@@ -107,6 +109,13 @@ export class NodeCore {
     this.#earlyGate = this.#newEarlyGate()
     this.#earlyLease = this.#newEarlyLease()
     this.#local = this.#newLocalProposals()
+    this.ownSends = new OwnSends({
+      unflushedIndex: () => this.#local.unflushedIndex,
+      expedite: () => this.replica.expedite(),
+      whenApplied: (index) => this.machine.whenApplied(index),
+      timeoutMs: options.raftElectionTimeoutMaxMs,
+      clock,
+    })
     this.proposals = forwardCommands({ local: this.#local, leadership, forwarder: network.forwarder })
     leadership.onChange(() => {
       // Keep the counters on a ready leader. It is also notified when it becomes read-only or writable, and may then
@@ -297,6 +306,7 @@ export class NodeCore {
         const isAwaited = !this.machine.isCaughtUp || !this.#local.committed(index)
         this.machine.committed(index, isAwaited)
       },
+      held: (index) => this.#local.held(index),
       roleChanged: (role) => leadership.roleChanged(role),
       readOnly: (isReadOnly) => leadership.readOnlyChanged(isReadOnly),
       // A truncated proposal is resolved when another entry commits at its index.

@@ -1,11 +1,13 @@
 /** Opens a node's CommitLog and records any data loss that the last shutdown may have caused. */
+import { GroupMode } from '../broker/foundation/metadata/group-mode.ts'
+import { frameTerm } from '../message/entry-frame.ts'
 import { type CommitLog, type DataDirectory, DEFAULT_COMMIT_LOG_OPTIONS, openCommitLog } from '../store/index.ts'
 import type { SlowDisk } from '../broker/foundation/group/slow-disk.ts'
 import { LogTrust } from './log-trust.ts'
 import type { NodeStateDeps, StateFiles } from './state-files.ts'
 
 export interface NodeLogDeps
-  extends Pick<NodeStateDeps, 'options' | 'parts' | 'onDiskFull' | 'onCorruption' | 'fatal'> {
+  extends Pick<NodeStateDeps, 'options' | 'parts' | 'tables' | 'onDiskFull' | 'onCorruption' | 'fatal'> {
   readonly directory: DataDirectory
   readonly files: StateFiles
   readonly slowDisk: SlowDisk
@@ -52,7 +54,7 @@ function openLog(deps: NodeLogDeps, logTrust: LogTrust): Promise<CommitLog> {
       },
       beforeTruncate: async (to, { frames, corruptRanges }) => {
         const { term } = early.value
-        if (term === 0) return
+        if (term === 0) return saveOnSlave(deps, to.offset, frames)
         for (const { offset, end } of corruptRanges) {
           parts.log.warn({ term, offset, end }, 'cannot save corrupt entries before truncating the log')
           await early.markCorrupt(offset, end)
@@ -63,6 +65,17 @@ function openLog(deps: NodeLogDeps, logTrust: LogTrust): Promise<CommitLog> {
       installSnapshot: deps.installSnapshot,
     },
   })
+}
+
+/** With async flush, a master may have acknowledged the entries that it no longer has, so its slave keeps them. */
+async function saveOnSlave(deps: NodeLogDeps, offset: number, frames: readonly Buffer[]): Promise<void> {
+  const { options, tables, files, parts } = deps
+  const last = frames.at(-1)
+  const isSync = tables.byName.values().some((table) => table instanceof GroupMode && table.current?.flush === 'sync')
+  if (options.role !== 'slave' || isSync || last === undefined) return
+  await files.lost.archiveCommitted(offset, frames, frameTerm(last, 0))
+  await files.lost.resolvePending(() => true)
+  parts.log.warn({ offset }, 'the master has lost entries that this slave had; raftmq lost list shows their messages')
 }
 
 async function recordLastStop(deps: NodeLogDeps, log: CommitLog, logTrust: LogTrust): Promise<void> {

@@ -88,7 +88,12 @@ function contextOf(deps: NodeServicesDeps): Omit<NodeContext, 'nodeRuntime'> {
   const { tables, ledger, owners } = replicated
   const identity = identityOf(options)
   const namesrvs = { client: network.client, namesrvs: namesrvsOf(options, parts) }
-  const flushBarrier = new FlushBarrier({ mode: tables.mode, replica, proposals: core.proposals })
+  const flushBarrier = new FlushBarrier({
+    mode: tables.mode,
+    featureLevel: tables.featureLevel,
+    replica,
+    proposals: core.proposals,
+  })
   return {
     ...deps,
     flushBarrier,

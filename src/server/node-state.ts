@@ -404,7 +404,7 @@ function stableStoreOf(file: HardStateFile): StableStore {
 }
 
 function decode(fields: HardStateFields): HardState {
-  const { term, vote, isSynced, trusted, clusterId, wasForced } = fields as Partial<HardState>
+  const { term, vote, isSynced, trusted, clusterId, wasForced, keptDurable } = fields as Partial<HardState>
   return {
     term: term ?? 0,
     vote: vote ?? null,
@@ -412,5 +412,6 @@ function decode(fields: HardStateFields): HardState {
     trusted: trusted ?? true,
     clusterId: clusterId ?? null,
     ...(wasForced === true && { wasForced }),
+    ...(keptDurable === true && { keptDurable }),
   }
 }

@@ -69,10 +69,17 @@ const progress = { session: 3, match: 5, durable: 4, syncIncarnation: 7 }
 /** Every optional field is present. */
 const raftMessages: { readonly [Type in Message['type']]: Required<Extract<Message, { type: Type }>> } = {
   preVote: { type: 'preVote', ...header, lastIndex: 4, lastTerm: 1 },
-  preVoteReply: { type: 'preVoteReply', ...header, granted: false, untrustedIncarnation: 7, hasMore: true },
+  preVoteReply: {
+    type: 'preVoteReply',
+    ...header,
+    granted: false,
+    untrustedIncarnation: 7,
+    keptDurable: true,
+    hasMore: true,
+  },
   vote: { type: 'vote', ...header, lastIndex: 4, lastTerm: 1, transfer: true },
-  voteReply: { type: 'voteReply', ...header, granted: true, untrustedIncarnation: 7 },
-  append: { type: 'append', ...header, ...append, memberships: [membership] },
+  voteReply: { type: 'voteReply', ...header, granted: true, untrustedIncarnation: 7, keptDurable: true },
+  append: { type: 'append', ...header, ...append, flush: true, memberships: [membership] },
   appendReply: { type: 'appendReply', ...header, ...progress, end: 6 },
   appendReject: {
     type: 'appendReject',
@@ -83,7 +90,17 @@ const raftMessages: { readonly [Type in Message['type']]: Required<Extract<Messa
     hintTerm: 1,
     syncIncarnation: 7,
   },
-  heartbeat: { type: 'heartbeat', ...header, session: 3, round: 8, sent: 6, commit: 4, durable: true, graceMs: 250 },
+  heartbeat: {
+    type: 'heartbeat',
+    ...header,
+    session: 3,
+    round: 8,
+    sent: 6,
+    commit: 4,
+    durable: true,
+    flush: true,
+    graceMs: 250,
+  },
   heartbeatReply: {
     type: 'heartbeatReply',
     ...header,
@@ -91,6 +108,7 @@ const raftMessages: { readonly [Type in Message['type']]: Required<Extract<Messa
     round: 8,
     sent: 6,
     received: 6,
+    isAwaited: true,
     diskBad: true,
     diskFull: true,
     unrepairableIndex: 1,
@@ -121,6 +139,12 @@ const raftMessages: { readonly [Type in Message['type']]: Required<Extract<Messa
   bootstrapReply: { type: 'bootstrapReply', ...header, round: 8, empty: true, isSynced: false, start: 7 },
   bootstrap: { type: 'bootstrap', ...header, round: 8, start: 7 },
 }
+
+/** These have the fixed layout, in which `flush` and `durable` exclude each other. */
+const fixedAppends: readonly Message[] = [
+  { type: 'append', ...header, ...append, memberships: [] },
+  { ...raftMessages.append, memberships: [], durable: false },
+]
 
 /** The compiler keeps this list complete. */
 export const raftTypes = Object.keys(raftMessages)
@@ -331,7 +355,7 @@ export async function writePeerFixtures(
     ],
     requests,
     responses: responses.map(portable),
-    raft: [...Object.values(raftMessages), { ...raftMessages.append, memberships: [] }].map((message) => ({
+    raft: [...Object.values(raftMessages), ...fixedAppends].map((message) => ({
       frame: encodeRaft(message),
       message,
     })),

@@ -7,11 +7,12 @@ function createLogTrust(trust: {
   readonly isSameBoot: boolean
   readonly isUntrusted: boolean
   readonly isBootKnown?: boolean
+  readonly before?: HardStateFields
 }) {
   const warn = vi.fn()
   const steps: string[] = []
   const hardState = {
-    value: { term: 3, vote: 'n1', trusted: true },
+    value: { term: 3, vote: 'n1', trusted: true, ...trust.before },
     async save(value: HardStateFields) {
       // The save completes only when the promise resolves.
       await Promise.resolve()
@@ -31,6 +32,7 @@ function createLogTrust(trust: {
 }
 
 const MARK_UNTRUSTED = 'saves {"term":3,"vote":"n1","trusted":false}'
+const MARK_POWER_LOSS = 'saves {"term":3,"vote":"n1","trusted":false,"keptDurable":true}'
 
 test.each([
   ['unwritten', true, [MARK_UNTRUSTED]],
@@ -47,7 +49,21 @@ test.each([
 test('the trust file is cleared only after the hard state is saved', async () => {
   const { logTrust, steps } = createLogTrust({ isSameBoot: false, isUntrusted: true })
   await logTrust.opened('unclean')
-  expect(steps).toEqual([MARK_UNTRUSTED, 'clears the trust file'])
+  expect(steps).toEqual([MARK_POWER_LOSS, 'clears the trust file'])
+})
+
+test('damage is remembered, whether it comes before or after a power loss', async () => {
+  const boot = { isSameBoot: false, isUntrusted: true }
+  const damaged = createLogTrust({ ...boot, before: { trusted: false } })
+  await damaged.logTrust.opened('unclean')
+  const unpowered = createLogTrust({ ...boot, before: { trusted: false, keptDurable: true } })
+  await unpowered.logTrust.opened('unclean')
+  await unpowered.logTrust.onCorruptTail('corrupt', 'the end of the log is corrupt')
+  expect([damaged.steps[0], unpowered.steps[0], unpowered.steps[2]]).toEqual([
+    MARK_UNTRUSTED,
+    MARK_POWER_LOSS,
+    MARK_UNTRUSTED,
+  ])
 })
 
 test.each([

@@ -13,6 +13,7 @@ async function divergedGroup(): Promise<Harness> {
     seed: 1,
     nodes: 3,
     modes: { flush: 'async', replication: 'sync' },
+    losesCommits: true,
     victim: 0,
     features: [],
   })

@@ -19,12 +19,15 @@ export const OLD = numbered('old', 4)
 export const NEW = numbered('new', 6)
 
 export async function gappedGroup(deps: Partial<ClusterDeps> = {}, configure?: (cluster: Cluster) => void) {
-  const group = await idleGroup({ nodes: 1, modes: { flush: 'async', replication: 'sync' }, ...deps }, (cluster) => {
-    cluster.hasBattery = () => false
-    // A base grows with the time.
-    cluster.scheduler.skippedMs += 50 * 365 * 86_400_000
-    configure?.(cluster)
-  })
+  const group = await idleGroup(
+    { nodes: 1, modes: { flush: 'async', replication: 'sync' }, losesCommits: true, ...deps },
+    (cluster) => {
+      cluster.hasBattery = () => false
+      // A base grows with the time.
+      cluster.scheduler.skippedMs += 50 * 365 * 86_400_000
+      configure?.(cluster)
+    },
+  )
   const { cluster, host, operator, run, wait } = group
   const leader = (): Machine => present(cluster.leaderOf(BROKER), 'a leader')
   const request = (code: number, fields: Header, to = leader(), body?: Buffer) => {

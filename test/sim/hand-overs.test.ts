@@ -1,6 +1,6 @@
 /**
  * With async flush, a whole group loses power just after another group has relied on it. Only its own flush window may
- * be lost.
+ * be lost. The groups are at the previous feature level, where that loss includes commits.
  */
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { call, senderTo } from '../../sim/cluster/row-kinds.ts'
@@ -8,17 +8,18 @@ import { callAsGateway } from '../../sim/node/features/gateway-call.ts'
 import { addressOf } from '../../sim/node/machine.ts'
 import { readQueue } from '../../sim/node/read-queue.ts'
 import { NEVER } from '../../src/broker/extensions/mqtt/table.ts'
+import { MINIMUM_LEVEL } from '../../src/domain/feature-levels.ts'
 import { GroupCalls } from '../../src/gateway/routing/group-calls.ts'
 import { MQTT_TOPIC } from '../../src/message/topic-name.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
-import { sendHeader } from './scripted-requests.ts'
+import { atLevel, sendHeader } from './scripted-requests.ts'
 import { topic as staticTopic, twoGroups } from './two-groups.ts'
 
 const BODIES = ['m0', 'm1', 'm2']
 
 /** `home` is the metadata group. */
 async function withVictim(side: 'home' | 'other') {
-  const all = await twoGroups()
+  const all = await twoGroups(undefined, [atLevel(MINIMUM_LEVEL)])
   const { cluster, host, run, retry, leaderOf } = all
   const wait = (ms: number) => cluster.run(cluster.scheduler.nowMs + ms)
   const to = (group: string) => senderTo(host.invoke, addressOf(leaderOf(group)))
@@ -95,13 +96,14 @@ test('a group that has handed over the metadata does not take it back after a po
   }
 })
 
-test.each(['openQueueCopy', 'activateQueue'])(
-  'a static queue keeps its messages if the metadata group loses power after %s',
-  async (step) => {
-    const { host, operator, run, home, other, send, bodiesIn, cutPowerAfter } = await withVictim('home')
-    await send(home, staticTopic)
-    await cutPowerAfter(step, () => host.admin.moveQueue(staticTopic, 0, other))
-    await run(operator.waitForGroups().then(() => operator.waitForMoves()))
-    for (const group of [home, other]) expect(await bodiesIn(group, staticTopic)).toEqual(BODIES)
-  },
-)
+test.each([
+  ['home', 'openQueueCopy'],
+  ['home', 'activateQueue'],
+  ['other', 'activateQueue'],
+] as const)('a static queue keeps its messages if the %s group loses power after %s', async (side, step) => {
+  const { host, operator, run, home, other, send, bodiesIn, cutPowerAfter } = await withVictim(side)
+  await send(home, staticTopic)
+  await cutPowerAfter(step, () => host.admin.moveQueue(staticTopic, 0, other))
+  await run(operator.waitForGroups().then(() => operator.waitForMoves()))
+  for (const group of [home, other]) expect(await bodiesIn(group, staticTopic)).toEqual(BODIES)
+})

@@ -27,7 +27,12 @@ function historyOf(modes: ModeTracker) {
 
 function declared(maxBytes: number, isUntrusted = false, fromMs = 0): DeclaredLoss {
   const interval = { acknowledgedFromMs: WALL_START_MS + fromMs, acknowledgedUntilMs: WALL_START_MS + fromMs + 100 }
-  return { ...noLoss, isUntrusted, losses: [{ term: 2, maxBytes, isUnclean: isUntrusted, found: null, ...interval }] }
+  return {
+    ...noLoss,
+    isUntrusted,
+    mayLackCommitted: isUntrusted,
+    losses: [{ term: 2, maxBytes, isUnclean: isUntrusted, found: null, ...interval }],
+  }
 }
 
 test('rejects any loss under sync flush and sync replication, even if declared', () => {

@@ -53,7 +53,7 @@ async function groupIn(modes: Mode, { nodes = 3 } = {}) {
     const queue = { consumerGroup: 'readers', topic: TOPIC, queueId: 0, queueOffset: 0, maxMsgNums: 32 }
     const rest = { sysFlag: 4, subscription: '*', commitOffset: 0, suspendTimeoutMillis: 0, subVersion: 0 }
     const first = await sendRequest(RequestCode.PULL_MESSAGE, { ...queue, ...rest })
-    // A pull ends at the gap of a loss.
+    // The first pull may end before a message that is not flushed yet.
     const queueOffset = Number(first.fields.get('nextBeginOffset'))
     const stored = [first, await sendRequest(RequestCode.PULL_MESSAGE, { ...queue, ...rest, queueOffset })].flatMap(
       bodiesOf,

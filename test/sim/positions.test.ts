@@ -27,7 +27,7 @@ interface Consumer {
 
 async function scripted() {
   const { cluster, host, run, wait } = await idleGroup(
-    { nodes: 3, modes: { flush: 'async', replication: 'sync' } },
+    { nodes: 3, modes: { flush: 'async', replication: 'sync' }, losesCommits: true },
     (one) => {
       one.hasBattery = () => false
     },

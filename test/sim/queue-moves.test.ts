@@ -29,8 +29,6 @@ test('with async flush, a power loss on either side of a move loses nothing that
   }
   for (const target of [other, home]) {
     for (let n = 0; n < 5; n++) await send()
-    // After a power loss, a commit counts only from a consumer that has asked where to continue.
-    if (target === home) await retry(() => offsetOf('readers', true))
     await retry(() => commit('readers', sent.length))
     await cluster.run(cluster.scheduler.nowMs + 1_000)
     let isMoved = false

@@ -21,9 +21,12 @@ const pullAt = (queueOffset: number) => ({ ...PULL, queueOffset })
 
 /** The queue has two messages that are flushed. */
 async function asyncGroup({ nodes = 3 } = {}) {
-  const group = await idleGroup({ nodes, modes: { flush: 'async', replication: 'sync' } }, (cluster) => {
-    cluster.hasBattery = () => false
-  })
+  const group = await idleGroup(
+    { nodes, modes: { flush: 'async', replication: 'sync' }, losesCommits: true },
+    (cluster) => {
+      cluster.hasBattery = () => false
+    },
+  )
   const { cluster, host, run, wait } = group
   const machines = cluster.machinesOf(BROKER)
   const leader = (): Machine => present(cluster.leaderOf(BROKER), 'a leader')

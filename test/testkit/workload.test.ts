@@ -15,6 +15,7 @@ async function asyncRun() {
   const exemptions = {
     isTimeShifted: ({ fromMs, untilMs }: Period) => fromMs <= 250 && untilMs >= 150,
     wasReplicationAsync: () => true,
+    mayBeUnclean: true,
     mayHaveLostCommitted: true,
     losses: undefined as AllowedLoss[] | undefined,
     isExpired: () => false,

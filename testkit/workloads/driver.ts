@@ -17,6 +17,8 @@ export interface Exemptions {
   /** Whether a send may have been acknowledged before its commit during `period`, so that a failover can lose it. */
   readonly wasReplicationAsync: (period: Period) => boolean
   /** An election may have relied on untrusted logs. This only postpones a check until `losses` decides it. */
+  readonly mayBeUnclean: boolean
+  /** Likewise, and a log was damaged. A power loss alone undoes no commit. */
   readonly mayHaveLostCommitted: boolean
   /** The losses that the group has declared and the faults justify. They are known once the faults have ended. */
   readonly losses?: readonly AllowedLoss[] | undefined

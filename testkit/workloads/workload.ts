@@ -196,7 +196,7 @@ export class WorkloadRun {
   /** Like `Driver.guard`, for a check that relies on a send which was acknowledged during `period`. */
   guardUnlessLost(period: Period, check: () => void): void {
     const { exemptions } = this.driver
-    const isInDoubt = exemptions.mayHaveLostCommitted || exemptions.wasReplicationAsync(period)
+    const isInDoubt = exemptions.mayBeUnclean || exemptions.wasReplicationAsync(period)
     this.#guard(check, isInDoubt, () => mayBeLost(exemptions.losses ?? [], period))
   }
 

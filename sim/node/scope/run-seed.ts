@@ -42,6 +42,7 @@ export async function runNodeSeed(request: SeedRequest, variant?: Variant): Prom
     reservedHours,
     hasLowLimits: hasOverloadWorkload(seed),
     hasEarlyGaps: true,
+    losesCommits: seed % 3 === 1,
     trace,
     victim,
     features,

@@ -2,7 +2,7 @@
 import { randomElectionDeadline } from './follower.ts'
 import { isVoter, membersOf } from '../membership/memberships.ts'
 import type { Message, PreVoteReply, VoteReply } from '../protocol/message.ts'
-import type { NodeState } from '../state/node-state.ts'
+import type { NodeState, UntrustedFields } from '../state/node-state.ts'
 import { tally, type VoteResult } from '../membership/quorum.ts'
 import type { NodeId } from '../protocol/types.ts'
 
@@ -18,6 +18,8 @@ export class Candidate {
   readonly #votes = new Map<NodeId, boolean>()
   /** Voters with an untrusted log, mapped to their incarnation. */
   readonly #untrustedVoters = new Map<NodeId, number>()
+  /** The untrusted voters that may lack even entries that they had fsynced. */
+  readonly #damagedVoters = new Set<NodeId>()
   /** Voters that are able to lead and have a more up-to-date log than this node. */
   readonly #moreUpToDate = new Set<NodeId>()
   /**
@@ -48,7 +50,7 @@ export class Candidate {
     const base = { from: node.id, lastIndex, lastTerm }
     if (this.role === 'preCandidate') {
       this.#votes.set(node.id, true)
-      if (node.untrustedFields.untrustedIncarnation !== undefined) this.#untrustedVoters.set(node.id, node.incarnation)
+      this.#recordTrust(node.id, node.untrustedFields)
     } else {
       node.enterTerm(node.term + 1)
       node.voteFor(node.id)
@@ -89,23 +91,38 @@ export class Candidate {
     // request for the same term still counts.
     if (message.granted && message.type === 'preVoteReply' && message.term !== this.#node.term + 1) return
     this.#votes.set(message.from, message.granted)
-    if (message.untrustedIncarnation === undefined) this.#untrustedVoters.delete(message.from)
-    else this.#untrustedVoters.set(message.from, message.untrustedIncarnation)
+    this.#recordTrust(message.from, message)
     if (message.type === 'preVoteReply' && message.hasMore === true) this.#moreUpToDate.add(message.from)
     else this.#moreUpToDate.delete(message.from)
+  }
+
+  #recordTrust(voter: NodeId, { untrustedIncarnation, keptDurable }: UntrustedFields): void {
+    if (untrustedIncarnation === undefined) this.#untrustedVoters.delete(voter)
+    else this.#untrustedVoters.set(voter, untrustedIncarnation)
+    if (untrustedIncarnation === undefined || keptDurable) this.#damagedVoters.delete(voter)
+    else this.#damagedVoters.add(voter)
   }
 
   /** Discards the vote of a peer that restarted. */
   discardVote(peer: NodeId): void {
     this.#earlierCandidacy?.discardVote(peer)
     this.#votes.delete(peer)
-    this.#untrustedVoters.delete(peer)
+    this.#recordTrust(peer, {})
     this.#moreUpToDate.delete(peer)
   }
 
   /** The untrusted voters that this election depends on. Empty if the trusted voters form a quorum. */
   get untrustedVoters(): ReadonlyMap<NodeId, number> {
     return this.#isCleanWin ? new Map() : this.#untrustedVoters
+  }
+
+  /**
+   * Whether the winner may lack entries that a quorum had fsynced. Power losses alone cannot cause that: the logs then
+   * differ from trusted ones only in entries that no commit has counted.
+   */
+  get mayLackDurable(): boolean {
+    const isForced = this.#node.acceptedUntrustedVoters !== undefined
+    return this.untrustedVoters.size > 0 && (isForced || this.#damagedVoters.size > 0)
   }
 
   /**

@@ -176,8 +176,8 @@ export class RaftCore {
     if (!(role instanceof Leader)) return 'notLeader'
     if (role.isReadOnly) return 'diskFull'
     if (role.transferTarget !== undefined || !this.#node.isHealthy) return 'transferring'
-    const { log, commit, config } = this.#node
-    return log.lastIndex - commit >= config.maxUncommittedEntries ? 'busy' : undefined
+    const { log, config } = this.#node
+    return log.lastIndex - role.heldIndex >= config.maxUncommittedEntries ? 'busy' : undefined
   }
 
   /** Assigns the next index to a new entry. Requires `proposalRejection()` to be undefined. */
@@ -231,6 +231,24 @@ export class RaftCore {
   /** Marks the log durable (fsynced) up to `index`. */
   durableTo(index: Index): void {
     this.#node.durableTo(index)
+  }
+
+  /** Returns whether an fsync has been requested since the last call. */
+  takeFlushRequest(): boolean {
+    const { isFlushRequested } = this.#node
+    this.#node.isFlushRequested = false
+    return isFlushRequested
+  }
+
+  /** Tells the leader, which may be this node, that a requested fsync has made the log durable up to `index`. */
+  flushed(index: Index): void {
+    this.#node.durableTo(index)
+    if (!(this.#role instanceof Candidate)) this.#role.report()
+  }
+
+  setAwaited(isAwaited: boolean): void {
+    this.#node.isAwaited = isAwaited
+    if (isAwaited && this.#role instanceof Follower) this.#role.report()
   }
 
   /** Records that entries up to `start` were compacted. */
@@ -366,7 +384,7 @@ export class RaftCore {
     if (result === 'lost') return this.#becomeFollower(null)
     if (candidate.role === 'preCandidate') return this.#campaign('candidate')
     assert(this.#node.vote === this.#node.id, 'a leader must have voted for itself in its term')
-    const leader = new Leader(this.#node, candidate.untrustedVoters)
+    const leader = new Leader(this.#node, candidate.untrustedVoters, candidate.mayLackDurable)
     this.#role = leader
     leader.start()
   }

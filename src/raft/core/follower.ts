@@ -23,6 +23,8 @@ export class Follower {
   #deadlineMs: number
   /** From the last heartbeat. */
   #reportedGraceMs = 0
+  /** From the last append or heartbeat. */
+  #session: number | undefined
 
   constructor(node: NodeState, leader: NodeId | null) {
     this.#node = node
@@ -103,6 +105,18 @@ export class Follower {
     return false
   }
 
+  /** Sends the leader this node's state without waiting for a heartbeat. */
+  report(): void {
+    if (this.#leader === null || this.#session === undefined) return
+    this.#replyToHeartbeat({ from: this.#leader, session: this.#session, round: 0, sent: 0 })
+  }
+
+  #follow({ session, durable, flush }: Append | Heartbeat): void {
+    this.#session = session
+    this.#node.requireFsync(durable)
+    if (flush) this.#node.isFlushRequested = true
+  }
+
   #dispatch(message: Exclude<LeaderMessage, TimeoutNow>): void {
     switch (message.type) {
       case 'append':
@@ -130,7 +144,7 @@ export class Follower {
   #handleAppend(message: Append): void {
     const node = this.#node
     const { log } = node
-    node.requireFsync(message.durable)
+    this.#follow(message)
     const last = message.runs.at(-1)?.last ?? message.prevIndex
     // Compacted entries are committed, so they are acknowledged without being appended. The acknowledgement stops at
     // `last`: a leader from an unclean election may have different entries after it, which the driver detects when they
@@ -195,9 +209,13 @@ export class Follower {
   }
 
   #handleHeartbeat(message: Heartbeat): void {
-    const node = this.#node
     this.#commitTo(message.commit)
-    node.requireFsync(message.durable)
+    this.#follow(message)
+    this.#replyToHeartbeat(message)
+  }
+
+  #replyToHeartbeat(message: Pick<Heartbeat, 'from' | 'session' | 'round' | 'sent'>): void {
+    const node = this.#node
     const match = Math.min(node.verified, node.stable)
     node.send({
       type: 'heartbeatReply',
@@ -212,6 +230,7 @@ export class Follower {
       durable: Math.min(match, node.durable),
       syncIncarnation: node.syncIncarnation,
       ...node.healthFields,
+      ...(node.isAwaited && { isAwaited: true }),
     })
   }
 

@@ -3,7 +3,8 @@
  * §3.10, §4.3, §6.2).
  */
 import { assert } from '../../lib/assert.ts'
-import { toleratesFailure, type FlushPolicy, FlushRule } from '../replication/flush-rule.ts'
+import { FlushDemand } from '../replication/flush-demand.ts'
+import { type CommitPoint, toleratesFailure, type FlushPolicy, FlushRule } from '../replication/flush-rule.ts'
 import { ProgressTracker } from '../replication/progress-tracker.ts'
 import { generateClusterId } from './bootstrap.ts'
 import { selfAck, Replication, headerFor, type SendableRange } from '../replication/replication.ts'
@@ -24,6 +25,8 @@ import type { EntryId, Index, Membership, MembershipTarget, NodeId } from '../pr
 export class Leader {
   readonly role = 'leader'
   readonly reads: ReadIndexQueue
+  /** See `Candidate.mayLackDurable`. */
+  readonly mayLackDurable: boolean
   readonly #node: NodeState
   readonly #followers: ProgressTracker
   readonly #replication: Replication
@@ -35,6 +38,8 @@ export class Leader {
   #firstIndex: Index = 0
   /** Starts as `durable`: the configured flush mode is unknown until the first entry of this term is applied. */
   readonly #flushRule: FlushRule
+  readonly #flushDemand: FlushDemand
+  #heldIndex: Index
   /** The entry at this index must be durable to commit, whatever the policy. Set by `flushCommitted`. */
   #flushIndex: Index = 0
   /** True if the leader has appended entries that it has not yet acknowledged to itself through the ready queue. */
@@ -46,8 +51,10 @@ export class Leader {
   #lossReportPending: boolean
 
   /** `untrustedVoters`: the untrusted voters that the election depended on, possibly including this node. */
-  constructor(node: NodeState, untrustedVoters: ReadonlyMap<NodeId, number> = new Map()) {
+  constructor(node: NodeState, untrustedVoters: ReadonlyMap<NodeId, number> = new Map(), mayLackDurable = false) {
     this.#node = node
+    this.mayLackDurable = mayLackDurable
+    this.#heldIndex = node.commit
     this.#untrustedVoters = untrustedVoters
     this.#lossReportPending = untrustedVoters.size > 0
     node.acceptedUntrustedVoters = undefined
@@ -56,7 +63,8 @@ export class Leader {
     this.reads = new ReadIndexQueue(node.config.maxReadWaiters)
     this.#flushRule = new FlushRule(node.commit + 1)
     this.#followers = new ProgressTracker(node)
-    this.#replication = new Replication(node, this.#followers, this.#flushRule)
+    this.#flushDemand = new FlushDemand(node, this.#followers, this.#flushRule)
+    this.#replication = new Replication(node, this.#followers, this.#flushRule, this.#flushDemand)
     node.requireFsync(true)
   }
 
@@ -98,6 +106,11 @@ export class Leader {
     return this.#transfer?.to
   }
 
+  /** The highest held index (`FlushRule`). At least the commit index. */
+  get heldIndex(): Index {
+    return this.#heldIndex
+  }
+
   /** Assigns the next index to a new entry. */
   propose(): EntryId {
     const { log, term } = this.#node
@@ -110,16 +123,34 @@ export class Leader {
   acknowledgeSelf(): void {
     if (!this.#selfAckPending) return
     this.#selfAckPending = false
-    const { id, log } = this.#node
-    this.#node.sendStable(selfAck(this.#node, this.#followers.get(id)?.session ?? 0, log.lastIndex))
+    this.#node.sendStable(this.#selfAck(this.#node.log.lastIndex))
+  }
+
+  /** Counts what this node has fsynced since its last acknowledgement. */
+  report(): void {
+    this.#node.send(this.#selfAck(this.#node.stable))
+  }
+
+  #selfAck(match: Index): Message {
+    return selfAck(this.#node, this.#followers.get(this.#node.id)?.session ?? 0, match)
+  }
+
+  /** See `FlushDemand.expedite`. */
+  expedite(): void {
+    this.#flushDemand.expedite()
+  }
+
+  /** Called after entries were sent, because appends carry most requests. */
+  requestFlushes(): void {
+    if (this.#flushRule.commitsLater) this.#replication.requestFlushes(this.reads.round)
   }
 
   /**
    * Sets the flush policy for new entries; a new leader starts with `durable`. Switching to `durable` applies from the
    * next entry, whose fsync also covers all earlier ones. Switching to `written` applies immediately.
    */
-  setFlushPolicy(policy: FlushPolicy): void {
-    this.#flushRule.setPolicy(policy)
+  setFlushPolicy(policy: FlushPolicy, commitPoint: CommitPoint = 'durable'): void {
+    this.#flushRule.setPolicy(policy, commitPoint)
     this.#updateFlushPolicy()
   }
 
@@ -331,7 +362,10 @@ export class Leader {
   /** Only entries of the current term are committed by counting replicas (Raft §5.4.2, figure 8). */
   #advanceCommit(): void {
     const node = this.#node
-    const match = this.#flushRule.committableIndex(this.#followers.quorumMatch, () => this.#followers.quorumDurable)
+    const { quorumMatch, quorumDurable } = this.#followers
+    const held = this.#flushRule.heldIndex(quorumMatch, quorumDurable)
+    if (held > this.#heldIndex && node.log.termAt(held) === node.term) this.#heldIndex = held
+    const match = this.#flushRule.committableIndex(held, quorumDurable)
     if (match <= node.commit || node.log.termAt(match) !== node.term) return
     assert(match >= this.#firstIndex, 'the first entry of a term must commit before or with its other entries')
     node.commitTo(match)
@@ -379,6 +413,7 @@ export class Leader {
   #appendEmpty(): Index {
     const id = this.propose()
     this.#node.sink.appendEmpty(id)
+    this.expedite()
     return id.index
   }
 

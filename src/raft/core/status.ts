@@ -27,10 +27,12 @@ export interface ReplicaStatus {
   readonly startIndex: Index
   readonly lastIndex: Index
   readonly commitIndex: Index
+  /** The highest index that may be acknowledged. Above `commitIndex` only on a leader with async flush. */
+  readonly heldIndex: Index
   readonly stableIndex: Index
   /** The highest fsynced index. */
   readonly durableIndex: Index
-  /** Leader only: whether new entries must be fsynced on a quorum before they commit. */
+  /** Leader only: whether new entries must be fsynced on a quorum before they are acknowledged. */
   readonly isFlushing: boolean
   readonly appliedIndex: Index
   /** Whether initial sync is complete. */
@@ -39,6 +41,8 @@ export interface ReplicaStatus {
   readonly trusted: boolean
   /** Leader only: the election was unclean, so acknowledged entries may be lost. */
   readonly electedUncleanly: boolean
+  /** Leader only: the unclean election was forced or had a damaged log, so even fsynced entries may be lost. */
+  readonly mayLackDurable: boolean
   readonly clusterId: string | null
   readonly members: Membership
   /** Leader only: every other member. `lastContactMs` is the time since its last reply. */
@@ -81,6 +85,7 @@ export function replicaStatus(core: RaftCore, appliedIndex: Index, nowMs: number
     startIndex: node.log.start.index,
     lastIndex: node.log.lastIndex,
     commitIndex: node.commit,
+    heldIndex: core.leaderState?.heldIndex ?? node.commit,
     stableIndex: node.stable,
     durableIndex: node.durable,
     isFlushing: core.leaderState?.requiresFsync ?? false,
@@ -88,6 +93,7 @@ export function replicaStatus(core: RaftCore, appliedIndex: Index, nowMs: number
     isSynced: node.isSynced,
     trusted: node.trusted,
     electedUncleanly: core.leaderState?.isUnclean ?? false,
+    mayLackDurable: core.leaderState?.mayLackDurable ?? false,
     clusterId: node.clusterId,
     members: node.membership,
     progress,

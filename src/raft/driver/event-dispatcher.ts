@@ -9,6 +9,7 @@ export class EventDispatcher {
   #role: RoleState
   #commit: Index
   #stable: Index
+  #held: Index = 0
   #truncatedTo: Index | undefined
   #installedSnapshot: LogState | undefined
   #isReadOnly = false
@@ -64,6 +65,11 @@ export class EventDispatcher {
     if (node.commit > this.#commit) {
       this.#commit = node.commit
       this.#events.committed(node.commit)
+    }
+    const held = this.#core.leaderState?.heldIndex ?? 0
+    if (held !== this.#held) {
+      this.#held = held
+      if (held > node.commit) this.#events.held?.(held)
     }
   }
 

@@ -14,7 +14,7 @@ import { RaftCore, type ProposalRejection } from '../core/core.ts'
 import { raftErrors } from '../protocol/errors.ts'
 import { checkClusterId } from '../core/bootstrap.ts'
 import { LeadershipTransfer } from './leadership-transfer.ts'
-import type { FlushPolicy } from '../replication/flush-rule.ts'
+import type { CommitPoint, FlushPolicy } from '../replication/flush-rule.ts'
 import type { Leader } from '../core/leader.ts'
 import { LogWriter } from './log-writer.ts'
 import {
@@ -52,6 +52,7 @@ export class Replica<Draft> {
   readonly #wallMs = (): number => this.#deps.clock.nowMs()
   #lastSnapshotChunkMs = 0
   #running = false
+  #isFlushing = false
   #state: 'new' | 'running' | 'stopped' = 'new'
   #ticker: Timer | undefined
   #applied: Index
@@ -179,9 +180,23 @@ export class Replica<Draft> {
     if (this.#core.leaderState !== undefined) this.#schedule()
   }
 
-  /** Leader only: sets the durability that new entries need before they commit (`Leader.setFlushPolicy`). */
-  setFlushPolicy(policy: FlushPolicy): void {
-    this.#core.leaderState?.setFlushPolicy(policy)
+  /** Leader only: sets the durability that new entries need to be held (`Leader.setFlushPolicy`). */
+  setFlushPolicy(policy: FlushPolicy, commitPoint?: CommitPoint): void {
+    this.#core.leaderState?.setFlushPolicy(policy, commitPoint)
+    this.#schedule()
+  }
+
+  /** Leader only: commits the entries proposed so far without waiting for the voters' own flush schedules. */
+  expedite(): void {
+    const leader = this.#core.leaderState
+    leader?.expedite()
+    if (leader?.requiresFsync === false) this.#schedule()
+  }
+
+  /** While this is set on any member, the leader expedites every entry. */
+  setAwaited(isAwaited: boolean): void {
+    if (isAwaited === this.#core.node.isAwaited) return
+    this.#core.setAwaited(isAwaited)
     this.#schedule()
   }
 
@@ -222,9 +237,10 @@ export class Replica<Draft> {
     if (this.#state !== 'running') return 'notLeader'
     const rejection = this.#core.proposalRejection()
     if (rejection !== undefined) return rejection
-    const { log, commit } = this.#core.node
-    if (log.lastIndex === commit) return undefined
-    const bytes = this.#deps.store.byteLength(commit + 1, log.lastIndex)
+    const { lastIndex } = this.#core.node.log
+    const held = this.#core.leaderState?.heldIndex ?? lastIndex
+    if (lastIndex === held) return undefined
+    const bytes = this.#deps.store.byteLength(held + 1, lastIndex)
     return bytes >= this.#deps.config.maxUncommittedBytes ? 'busy' : undefined
   }
 
@@ -384,14 +400,33 @@ export class Replica<Draft> {
         leader?.startReads()
         leader?.confirmReads()
         if (leader !== undefined) this.#entrySender.sendPending(leader)
+        leader?.requestFlushes()
         this.#readyQueue.put(this.#core.ready(), this.#writer.takeChange())
       } while (this.#core.node.hasOutput)
+      this.#startFlush()
       this.#snapshotReceiver.abortUnless(this.#core.term)
       this.#entrySender.closeStaleSnapshots()
       this.#transfer.poll()
     })
     this.#running = false
     this.#guard(() => this.#eventDispatcher.dispatch())
+  }
+
+  /** One at a time: the requests that arrive meanwhile share the next. A snapshot is about to replace the log. */
+  #startFlush(): void {
+    if (this.#isFlushing || this.#snapshotReceiver.isActive || !this.#core.takeFlushRequest()) return
+    const { store } = this.#deps
+    const flushed = store.flush?.()
+    if (flushed === undefined) return
+    this.#isFlushing = true
+    flushed.then(
+      () => {
+        this.#isFlushing = false
+        if (this.#state === 'running') this.#guard(() => this.#core.flushed(store.durableIndex()))
+        this.#run()
+      },
+      (error: unknown) => this.#fatal(error),
+    )
   }
 
   #restored(state: LogState, last: SnapshotChunk): void {

@@ -35,7 +35,7 @@ export interface RaftConfig {
   /** Limits on unacknowledged appends per follower, in messages and in bytes. */
   readonly maxInflightMessages: number
   readonly maxInflightBytes: number
-  /** Limits on the leader's uncommitted entries. Further proposals are rejected as busy. */
+  /** Limits on the leader's entries that a quorum does not hold yet. Further proposals are rejected as busy. */
   readonly maxUncommittedEntries: number
   readonly maxUncommittedBytes: number
   /** Size of a snapshot chunk. */

@@ -50,11 +50,16 @@ const bodies: { readonly [Type in Message['type']]: Guard<Body<Type>> } = {
   preVoteReply: struct<Body<'preVoteReply'>>({
     granted: isBoolean,
     untrustedIncarnation: maybe(isCount),
+    keptDurable: isTrue,
     hasMore: isTrue,
   }),
   vote: struct({ lastIndex: isIndex, lastTerm: isCount, transfer: isBoolean }),
-  voteReply: struct<Body<'voteReply'>>({ granted: isBoolean, untrustedIncarnation: maybe(isCount) }),
-  append: struct({
+  voteReply: struct<Body<'voteReply'>>({
+    granted: isBoolean,
+    untrustedIncarnation: maybe(isCount),
+    keptDurable: isTrue,
+  }),
+  append: struct<Body<'append'>>({
     session: isCount,
     prevIndex: isIndex,
     prevTerm: isCount,
@@ -62,6 +67,7 @@ const bodies: { readonly [Type in Message['type']]: Guard<Body<Type>> } = {
     memberships: arrayOf(isMembershipEntry, 1024),
     commit: isIndex,
     durable: isBoolean,
+    flush: isTrue,
   }),
   appendReply: struct({ session: isCount, match: isIndex, end: isIndex, durable: isIndex, syncIncarnation: isCount }),
   appendReject: struct({
@@ -77,6 +83,7 @@ const bodies: { readonly [Type in Message['type']]: Guard<Body<Type>> } = {
     sent: isIndex,
     commit: isIndex,
     durable: isBoolean,
+    flush: isTrue,
     graceMs: maybe(isCount),
   }),
   heartbeatReply: struct<Body<'heartbeatReply'>>({
@@ -87,6 +94,7 @@ const bodies: { readonly [Type in Message['type']]: Guard<Body<Type>> } = {
     match: isIndex,
     durable: isIndex,
     syncIncarnation: isCount,
+    isAwaited: isTrue,
     diskBad: isTrue,
     diskFull: isTrue,
     unrepairableIndex: maybe(isIndex),

@@ -25,6 +25,8 @@ export interface PreVoteReply extends MessageHeader {
   readonly granted: boolean
   /** The sender's incarnation. Present only if its log is untrusted. */
   readonly untrustedIncarnation?: number
+  /** The untrusted log has every entry that its node had fsynced. */
+  readonly keptDurable?: true
   /** Set on a rejection if the sender is able to lead and has a more up-to-date log. */
   readonly hasMore?: true
 }
@@ -43,6 +45,7 @@ export interface VoteReply extends MessageHeader {
   readonly granted: boolean
   /** As in `PreVoteReply`. */
   readonly untrustedIncarnation?: number
+  readonly keptDurable?: true
 }
 
 /** AppendEntries (Raft figure 2). With no runs, it probes for the entry (prevIndex, prevTerm). */
@@ -58,6 +61,8 @@ export interface Append extends MessageHeader {
   readonly commit: Index
   /** Whether the receiver must fsync entries before acknowledging them from now on; otherwise a write suffices. */
   readonly durable: boolean
+  /** After its acknowledgement, the receiver fsyncs its log at once and reports that in a `HeartbeatReply`. */
+  readonly flush?: true
 }
 
 /** The follower's log matches the leader's and is stable up to `match`. */
@@ -96,10 +101,12 @@ export interface Heartbeat extends MessageHeader {
   readonly commit: Index
   /** As in `Append`. */
   readonly durable: boolean
+  readonly flush?: true
   /** The leader's `SlowPeers.graceMs`, unless it is 0. */
   readonly graceMs?: number
 }
 
+/** Also sent unasked, with `round` and `sent` at 0, after a requested fsync and when `isAwaited` begins. */
 export interface HeartbeatReply extends MessageHeader {
   readonly type: 'heartbeatReply'
   readonly session: number
@@ -112,6 +119,8 @@ export interface HeartbeatReply extends MessageHeader {
   readonly durable: Index
   /** As in `AppendReply`. */
   readonly syncIncarnation: number
+  /** Somebody waits for commits on the sender. */
+  readonly isAwaited?: true
   /** The sender should not become leader: its disk is slow, full or corrupt, or it has apply lag (`NodeHealth`). */
   readonly diskBad?: true
   /** The sender cannot store entries (`NodeHealth.diskFull`). */

@@ -80,6 +80,11 @@ export interface LogStore<Draft> {
   stable(): Promise<void> | undefined
   /** Selects whether `stable` waits for fdatasync (sync flush) or only for write(2). Called only on a change. */
   setDurable(durable: boolean): void
+  /**
+   * Resolves when all earlier appends are durable, whatever `setDurable` has selected. A rejection stops the node.
+   * Without this method, entries commit only when the store fsyncs them by itself.
+   */
+  flush?(): Promise<void>
   /** The highest index that survives a power loss. Never above the last index. */
   durableIndex(): Index
   /**
@@ -151,6 +156,11 @@ export interface RoleState {
 export interface ReplicaEvents {
   /** Entries up to `index` are committed. Called with ascending indexes. */
   committed(index: Index): void
+  /**
+   * Leader only: a quorum has written the entries up to `index`, which are not committed yet. They are lost only if a
+   * majority loses power before it has fsynced them.
+   */
+  held?(index: Index): void
   /** The role, the term or the known leader changed. */
   roleChanged(state: RoleState): void
   /** This leader entered or left read-only mode because no quorum has disk space (`Leader.isReadOnly`). */

@@ -37,6 +37,8 @@ export interface HardState {
    * acknowledgements do not count, and its vote counts only in a unanimous election.
    */
   readonly trusted: boolean
+  /** Only on an untrusted node: a power loss is the only cause, so the log has every entry that was fsynced. */
+  readonly keptDurable?: true
   /** The cluster id; null until the first entry is committed. */
   readonly clusterId: string | null
   /**

@@ -1,6 +1,7 @@
 /**
- * Decides whether an entry must be fsynced or only written before it commits. Acknowledgements are cumulative: "durable
- * up to i" covers all earlier entries, whatever policy they were written under.
+ * Decides when an entry is *held*: a quorum has stored it as the flush policy requires, so the application may
+ * acknowledge it. It commits once a quorum has fsynced it, under every policy. Acknowledgements are cumulative:
+ * "durable up to i" covers all earlier entries, whatever policy they were written under.
  */
 import { majority } from '../membership/quorum.ts'
 import type { Index, Membership, NodeId } from '../protocol/types.ts'
@@ -13,7 +14,11 @@ import type { Index, Membership, NodeId } from '../protocol/types.ts'
  */
 export type FlushPolicy = 'durable' | 'written' | 'writtenWhileHealthy'
 
+/** When an entry commits. `held` is for followers that cannot be asked to fsync; a power loss can then undo commits. */
+export type CommitPoint = 'durable' | 'held'
+
 export class FlushRule {
+  #commitPoint: CommitPoint = 'durable'
   #policy: FlushPolicy = 'durable'
   /** Entries from this index on must be durable; Infinity if none must. */
   #durableFrom: Index
@@ -26,7 +31,13 @@ export class FlushRule {
     return this.#durableFrom !== Infinity
   }
 
-  setPolicy(policy: FlushPolicy): void {
+  /** Whether new entries are held before they commit. */
+  get commitsLater(): boolean {
+    return this.#commitPoint === 'durable' && !this.isDurable
+  }
+
+  setPolicy(policy: FlushPolicy, commitPoint: CommitPoint): void {
+    this.#commitPoint = commitPoint
     this.#policy = policy
   }
 
@@ -42,10 +53,13 @@ export class FlushRule {
     else if (this.#durableFrom === Infinity) this.#durableFrom = lastIndex + 1
   }
 
-  /** The highest committable index, given that a quorum has written up to `written`. `durable` is evaluated lazily. */
-  committableIndex(written: Index, durable: () => Index): Index {
-    if (written < this.#durableFrom) return written
-    return Math.max(this.#durableFrom - 1, durable())
+  /** The highest held index, given that a quorum has written up to `written` and fsynced up to `durable`. */
+  heldIndex(written: Index, durable: Index): Index {
+    return written < this.#durableFrom ? written : Math.max(this.#durableFrom - 1, durable)
+  }
+
+  committableIndex(held: Index, durable: Index): Index {
+    return this.#commitPoint === 'held' ? held : durable
   }
 }
 

@@ -23,6 +23,10 @@ export class Progress {
   matchedMs = 0
   /** The highest index known to be fsynced on the follower. Invariant: durable <= match. */
   durable: Index = 0
+  /** The follower has been asked to fsync the entries up to this index (`FlushDemand`). */
+  flushRequested: Index = 0
+  /** The last heartbeat reply reported that somebody waits for commits on the follower. */
+  isAwaited = false
   /** The next index to send. Entries between `match` and `next` are in flight. */
   next: Index
   state: ProgressState = 'probe'
@@ -109,6 +113,7 @@ export class Progress {
   becomeProbe(next: Index): void {
     this.state = 'probe'
     this.probing = false
+    this.flushRequested = 0
     this.next = Math.max(next, this.match + 1)
     this.sentCommit = Math.min(this.sentCommit, this.next - 1)
     this.#inflights.clear()

@@ -1,5 +1,6 @@
 /** Log replication (Raft §5.3): probing, pipelined appends, loss detection and commit notifications. */
 import { assert } from '../../lib/assert.ts'
+import type { FlushDemand } from './flush-demand.ts'
 import type { FlushRule } from './flush-rule.ts'
 import type { ProgressTracker } from './progress-tracker.ts'
 import type {
@@ -28,23 +29,44 @@ export class Replication {
   readonly #node: NodeState
   readonly #followers: ProgressTracker
   readonly #flushRule: FlushRule
+  readonly #flushDemand: FlushDemand
 
-  constructor(node: NodeState, followers: ProgressTracker, flushing: FlushRule) {
+  constructor(node: NodeState, followers: ProgressTracker, flushing: FlushRule, flushDemand: FlushDemand) {
+    this.#flushDemand = flushDemand
     this.#node = node
     this.#followers = followers
     this.#flushRule = flushing
   }
 
-  /** Broadcasts a heartbeat for ReadIndex round `round` and repeats unacknowledged probes. */
+  /** Broadcasts a heartbeat for ReadIndex round `round` and repeats unanswered probes and flush requests. */
   heartbeat(round: number): void {
     const node = this.#node
     for (const progress of this.#followers.all.values()) {
       if (progress.id === node.id) continue
-      const fields = { round, commit: this.#commitFor(progress), durable: this.#flushRule.isDurable }
-      node.send(heartbeatMessage(node, progress, fields))
+      progress.flushRequested = 0
+      this.#sendHeartbeat(progress, round, this.#takeFlush(progress))
       progress.probing = false
       this.probe(progress)
     }
+  }
+
+  /** Requests the flushes that no append has requested, including this node's own. */
+  requestFlushes(round: number): void {
+    const node = this.#node
+    for (const progress of this.#followers.all.values()) {
+      if (progress.id === node.id) node.isFlushRequested ||= this.#flushDemand.take(progress, node.log.lastIndex)
+      else if (this.#takeFlush(progress)) this.#sendHeartbeat(progress, round, true)
+    }
+  }
+
+  #takeFlush(progress: Progress): boolean {
+    return progress.state === 'replicate' && this.#flushDemand.take(progress, progress.next - 1)
+  }
+
+  #sendHeartbeat(progress: Progress, round: number, flush: boolean): void {
+    const fields = { round, commit: this.#commitFor(progress), durable: this.#flushRule.isDurable }
+    const heartbeat = heartbeatMessage(this.#node, progress, fields)
+    this.#node.send(flush ? { ...heartbeat, flush } : heartbeat)
   }
 
   probeAll(): void {
@@ -96,7 +118,7 @@ export class Replication {
     )
     const append = this.#buildAppend(progress, log.slice(range.first, last), memberships.within(range.first, last))
     progress.sent(last, bytes)
-    return append
+    return this.#flushDemand.take(progress, last) ? { ...append, flush: true } : append
   }
 
   /** Builds a snapshot chunk for `peer`, unless it no longer needs the snapshot. */
@@ -168,6 +190,7 @@ export class Replication {
     progress.round = Math.max(progress.round, message.round)
     progress.isHealthy = message.diskBad === undefined
     progress.isDiskFull = message.diskFull === true
+    progress.isAwaited = message.isAwaited === true
     this.#acked(progress, message.match, message.durable)
     // The follower's corrupt entry is compacted on the leader, so only a snapshot can repair it.
     if ((message.unrepairableIndex ?? Infinity) <= this.#node.log.start.index) {

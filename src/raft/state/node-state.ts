@@ -18,6 +18,7 @@ import {
   type Message,
   type SnapshotChunk,
   type SnapshotReply,
+  type VoteReply,
 } from '../protocol/message.ts'
 import type { LogState } from '../protocol/ports.ts'
 import type { EntryId, NodeHealth, HardState, Index, Membership, NodeId, Term } from '../protocol/types.ts'
@@ -38,6 +39,8 @@ export interface LogSink {
   snapshotChunk(message: SnapshotChunk): void
   snapshotReply(message: SnapshotReply): void
 }
+
+export type UntrustedFields = Pick<VoteReply, 'untrustedIncarnation' | 'keptDurable'>
 
 const noMessages: readonly Message[] = []
 const trustedFields = {}
@@ -75,6 +78,10 @@ export class NodeState {
   }
   /** A snapshot is being installed; the node neither campaigns nor accepts appends. */
   installingSnapshot = false
+  /** Somebody waits for commits on this node (`Replica.setAwaited`). */
+  isAwaited = false
+  /** The driver is to fsync the log, and then call `RaftCore.flushed`. */
+  isFlushRequested = false
   /**
    * The log is known to match the current term's leader up to this index. It is kept for the whole term, even across a
    * failed PreVote: the leader does not probe again, so clearing it would stall the commit index until the next write.
@@ -133,11 +140,12 @@ export class NodeState {
     return this.#hardState.trusted
   }
 
-  /** The vote reply field that marks an untrusted log. */
-  get untrustedFields(): { readonly untrustedIncarnation?: number } {
-    return this.trusted && this.health.corruptFrom === undefined
-      ? trustedFields
-      : { untrustedIncarnation: this.incarnation }
+  /** The vote reply fields that mark an untrusted log. */
+  get untrustedFields(): UntrustedFields {
+    const isCorrupt = this.health.corruptFrom !== undefined
+    if (this.trusted && !isCorrupt) return trustedFields
+    const { keptDurable, wasForced } = this.#hardState
+    return { untrustedIncarnation: this.incarnation, ...(keptDurable && !wasForced && !isCorrupt && { keptDurable }) }
   }
 
   /** The heartbeat reply fields that report this node's health. */
@@ -237,7 +245,7 @@ export class NodeState {
 
   completeInitialSync(): void {
     if (this.isSynced && this.trusted) return
-    const { wasForced: _wasForced, ...hard } = this.#hardState
+    const { wasForced: _wasForced, keptDurable: _keptDurable, ...hard } = this.#hardState
     this.#setHardState({ ...hard, isSynced: true, trusted: true })
   }
 

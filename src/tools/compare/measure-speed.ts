@@ -37,8 +37,9 @@ export async function measureSpeed(deps: SpeedDeps): Promise<Omit<SpeedResult, '
     const { queue, queueOffset } = await present(producers[0], 'a producer').send(message)
     const probe = new DeliveryProbe(clock, group, queue, queueOffset)
     try {
-      if (!(await probe.whenDelivered(queueOffset, signal)))
+      if (!(await probe.whenDelivered(queueOffset, signal))) {
         throw new Error('a consumer received no message, so the delivery latency cannot be measured')
+      }
       const sent = await measureSends(lengthSeconds, ratePerSecond, probe)
       return { ...sent, deliveryP50Ms: await probe.medianMs(signal) }
     } finally {

@@ -3,6 +3,7 @@
  * `raftmq compare` call `runRounds`. The chaos panel, whose user decides when a fault begins and ends, calls
  * `FaultedGroup.round` itself.
  */
+import { allows } from '../../domain/feature-levels.ts'
 import { AdminConnection } from '../../client/admin/base/connection.ts'
 import type { Mode } from '../../http-api/api/schemas.ts'
 import type { BrokerView } from '../../http-api/core/broker-view.ts'
@@ -85,6 +86,8 @@ export interface ObservedRound {
   readonly nodes: readonly string[]
   /** The group's mode when the fault began. Null for stock RocketMQ. */
   readonly mode: Mode | null
+  /** Set if the group's feature level let async flush commit, and so deliver, what was not fsynced. */
+  readonly commitsUnflushed?: true
   /** On the monotonic clock: before the fault, and after the recovery. */
   readonly startMs: number
   readonly endMs: number
@@ -305,6 +308,8 @@ export class FaultedGroup {
     const before = totals()
     const flow = monitor?.watch(plan.broker)
     const mayLose = mode?.flush === 'async' || mode?.replication === 'async'
+    const commitsUnflushed =
+      mode?.flush === 'async' && statuses.some(({ status }) => !allows(status.featureLevel, 'durableCommits'))
     const strike: Strike = {
       fault,
       mode,
@@ -348,6 +353,7 @@ export class FaultedGroup {
         fault,
         nodes: victims.map(nodeName),
         mode,
+        ...(commitsUnflushed && { commitsUnflushed }),
         startMs,
         endMs,
         struckMs: Math.min(strike.injectedMs, flow?.sendGapStartMs() ?? Infinity),

@@ -33,15 +33,19 @@ export interface LossTranslation {
   readonly skewMs: number
   /** When the faults before this election can have lost messages, as the caller has observed them. */
   readonly within: Period
+  /** Whether those faults let an unclean election lose committed entries, as damage does and a power loss does not. */
+  readonly mayLackCommitted: boolean
 }
 
 /** The part of a declaration that lies `within` the faults. One without an interval excuses nothing. */
 export function allowedLossOf(loss: DeclaredLoss, translation: LossTranslation): AllowedLoss[] {
-  const { bodyBytes, originMs, skewMs, within } = translation
+  const { bodyBytes, originMs, skewMs, within, mayLackCommitted } = translation
   const fromMs = Math.max(within.fromMs, (loss.acknowledgedFromMs ?? Infinity) - originMs - skewMs)
   const untilMs = Math.min(within.untilMs, (loss.acknowledgedUntilMs ?? -Infinity) - originMs + skewMs)
   const maxMessages = Math.floor(loss.maxBytes / bodyBytes)
-  return fromMs > untilMs ? [] : [{ fromMs, untilMs, maxMessages, includesCommitted: loss.isUnclean }]
+  return fromMs > untilMs
+    ? []
+    : [{ fromMs, untilMs, maxMessages, includesCommitted: loss.isUnclean && mayLackCommitted }]
 }
 
 export const overlap = (a: Period, b: Period): boolean => a.fromMs <= b.untilMs && b.fromMs <= a.untilMs

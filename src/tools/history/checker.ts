@@ -27,6 +27,8 @@ export interface ReportOptions {
   readonly isIdempotent?: boolean
   /** Retention may have deleted what precedes a reader's first message in a queue. */
   readonly hasRetention?: boolean
+  /** No fault justifies a gap in the offsets of a queue. */
+  readonly isDense?: boolean
   readonly allowedLosses?: readonly AllowedLoss[] | undefined
 }
 
@@ -315,7 +317,8 @@ export class HistoryChecker {
     for (const queue of isComplete ? messages.queues : []) {
       let previous: number | undefined
       reader.queues.get(queue)?.positions.forEach((queueOffset) => {
-        if (previous !== undefined && queueOffset !== previous + 1 && queueOffset % GAP_STEP !== 0) {
+        const mayFollowGap = options.isDense !== true && queueOffset % GAP_STEP === 0
+        if (previous !== undefined && queueOffset !== previous + 1 && !mayFollowGap) {
           findings.add('hole', `${queue.name}: ${reader.name} saw ${previous}, then ${queueOffset}`)
         }
         previous = queueOffset

@@ -100,7 +100,9 @@ export function episodesOf({ plan, observed }: GroupFaults): readonly Episode[] 
       lastTerm,
       declared,
       bound: { ms: Math.max(...bounds.map(({ ms }) => ms)), bytes: Math.max(...bounds.map(({ bytes }) => bytes)) },
-      losesCommitted: rounds.some(({ fault, mode }) => mode?.flush === 'async' && isPowerLoss(fault, declared)),
+      losesCommitted: rounds.some(
+        ({ fault, commitsUnflushed }) => commitsUnflushed === true && isPowerLoss(fault, declared),
+      ),
     }
   })
 }
@@ -116,10 +118,8 @@ export function allowedLosses(faults: readonly GroupFaults[], bodyBytes: number)
     const originMs = (offset.minMs + offset.maxMs) / 2
     const within = { fromMs: startMs - bound.ms, untilMs: endMs }
     const skewMs = offset.maxMs - originMs + CLOCK_DRIFT_MS
-    const translation = { bodyBytes, originMs, within, skewMs }
-    return declared.flatMap((loss) =>
-      allowedLossOf({ ...loss, isUnclean: loss.isUnclean && losesCommitted }, translation),
-    )
+    const translation = { bodyBytes, originMs, within, skewMs, mayLackCommitted: losesCommitted }
+    return declared.flatMap((loss) => allowedLossOf(loss, translation))
   })
 }
 

@@ -69,7 +69,7 @@ test('does not take a reading from before an election for the loss of its winner
 test('takes elections that fell between two readings from a node, with their times', () => {
   const clock = new ManualClock()
   const deps = { readIndex: async () => 0, whenApplied: async () => {}, isSlave: false, electionTimeoutMaxMs: 1 }
-  const leadership = new Leadership({ ...deps, clock })
+  const leadership = new Leadership({ ...deps, sendsApplied: () => undefined, clock })
   for (const [term, leader] of [
     [2, 'n2'],
     [3, null],

@@ -1,28 +1,30 @@
-/** Stock consumers that have read messages which a power loss then takes. Each scenario has its own cluster. */
+/** Stock clients across a power loss in async flush, and across a gap. Each scenario has its own cluster. */
 import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
 import { Admin, AdminConnection, GroupOffsets } from '../../../src/client/index.ts'
 import { GAP_STEP } from '../../../src/domain/queue-gaps.ts'
+import { present } from '../../../src/lib/assert.ts'
+import { ProcessCluster } from '../../../src/local-cluster/process-cluster.ts'
 import { localTarget } from '../../../src/tools/faults/local.ts'
-import { temporaryDirectory } from '../../../testkit/paths.ts'
-import { raftmqUp, type UpCluster } from '../../../testkit/raftmq-up.ts'
+import { distDir, temporaryDirectory } from '../../../testkit/paths.ts'
+import { raftmqUp, runRaftmq, type UpCluster } from '../../../testkit/raftmq-up.ts'
 import { goSkipReason, runGoClient } from '../../../testkit/sdks/go-client.ts'
 import { pythonSkipReason } from '../../../testkit/sdks/python-client.ts'
 import { prepareSdk, SdkDriver, SDKS } from '../../../testkit/sdks/sdk-driver.ts'
-import { TOLERATE_STALLS_LINES } from '../../support/tolerate-stalls.ts'
+import { TOLERATE_STALLS, TOLERATE_STALLS_LINES } from '../../support/tolerate-stalls.ts'
 import type { Driver, Received, Sent } from '../support/driver.ts'
-import { broadcasting, PATIENCE_MS, pause, type Scenario, until } from '../support/scenario.ts'
+import { broadcasting, PATIENCE_MS, type Scenario, until } from '../support/scenario.ts'
 import { mqadmin } from '../support/stock.ts'
 
 const topic = 'orders'
-const ATTEMPTS = 5
-const FLUSHED_MS = 3_000
+const POWER_LOSSES = 2
 const PUSH_CONSUMERS = { push: {}, orderly: { orderly: 1 }, broadcasting: broadcasting(process.pid) }
 
 const missing = (await goSkipReason()) ?? (await pythonSkipReason())
 
 const javaConsumers: readonly Scenario[] = (['client-4.9', 'client-5.5'] as const).map((release) => ({
-  name: `consumers that have read lost messages receive the next ones (${release})`,
+  name: `a power loss takes no message that was consumed, and leaves no gap (${release})`,
   isLong: true,
   timeoutMs: 600_000,
   skip: ({ name }) => (name === 'raftmq' ? undefined : 'it starts a RaftMQ cluster'),
@@ -60,20 +62,16 @@ const javaConsumers: readonly Scenario[] = (['client-4.9', 'client-5.5'] as cons
         return sent
       }
 
-      // A power loss need not take a message that was delivered.
-      for (let attempt = 1; attempt <= ATTEMPTS; attempt++) {
+      for (let attempt = 1; attempt <= POWER_LOSSES; attempt++) {
         await deliver(`before-${attempt}`, 4)
         await cutPower(cluster, dir, producer, consumers)
         const read = consumers.received('push').slice(-5)
         const isUp = () => producer.send('p', { topic, body: 'probe', count: 1 }).then(Boolean, () => false)
         await until('a send after the power loss', isUp, () => cluster.stderr())
         const sent = await deliver(`after-${attempt}`, 200, () => consumers.signal('SIGCONT'))
-        assert.ok(sent.every(({ queueOffset }) => queueOffset >= GAP_STEP))
-        const views = read.map(({ msgId }) => producer.call('view', { id: 'p', topic, msgId }))
-        const isLost = (await Promise.allSettled(views)).some(({ status }) => status === 'rejected')
-        if (isLost) return context.note(`power loss ${attempt} took messages that were consumed`)
+        assert.ok(sent.every(({ queueOffset }) => queueOffset < GAP_STEP))
+        for (const { msgId } of read) await producer.call('view', { id: 'p', topic, msgId })
       }
-      assert.fail(`none of ${ATTEMPTS} power losses took a message that was consumed`)
     } finally {
       admin.close()
       await cluster.stop()
@@ -85,14 +83,23 @@ const javaConsumers: readonly Scenario[] = (['client-4.9', 'client-5.5'] as cons
 
 /** Other clients and tools meet a gap that is some 13 digits long. */
 const otherClients: Scenario = {
-  name: 'the gRPC SDKs, the Go client and mqadmin read and count across the gap of a power loss',
+  name: 'the gRPC SDKs, the Go client and mqadmin read and count across the gap of a restore',
   isLong: true,
   timeoutMs: 600_000,
   skip: ({ name }) => missing ?? (name === 'raftmq' ? undefined : 'it starts a RaftMQ cluster'),
   async run(context) {
     for (const sdk of SDKS) await prepareSdk(sdk)
     const dir = temporaryDirectory('gap')
-    const cluster = await raftmqUp({ dir, flush: 'async', nodes: 1, settings: TOLERATE_STALLS_LINES })
+    const modes = { flush: 'sync', replication: 'sync' } as const
+    const cluster = await ProcessCluster.start({
+      nodes: 1,
+      dir,
+      distDir,
+      properties: () => Object.entries(TOLERATE_STALLS),
+      grpc: true,
+      ...modes,
+    })
+    const node = present(cluster.nodes[0], 'a node')
     const { namesrv } = cluster
     const connection = new AdminConnection({ namesrv, requestTimeoutMs: PATIENCE_MS })
     const admin = new Admin(connection)
@@ -110,10 +117,14 @@ const otherClients: Scenario = {
         for (const name of topics) await producer.send('p', { topic: name, body, count: 5 })
       }
       await sendAll('before')
-      await pause(FLUSHED_MS)
-      await cutPower(cluster, dir, producer)
+      const backup = join(dir, 'backup')
+      await runRaftmq(['backup', 'create', backup, '-n', namesrv])
+      await node.kill()
+      await rm(join(node.plan.dir, 'store'), { recursive: true })
+      await runRaftmq(['backup', 'restore', backup, '-c', join(node.plan.dir, 'broker.properties')])
+      node.start()
       const isUp = () => producer.send('p', { topic, body: 'probe', count: 1 }).then(Boolean, () => false)
-      await until('a send after the power loss', isUp, () => cluster.stderr())
+      await until('a send after the restore', isUp, () => undefined)
       await sendAll('after')
       assert.match(await mqadmin(namesrv, 'topicStatus', '-t', 'go-backlog'), /\s0\s+\d{7,}05\s/)
       assert.match(await mqadmin(namesrv, 'consumerProgress', '-g', 'stopped'), /Diff Total: 10\b/)
@@ -124,7 +135,7 @@ const otherClients: Scenario = {
       for (const sdk of SDKS) {
         await admin.createGroup(sdk)
         await new GroupOffsets(connection).reset({ group: sdk, topic: sdk, to: 'first' })
-        const driver = await SdkDriver.start(sdk, cluster.grpc)
+        const driver = await SdkDriver.start(sdk, present(cluster.grpcAddress, 'a gRPC address'))
         drivers.push(driver)
         const bodies = new Set<string>()
         await driver.consume(sdk, 0, (body) => bodies.add(body))
@@ -135,7 +146,7 @@ const otherClients: Scenario = {
     } finally {
       for (const driver of drivers) driver.kill()
       connection.close()
-      await cluster.stop()
+      await cluster.kill()
       await rm(dir, { recursive: true, force: true })
     }
   },
@@ -144,7 +155,7 @@ const otherClients: Scenario = {
 export const powerLoss: readonly Scenario[] = [...javaConsumers, otherClients]
 
 /** Cuts the power of all nodes under load, and leaves the consumers paused. */
-async function cutPower(cluster: UpCluster, dir: string, producer: Driver, consumers?: Driver): Promise<void> {
+async function cutPower(cluster: UpCluster, dir: string, producer: Driver, consumers: Driver): Promise<void> {
   const target = localTarget(dir)
   try {
     const nodes = (await cluster.status()).map(({ broker = '', id = '', address = '', pid = 0 }) => ({
@@ -155,7 +166,7 @@ async function cutPower(cluster: UpCluster, dir: string, producer: Driver, consu
     }))
     await producer.call('load', { id: 'p', topic, threads: 2, perSecond: 200 })
     await target.inject('power-loss', nodes)
-    consumers?.signal('SIGSTOP')
+    consumers.signal('SIGSTOP')
     await target.heal()
     await producer.call('stopLoad', { id: 'p' })
   } finally {

@@ -58,7 +58,9 @@ test('with async flush, excuses a loss only in the round of a power loss', async
     [3],
     true,
   )
-  expect(allowedLosses([run], 128)).toMatchObject([{ includesCommitted: true }])
+  expect(allowedLosses([run], 128)).toMatchObject([{ includesCommitted: false }])
+  const beforeUpgrade = runOf([{ ...round('power-loss', 5_000, 3, ASYNC_FLUSH), commitsUnflushed: true }], [3], true)
+  expect(allowedLosses([beforeUpgrade], 128)).toMatchObject([{ includesCommitted: true }])
   expect(await lostAt([1_990], 'a', run)).toBe('round 1 lost 1')
   expect((await resultsOf([4_700, 4_990], 'a', run)).rounds).toMatchObject([
     { lost: 0, oldestLostMs: 0, boundMs: 0, declared: [], isSimulated: false },

@@ -306,5 +306,6 @@ function completeEmpty(
   neededBytes?: number,
 ): void {
   deps.stats.getMissed()
+  deps.polls.missed()
   done(undefined, { outcome, popTimeMs: deps.clock.nowMs(), deliveries: [], slices: [], unsubscribed, neededBytes })
 }

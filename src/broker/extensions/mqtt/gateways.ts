@@ -77,7 +77,7 @@ export class GatewayRegistry {
     polls.wake(EVENTS, id)
     if (receipt === undefined || receipt !== gateway.receipt) await leadership.readBarrier()
     else if (gateway.evicted.size + gateway.assigned.size === 0) {
-      await polls.wait({ topics: [EVENTS], group: id, deadlineMs })
+      await polls.wait({ topics: [EVENTS], group: id, deadlineMs, isForEvents: true })
     }
     const sessions = table.gateways.get(id)
     const owned = receipt !== undefined && receipt === gateway.receipt ? undefined : [...(sessions?.keys() ?? [])]

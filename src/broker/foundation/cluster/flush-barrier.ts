@@ -1,8 +1,9 @@
 /**
- * With async flush, a power loss on a majority undoes committed entries. If another group has acted on such an entry,
- * for example by deleting its own copy of a message, more than the flush window would be lost. These entries are
- * therefore flushed before the other group learns of them (`OperationPolicy.flushes`).
+ * With async flush below the level of `durableCommits`, a power loss on a majority undoes committed entries. If another
+ * group has acted on such an entry, for example by deleting its own copy of a message, more than the flush window would
+ * be lost. These entries are therefore flushed before the other group learns of them (`OperationPolicy.flushes`).
  */
+import { allows } from '../../../domain/feature-levels.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
 import { promised } from '../api/broker-api.ts'
 import { type Handler, invoke, type OperationPolicy } from '../api/operation.ts'
@@ -14,6 +15,7 @@ import { clusterCommands } from './cluster-state.ts'
 
 export interface FlushBarrierDeps {
   readonly mode: GroupMode
+  readonly featureLevel: { readonly current: number }
   readonly replica: { flushCommitted(): boolean }
   readonly proposals: Proposals
 }
@@ -60,8 +62,9 @@ export class FlushBarrier {
   }
 
   #flush(): Promise<unknown> | undefined {
-    const { mode, replica, proposals } = this.#deps
-    if (mode.current?.flush !== 'async' || replica.flushCommitted()) return undefined
+    const { mode, featureLevel, replica, proposals } = this.#deps
+    if (mode.current?.flush !== 'async' || allows(featureLevel.current, 'durableCommits')) return undefined
+    if (replica.flushCommitted()) return undefined
     return proposals.commandWithRecords(clusterCommands.barrier(), [])
   }
 }

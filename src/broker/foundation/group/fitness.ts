@@ -219,7 +219,7 @@ export class Fitness {
     if (this.#nowMs % REPORT_PERIOD_MS === 0) this.#reports.poll(status.members.voters)
   }
 
-  #measure({ term, leader, lastIndex, stableIndex, commitIndex }: ReplicaStatus): void {
+  #measure({ term, leader, lastIndex, stableIndex, heldIndex, commitIndex }: ReplicaStatus): void {
     const { clock, state, machine, leadership, hardStateSaves, areProposalsStarved } = this.#deps
     this.#nowMs += CHECK_PERIOD_MS
     const nowMs = this.#nowMs
@@ -237,7 +237,7 @@ export class Fitness {
       this.#commitLag.reset()
     }
     this.#logWriteLag.update(lastIndex, stableIndex, nowMs)
-    this.#commitLag.update(stableIndex, commitIndex, nowMs)
+    this.#commitLag.update(stableIndex, heldIndex, nowMs)
     this.#hardStateLag.update(hardStateSaves.started, hardStateSaves.completed, nowMs)
     this.#applyLag.update(machine.committedIndex, machine.appliedIndex, nowMs)
 

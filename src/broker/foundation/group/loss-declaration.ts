@@ -2,6 +2,7 @@
  * A new leader declares in the log what its election may have lost: an upper bound and an interval. Former leaders then
  * report what they know (`LossReport`).
  */
+import { allows } from '../../../domain/feature-levels.ts'
 import { describeLoss, lossFactsOf, lossText } from '../../../domain/loss-description.ts'
 import type { Alarm } from '../../../lib/alarm.ts'
 import type { EarlyAckState } from '../../../store/index.ts'
@@ -34,6 +35,14 @@ const NO_EXPOSURE: Exposure = { maxBytes: 0, isUnclean: false }
 export function exposureOf(early: EarlyAckBound, missingBytes: number): Exposure | undefined {
   const maxBytes = early.maxBytes + missingBytes
   return maxBytes > 0 ? { maxBytes, isUnclean: missingBytes > 0 || maxBytes === Infinity } : undefined
+}
+
+/** On a ready leader: whether its election may have lost entries that were committed, and so seen by consumers. */
+export function mayHaveLostCommitted({ replica, featureLevel }: Pick<Base, 'replica' | 'featureLevel'>): boolean {
+  const { electedUncleanly, mayLackDurable } = replica.status()
+  // The entry that raises the level is durable with all before it, so the level that has survived governed what is
+  // lost.
+  return allows(featureLevel.current, 'durableCommits') ? mayLackDurable : electedUncleanly
 }
 
 export class LossDeclaration {

@@ -1,5 +1,5 @@
 /**
- * Applies the group's durability mode to this node. The leader sets Raft's flush requirement for commits, and every
+ * Applies the group's durability mode to this node. The leader sets Raft's flush policy, and every
  * node warns once if its configuration file disagrees with the log.
  *
  * When a mode change in entry m takes effect:
@@ -12,6 +12,7 @@
  * Entries about early acknowledgements always commit with sync flush (`flush-changes.ts`). A new leader requires sync
  * flush until it has applied an entry of its own term, and therefore all earlier mode changes.
  */
+import { allows } from '../../../domain/feature-levels.ts'
 import type { Base } from '../base/base.ts'
 import type { Mode } from '../config/mode.ts'
 import { modeCommands } from '../metadata/group-mode.ts'
@@ -39,11 +40,14 @@ export class ModeSwitch {
 
   /** Called when the mode or leadership changes, or when a temporary sync flush requirement ends. */
   settle(): void {
-    const { mode: table, leadership, replica, flushWhenPeerDown } = this.#deps
+    const { mode: table, leadership, replica, featureLevel, flushWhenPeerDown } = this.#deps
     const mode = table.current
     if (mode === undefined) return this.#initialize()
     if (leadership.isReady) {
-      replica.setFlushPolicy(mode.flush === 'sync' ? 'durable' : flushWhenPeerDown ? 'writtenWhileHealthy' : 'written')
+      const policy = mode.flush === 'sync' ? 'durable' : flushWhenPeerDown ? 'writtenWhileHealthy' : 'written'
+      // A new group may get its level after its mode, and must not begin with commits that a power loss can undo.
+      const isDurable = !featureLevel.isInitialized || allows(featureLevel.current, 'durableCommits')
+      replica.setFlushPolicy(policy, isDurable ? 'durable' : 'held')
     }
     this.#warn(table.temporary?.returnsTo ?? mode)
   }

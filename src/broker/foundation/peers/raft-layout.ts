@@ -5,7 +5,8 @@
  *   append        1 | term | session | prevIndex | prevTerm | commit | durable | term, first, last of each run …
  *   appendReply   2 | term | session | match     | end      | durable | syncIncarnation
  *
- * The first field is one byte; all others are 8 bytes, big-endian.
+ * The first field is one byte; all others are 8 bytes, big-endian. In an append, `durable` is 1 if set, and otherwise 2
+ * if `flush` is.
  */
 import { readInt64, writeInt64 } from '../../../message/int64.ts'
 import type { Append, AppendReply, Message } from '../../../raft/protocol/message.ts'
@@ -14,6 +15,8 @@ import { peerErrors } from './peer-errors.ts'
 
 const APPEND = 1
 const APPEND_REPLY = 2
+const DURABLE = 1
+const FLUSH = 2
 const INT = 8
 const RUNS_AT = 1 + 6 * INT
 const RUN_BYTES = 3 * INT
@@ -25,7 +28,7 @@ export function encodeFixed(message: Message): Buffer | undefined {
   return message.type === 'append' && message.memberships.length === 0 ? encodeAppend(message) : undefined
 }
 
-function encodeAppend({ term, session, prevIndex, prevTerm, commit, durable, runs }: Append): Buffer {
+function encodeAppend({ term, session, prevIndex, prevTerm, commit, durable, flush, runs }: Append): Buffer {
   const bytes = Buffer.allocUnsafe(RUNS_AT + runs.length * RUN_BYTES)
   bytes[0] = APPEND
   writeInt64(bytes, 1, term)
@@ -33,7 +36,7 @@ function encodeAppend({ term, session, prevIndex, prevTerm, commit, durable, run
   writeInt64(bytes, 1 + 2 * INT, prevIndex)
   writeInt64(bytes, 1 + 3 * INT, prevTerm)
   writeInt64(bytes, 1 + 4 * INT, commit)
-  writeInt64(bytes, 1 + 5 * INT, durable ? 1 : 0)
+  writeInt64(bytes, 1 + 5 * INT, durable ? DURABLE : flush ? FLUSH : 0)
   let at = RUNS_AT
   for (const run of runs) {
     writeInt64(bytes, at, run.term)
@@ -74,7 +77,8 @@ function decodeAppend(bytes: Uint8Array, from: string, to: string): Append {
       last: readInt64(bytes, at + 2 * INT),
     })
   }
-  return {
+  const durability = readInt64(bytes, 1 + 5 * INT)
+  const append: Append = {
     type: 'append',
     from,
     to,
@@ -84,9 +88,10 @@ function decodeAppend(bytes: Uint8Array, from: string, to: string): Append {
     prevTerm: readInt64(bytes, 1 + 3 * INT),
     runs,
     memberships: [],
-    durable: readInt64(bytes, 1 + 5 * INT) === 1,
+    durable: durability === DURABLE,
     commit: readInt64(bytes, 1 + 4 * INT),
   }
+  return durability === FLUSH ? { ...append, flush: true } : append
 }
 
 function decodeReply(bytes: Uint8Array, from: string, to: string): AppendReply {

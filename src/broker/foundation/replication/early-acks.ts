@@ -1,6 +1,6 @@
 /**
- * Early acknowledgements, which are sent before the commit. They apply to all sends except half messages under async
- * replication. Only the group's mode selects them, never a client.
+ * Early acknowledgements, which are sent before a quorum has the entry. They apply to all sends except half messages
+ * under async replication. Only the group's mode selects them, never a client.
  *
  * An entry is acknowledged early once it is stable on the leader, provided that acknowledged uncommitted bytes stay
  * within `maxUnreplicatedBytes` and the oldest uncommitted entry is within `maxUnreplicatedMs`. Other entries wait for
@@ -14,7 +14,7 @@ import type { Leadership } from './leadership.ts'
 import type { InFlightEntry, ProposalItem } from './proposal-flight.ts'
 
 export interface EarlyAcksDeps {
-  /** Entries proposed but not yet resolved, in index order. */
+  /** The entries that a quorum does not hold yet, in index order. */
   readonly flights: Pick<TransitMap<number, InFlightEntry>, 'get' | 'first'>
   readonly leadership: Leadership
   readonly replication: () => 'sync' | 'async'
@@ -75,9 +75,10 @@ export class EarlyAcks {
     }
   }
 
-  /** Called when the outcome of an in-flight entry is known. */
+  /** Called when a quorum holds an in-flight entry, or its outcome is known. */
   resolved(flight: InFlightEntry): void {
     this.#bytes -= flight.earlyBytes
+    flight.earlyBytes = 0
   }
 
   /** Indexes may be reused after a role change. */

@@ -16,6 +16,8 @@ export interface LeadershipDeps {
   readonly readIndex: () => Promise<number>
   /** Resolves once this node has applied everything up to `index`. */
   readonly whenApplied: (index: number) => Promise<void>
+  /** See `OwnSends.applied`. */
+  readonly sendsApplied: () => Promise<void> | undefined
   /** A slave never leads, and has no node to forward to while its master is down. */
   readonly isSlave: boolean
   readonly clock: Clock
@@ -137,13 +139,15 @@ export class Leadership {
   }
 
   /**
-   * Resolves once this node has applied everything committed before the call (ReadIndex, Raft thesis §6.4). Rejects
-   * with `BROKER_NOT_LEADER` or `BROKER_BUSY`. If no barrier is possible (a slave without a master, or a read-only
-   * leader), it resolves immediately; `dispositionOf` then admits only requests that tolerate stale data.
+   * Resolves once this node has applied everything committed before the call (ReadIndex, Raft thesis §6.4), and
+   * `sendsApplied` has resolved. Rejects with `BROKER_NOT_LEADER` or `BROKER_BUSY`. If no barrier is possible (a slave
+   * without a master, or a read-only leader), it resolves immediately; `dispositionOf` then admits only requests that
+   * tolerate stale data.
    */
   async readBarrier(): Promise<void> {
     if (this.isAlone || (this.isReadOnly && !this.isReady)) return
     if (!this.isReady) throw brokerErrors.create('BROKER_NOT_LEADER', 'this node is not the leader')
+    const sends = this.sendsApplied()
     let index: number
     try {
       index = await this.#deps.readIndex()
@@ -151,6 +155,12 @@ export class Leadership {
       throw brokerErrors.create('BROKER_NOT_LEADER', 'no quorum confirmed that this node is the leader', error)
     }
     await this.#deps.whenApplied(index)
+    if (sends !== undefined) await sends
+  }
+
+  /** For a read that needs no barrier, but should find a message whose send was acknowledged (`OwnSends`). */
+  sendsApplied(): Promise<void> | undefined {
+    return this.isReady ? this.#deps.sendsApplied() : undefined
   }
 
   /**

@@ -159,9 +159,13 @@ export class ProposalAdmission {
     item.receipt?.resolved()
   }
 
-  /** Releases what the items of an entry hold, once it has left the flight. */
-  resolved(items: readonly ProposalItem[]): void {
+  /** Releases the bytes of an entry's items, once they no longer count as in flight. */
+  released(items: readonly ProposalItem[]): void {
     charge(this.#shares, items, -1)
+  }
+
+  /** Releases what else the items of an entry hold, once its outcome is known. */
+  resolved(items: readonly ProposalItem[]): void {
     this.#commandEnded(present(items[0], 'entry must have an item'))
     for (const { receipt } of items) receipt?.resolved()
   }

@@ -12,21 +12,32 @@ import { notLeader, outcomeUnknown } from './proposal-outcomes.ts'
 import { CommitAcks } from './commit-acks.ts'
 
 export interface ProposalCompletionDeps extends Omit<EarlyAcksDeps, 'flights' | 'bounds'> {
-  readonly options: EarlyAcksDeps['bounds']
+  readonly log: { expedite(): void }
+  readonly options: EarlyAcksDeps['bounds'] & UnflushedLimits
+}
+
+/** Limits on the bytes that are acknowledged under async flush, and not yet applied. */
+export interface UnflushedLimits {
+  /** Beyond this, acknowledgements wait for the commit. */
+  readonly maxUnflushedBytes: number
+  /** From this on they are flushed although nobody waits, so that they are applied while they are still cached. */
+  readonly expediteBytes: number
 }
 
 /** Each is called once for every entry. */
 interface CompletionListener {
   /** The entry is no longer in flight: it was applied, or will never be applied from this proposal. */
   resolved(flight: InFlightEntry): void
-  /** The entry is acknowledged or resolved. */
+  /** Its bytes no longer count as in flight: it is resolved, or was acknowledged ahead of its fsync. */
+  released(flight: InFlightEntry): void
+  /** The entry is acknowledged, held or resolved. */
   drained(flight: InFlightEntry): void
 }
 
 const DISK_FULL = 'disk full after the request entered the log; it may take effect when space is freed'
 
 export class ProposalCompletion {
-  /** From proposing an entry to its commit. */
+  /** From proposing an entry until a quorum holds it. */
   readonly commitLatency = new Histogram()
   readonly #deps: ProposalCompletionDeps
   readonly #listener: CompletionListener
@@ -34,12 +45,17 @@ export class ProposalCompletion {
   readonly #early: EarlyAcks
   readonly #atCommit: CommitAcks
   #flightBytes = 0
+  #unflushedBytes = 0
+  #unflushedIndex = 0
   #stableIndex = 0
+  #heldIndex = 0
+  #lastIndex = 0
 
   constructor(deps: ProposalCompletionDeps, listener: CompletionListener) {
     this.#deps = deps
     this.#listener = listener
-    this.#early = new EarlyAcks({ ...deps, flights: this.#flights, bounds: deps.options })
+    const unheld = { get: (index: number) => this.#flights.get(index), first: () => this.#firstUnheld() }
+    this.#early = new EarlyAcks({ ...deps, flights: unheld, bounds: deps.options })
     this.#atCommit = new CommitAcks({ ...deps, flights: this.#flights })
   }
 
@@ -53,19 +69,44 @@ export class ProposalCompletion {
     return this.#early.bytes
   }
 
+  /** The last entry that was acknowledged ahead of its fsync and is not applied, or 0. */
+  get unflushedIndex(): number {
+    return this.#unflushedBytes > 0 ? this.#unflushedIndex : 0
+  }
+
+  get isEmpty(): boolean {
+    return this.#flights.size === 0
+  }
+
+  /** The oldest entry that a quorum does not hold yet. */
   get oldest(): InFlightEntry | undefined {
-    return this.#flights.first()?.[1]
+    return this.#firstUnheld()?.[1]
   }
 
   add(flight: InFlightEntry): void {
     assert(!this.#flights.has(flight.index), 'index is already in flight')
     this.#flights.set(flight.index, flight)
     this.#flightBytes += flight.bytes
+    this.#lastIndex = flight.index
   }
 
   /** See `LocalProposals.committed`. */
   committed(index: number): boolean {
-    return this.#atCommit.onProgress(index, this.#flightBytes, (flight) => this.#acknowledge(flight, undefined))
+    const unappliedBytes = this.#flightBytes + this.#unflushedBytes
+    return this.#atCommit.onProgress(index, unappliedBytes, (flight) => this.#acknowledge(flight, undefined))
+  }
+
+  /** See `LocalProposals.held`. */
+  held(index: number): void {
+    const { leadership } = this.#deps
+    // On a deposed leader, these indexes may by now hold another leader's entries.
+    if (!leadership.isReady) return
+    for (let at = this.#firstUnheld()?.[0] ?? Infinity; at <= index; at++) {
+      const flight = this.#flights.get(at)
+      if (flight?.term === leadership.term && !flight.isHeld) this.#acknowledgeUnflushed(flight)
+    }
+    this.#heldIndex = index
+    this.#acknowledgeEarly()
   }
 
   /** See `LocalProposals.applied`. */
@@ -99,6 +140,7 @@ export class ProposalCompletion {
   }
 
   roleChanged(): void {
+    this.#heldIndex = 0
     this.#early.roleChanged()
     this.#atCommit.roleChanged()
   }
@@ -145,10 +187,43 @@ export class ProposalCompletion {
     }
   }
 
-  #acknowledge(flight: InFlightEntry, result: unknown): void {
-    if (!flight.isCommitted) this.commitLatency.record(this.#deps.clock.monotonicMs() - flight.proposedMs)
-    flight.isCommitted = true
+  #firstUnheld(): [index: number, flight: InFlightEntry] | undefined {
+    const first = this.#flights.first()
+    if (first === undefined || first[0] > this.#heldIndex) return first
+    for (let at = this.#heldIndex + 1; at <= this.#lastIndex; at++) {
+      const flight = this.#flights.get(at)
+      if (flight !== undefined) return [at, flight]
+    }
+    return undefined
+  }
+
+  #markHeld(flight: InFlightEntry): void {
+    if (!flight.isHeld) this.commitLatency.record(this.#deps.clock.monotonicMs() - flight.proposedMs)
+    flight.isHeld = true
+    this.#early.resolved(flight)
     this.#drain(flight)
+  }
+
+  /** Commands and half messages wait for the commit in every mode. The sends that share their entry do not. */
+  #acknowledgeUnflushed(flight: InFlightEntry): void {
+    const { log, options } = this.#deps
+    this.#markHeld(flight)
+    const bytes = this.#unflushedBytes + flight.bytes
+    if (bytes >= options.expediteBytes) log.expedite()
+    if (bytes > options.maxUnflushedBytes || flight.items[0]?.command !== undefined) return
+    flight.isUnflushed = true
+    this.#unflushedBytes = bytes
+    this.#unflushedIndex = flight.index
+    this.#release(flight)
+    let from = 0
+    for (const item of flight.items) {
+      if (item.when === 'byMode') this.#acknowledgeItem(flight, item, from, undefined)
+      from += item.records
+    }
+  }
+
+  #acknowledge(flight: InFlightEntry, result: unknown): void {
+    this.#markHeld(flight)
     let from = 0
     for (const item of flight.items) {
       this.#acknowledgeItem(flight, item, from, result)
@@ -172,11 +247,17 @@ export class ProposalCompletion {
 
   #resolve(index: number, flight: InFlightEntry): void {
     this.#flights.take(index)
-    this.#flightBytes -= flight.bytes
+    if (flight.isUnflushed) this.#unflushedBytes -= flight.bytes
+    else this.#release(flight)
     this.#early.resolved(flight)
     assert(this.#flights.size > 0 || this.#flightBytes === 0, 'no bytes may be in flight without an entry')
     this.#listener.resolved(flight)
     this.#drain(flight)
+  }
+
+  #release(flight: InFlightEntry): void {
+    this.#flightBytes -= flight.bytes
+    this.#listener.released(flight)
   }
 
   #drain(flight: InFlightEntry): void {

@@ -56,8 +56,11 @@ export interface InFlightEntry {
   readonly proposedMs: number
   /** Whether the entry has been removed from the backlog. */
   isDrained: boolean
-  isCommitted: boolean
-  /** Bytes of its items that were acknowledged before the commit. */
+  /** Whether a quorum has stored it as the flush mode requires. */
+  isHeld: boolean
+  /** Whether its sends were acknowledged ahead of its fsync, so that it no longer counts as in flight. */
+  isUnflushed: boolean
+  /** Bytes of its items that were acknowledged before a quorum had them. */
   earlyBytes: number
 }
 
@@ -120,7 +123,8 @@ export function inFlightEntry(
     depthBytes,
     proposedMs,
     isDrained: false,
-    isCommitted: false,
+    isHeld: false,
+    isUnflushed: false,
     earlyBytes: 0,
   }
 }

@@ -4,8 +4,8 @@
  * (`RoundPacing`). `ProposalCompletion` then tracks the entries until their outcome is known.
  *
  * Every request completes exactly once, with one of these outcomes:
- * - Stored: its entry is committed (sync replication) or stable on this node (async replication, within the bounds). An
- *   entry with a command is also applied.
+ * - Stored: a quorum holds its entry (sync replication), or it is stable on this node (async replication, within the
+ *   bounds). An entry with a command is also committed and applied.
  * - `BROKER_NOT_LEADER` or `BROKER_BUSY`: not stored. It was never proposed, or a committed entry of another term has
  *   its index.
  * - `BROKER_QUEUE_MOVED`: never proposed, because its queue is moving to another group or has moved.
@@ -51,9 +51,9 @@ import type { QueueCounters } from './queue-counters.ts'
 import { emptiedQueue } from './queue-restarts.ts'
 import { RoundPacing } from './round-pacing.ts'
 import { type AdmissionOptions, ProposalAdmission, type ProposalAdmissionDeps } from './proposal-admission.ts'
-import { ProposalCompletion } from './proposal-completion.ts'
+import { ProposalCompletion, type UnflushedLimits } from './proposal-completion.ts'
 
-export interface ProposalOptions extends AdmissionOptions {
+export interface ProposalOptions extends AdmissionOptions, UnflushedLimits {
   readonly maxEntryBytes: number
   /**
    * Limits on acknowledged, uncommitted data in async replication. Beyond either, acknowledgements wait for the commit.
@@ -68,6 +68,8 @@ export interface ProposalsDeps extends ProposalAdmissionDeps {
     proposalRejection(): ProposalRejection | undefined
     /** Immediately replicates and writes the entries proposed in this turn. */
     flush(): void
+    /** Has the entries proposed so far fsynced now, because somebody waits for their commit. */
+    expedite(): void
   }
   readonly counters: QueueCounters
   readonly replication: () => 'sync' | 'async'
@@ -79,7 +81,7 @@ export interface ProposalsDeps extends ProposalAdmissionDeps {
 }
 
 export class LocalProposals implements Proposals {
-  /** From proposing an entry to its commit. */
+  /** From proposing an entry until a quorum holds it. */
   readonly commitLatency: Histogram
   readonly #deps: ProposalsDeps
   readonly #admission: ProposalAdmission
@@ -101,6 +103,7 @@ export class LocalProposals implements Proposals {
     this.#backlog = new LogBacklog(deps.options)
     this.#completion = new ProposalCompletion(deps, {
       resolved: (flight) => this.#resolved(flight),
+      released: ({ items }) => this.#admission.released(items),
       drained: (flight) => this.#drained(flight),
     })
     this.#admission = new ProposalAdmission(deps, {
@@ -117,6 +120,11 @@ export class LocalProposals implements Proposals {
   /** See `EarlyAcks.bytes`. */
   get unreplicatedBytes(): number {
     return this.#completion.unreplicatedBytes
+  }
+
+  /** See `ProposalCompletion.unflushedIndex`. */
+  get unflushedIndex(): number {
+    return this.#completion.unflushedIndex
   }
 
   /** Whether an entry that is proposed now may be acknowledged early. */
@@ -181,6 +189,11 @@ export class LocalProposals implements Proposals {
    */
   committed(index: number): boolean {
     return this.#completion.committed(index)
+  }
+
+  /** Called under async flush when a quorum has written the entries up to `index`, which acknowledges their sends. */
+  held(index: number): void {
+    this.#completion.held(index)
   }
 
   /** Called after entry `id` is applied. `result` is the return value of its command. */
@@ -326,6 +339,7 @@ export class LocalProposals implements Proposals {
     // `proposalRejection` was checked synchronously above, so nothing can have changed.
     assert(id !== undefined && draft.placed !== undefined, 'the log must accept a proposal that it did not reject')
     if (selectsSyncReplication(first.command)) this.#switchIndex = id.index
+    if (items.some(({ when }) => when === 'applied')) log.expedite()
     for (const item of items) item.drafts = []
     charge(this.#sharing.logged, items, 1)
     this.#backlog.logged(bytes, clock.monotonicMs())
@@ -372,7 +386,7 @@ export class LocalProposals implements Proposals {
 
   /** Fails expired items. Queued items were definitely not stored; in-flight ones may have been. */
   #expire(): void {
-    if (this.#queue.isEmpty && this.#completion.oldest === undefined) return this.#stopSweep()
+    if (this.#queue.isEmpty && this.#completion.isEmpty) return this.#stopSweep()
     const nowMs = this.#deps.clock.monotonicMs()
     const first = this.#completion.oldest
     const oldest = first?.isDrained === false ? first : undefined

@@ -75,6 +75,7 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
     },
     stable: () => log.stable(),
     setDurable: ports.setDurable,
+    flush: () => log.flush(),
     durableIndex: () => log.durableIndex,
     read: (first, last, maxBytes, loan) => log.read(first, last, maxBytes, loan),
     byteLength: (first, last) => log.byteLength(first, last),

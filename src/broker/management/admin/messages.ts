@@ -46,6 +46,7 @@ export function messageAdminHandlers(deps: MessageAdminDeps) {
   return {
     async queryMessages({ topic, by, key, maxCount, beginMs, endMs, cursor }, context) {
       if (maxCount < 0) throw brokerError('BROKER_REJECTED', `maxNum must be non-negative, got ${maxCount}`)
+      await leadership.sendsApplied()
       // Keys and unique keys share one index.
       const query = {
         topic,
@@ -80,6 +81,7 @@ export function messageAdminHandlers(deps: MessageAdminDeps) {
     },
 
     async viewMessage({ topic, offset }, context) {
+      await leadership.sendsApplied()
       const record = await store.anyRecordAt(offset, ownerOf(context))
       if (record === undefined || !store.isVisible(record) || !isOfTopic(decodeRecord(record, 0), topic)) {
         throw brokerError('BROKER_REJECTED', `can not find message by the offset, ${offset}`)

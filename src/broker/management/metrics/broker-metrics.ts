@@ -171,7 +171,7 @@ export const families: readonly Family[] = [
   raft('commitIndex', 'Raft commit index'),
   raft('appliedIndex', 'Raft index of the last applied entry'),
   raft('inFlightBytes', 'Bytes proposed but not yet committed'),
-  raft('unreplicatedBytes', 'Bytes acknowledged before their commit (async replication)'),
+  raft('unreplicatedBytes', 'Bytes acknowledged before a majority had them (async replication)'),
   raft('corruptRanges', 'Corrupt ranges of the log that have not been repaired from a peer yet', 'corrupt_ranges'),
   counter('raftmq_corrupt_messages_total', 'Corrupt messages skipped because no replica has a valid copy', (scrape) =>
     scrape.deps.stats.sums('CORRUPT_NUMS').map(([topic, value]) => ({ labels: { topic }, value })),

@@ -1,5 +1,6 @@
 /** Pull consumers: pulls, offsets and their resets, queue locks and assignments. */
 import { defineFeature, type TableDeps } from '../../foundation/api/feature.ts'
+import { mayHaveLostCommitted } from '../../foundation/group/loss-declaration.ts'
 import { offsetCommands } from '../../foundation/metadata/consumer-offsets.ts'
 import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { whileLeading } from '../../foundation/tasks/terms.ts'
@@ -61,7 +62,7 @@ function consumeServices(deps: ConsumeDeps) {
     deliveryHistory: listen(new DeliveryHistory(deps, budgets.deliveries)),
     positions: listen(new ConsumerPositions({ ...deps, commits, pullOffsets, recoveries, ranges, reused })),
     lockLeases: whileLeading(deps, LockLeases),
-    truncatedQueues: new TruncatedQueues({ ...deps, isElectedUncleanly: () => deps.replica.status().electedUncleanly }),
+    truncatedQueues: new TruncatedQueues({ ...deps, isElectedUncleanly: () => mayHaveLostCommitted(deps) }),
     topicQueues: new TopicQueues({ ...deps, brokerName: options.brokerName }),
   }
 }

@@ -262,7 +262,14 @@ class Pulls {
       const nextQueueOffset = Math.min(result.maxQueueOffset, deps.recoveries.nextOffset(topic, 1))
       if (nextQueueOffset > 1) return complete(deps, pull, { ...result, nextQueueOffset }, status)
     }
+    if (result.nextQueueOffset >= result.maxQueueOffset) deps.polls.missed()
     if (status.outcome === 'empty' && mayPark && this.#park(pull)) return
+    // A pull that may not wait must still find the message whose send was acknowledged before it.
+    const sends = status.outcome === 'empty' && !pull.isResumed ? leadership.sendsApplied() : undefined
+    if (sends !== undefined) {
+      pull.loan.end()
+      return void sends.then(() => this.#unpark(pull, false)).catch((error: unknown) => fail(pull.done, error))
+    }
     const skippedAll = result.status === 'noMatched' && result.nextQueueOffset >= result.maxQueueOffset
     // If the topic's limits reject sends, unconsumed messages take up room. The pull then returns at once, so that the
     // consumer can commit past the skipped messages.

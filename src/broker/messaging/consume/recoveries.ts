@@ -11,6 +11,7 @@ import { isLiteQueue } from '../../../message/logical-queues.ts'
 import { isBookkeepingTopic } from '../../../message/topic-name.ts'
 import type { Lifecycle } from '../../foundation/api/feature.ts'
 import type { Command } from '../../foundation/common/ports.ts'
+import { mayHaveLostCommitted } from '../../foundation/group/loss-declaration.ts'
 import { topicCommands } from '../../foundation/metadata/topics.ts'
 import type { Queue } from '../../foundation/replication/queue-copier.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
@@ -112,12 +113,12 @@ export class Recoveries implements Lifecycle {
   }
 
   #leadershipChanged(): void {
-    const { leadership, replica, deletedQueues, recoveryTable, store, clock } = this.#deps
+    const { leadership, deletedQueues, recoveryTable, store, clock } = this.#deps
     const { term } = leadership
     if (term !== this.#checkedTerm) this.#pending = undefined
     if (!leadership.isReady || term === this.#checkedTerm) return
     this.#checkedTerm = term
-    if (!replica.status().electedUncleanly && deletedQueues.get(RESTORED_KEY) === undefined) return
+    if (!mayHaveLostCommitted(this.#deps) && deletedQueues.get(RESTORED_KEY) === undefined) return
     const recovery = { term, offset: store.endOffset, atMs: Math.floor(clock.nowMs()) }
     this.#pending = { ...recovery, base: this.#baseAfter(recoveryTable.latest?.term ?? 0) }
     this.#task.start()

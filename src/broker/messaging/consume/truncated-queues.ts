@@ -1,6 +1,6 @@
 /**
- * Detects queues that end before an offset that consumers have read. This can happen after a power loss, if the leader
- * was elected from incomplete logs: a warning tells operators that consumers have handled messages which no longer
+ * Detects queues that end before an offset that consumers have read. This can happen if the leader was elected from
+ * damaged logs: a warning tells operators that consumers have handled messages which no longer
  * exist.
  */
 import type { Foundation } from '../../foundation/foundation.ts'
@@ -18,7 +18,7 @@ export interface TruncatedQueue {
 }
 
 export interface TruncatedQueuesDeps extends Foundation {
-  /** Whether this node was elected with votes from nodes whose logs may have lost entries. */
+  /** Whether this node was elected with votes from nodes whose logs may have lost committed entries. */
   readonly isElectedUncleanly: () => boolean
 }
 

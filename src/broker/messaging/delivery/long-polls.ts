@@ -38,6 +38,8 @@ interface Competitor extends Waiting {
   readonly group: string
   /** Of the main topic. By default, or if it is negative, any queue matches. */
   readonly queueId?: number
+  /** The poll waits for nothing that a send can bring. */
+  readonly isForEvents?: true
   /** The poll takes no messages, so the next poll of its group is woken too. */
   readonly isNotification?: boolean
 }
@@ -70,6 +72,8 @@ const RESUME_UNITS = 20
 /** The number of the sweep period that contains `timeMs`. */
 const sweepOf = (timeMs: number): number => Math.floor(timeMs / SWEEP_PERIOD_MS)
 
+const isForMessages = (poll: LongPoll): boolean => poll.group === undefined || poll.isForEvents !== true
+
 export class LongPolls implements Lifecycle {
   readonly #deps: Foundation
   readonly #byTopic = new Map<string, Polls>()
@@ -78,6 +82,9 @@ export class LongPolls implements Lifecycle {
   readonly #competitorsBySession = new WeakMap<object, Set<Held>>()
   readonly #task: PeriodicTask
   #readerCount = 0
+  /** The polls that a message can wake. */
+  #consumerCount = 0
+  #hasMissed = false
   #isClosed = false
 
   constructor(deps: Foundation) {
@@ -87,6 +94,15 @@ export class LongPolls implements Lifecycle {
 
   get readerCount(): number {
     return this.#readerCount
+  }
+
+  /**
+   * Called when a consumer has read all there is. Under async flush, the group then flushes every message at once,
+   * for as long as a consumer waits or keeps asking.
+   */
+  missed(): void {
+    this.#hasMissed = true
+    this.#deps.replica.setAwaited(true)
   }
 
   /**
@@ -181,6 +197,10 @@ export class LongPolls implements Lifecycle {
     siblings?.add(held)
     addTo(this.#bySweep, sweepOf(held.dueMs), held)
     if (poll.group === undefined) this.#readerCount++
+    if (isForMessages(poll)) {
+      this.#consumerCount++
+      this.missed()
+    }
     for (const topic of poll.topics) {
       const polls = this.#byTopic.getOrInsertComputed(topic, () => ({ readers: new Map(), competitors: new Map() }))
       if (poll.group === undefined) addTo(polls.readers, poll.queueId, held)
@@ -194,6 +214,7 @@ export class LongPolls implements Lifecycle {
     if (!deleteFrom(this.#bySweep, sweepOf(dueMs), held)) return false
     held.siblings?.delete(held)
     if (poll.group === undefined) this.#readerCount--
+    if (isForMessages(poll)) this.#consumerCount--
     if (bytes > 0) this.#deps.budgets.longPolls.release(owner, bytes)
     for (const topic of poll.topics) {
       const polls = this.#byTopic.get(topic)
@@ -220,6 +241,8 @@ export class LongPolls implements Lifecycle {
   }
 
   #sweep(): void {
+    this.#deps.replica.setAwaited(this.#hasMissed || this.#consumerCount > 0)
+    this.#hasMissed = this.#consumerCount > 0
     const nowMs = this.#deps.clock.monotonicMs()
     const due: Held[] = []
     for (const [sweep, set] of this.#bySweep) {

@@ -17,7 +17,7 @@ import { LatestAttempts } from './attempts.ts'
 import { MemberPop } from './member-pop.ts'
 import type { PopHandlers, popOperations } from './operations.ts'
 import type { PopQueue } from './pop-queue.ts'
-import { attempt, type PopHandlersDeps } from './pending-pop.ts'
+import { attempt, type PopHandlersDeps, reject } from './pending-pop.ts'
 import type { PopRequest as Selection } from './pops.ts'
 import { ownerOf, type OwnerSource } from '../../foundation/limits/owner.ts'
 import { WaitingConsumers } from './waiting-consumers.ts'
@@ -65,22 +65,21 @@ export function popHandlers(deps: PopHandlersDeps) {
       const waiting = consumers.add(request, context.session, maxCount)
       const consumer =
         request.ordered === true || request.queueId >= 0 ? undefined : prefetch.consumerOf(request, context)
-      attempt(
-        deps,
-        {
-          selection,
-          context,
-          request,
-          consumer,
-          deadlineMs: pollDeadline(context, waitMs, clock.monotonicMs()),
-          consumers,
-          waiting,
-          isSuperseded: attempts.add(request, selection.owner),
-          done,
-        },
-        waitMs > 0,
-        0,
-      )
+      const pop = {
+        selection,
+        context,
+        request,
+        consumer,
+        deadlineMs: pollDeadline(context, waitMs, clock.monotonicMs()),
+        consumers,
+        waiting,
+        isSuperseded: attempts.add(request, selection.owner),
+        done,
+      }
+      // A pop that does not wait must still find the message whose send was acknowledged before it.
+      const sends = waitMs > 0 ? undefined : deps.leadership.sendsApplied()
+      if (sends === undefined) attempt(deps, pop, waitMs > 0, 0)
+      else sends.then(() => attempt(deps, pop, false, 0)).catch((error: unknown) => reject(pop, error))
       return DEFERRED
     },
 
@@ -129,6 +128,7 @@ function notify(
   const look = (mayWait: boolean): void => {
     if (!deps.leadership.isReady) return done(brokerError('BROKER_NOT_LEADER', 'this node stepped down'))
     const isAvailable = pops.hasAvailable(selection)
+    if (!isAvailable) deps.polls.missed()
     const delayMs = isAvailable ? deliveryThrottle.delay(selection.group) : 0
     const hasMessages = isAvailable && delayMs === 0
     const shouldWait = !hasMessages && mayWait && deadlineMs > clock.monotonicMs()
@@ -157,6 +157,7 @@ function notify(
 async function peek(deps: PopHandlersDeps, request: RequestOf<typeof popOperations.peek>, context: RequestContext) {
   const { offsets, store, clock, options } = deps
   checkPopAccess(deps, request)
+  await deps.leadership.sendsApplied()
   await turnFor(deps, { ...request, owner: ownerOf(context) })
   const { topic, group } = request
   const own = queuesOf(deps, topic).filter(({ queueId }) => request.queueId < 0 || request.queueId === queueId)

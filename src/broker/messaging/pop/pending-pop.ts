@@ -246,10 +246,11 @@ function complete(
 ): void {
   waiting.end(0, 0)
   deps.stats.getMissed()
+  deps.polls.missed()
   done(undefined, { outcome, popTimeMs: deps.clock.nowMs(), queues: [], slices: [], remaining: 0, neededBytes })
 }
 
-function reject({ waiting, done }: PendingPop, error: unknown): void {
+export function reject({ waiting, done }: PendingPop, error: unknown): void {
   waiting.end(0, 0)
   fail(done, error)
 }

@@ -27,6 +27,7 @@ export function recallHandlers(deps: RecallDeps): Pick<ProduceHandlers, 'recall'
       // A recall writes to the log even if the message does not exist, so it counts as one message against its user's
       // quota.
       if (deps.writePath.throttle.isActive) await deps.writePath.throttle.awaitTurn(requester, [RECALL_USAGE])
+      await deps.leadership.sendsApplied()
       const { topic, brokerName, timestampMs, uniqueKey } = decodeRecallHandle(request.recallHandle)
       if (topic !== request.topic) throw recallFailed('topic not match')
       const { movedTimers } = deps.queueLocations

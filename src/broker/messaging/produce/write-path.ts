@@ -415,7 +415,8 @@ export class WritePath implements CopyWriter {
 
   /** Waits for the proposal of an earlier copy, or for the size of a topic. */
   #submitAfter(claim: Claim, write: Write, pending: Pending, isForSize = false): void {
-    const { clock, options } = this.#deps
+    const { clock, options, replica } = this.#deps
+    replica.expedite()
     const nowMs = clock.monotonicMs()
     pending.deadlineMs ??= nowMs + options.proposalTimeoutMs
     const waiters = (claim.waiters ??= new Set())

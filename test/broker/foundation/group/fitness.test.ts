@@ -51,6 +51,7 @@ class Node {
     this.leadership = new Leadership({
       readIndex: never,
       whenApplied: never,
+      sendsApplied: () => undefined,
       isSlave: false,
       clock,
       electionTimeoutMaxMs: 1_000,

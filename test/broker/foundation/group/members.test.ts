@@ -63,6 +63,8 @@ function setup(first: Membership, isMasterSlave = false): Fixture {
     durableIndex: 10,
     isFlushing: false,
     electedUncleanly: false,
+    mayLackDurable: false,
+    heldIndex: 0,
     clusterId: 'c',
     members: membership,
     progress,

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { LATEST_LEVEL } from '../../../../src/domain/feature-levels.ts'
 import { requiresSyncFlush, changesFlush } from '../../../../src/broker/foundation/replication/flush-changes.ts'
 import { GroupMode, modeCommands } from '../../../../src/broker/foundation/metadata/group-mode.ts'
 import { ModeSwitch } from '../../../../src/broker/foundation/group/mode-switch.ts'
@@ -91,6 +92,7 @@ function setup(file: ConstructorParameters<typeof ModeSwitch>[0]['file'] = {}, f
       initialMode: { flush: 'async', replication: 'async' },
       file,
       flushWhenPeerDown,
+      featureLevel: { isInitialized: true, current: LATEST_LEVEL },
       clock,
       log,
     }),

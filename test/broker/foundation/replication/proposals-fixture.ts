@@ -20,6 +20,7 @@ interface Setup {
     proposing: string[]
     rejection: 'notLeader' | 'transferring' | 'busy' | undefined
     term: number
+    expeditedIndex: number
   }
   readonly leadership: { isReady: boolean; isReadOnly: boolean; term: number }
   readonly outcomes: string[]
@@ -30,7 +31,7 @@ interface Setup {
 
 export function setup(options: Partial<ConstructorParameters<typeof LocalProposals>[0]['options']> = {}): Setup {
   const clock = new ManualClock()
-  const log: Setup['log'] = { entries: [], proposing: [], rejection: undefined, term: 3 }
+  const log: Setup['log'] = { entries: [], proposing: [], rejection: undefined, term: 3, expeditedIndex: 0 }
   const leadership = { isReady: true, isReadOnly: false, term: 3 }
   const outcomes: string[] = []
   const fixture: Setup = {
@@ -66,6 +67,9 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
         },
         proposalRejection: () => log.rejection,
         flush: () => {},
+        expedite() {
+          log.expeditedIndex = log.entries.length
+        },
       },
       leadership,
       counters: new QueueCounters({ nextQueueOffset: () => 0 }),
@@ -80,6 +84,8 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
         maxEntryBytes: 10_000,
         queueWaitMs: 200,
         proposalTimeoutMs: 2500,
+        maxUnflushedBytes: 400_000,
+        expediteBytes: 200_000,
         maxUnreplicatedBytes: 1_000,
         maxUnreplicatedMs: 1_000,
         ...options,

@@ -9,7 +9,9 @@ const requester = { principal: { username: '' }, session: { remoteHost: '10.0.0.
 
 function setUp() {
   const clock = new ManualClock()
-  const hold = new LongPolls(fakeDeps({ clock, tasks: testTasks({ clock }), budgets: standaloneBudgets() }))
+  const hold = new LongPolls(
+    fakeDeps({ clock, replica: { setAwaited() {} }, tasks: testTasks({ clock }), budgets: standaloneBudgets() }),
+  )
   const resumed: string[] = []
   const park = (name: string, queueId: number, deadlineMs: number): boolean =>
     hold.hold({ topics: ['T'], queueId, queueOffset: 5, deadlineMs, resume: () => resumed.push(name) }, requester)
@@ -71,7 +73,7 @@ test('a message wakes every reader of its queue, and in each group the notificat
 test('closing ends the polls of gateways, and releases the budget of those of clients', async () => {
   const budgets = standaloneBudgets()
   const clock = new ManualClock()
-  const polls = new LongPolls(fakeDeps({ clock, tasks: testTasks({ clock }), budgets }))
+  const polls = new LongPolls(fakeDeps({ clock, replica: { setAwaited() {} }, tasks: testTasks({ clock }), budgets }))
   const poll = { topics: ['T'], group: 'g', deadlineMs: 1_000 }
   polls.hold({ resume() {}, ...poll }, requester)
   const waited = polls.wait(poll)

@@ -531,7 +531,7 @@ describe('master and slave configured by RocketMQ files', () => {
     expect(await slave.running?.ended).toBeUndefined()
   })
 
-  test('a slave resynchronizes if it has entries that its master lost in a power failure', async () => {
+  test('a slave delivers none of the messages that its master loses in a power failure, and saves them', async () => {
     const master = await startNode('ASYNC_MASTER')
     const slave = await startNode('SLAVE')
     await untilFollowing('n1')
@@ -546,7 +546,8 @@ describe('master and slave configured by RocketMQ files', () => {
     await send('perhaps lost')
     await untilCommitted(master, slave)
     for (const body of ['lost 1', 'lost 2', 'lost 3']) await send(body)
-    await untilCommitted(master, slave)
+    await until('the slave has them', async () => (await logOf(slave)).includes('lost 3') || undefined)
+    expect((await readAt(slave)).bodies).not.toContain('lost 3')
     // Copy the durable state: this is what a power failure would leave.
     const left = join(dir, 'left')
     await cp(master.directory, left, { recursive: true })
@@ -559,7 +560,10 @@ describe('master and slave configured by RocketMQ files', () => {
     await untilFollowing('n2')
     await untilCommitted(master, slave)
     expect((await readAt(slave)).bodies).toEqual((await readAt(master)).bodies)
-    expect(await readdir(slave.directory)).toContain('archive')
+    expect(await readdir(slave.directory)).not.toContain('archive')
+    const [saved = ''] = await readdir(join(slave.directory, 'lost'))
+    expect(saved).toMatch(/\.frames$/)
+    expect(await readFile(join(slave.directory, 'lost', saved), 'latin1')).toContain('lost 3')
     const states = await withRemoting(async (client) => [
       (await tablesState(client, master.address)).digest,
       (await tablesState(client, slave.address)).digest,

@@ -112,6 +112,7 @@ export function createHarness(
     view: { role: 'leader' as const },
     onChange: (listener: () => void) => void onLeadershipChange.push(listener),
     readBarrier: () => Promise.resolve(),
+    sendsApplied: () => undefined,
     reportBarrier: (): Promise<void> => leadership.readBarrier(),
   }
   const timerIndex = new MemoryTimers()
@@ -292,10 +293,15 @@ export function createHarness(
     members,
     configuration,
     peers: { ids: [], handle() {}, sendRequest: unsupported },
-    replica: { status: () => ({ electedUncleanly: true }) },
+    replica: { status: () => ({ electedUncleanly: true, mayLackDurable: true }), expedite() {}, setAwaited() {} },
     counters: {},
     machine: { appliedIndex: 0, whenApplied: () => Promise.resolve() },
-    flushBarrier: new FlushBarrier({ mode: tables.mode, replica: { flushCommitted: () => true }, proposals }),
+    flushBarrier: new FlushBarrier({
+      mode: tables.mode,
+      featureLevel: tables.featureLevel,
+      replica: { flushCommitted: () => true },
+      proposals,
+    }),
     state: {
       log: { end: { offset: Number.MAX_SAFE_INTEGER } },
       directory: { space: () => Promise.resolve(runtime.disks) },
