@@ -107,6 +107,7 @@ export const SUITES = {
       'test/broker/foundation/auth/two-tenants.',
       'test/broker/management/metrics/metrics.',
       'test/namesrv/access.',
+      'test/net/threads/pool.',
       'test/server/cluster-access.',
     ],
     covers: [

@@ -235,6 +235,7 @@ export class BrokerNode implements RunningBroker {
         fatal: (error) => this.#fatal(error),
       })
       this.#build(this.#directory, this.#state)
+      void this.#network.threads?.pool.failed.then((error) => this.#fatal(error))
     } catch (error) {
       const leader = isDamage(error) ? await this.#leaderToResyncFrom() : undefined
       await this.#gateways.close()

@@ -11,7 +11,7 @@ import type { Waited } from '../arrivals.ts'
 import type { StreamSocket } from '../sockets.ts'
 import type { LoadedCertificate } from '../tls/server-sockets.ts'
 import { Channel, channelEnds } from './channel.ts'
-import { FromThread, type Opened, type ThreadData, ToThread } from './notices.ts'
+import { type AgentModule, FromThread, type Opened, type ThreadData, ToThread, type Transfer } from './notices.ts'
 
 export interface IoThreadDeps {
   readonly number: number
@@ -21,6 +21,7 @@ export interface IoThreadDeps {
   readonly setup: unknown
   readonly threads: number
   readonly ledger: SharedArrayBuffer
+  readonly agent: AgentModule | undefined
   readonly clock: Clock
   readonly log: Log
 }
@@ -43,12 +44,16 @@ export class IoThread {
   readonly #worker: Worker
   readonly #socketPort: MessagePort
   readonly #sockets = new Map<number, HandedSocket>()
+  /** The ids of the sockets for which the thread has reported neither `opened` nor `closed`. */
+  readonly #unconfirmed = new Set<number>()
+  /** Those of them whose stand-ins are closed. */
+  readonly #abandoned = new Set<number>()
   #certificate: LoadedCertificate | undefined
   #lastId = 0
   #failure: string | undefined
 
   /** Throws if the system cannot create a thread. */
-  constructor({ number, entry, setup, threads, ledger, clock, log }: IoThreadDeps) {
+  constructor({ number, entry, setup, threads, ledger, agent, clock, log }: IoThreadDeps) {
     this.number = number
     this.#clock = clock
     this.startedMs = clock.monotonicMs()
@@ -63,6 +68,7 @@ export class IoThread {
       bufferPoolBytes: Buffer.poolSize,
       clockOffsetMs: this.#clockOffsetMs(),
       setup,
+      agent,
     }
     const worker = new Worker(entry, { name: `io-${number}`, workerData, transferList: [sockets], execArgv: [] })
     const channel = new Channel({ end, wakeOther: () => worker.postMessage(0, []), clock })
@@ -83,9 +89,14 @@ export class IoThread {
     )
     channel.on(FromThread.beat, () => {})
     channel.on(FromThread.log, ([level, fields, message]) => log[level]({ ioThread: number, ...fields }, message))
-    channel.on(FromThread.opened, ([id, opened]) => this.#sockets.get(id)?.open(opened))
-    channel.on(FromThread.closed, ([id]) => this.#sockets.get(id)?.destroy())
+    channel.on(FromThread.opened, ([id, opened]) => this.#confirm(id)?.open(opened))
+    channel.on(FromThread.closed, ([id]) => this.#confirm(id)?.destroy())
     channel.on(FromThread.load, ([isMemoryTight, isBusy]) => Object.assign(this, { isMemoryTight, isBusy }))
+  }
+
+  /** It has failed or was terminated, and has not exited yet. */
+  get isEnding(): boolean {
+    return this.#failure !== undefined
   }
 
   /** Including those in a handshake. */
@@ -98,11 +109,17 @@ export class IoThread {
     return this.#worker.performance.eventLoopUtilization().active
   }
 
+  /** The descriptors that no port counts any more, and that wait for the thread to close them. */
+  get abandonedSockets(): number {
+    return this.#abandoned.size
+  }
+
   /** The stand-in for `socket`, which the port must admit before `handOver`. */
   standIn(socket: StreamSocket): HandedSocket {
     const id = ++this.#lastId
     const handed = new HandedSocket(this, id, socket, () => {
       this.#sockets.delete(id)
+      if (this.#unconfirmed.delete(id)) this.#abandoned.add(id)
       this.channel.send(ToThread.close, [id])
     })
     this.#sockets.set(id, handed)
@@ -112,8 +129,12 @@ export class IoThread {
   /** Moves `socket`, which must not have been read, to the thread. */
   handOver(socket: StreamSocket, { id }: HandedSocket, port: string, waited: Waited): void {
     assert(socket instanceof Socket, 'only a TCP socket can move to a thread')
+    const handle: { close(): void } = Reflect.get(socket, '_handle')
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the types of Node.js do not list it yet
-    this.#socketPort.postMessage(socket, [socket as never])
+    this.#socketPort.postMessage([id, socket] satisfies Transfer, [socket as never])
+    // A transfer duplicates the descriptor. If none is left, Node.js silently posts nothing and leaks the handle.
+    handle.close()
+    this.#unconfirmed.add(id)
     this.channel.send(ToThread.socket, [port, id, waited])
   }
 
@@ -129,10 +150,17 @@ export class IoThread {
     this.channel.send(ToThread.beat, [this.#clockOffsetMs()])
   }
 
-  /** Ends the thread wherever it is. */
+  /** Ends the thread wherever it is. In native code that takes effect late, so its connections do not wait for it. */
   terminate(reason: string): void {
     this.#failure ??= reason
     void this.#worker.terminate()
+    this.#disconnect()
+  }
+
+  #confirm(id: number): HandedSocket | undefined {
+    this.#unconfirmed.delete(id)
+    this.#abandoned.delete(id)
+    return this.#sockets.get(id)
   }
 
   #clockOffsetMs(): number {
@@ -141,10 +169,17 @@ export class IoThread {
 
   #exited(code: number): string {
     this.channel.drain()
-    this.channel.close()
     this.#socketPort.close()
-    for (const socket of this.#sockets.values()) socket.destroy()
+    this.#disconnect()
     return this.#failure ?? `exit code ${code}`
+  }
+
+  #disconnect(): void {
+    this.isReady = false
+    this.isMemoryTight = false
+    this.isBusy = false
+    this.channel.close()
+    for (const socket of this.#sockets.values()) socket.destroy()
   }
 }
 

@@ -16,14 +16,21 @@ import { budgetLedger, clearLedger, ledgerMemory } from './budget-ledger.ts'
 import type { Notice } from './channel.ts'
 import { ioThreadFamilies } from './families.ts'
 import { type HandedSocket, IoThread } from './io-thread.ts'
-import { BEAT_MS, ToThread } from './notices.ts'
+import { type AgentModule, BEAT_MS, ToThread } from './notices.ts'
 
 export const ioThreadErrors = defineErrors({
   IO_THREAD_FAILED: {
-    doc: 'An I/O thread failed to start, so its server has stopped. Give it more memory, or lower ioThreads.',
+    doc: 'I/O threads failed to start, so its server has stopped. Give it more memory, or lower ioThreads.',
     retriable: false,
   },
 })
+
+/** The way in for the faults of a local cluster. */
+export interface ThreadAgent {
+  readonly module: AgentModule
+  /** See `IoThreads.onThread`. */
+  onThread(thread: IoThread): void
+}
 
 export interface IoThreadsDeps {
   readonly count: number
@@ -31,6 +38,7 @@ export interface IoThreadsDeps {
   readonly entry: URL
   /** Called for each thread. */
   readonly setup: () => unknown
+  readonly agent?: ThreadAgent | undefined
   /** Plain TCP. The threads read the PROXY header and do TLS. */
   readonly sockets: Sockets
   readonly certificates: { readonly current: LoadedCertificate } | undefined
@@ -48,12 +56,18 @@ interface Slot {
   restart?: Timer
   restarts: number
   consecutiveCrashes: number
+  /** Since a thread of this slot was last ready. */
+  starts: number
 }
 
 /** After this silence, a thread gets no new connections while another responds. */
 const UNRESPONSIVE_MS = 3 * BEAT_MS
 const SILENCE_MAX_MS = 10_000
 const START_MAX_MS = 60_000
+/** With the delays between them, they take six seconds. */
+const STARTS_MAX = 6
+/** Per thread. The descriptors come from the reserve of the log. */
+const ABANDONED_SOCKETS_MAX = 128
 /** In addition to the time that the requests in flight get. */
 const STOP_MARGIN_MS = 2_000
 /** Responses wait for the threads to take them. Above this, further ones should be small. */
@@ -70,7 +84,7 @@ export class IoThreads {
   /** The connections that have not ended their handshakes. */
   readonly #pending = new ConnectionLimiter<StreamSocket>()
   readonly #ports = new Map<string, ListenDeps>()
-  readonly #failed = Promise.withResolvers<never>()
+  readonly #failed = Promise.withResolvers<Error>()
   #state: 'starting' | 'running' | 'stopping' = 'starting'
 
   constructor(deps: IoThreadsDeps) {
@@ -83,6 +97,7 @@ export class IoThreads {
       received: 0,
       restarts: 0,
       consecutiveCrashes: 0,
+      starts: 0,
     }))
     this.#liveness = new Liveness({
       clock: deps.clock,
@@ -96,6 +111,14 @@ export class IoThreads {
 
   get threads(): IoThread[] {
     return this.#slots.flatMap(({ thread }) => thread ?? [])
+  }
+
+  /**
+   * Resolves with `IO_THREAD_FAILED` if no thread is left and none can be started. A node must then stop, because it
+   * would otherwise lead a group whose clients it cannot serve.
+   */
+  get failed(): Promise<Error> {
+    return this.#failed.promise
   }
 
   /** See `Port.isMemoryTight`. */
@@ -144,7 +167,8 @@ export class IoThreads {
   async start(): Promise<void> {
     this.#liveness.start()
     for (const slot of this.#slots) this.#spawn(slot)
-    await Promise.race([this.#failed.promise, Promise.all(this.threads.map(({ ready }) => ready))])
+    const failure = await Promise.race([this.failed, Promise.all(this.threads.map(({ ready }) => ready))])
+    if (failure instanceof Error) throw failure
     if (this.#state === 'starting') this.#state = 'running'
   }
 
@@ -152,6 +176,7 @@ export class IoThreads {
   async stop(graceMs = 0): Promise<void> {
     const { clock } = this.#deps
     const { threads } = this
+    if (this.#state === 'starting') this.#fail('it was stopped')
     this.#state = 'stopping'
     this.#liveness.stop()
     for (const { restart } of this.#slots) restart?.cancel()
@@ -160,8 +185,13 @@ export class IoThreads {
     const deadline = clock.after(graceMs + STOP_MARGIN_MS, () => {
       for (const thread of threads) thread.terminate('it did not stop in time')
     })
-    await withKeepAlive(clock, () => Promise.all(threads.map(({ ended }) => ended)))
+    // A thread that is stuck in native code must not keep the server from flushing its log.
+    const stopped = Promise.withResolvers<unknown>()
+    const lastDeadline = clock.after(graceMs + 2 * STOP_MARGIN_MS, () => stopped.resolve(undefined))
+    void Promise.all(threads.map(({ ended }) => ended)).then(stopped.resolve)
+    await withKeepAlive(clock, () => stopped.promise)
     deadline.cancel()
+    lastDeadline.cancel()
   }
 
   metrics(): Metric[] {
@@ -200,7 +230,9 @@ export class IoThreads {
   }
 
   #leastUsed(): IoThread | undefined {
-    const { threads } = this
+    const threads = this.threads.filter(
+      ({ isEnding, abandonedSockets }) => !isEnding && abandonedSockets < ABANDONED_SOCKETS_MAX,
+    )
     const responsive = threads.filter((thread) => this.#responds(thread))
     return (responsive.length > 0 ? responsive : threads).toSorted((a, b) => a.connections - b.connections)[0]
   }
@@ -225,8 +257,9 @@ export class IoThreads {
   }
 
   #spawn(slot: Slot): void {
-    const { entry, setup, arrivals, certificates, clock, log } = this.#deps
+    const { entry, setup, agent, arrivals, certificates, clock, log } = this.#deps
     let thread: IoThread
+    slot.starts++
     try {
       thread = new IoThread({
         number: slot.number,
@@ -234,6 +267,7 @@ export class IoThreads {
         setup: setup(),
         threads: this.#slots.length,
         ledger: this.#ledger,
+        agent: agent?.module,
         clock,
         log,
       })
@@ -245,7 +279,11 @@ export class IoThreads {
     thread.channel.send(ToThread.term, [arrivals.term])
     if (certificates !== undefined) thread.useCertificate(certificates.current)
     for (const listener of this.#listeners) listener(thread)
-    void thread.ready.then(() => this.#liveness.heardFrom(thread))
+    agent?.onThread(thread)
+    void thread.ready.then(() => {
+      slot.starts = 0
+      this.#liveness.heardFrom(thread)
+    })
     void thread.ended.then((reason) => this.#replace(slot, clock.monotonicMs() - thread.startedMs, reason))
   }
 
@@ -254,13 +292,16 @@ export class IoThreads {
     slot.thread = undefined
     clearLedger(this.#ledger, slot.number)
     if (this.#state === 'stopping') return
-    if (this.#state === 'starting') {
-      return this.#failed.reject(ioThreadErrors.create('IO_THREAD_FAILED', `an I/O thread failed to start: ${reason}`))
-    }
+    if (this.#state === 'starting') return this.#fail(reason)
+    if (this.#slots.every(({ starts }) => starts >= STARTS_MAX)) this.#fail(reason)
     slot.restarts++
     slot.consecutiveCrashes = countCrash(slot.consecutiveCrashes, uptimeMs)
     const delayMs = restartDelayMs(slot.consecutiveCrashes)
     log.error({ ioThread: slot.number, reason, delayMs }, 'an I/O thread has ended with its connections, replacing it')
     slot.restart = clock.after(delayMs, () => this.#spawn(slot))
+  }
+
+  #fail(reason: string): void {
+    this.#failed.resolve(ioThreadErrors.create('IO_THREAD_FAILED', `an I/O thread failed to start: ${reason}`))
   }
 }

@@ -13,7 +13,7 @@ import { type ListenDeps, nodeSockets, type Sockets, type StreamSocket } from '.
 import type { LoadedCertificate } from '../tls/server-sockets.ts'
 import { budgetLedger } from './budget-ledger.ts'
 import { Channel } from './channel.ts'
-import { BEAT_MS, FromThread, type ThreadData, ToThread } from './notices.ts'
+import { BEAT_MS, FromThread, type ThreadData, ToThread, type Transfer } from './notices.ts'
 
 /** What a thread serves. */
 export interface Served {
@@ -45,6 +45,8 @@ export class MainThread<Setup = unknown> {
   /** Closes a connection, by its id. */
   readonly #closers = new Map<number, () => void>()
   readonly #ids = new WeakMap<object, number>()
+  /** Taken from the port in place of a missing one. */
+  #nextTransfer: Transfer | undefined
   #arrivals: Arrivals | undefined
   #layers = 0
   #served: Served | undefined
@@ -89,6 +91,12 @@ export class MainThread<Setup = unknown> {
   /** For `Listeners.shareBudgets`, once for each listener layer of this thread. */
   otherThreads(): ReturnType<typeof budgetLedger> {
     return budgetLedger(this.#data.ledger, this.#data.ioThread, this.clock, this.#layers++)
+  }
+
+  /** Resolves with what the `AgentModule` replaces on this thread, if there is one. */
+  async attachAgent<Parts>(): Promise<Partial<Parts>> {
+    const { agent } = this.#data
+    return agent === undefined ? {} : (await import(agent.url)).attachThreadAgent(this, agent.data)
   }
 
   /** The stamps of this thread's requests. They follow the term of the main thread. */
@@ -145,7 +153,10 @@ export class MainThread<Setup = unknown> {
   }
 
   #adopt(name: string, id: number, waited: Waited): void {
-    const socket: StreamSocket = present(receiveMessageOnPort(this.#data.sockets), 'an announced socket').message
+    this.#nextTransfer ??= receiveMessageOnPort(this.#data.sockets)?.message
+    if (this.#nextTransfer?.[0] !== id) return this.channel.send(FromThread.closed, [id])
+    const [, socket] = this.#nextTransfer
+    this.#nextTransfer = undefined
     this.#ids.set(socket, id)
     this.#closers.set(id, () => socket.destroy())
     socket.on('error', () => {}).once('close', () => this.closed(id))
@@ -158,7 +169,7 @@ export class MainThread<Setup = unknown> {
   async #stop(graceMs: number): Promise<void> {
     await this.#served?.close(graceMs)
     this.channel.publish()
-    // On a thread, this ends only the thread.
+    // oxlint-disable-next-line no-restricted-globals -- on a thread, it ends only the thread
     process.exit(0)
   }
 }

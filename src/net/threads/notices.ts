@@ -2,14 +2,24 @@
 import type { MessagePort } from 'node:worker_threads'
 import type { Log } from '../../lib/log.ts'
 import type { Waited } from '../arrivals.ts'
+import type { StreamSocket } from '../sockets.ts'
 import type { LoadedCertificate } from '../tls/server-sockets.ts'
 import { type ChannelEnd, notice } from './channel.ts'
+
+/** A module whose `attachThreadAgent(main, data)` a thread calls before it serves. Only a host can name one. */
+export interface AgentModule {
+  readonly url: string
+  readonly data: unknown
+}
+
+/** What `ThreadData.sockets` carries. */
+export type Transfer = readonly [id: number, socket: StreamSocket]
 
 /** The `workerData` of an I/O thread. */
 export interface ThreadData<Setup> {
   readonly ioThread: number
   readonly end: ChannelEnd
-  /** Carries the accepted sockets, in the order of `ToThread.socket`. */
+  /** Carries the accepted sockets, in the order of `ToThread.socket`. One that could not be transferred is missing. */
   readonly sockets: MessagePort
   readonly threads: number
   /** See `budget-ledger.ts`. */
@@ -18,6 +28,7 @@ export interface ThreadData<Setup> {
   /** As in `ToThread.beat`. */
   readonly clockOffsetMs: number
   readonly setup: Setup
+  readonly agent: AgentModule | undefined
 }
 
 /** Each side sends a `beat` this often, by which the other knows that it runs. */
