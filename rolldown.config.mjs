@@ -52,6 +52,7 @@ const server = {
     'raft/index',
     'cli/main',
     'local-cluster/faults/fault-agent',
+    'local-cluster/faults/thread-agent',
     'lib/fixed-sizes',
   ]),
   plugins: [serverFiles],

@@ -55,6 +55,8 @@ x-broker: &broker
   RAFTMQ_BROKER_ENABLE_DLEGER_COMMIT_LOG: "true"
   RAFTMQ_BROKER_DLEGER_PEERS: n0-127.0.0.1:40911;n1-127.0.0.1:40912;n2-127.0.0.1:40913
   RAFTMQ_BROKER_METRICS_EXPORTER_TYPE: PROM
+  # The default of ioThreads follows from a third of the machine.
+  RAFTMQ_LOCAL_NODES: 3
   # Lets raftmq verify and compare simulate network, disk and power faults through docker exec. Leave it out in production.
   NODE_OPTIONS: --import=/opt/raftmq/dist/local-cluster/faults/fault-agent.js
   FAULT_AGENT_SETTINGS: '{"disk":"faulty","faults":{},"bootFile":"/var/lib/raftmq/simulated-boot","controlFile":"/dev/shm/fault"}'

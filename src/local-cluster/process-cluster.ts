@@ -10,6 +10,7 @@ import type { NodeDisk, NodeFaults } from './faults/node-faults.ts'
 import { unusedPorts } from './free-ports.ts'
 import { type NamesrvProcess, type Properties, startNamesrvProcess } from './namesrv-process.ts'
 import { isServing, leaderAmong } from './readiness.ts'
+import { LOCAL_NODES } from '../process/io-thread-count.ts'
 import { startNamesrv } from '../process/start-namesrv.ts'
 import { sleep, systemClock } from '../lib/clock.ts'
 import { silentLog } from '../lib/log.ts'
@@ -189,7 +190,7 @@ export class ProcessCluster {
       recording: this.#options.recording,
       faults: baseFaults,
       distDir,
-      environment: environment?.(plan),
+      environment: { [LOCAL_NODES]: `${this.#options.nodes}`, ...environment?.(plan) },
     })
     this.#nodes = [...this.#nodes, node]
     node.start()

@@ -4,6 +4,7 @@ import { present } from '../lib/assert.ts'
 import type { Clock, Timer } from '../lib/clock.ts'
 import { defineErrors } from '../lib/errors.ts'
 import { countCrash, restartDelayMs } from '../lib/restart-backoff.ts'
+import { LOCAL_NODES } from '../process/io-thread-count.ts'
 import { describeError } from '../process/user-errors.ts'
 import type { Backend } from './balancer.ts'
 import type { NodePlan } from './cluster-plan.ts'
@@ -103,6 +104,7 @@ export function supervise(deps: SupervisorDeps): Supervisor {
       writeConfig: deps.writeConfig,
       verbose: deps.verbose,
       execArgv: process.execArgv,
+      environment: { [LOCAL_NODES]: `${deps.nodes.length}` },
       disk: 'faulty',
       faults: deps.delays,
       onStatus(status, previous) {

@@ -16,7 +16,7 @@ import { checkAddresses, systemAddresses } from './broker-addresses.ts'
 import { supervisorChannel, type SupervisorChannel } from './child-channel.ts'
 import { loadClusterSecret } from './cluster-secret-file.ts'
 import { allowYoungGenerationGrowth, heapGrowthAdjuster, tuneGarbageCollector } from './garbage-collection.ts'
-import { defaultIoThreads } from './io-thread-count.ts'
+import { nodeIoThreads } from './io-thread-count.ts'
 import { checkStores } from './image-homes.ts'
 import { machineOverrides } from './machine-overrides.ts'
 import { discoverNamesrvs } from './namesrv-discovery.ts'
@@ -99,8 +99,7 @@ async function run(
         const overridden = environmentKeys.filter((key) => changes.has(key))
         if (overridden.length > 0) throw new Error(`an environment variable overrides ${overridden.join(', ')}`)
       },
-      // Simulated network faults reach only the sockets of the main thread.
-      defaultIoThreads: overrides.wrapSockets === undefined ? defaultIoThreads() : 0,
+      defaultIoThreads: nodeIoThreads(),
       ...overrides,
       onStatus: (status) => supervisor?.send({ type: 'status', status }),
     })

@@ -13,3 +13,12 @@ export function defaultIoThreads(cores = availableParallelism(), memoryBytes = u
   if (cores <= 2) return 0
   return Math.floor(Math.min(THREADS_MAX, cores / 2, memoryBytes / MEMORY_BYTES_PER_THREAD))
 }
+
+/** The environment variable by which a local cluster tells its nodes how many of them share the machine. */
+export const LOCAL_NODES = 'RAFTMQ_LOCAL_NODES'
+
+/** The default of `ioThreads` for a node's share of the machine. */
+export function nodeIoThreads(env = process.env, cores = availableParallelism(), bytes = usableMemoryBytes()): number {
+  const nodes = Math.max(1, Number(env[LOCAL_NODES]) || 1)
+  return defaultIoThreads(Math.floor(cores / nodes), bytes / nodes)
+}

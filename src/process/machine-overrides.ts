@@ -4,7 +4,7 @@
  */
 import type { BrokerParts } from '../server/running-broker.ts'
 
-type Overrides = Pick<BrokerParts, 'fileSystem' | 'bootId' | 'wrapSockets' | 'clientTap'>
+type Overrides = Pick<BrokerParts, 'fileSystem' | 'bootId' | 'wrapSockets' | 'threadAgent' | 'clientTap'>
 
 let create = (): Overrides => ({})
 

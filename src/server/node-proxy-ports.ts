@@ -19,11 +19,11 @@ import type { NodeThreadSetup } from './node-thread.ts'
 import { nodeSocketsOf } from './node-tls.ts'
 import { proxyConnectionsMax } from './protocol-gateways.ts'
 import { ProxyPorts } from './proxy-ports.ts'
-import type { BrokerParts } from './running-broker.ts'
+import type { ThreadParts } from './running-broker.ts'
 
 export async function serveProxyPorts(
   main: MainThread<NodeThreadSetup>,
-  { clientTap, wrapSockets }: Pick<BrokerParts, 'clientTap' | 'wrapSockets'>,
+  { clientTap, wrapSockets }: ThreadParts,
 ): Promise<void> {
   const { channel, clock, log, certificates } = main
   const { options, tls, openFilesMax } = main.setup

@@ -10,6 +10,7 @@ import { ThreadServer } from '../remoting/thread-server.ts'
 import { CLIENT_PORT, clientPortLimits, listenerLimits } from './client-port.ts'
 import type { GatewayThreadSetup } from './gateway-thread.ts'
 import { type NodeTls, nodeSocketsOf } from './node-tls.ts'
+import type { ThreadParts } from './running-broker.ts'
 
 export interface NodeThreadSetup extends GatewayThreadSetup {
   readonly options: BrokerOptions
@@ -30,6 +31,9 @@ async function serve(main: MainThread<NodeThreadSetup>): Promise<void> {
   listeners.shareBudgets(main.otherThreads())
   const unknownIds = new UnknownIds(main.setup.unknownIds)
   main.channel.on(LIVE_OPTIONS, ([changed]) => Object.assign(options, changed))
+  const agent = await main.attachAgent<ThreadParts>()
+  const plain = main.sockets(CLIENT_PORT)
+  const { clientPort, nodes } = nodeSocketsOf(options, tls, { sockets: plain, loaded: certificates, clock, log })
   const { server } = new ThreadServer({
     ...brokerDecoding,
     ...clientPortLimits(options),
@@ -43,11 +47,10 @@ async function serve(main: MainThread<NodeThreadSetup>): Promise<void> {
     }),
     listeners,
     connectionsMax,
-    sockets: nodeSocketsOf(options, tls, { sockets: main.sockets(CLIENT_PORT), loaded: certificates, clock, log })
-      .clientPort,
+    sockets: agent.wrapSockets?.({ sockets: clientPort, peerSockets: nodes }).sockets ?? clientPort,
   })
   await server.listen()
-  if (options.enableProxy) await (await import('./node-proxy-ports.ts')).serveProxyPorts(main, {})
+  if (options.enableProxy) await (await import('./node-proxy-ports.ts')).serveProxyPorts(main, agent)
   main.serve({
     get isMemoryTight() {
       return server.isBackedUp

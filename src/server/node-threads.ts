@@ -45,7 +45,7 @@ export interface NodeThreads {
 
 export function nodeThreads(count: number, deps: NodeThreadsDeps): NodeThreads {
   const { options, parts, listeners, arrivals, onRefused } = deps
-  const { plainSockets: sockets = nodeSockets, certificates, clock, log } = parts
+  const { plainSockets: sockets = nodeSockets, certificates, threadAgent: agent, clock, log } = parts
   const unknownIds = new UnknownIds()
   const setup = (): NodeThreadSetup => ({
     options,
@@ -56,7 +56,7 @@ export function nodeThreads(count: number, deps: NodeThreadsDeps): NodeThreads {
     clusterSecret: parts.clusterSecret?.reveal(),
     homes,
   })
-  const pool = new IoThreads({ count, entry: NODE_THREAD, setup, sockets, certificates, arrivals, clock, log })
+  const pool = new IoThreads({ count, entry: NODE_THREAD, setup, agent, sockets, certificates, arrivals, clock, log })
   listeners.shareBudgets(pool.otherThreads)
   const homes = connectSiblings(pool)
   const { damagedFrames } = listeners

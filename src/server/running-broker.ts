@@ -7,6 +7,7 @@ import type { ClusterSecret } from '../domain/cluster-secret.ts'
 import type { Log } from '../lib/log.ts'
 import type { Random } from '../lib/prng.ts'
 import type { Sockets } from '../net/sockets.ts'
+import type { ThreadAgent } from '../net/threads/io-threads.ts'
 import type { CertificateFiles } from '../net/tls/certificate-files.ts'
 import type { FileSystem, OpenDatabase } from '../store/index.ts'
 import type { PlainAcl } from '../broker/foundation/auth/plain-acl.ts'
@@ -72,6 +73,8 @@ export interface BrokerParts {
   readonly metricsSockets?: Sockets
   /** Wraps the sockets above TLS. Local clusters use it to inject network faults. */
   readonly wrapSockets?: (sockets: NodeSockets) => NodeSockets
+  /** Provides the `ThreadParts` of each I/O thread. */
+  readonly threadAgent?: ThreadAgent
   /** Local clusters use it to record the traffic of clients, and to lose parts of it. */
   readonly clientTap?: ClientTap | undefined
   /** Applies if `ioThreads` is not set. Default 0. */
@@ -94,6 +97,9 @@ export interface BrokerParts {
   /** Called asynchronously whenever the status changes. */
   readonly onStatus?: (status: BrokerStatus) => void
 }
+
+/** The parts above act only on the main thread. */
+export type ThreadParts = Pick<BrokerParts, 'wrapSockets' | 'clientTap'>
 
 export const featuresOf = (parts: Pick<BrokerParts, 'features' | 'moreFeatures'>): readonly AnyFeature[] => [
   ...(parts.features ?? features),

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { defaultIoThreads } from '../../src/process/io-thread-count.ts'
+import { defaultIoThreads, LOCAL_NODES, nodeIoThreads } from '../../src/process/io-thread-count.ts'
 
 const GIB = 2 ** 30
 
@@ -14,4 +14,13 @@ test.for([
   [8, 0.25, 0],
 ] as const)('%i cores and %f GiB get %i I/O threads', ([cores, gibibytes, threads]) => {
   expect(defaultIoThreads(cores, gibibytes * GIB)).toBe(threads)
+})
+
+test.for([
+  [8, 64, 0],
+  [12, 64, 2],
+  [24, 64, 4],
+  [24, 2, 1],
+] as const)('three local nodes on %i cores and %i GiB get %i I/O threads each', ([cores, gibibytes, threads]) => {
+  expect(nodeIoThreads({ [LOCAL_NODES]: '3' }, cores, gibibytes * GIB)).toBe(threads)
 })

@@ -5,7 +5,7 @@
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { setMachineOverrides } from '../../process/machine-overrides.ts'
-import { afterPoll, systemClock } from '../../lib/clock.ts'
+import { systemClock } from '../../lib/clock.ts'
 import { RecordingWriter } from '../recording/files.ts'
 import { Recorder } from '../recording/recorder.ts'
 import { FaultyMachine } from './faulty-machine.ts'
@@ -20,6 +20,7 @@ import {
   SIMULATIONS,
 } from './node-faults.ts'
 import { preciseClock } from './precise-clock.ts'
+import { responsesWritten } from './thread-agent.ts'
 
 /** A frozen process whose kill never comes ends by itself after this long. */
 const MAX_FROZEN_MS = 30_000
@@ -32,7 +33,7 @@ const disk =
   settings.disk === 'plain'
     ? undefined
     : (await import('./machine-disk.ts')).machineDisk({ clock: preciseClock, discardUnsynced })
-const machine = new FaultyMachine({ clock: preciseClock, disk, bootFile })
+const machine = new FaultyMachine({ clock: preciseClock, disk, bootFile, recording })
 const recorder =
   recording === undefined ? undefined : new Recorder(new RecordingWriter(recording), machine.parts.clientTap)
 /** With these disks, every end of a process is a power loss. */
@@ -52,7 +53,16 @@ async function applyNamedIn(file: string): Promise<void> {
   if (SIMULATIONS[name].steps === undefined) return
   // Process 1 of a container cannot kill itself, and `docker kill` takes an unknown time. So the process freezes on
   // time.
+  void machine.threads.freeze()
   freeze()
+}
+
+/** Resolves when every recorded response has been written, after which none is. */
+async function fallSilent(): Promise<void> {
+  recorder?.mute()
+  // A thread may write the responses of another, so none stands still before all are mute.
+  await Promise.all([machine.threads.mute(), responsesWritten(systemClock)])
+  await machine.threads.freeze()
 }
 
 function freeze(): never {
@@ -64,11 +74,7 @@ apply(settings.faults)
 setMachineOverrides(() => {
   process.on('message', (message: unknown) => {
     if (!isFaultsMessage(message)) return
-    if (message.faults.isFrozen === true) {
-      recorder?.mute()
-      // Gateways write their responses at the end of a turn, and HTTP/2 in the next one.
-      return afterPoll(systemClock, () => afterPoll(systemClock, () => process.send?.(message, freeze)))
-    }
+    if (message.faults.isFrozen === true) return void fallSilent().then(() => process.send?.(message, freeze))
     apply(message.faults)
     process.send?.(message, () => {})
   })

@@ -1,9 +1,12 @@
-/** The network, clients, disk and boot ID that one run of a node sees, with the faults that its owner sets. */
+/**
+ * The network, I/O threads, clients, disk and boot ID that one run of a node sees, with the faults that its owner sets.
+ */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import type { Clock } from '../../lib/clock.ts'
 import { readBootId } from '../../lib/platform.ts'
 import type { BrokerParts } from '../../server/running-broker.ts'
 import { FaultyNetwork } from './faulty-network.ts'
+import { FaultyThreads } from './faulty-threads.ts'
 import type { machineDisk } from './machine-disk.ts'
 import type { NodeFaults } from './node-faults.ts'
 import { NodeTap } from './node-tap.ts'
@@ -14,9 +17,12 @@ export interface FaultyMachineDeps {
   readonly disk: ReturnType<typeof machineDisk> | undefined
   /** Records a simulated power loss. It must last as long as the node's data. */
   readonly bootFile: string
+  /** See `AgentSettings`. The caller records the main thread. */
+  readonly recording?: string | undefined
 }
 
 export class FaultyMachine {
+  readonly threads: FaultyThreads
   readonly #deps: FaultyMachineDeps
   readonly #network: FaultyNetwork
   readonly #clients: NodeTap
@@ -26,12 +32,16 @@ export class FaultyMachine {
     this.#deps = deps
     this.#network = new FaultyNetwork(deps.clock)
     this.#clients = new NodeTap(deps.clock)
+    this.threads = new FaultyThreads({ tap: this.#clients.shared, recording: deps.recording })
   }
 
-  get parts(): Pick<BrokerParts, 'wrapSockets' | 'bootId' | 'fileSystem'> & { readonly clientTap: NodeTap } {
+  get parts(): Pick<BrokerParts, 'wrapSockets' | 'threadAgent' | 'bootId' | 'fileSystem'> & {
+    readonly clientTap: NodeTap
+  } {
     const { disk } = this.#deps
     return {
       wrapSockets: this.#network.wrap,
+      threadAgent: this.threads,
       clientTap: this.#clients,
       bootId: () => this.#bootId(),
       ...(disk && { fileSystem: disk }),
@@ -42,6 +52,7 @@ export class FaultyMachine {
   set(faults: NodeFaults): void {
     const { clock, disk, bootFile } = this.#deps
     this.#network.set(faults.network ?? {})
+    this.threads.set(faults)
     this.#clients.set(faults.clients)
     disk?.set(faults.disk ?? [])
     if (faults.holdsUnsynced !== true || this.#isHolding) return

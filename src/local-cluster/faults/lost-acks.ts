@@ -38,14 +38,19 @@ interface Replay {
 
 type Queue = Pick<PullRequest, 'group' | 'topic' | 'queueId'>
 
+interface Fault {
+  isActive(): boolean
+  onLost(): void
+}
+
 export class LostAcks {
-  isActive = false
-  count = 0
+  readonly #fault: Fault
   readonly #clock: Clock
   readonly #struck = lruCache<string, true>(REMEMBERED_ACKS_MAX)
   readonly #replays = new WeakMap<ClientSession, LruCache<string, Replay>>()
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, fault: Fault) {
+    this.#fault = fault
     this.#clock = clock
   }
 
@@ -56,7 +61,7 @@ export class LostAcks {
       if (replay === undefined || call.request.queueOffset <= replay.from) return execute(call)
       return call.done(brokerError('BROKER_OUTCOME_UNKNOWN', 'the commit was lost (injected fault lose-ack)'))
     }
-    if (!this.isActive) return execute(call)
+    if (!this.#fault.isActive()) return execute(call)
     // If this fails, the message returns at the end of its own invisible time.
     const early = { invisibleMs: REDELIVERY_MS }
     const losesPop = (request: Parameters<typeof popOperations.ack.permissions>[0]): boolean => {
@@ -93,7 +98,7 @@ export class LostAcks {
     const key = `${group} ${topic} ${position}`
     if (!isApplicationTopic(topic) || !isApplicationGroup(group) || this.#struck.has(key)) return false
     this.#struck.set(key, true)
-    this.count += 1
+    this.#fault.onLost()
     return true
   }
 
@@ -103,7 +108,7 @@ export class LostAcks {
     if (replay?.result.nextQueueOffset === request.queueOffset) return this.#replay(replay, call, execute)
     if (replay !== undefined) replay.isPending = false
     const done: typeof call.done = (...outcome) => {
-      if (this.isActive && outcome[1]?.outcome === 'found') this.#planReplay(client, request, outcome[1])
+      if (this.#fault.isActive() && outcome[1]?.outcome === 'found') this.#planReplay(client, request, outcome[1])
       call.done(...outcome)
     }
     execute({ ...call, done })
@@ -125,7 +130,7 @@ export class LostAcks {
     this.#clock.after(REDELIVERY_MS, () => {
       const { from, result } = replay
       replay.isPending = false
-      this.count += 1
+      this.#fault.onLost()
       // Only RaftMQ's client has this field. It discards messages from before its position unless it is told to move.
       if (call.request.acceptsBatches === undefined) {
         return execute({ ...call, request: { ...call.request, queueOffset: from, commitOffset: undefined } })

@@ -14,9 +14,13 @@ import { isApplicationTopic, sentParts } from '../recording/application-messages
 const REMEMBERED_MESSAGES_MAX = 100_000
 
 export class LostResponses {
-  count = 0
+  readonly #onLost: () => void
   /** By content, because an application that sends a message again may give it a new id. */
   readonly #struck = lruCache<string, true>(REMEMBERED_MESSAGES_MAX)
+
+  constructor(onLost: () => void) {
+    this.#onLost = onLost
+  }
 
   /** Lets each message lose its response once more. */
   forget(): void {
@@ -32,7 +36,7 @@ export class LostResponses {
     const answer = <Result>(done: OperationCall<unknown, Result>['done'], result: Result, isStored: boolean): void => {
       if (!isStored || contents.some((content) => this.#struck.has(content))) return done(undefined, result)
       for (const content of contents) this.#struck.set(content, true)
-      this.count += 1
+      this.#onLost()
       done(brokerError('BROKER_OUTCOME_UNKNOWN', 'the response was lost (injected fault lose-send-response)'))
     }
     if (!isCallOf(call, produceOperations.sendMany)) {

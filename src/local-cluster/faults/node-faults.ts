@@ -4,6 +4,7 @@ import type { NodeStatus } from '../../net/status/node-status.ts'
 import type { ProcessOptions } from '../../process/node-environment.ts'
 import type { DiskFault } from './faulty-disk.ts'
 import type { NetworkFaults } from './faulty-network.ts'
+import type { ThreadFault } from './faulty-threads.ts'
 
 export type ClientFault = 'lose-send-response' | 'lose-ack'
 
@@ -19,6 +20,7 @@ export interface NodeFaults {
   readonly network?: NetworkFaults
   readonly disk?: readonly DiskFault[]
   readonly clients?: ClientFault
+  readonly threads?: ThreadFault
   /** Unsynced writes stay in the process for the rest of its life, and the next process has another boot ID. */
   readonly holdsUnsynced?: boolean
   /** The process sends the responses that it has recorded, and then stands still until it is killed. */

@@ -14,7 +14,9 @@ import { present } from '../../../../src/lib/assert.ts'
 import { sleep, systemClock } from '../../../../src/lib/clock.ts'
 import { systemRandom } from '../../../../src/lib/prng.ts'
 import { localNamesrvOptions } from '../../../../src/local-cluster/cluster-directory.ts'
-import { FaultyNetwork } from '../../../../src/local-cluster/faults/faulty-network.ts'
+import { FaultyNetwork, type NetworkFaults } from '../../../../src/local-cluster/faults/faulty-network.ts'
+import { FaultyThreads } from '../../../../src/local-cluster/faults/faulty-threads.ts'
+import { NodeTap } from '../../../../src/local-cluster/faults/node-tap.ts'
 import { pausableClock } from '../../../../src/local-cluster/faults/pausable-clock.ts'
 import { Namesrv } from '../../../../src/namesrv/namesrv.ts'
 import { nodeTextFiles } from '../../../../src/namesrv/text-files.ts'
@@ -41,7 +43,15 @@ const changes = [...operationsByName.values()].filter(({ expires, isInternal }) 
 /** A process whose timers and sockets can be stopped. */
 function pausable() {
   const clock = pausableClock(systemClock)
-  const network = new FaultyNetwork(systemClock)
+  const sockets = new FaultyNetwork(systemClock)
+  const threadAgent = new FaultyThreads({ tap: new NodeTap(systemClock).shared, recording: undefined })
+  const network = {
+    parts: { wrapSockets: sockets.wrap, threadAgent },
+    set(faults: NetworkFaults): void {
+      sockets.set(faults)
+      threadAgent.set({ network: faults })
+    },
+  }
   const setPaused = (isPaused: boolean): void => {
     clock.setPaused(isPaused)
     network.set({ isPaused })
@@ -96,7 +106,7 @@ async function start() {
       }
       const { clock, network, setPaused } = pausable()
       const parts = { log: local.log, clock, random: systemRandom, pid: process.pid, clusterSecret }
-      const deps = { ...parts, wrapSockets: network.wrap, features: [...features, recorder] }
+      const deps = { ...parts, ...network.parts, features: [...features, recorder] }
       const broker = await startBroker(nodeConfiguration(properties), deps)
       opened({ close: () => (setPaused(false), broker.kill(), broker.ended.then(() => undefined)) })
       return { broker, ports, network, setPaused }
@@ -114,7 +124,7 @@ async function start() {
 
   async function proxied() {
     const { clock, network, setPaused } = pausable()
-    const { sockets } = network.wrap({ sockets: nodeSockets, peerSockets: nodeSockets })
+    const { sockets } = network.parts.wrapSockets({ sockets: nodeSockets, peerSockets: nodeSockets })
     const parts = { clusterSecret, clock, sockets }
     const { proxy } = await startProxy(namesrvAddr, { requestHoldMs: HOLD_MS, grpcMessageTypeCheck: false }, parts)
     return { ports: { remoting: present(proxy.remotingPort, 'a port'), grpc: proxy.grpcPort }, setPaused }
@@ -253,7 +263,7 @@ describe('a change whose caller may have given up is not executed', () => {
 
   test('after a pause of a name server', async () => {
     const { clock, network, setPaused } = pausable()
-    const { sockets } = network.wrap({ sockets: nodeSockets, peerSockets: nodeSockets })
+    const { sockets } = network.parts.wrapSockets({ sockets: nodeSockets, peerSockets: nodeSockets })
     const options = localNamesrvOptions(temporaryDirectory(), 0)
     const namesrv = opened(new Namesrv({ options, files: nodeTextFiles, clock, sockets, log: local.log }))
     await namesrv.start()
