@@ -98,6 +98,7 @@ groups:
         expr: >-
           rate(raftmq_event_loop_busy_seconds_total[5m]) > 0.95
           and rate(raftmq_event_loop_delay_seconds_sum[5m]) / rate(raftmq_event_loop_delay_seconds_count[5m]) > 0.01
+          or max without (thread) (rate(raftmq_io_thread_busy_seconds_total[5m])) > 0.95
         for: 10m
         labels: { severity: warning }
         annotations:

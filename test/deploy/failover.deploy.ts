@@ -93,14 +93,6 @@ const killed = (unit: string): Fault => ({
 })
 const paused = (unit: string): Fault => ({ inject: signal('STOP', unit), heal: signal('CONT', unit) })
 const unplugged: Fault = { inject: (machine) => machine.unplug(), heal: (machine) => machine.plugIn() }
-/** The proxy replaces them by itself. */
-const workersKilled: Fault = {
-  async inject(machine) {
-    const parent = await machine.show(PROXY, 'MainPID')
-    await machine.shell(`kill -KILL $(grep -ls '^PPid:.${parent}$' /proc/[0-9]*/status | cut -d/ -f3)`)
-  },
-  heal: () => Promise.resolve(),
-}
 
 /** The position of the one machine that has the virtual IP. */
 const holderPosition = (): Promise<number> =>
@@ -155,7 +147,6 @@ test.each([
 test.each([
   ['Proxy killed', killed(PROXY)],
   ['Proxy paused', paused(PROXY)],
-  ["Proxy's workers killed", workersKilled],
 ])('%s', async (title, fault) => {
   // The producer and the consumer have a connection each, which can lead to different proxies.
   await measure(title, fault, (round) =>

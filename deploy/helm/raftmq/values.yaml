@@ -63,7 +63,7 @@ namesrv:
 proxy:
   enabled: true
   replicas: 2
-  # Processes per pod. Allow a core and 512Mi for each.
+  # Threads that serve clients, per pod. Allow a core and 512Mi for each.
   workers: 1
   # Also serves MQTT (1883) and AMQP (5672) on that Service. The brokers need not serve them.
   mqtt: false
