@@ -17,6 +17,7 @@ import { DamagedFrames } from './frame-checksum.ts'
 import { Inbound, type InboundDeps } from './inbound.ts'
 import { InputWaits } from './input-wait.ts'
 import type { Pool } from './intake.ts'
+import { OwnerTasks } from './owner-tasks.ts'
 import { PendingWork } from './pending-work.ts'
 import { type Reader, ReadScheduler } from './read-scheduler.ts'
 import { type HostPort, type Listener, plainHost, type Sockets, type StreamSocket } from './sockets.ts'
@@ -150,6 +151,11 @@ export class Listeners {
     const port = new Port(deps, this.#shared)
     if (deps.isSheddable === true) this.#sheddable.push(port)
     return port
+  }
+
+  /** Shares the time slices of the connections. */
+  ownerTasks(): OwnerTasks {
+    return new OwnerTasks(this.#shared.scheduler, this.#shared.clock)
   }
 
   get isShedding(): boolean {

@@ -69,7 +69,7 @@ export function nodeThreads(count: number, deps: NodeThreadsDeps): NodeThreads {
     locator.onChange(oncePerTurn(clock, () => pool.broadcast(GatewayNotices.leader, [locator.current()?.term])))
     pool.onThread(({ channel, ended }) => {
       channel.send(GatewayNotices.leader, [locator.current()?.term])
-      void ended.then(serveThreadCalls(channel, { broker, operations, onAccepted }))
+      void ended.then(serveThreadCalls(channel, { broker, operations, listeners, onAccepted }))
     })
     return gateways
   }

@@ -166,6 +166,6 @@ test('stops with one error if a port is in use', async () => {
   const { run } = launch('127.0.0.1:1', first)
   expect(await run.exit).toBe(1)
   expect(run.errors().match(/^raftmq: .*/gm)).toEqual([
-    expect.stringMatching(/cannot listen on .*\(remotingListenPort\).*EADDRINUSE/),
+    expect.stringMatching(/cannot listen on .*\(remotingListenPort\).* in use/),
   ])
 })

@@ -24,6 +24,7 @@ import { errorCode, toError } from '../../lib/errors.ts'
 import { isObject } from '../../lib/guards.ts'
 import { TransitMap } from '../../lib/transit-map.ts'
 import type { Arrival } from '../../net/arrivals.ts'
+import type { Listeners } from '../../net/listeners.ts'
 import { type Channel, notice } from '../../net/threads/channel.ts'
 import { Session } from '../grpc/session.ts'
 
@@ -94,12 +95,15 @@ export interface ThreadCallsDeps {
   readonly broker: BrokerApi
   /** The operations of this build, by name. */
   readonly operations: ReadonlyMap<string, Operation>
+  readonly listeners: Listeners
   /** Called before a successful outcome is sent. */
   readonly onAccepted: (username: string) => void
 }
 
 /** The main thread's side. Returns the function to call when the thread has ended. */
-export function serveThreadCalls(channel: Channel, { broker, operations, onAccepted }: ThreadCallsDeps): () => void {
+export function serveThreadCalls(channel: Channel, deps: ThreadCallsDeps): () => void {
+  const { broker, operations, listeners, onAccepted } = deps
+  const tasks = listeners.ownerTasks()
   const sessions = new Map<number, Session>()
   const queries = new Map<number, PromiseWithResolvers<ClientReply>>()
   let lastQuery = 0
@@ -154,7 +158,10 @@ export function serveThreadCalls(channel: Channel, { broker, operations, onAccep
     const operation = operations.get(name)
     if (operation === undefined) return done(brokerError('BROKER_UNSUPPORTED', `this node has no operation "${name}"`))
     const context = { principal, session: sessionOf(ref), protocolRequest, isOneway, deadlineMs, arrival }
-    broker.call(operation, context, joined(request, layout, body), done)
+    // The user is only claimed. With the address, a client on another host cannot spend that user's time.
+    const { remoteHost } = context.session
+    const owner = listeners.authenticates ? `${remoteHost} ${principal.username}` : remoteHost
+    tasks.run(owner, () => broker.call(operation, context, joined(request, layout, body), done))
   })
   return () => {
     for (const session of sessions.values()) session.close()

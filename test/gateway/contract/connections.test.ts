@@ -13,7 +13,8 @@ import { sharedCluster } from '../../support/cluster.ts'
 
 const user = { username: 'root', password: 'secret' }
 const login = { username: user.username, password: Buffer.from(user.password) }
-const properties = { authenticationEnabled: 'true', initAuthenticationUser: JSON.stringify(user) }
+// One test replaces methods of the listener layer, which it cannot do on a thread.
+const properties = { ioThreads: '0', authenticationEnabled: 'true', initAuthenticationUser: JSON.stringify(user) }
 const cluster = sharedCluster({ nodes: 1, grpc: true, mqtt: true, amqp: true, properties })
 
 afterEach(() => void vi.restoreAllMocks())
