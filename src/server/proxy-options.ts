@@ -44,7 +44,7 @@ export const proxyOptionTable = {
   }),
   workers: optional(integer(1, 64), {
     defaultDoc: 'half of the cores, but at most 4, and at most one per 512 MiB of memory',
-    doc: 'The threads that serve the client ports in cluster mode. Buffer sizes apply to each.',
+    doc: 'The threads that serve the client ports in cluster mode.',
   }),
   bindAddress: option(host, { default: '0.0.0.0', doc: 'The address to listen on.' }),
   ...grpcOptions,
