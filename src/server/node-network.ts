@@ -386,7 +386,7 @@ function clientServerOf(
     sockets,
     connectionsMax,
     listeners,
-    overload: sendOverload(options, refuse),
+    overload: sendOverload(options, parts.clientTap?.isRecording === true ? () => undefined : refuse),
     ...clientPortLimits(options),
     ...threads?.clientPort,
   })

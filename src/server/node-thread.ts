@@ -43,7 +43,7 @@ async function serve(main: MainThread<NodeThreadSetup>): Promise<void> {
     overload: sendOverload(options, (fields, cause) => {
       const nowMs = clock.monotonicMs()
       const isRetry = !unknownIds.isEmpty(nowMs) && unknownIds.mayHave(propertiesOf(fields), nowMs)
-      return isRetry ? undefined : refusalFor(cause).reply
+      return isRetry || agent.clientTap?.isRecording === true ? undefined : refusalFor(cause).reply
     }),
     listeners,
     connectionsMax,

@@ -9,6 +9,8 @@ import type { StatusReport } from '../../net/status/node-status.ts'
 export type ExchangeKind = 'send' | 'oneWaySend' | 'other'
 
 export interface ClientTap {
+  /** It must see every response, so the excess of an overload is not refused where it is read. */
+  readonly isRecording?: boolean
   /** Called for each request. Undefined if the tap has no interest in it. */
   open(client: ClientSession, kind: ExchangeKind): Exchange | undefined
   /** Added to the node's status. */

@@ -48,6 +48,7 @@ interface Response {
 }
 
 export class Recorder implements ClientTap {
+  readonly isRecording = true
   readonly #writer: RecordingWriter
   readonly #faults: ClientTap
   readonly #connections = new WeakMap<ClientSession, number>()
