@@ -1,12 +1,26 @@
 /** A node whose client connections are on I/O threads. Any other test runs that way with `TEST_IO_THREADS=2`. */
-import { randomBytes } from 'node:crypto'
+import { randomBytes, X509Certificate } from 'node:crypto'
+import { once } from 'node:events'
+import { copyFileSync } from 'node:fs'
+import { connect } from 'node:net'
+import { join } from 'node:path'
+import * as tls from 'node:tls'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Access, Admin, AdminConnection, Producer, PushConsumer } from '../../../src/client/index.ts'
+import { systemClock } from '../../../src/lib/clock.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import { decodeRecord } from '../../../src/message/record.ts'
+import { nodeSockets, type Sockets } from '../../../src/net/sockets.ts'
+import { RemotingClient } from '../../../src/remoting/client.ts'
+import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import { Signatures } from '../../../src/remoting/signature.ts'
-import { tlsProperties } from '../../support/certificates.ts'
+import { freePorts } from '../../../testkit/ports.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
+import { certificatePath, pem, tlsProperties } from '../../support/certificates.ts'
 import { startCluster } from '../../support/cluster.ts'
 import { watchIoThreads } from '../../support/io-threads.ts'
 import { opened } from '../../support/open.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { PATIENT_SENDS } from '../../support/tolerate-stalls.ts'
 import { untilPasses } from '../../support/until.ts'
 
@@ -91,4 +105,61 @@ test('a thread that ends costs its connections, and no acknowledged message', as
   expect(new Set(received.map(String)).size).toBe(201)
   expect(threads).toHaveLength(4)
   expect(cluster.leader()).toBe(leader)
+})
+
+test('every thread serves a renewed certificate, and so does its replacement', async () => {
+  const threads = watchIoThreads()
+  const dir = temporaryDirectory()
+  const install = (name: string): void => {
+    for (const type of ['pem', 'key']) copyFileSync(certificatePath(`${name}.${type}`), join(dir, `own.${type}`))
+  }
+  install('node')
+  const files = { 'tls.server.certPath': join(dir, 'own.pem'), 'tls.server.keyPath': join(dir, 'own.key') }
+  const cluster = opened(await startCluster({ nodes: 1, properties: { ioThreads: '2', ...tlsProperties, ...files } }))
+  const port = Number(cluster.nodes[0]?.address.split(':')[1])
+  /** Connections that are open at the same time are spread over the threads. */
+  async function expectServed(name: string): Promise<void> {
+    const sockets = Array.from({ length: 6 }, () => tls.connect({ host: '127.0.0.1', port, rejectUnauthorized: false }))
+    try {
+      await Promise.all(sockets.map((socket) => once(socket, 'secureConnect')))
+      const served = new Set(sockets.map((socket) => socket.getPeerCertificate().fingerprint256))
+      expect([...served]).toEqual([new X509Certificate(pem(`${name}.pem`)).fingerprint256])
+    } finally {
+      for (const socket of sockets) socket.destroy()
+    }
+  }
+  await expectServed('node')
+  install('renewed')
+  await untilPasses(() => expectServed('renewed'))
+  await Promise.all(threads.map((thread) => thread.terminate()))
+  await expectServed('renewed')
+})
+
+test('the VIP port is served, and a message has the address of its PROXY header', async () => {
+  const port = (await freePorts(3)) + 2
+  const properties = {
+    ioThreads: '2',
+    listenPort: `${port}`,
+    vipChannel: 'true',
+    proxyProtocolTrustedSources: '127.0.0.1',
+  }
+  const cluster = opened(await startCluster({ nodes: 1, properties }))
+  await opened(new Admin({ namesrv: cluster.namesrv })).createTopic({ topic, queues: 1 })
+  const sockets: Sockets = {
+    ...nodeSockets,
+    connect(endpoint, connected) {
+      const socket = connect(endpoint, connected)
+      socket.write('PROXY TCP4 127.0.0.9 127.0.0.1 4711 10911\r\n')
+      return socket
+    },
+  }
+  const client = opened(new RemotingClient({ sockets, clock: systemClock, log: silentLog }))
+  const header = { a: 'senders', b: topic, c: 'TBW102', d: '1', e: '0', f: '0', g: '0', h: '0' }
+  const request = { code: RequestCode.SEND_MESSAGE_V2, header, body: Buffer.from('hello') }
+  expect((await client.invoke(`127.0.0.1:${port - 2}`, request, 30_000)).code).toBe(ResponseCode.SUCCESS)
+  const pull = { consumerGroup: 'readers', topic, queueId: 0, queueOffset: 0, maxMsgNums: 1, sysFlag: 4 }
+  const rest = { commitOffset: 0, suspendTimeoutMillis: 0, subscription: '*', subVersion: 0 }
+  const { body } = await sendRaw(`127.0.0.1:${port}`, RequestCode.PULL_MESSAGE, { ...pull, ...rest })
+  const { ip, port: bornPort } = decodeRecord(body, 0).bornHost
+  expect(`${ip.join('.')}:${bornPort}`).toBe('127.0.0.9:4711')
 })

@@ -90,8 +90,9 @@ test('gRPC clients of every thread lose responses and acknowledgements, which ar
   const clients = [connectGrpc(), connectGrpc(), connectGrpc(), connectGrpc()]
   const consumer = connectGrpc()
   await group.admin.createGroup('readers')
-  for (const client of clients)
+  for (const client of clients) {
     await untilPasses(async () => expect((await client.asProducer(topic).first).code).toBe('OK'))
+  }
   await consumer.receive(topic, 'readers', { longPollingTimeout: { seconds: 0 } })
   const messages = clients.map((_, at) => message(topic, `${at}`))
   const sendAll = (): Promise<boolean[]> =>
