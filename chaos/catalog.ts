@@ -7,6 +7,7 @@ import { diskScenarios } from './scenarios/disk-faults.ts'
 import { corruptionScenarios } from './scenarios/corruption.ts'
 import { featureScenarios } from './scenarios/features.ts'
 import { groupScenarios } from './scenarios/groups.ts'
+import { ioThreadScenarios } from './scenarios/io-threads.ts'
 import { leftoverScenarios } from './scenarios/leftovers.ts'
 import { memberScenarios } from './scenarios/members.ts'
 import { mirrorScenarios } from './scenarios/mirrors.ts'
@@ -20,6 +21,7 @@ import { tierScenarios } from './scenarios/tier.ts'
 
 export const scenarios: readonly Scenario[] = [
   ...processScenarios,
+  ...ioThreadScenarios,
   ...featureScenarios,
   enduranceScenario,
   ...tierScenarios,

@@ -1,6 +1,7 @@
 /** Entry point of `npm run chaos`: runs scenarios and reports the results. See `README.md`. */
 import { writeFileSync } from 'node:fs'
 import { errorMessage } from '../src/lib/errors.ts'
+import { useIoThreads } from '../testkit/io-threads.ts'
 import { isBusy } from './cpu-load.ts'
 import { withFeatures, type Result, type RunRequest, type Scenario, untimed } from './scenario.ts'
 import { gapText } from './gap-text.ts'
@@ -88,6 +89,7 @@ async function main(args: readonly string[]): Promise<number> {
     }
     return 0
   }
+  useIoThreads(options.ioThreads)
   const results = await run(options)
   const sum = (outcome: Result['outcome']): number => results.filter((one) => one.outcome === outcome).length
   console.log(`report: ${options.out}.html`)

@@ -2,6 +2,7 @@
 import { type Command, Option } from 'commander'
 import { integer, oneOf, positive } from '../src/lib/value-types.ts'
 import { argument, harnessCommand, readFlags, repeated } from '../testkit/command-line.ts'
+import { ioThreadsOption } from '../testkit/io-threads.ts'
 import type { Mode } from './scenario.ts'
 import { scenarios, smoke } from './catalog.ts'
 import type { WorkloadName } from './traffic.ts'
@@ -23,6 +24,7 @@ export interface Options {
   /** Judge only safety and eventual recovery, so that a slow or busy machine cannot fail the run. */
   readonly untimed: boolean
   readonly seed: number | undefined
+  readonly ioThreads?: number
   readonly ratePerSecond: number
   readonly acks: number
   readonly out: string
@@ -35,7 +37,10 @@ export interface Options {
 
 type Flags = Pick<Options, 'rounds' | 'workload' | 'acks' | 'out'> &
   Partial<
-    Pick<Options, 'long' | 'list' | 'minutes' | 'features' | 'untimed' | 'seed' | 'keep' | 'diskHook' | 'sealed'>
+    Pick<
+      Options,
+      'long' | 'list' | 'minutes' | 'features' | 'untimed' | 'seed' | 'ioThreads' | 'keep' | 'diskHook' | 'sealed'
+    >
   > &
   Mode & { scenario?: string[]; family?: string[]; smoke?: true; rate: number }
 
@@ -64,6 +69,7 @@ export const command = (): Command =>
       'also run the scheduled, transactional, POP, retry, ordered, filter, quota and limit workloads',
     )
     .option('--untimed', 'judge only safety and eventual recovery, and not the length of an outage')
+    .addOption(ioThreadsOption())
     .option('--seed <n>', 'random seed (default: generated, and shown in the report)', argument(integer(0)))
     .option('--rate <n>', 'sends per second', argument(integer(1)), 2_000)
     .option('--acks <n>', 'acknowledgements before and after each fault', argument(integer(0)), 500)

@@ -76,6 +76,21 @@ const deploy = (name, covers) => ({
   covers: [`test/deploy/${name}.deploy.ts`, ...covers],
 })
 
+const each = (option, values) => values.map((value) => `${option} ${value}`).join(' ')
+const THREADED_TESTS = [
+  'test/gateway/contract',
+  ...under('test/cluster/local-cluster', 'stable-address', 'named-faults'),
+]
+const THREADED_SCENARIOS = [
+  'crash-io-threads',
+  'hang-io-threads',
+  'kill-leader',
+  'pause-leader-5s',
+  'power-all',
+  'partition-leader',
+  'many-connections',
+]
+
 const INTEROP_SHARDS = 3
 const interop = (shard) => ({
   cpuMinutes: 25,
@@ -254,6 +269,19 @@ export const SUITES = {
       ...under('src', 'broker/', 'filter/', 'http-api/'),
     ],
   },
+  // The other suites have no I/O threads on a small machine. The campaign `long-threads` repeats them whole.
+  'io-threads': {
+    cpuMinutes: 14,
+    runsAlone: true,
+    steps: {
+      tools: 'npm run tools -- toxiproxy haproxy',
+      contracts: `TEST_IO_THREADS=2 npm test -- ${THREADED_TESTS.join(' ')}`,
+      faults: `npm run chaos -- --io-threads 2 --seed 1 ${each('--scenario', THREADED_SCENARIOS)}`,
+      abuse: `npm run chaos -- abuse --io-threads 2 --brief --seed 1 ${each('--only', ['remoting:', 'grpc:', 'fuzzed'])}`,
+      'stock-clients': `npm test -- interop --io-threads 2 --quick ${each('--only', ['missing', 'eight', 'reconnect:'])}`,
+    },
+    covers: [...PROTOCOLS, ...SERVER, 'chaos/scenarios/io-threads.ts'],
+  },
   'interop-1': interop(1),
   'interop-2': interop(2),
   'interop-3': interop(3),
@@ -355,6 +383,16 @@ export const CAMPAIGNS = {
       'async-features': chaos('--family kill --family power --flush async --replication async --features --rounds 5'),
       java: chaos('--family kill --family network --workload java --rounds 10'),
       'java-from-follower': chaos('--scenario kill-leader --workload java-from-follower --rounds 20'),
+    },
+  },
+  'long-threads': {
+    adds: 'the cluster tests, chaos scenarios, attacks and stock clients with two I/O threads',
+    steps: {
+      tools: `${CHAOS_TOOLS} mosquitto`,
+      tests: 'TEST_IO_THREADS=2 npm test -- --project=gate --project=cluster --project=messaging',
+      scenarios: chaos('--io-threads 2 --rounds 2'),
+      abuse: chaos('abuse --io-threads 2'),
+      'stock-clients': 'TEST_IO_THREADS=2 npm test -- interop --io-threads 2',
     },
   },
   endurance: {

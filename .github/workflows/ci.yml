@@ -72,6 +72,7 @@ jobs:
           - timing
           - chaos
           - abuse
+          - io-threads
           - interop-1
           - interop-2
           - interop-3

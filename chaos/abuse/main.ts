@@ -15,6 +15,7 @@ import { systemRandom } from '../../src/lib/prng.ts'
 import type { Credentials } from '../../src/net/signing-key.ts'
 import type { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { argument, flagsOrExit, harnessCommand, repeated } from '../../testkit/command-line.ts'
+import { ioThreadsOption, useIoThreads } from '../../testkit/io-threads.ts'
 import { distDir } from '../../testkit/paths.ts'
 import { signedFuzz } from '../fuzz/attacks.ts'
 import { HONEST_NAME, HonestClients } from '../fuzz/honest-clients.ts'
@@ -49,14 +50,23 @@ const RSS_MB_MAX = 500
 /** With every table and cache full at once, while the input of earlier floods is still being stored. */
 const FULL_RSS_MB_MAX = 650
 
-const flags = flagsOrExit<{ brief?: true; only?: string[]; seconds?: number; seed?: number; keep?: true }>(
+const flags = flagsOrExit<{
+  brief?: true
+  only?: string[]
+  seconds?: number
+  seed?: number
+  ioThreads?: number
+  keep?: true
+}>(
   harnessCommand('chaos abuse')
     .option('--brief', 'for CI: small budgets, a sample of the floods, and long timeouts for busy machines')
     .option('--only <text>', 'only the attacks whose names contain the text; repeatable', repeated(string))
     .option('--seconds <n>', 'of each flood (default: 10, or 1 with --brief)', argument(positive))
     .option('--seed <n>', 'of the fuzzed input and the sample of floods (default: random)', argument(integer(1)))
+    .addOption(ioThreadsOption())
     .option('--keep', 'keep logs and data even if everything passes'),
 )
+useIoThreads(flags.ioThreads)
 const { brief = false, seed = systemRandom.integer(1, 1e6) } = flags
 const durationMs = 1_000 * (flags.seconds ?? (brief ? 1 : 10))
 

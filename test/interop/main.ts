@@ -1,5 +1,6 @@
 import { type Options, readOptions, type RunOptions, type ServeOptions, type TargetName, usage } from './options.ts'
 import { all, exclusive, measured, concurrent } from './scenarios/index.ts'
+import { useIoThreads } from '../../testkit/io-threads.ts'
 import { missingTool } from '../../testkit/java/maven.ts'
 import { startDledger } from './support/dledger.ts'
 import { startMixed } from './support/mixed.ts'
@@ -27,6 +28,7 @@ const targets: Readonly<Record<TargetName, (fillBytes: number) => Promise<Target
 /** True when no scenario failed. */
 async function run(options: RunOptions): Promise<boolean> {
   const { target: name, only, quick, timed, shard, lanes, repeat, fillGigabytes } = options
+  useIoThreads(options.ioThreads)
   const missing = await missingTool()
   if (missing !== undefined) {
     throw new Error(`the stock clients need a JDK and Maven, but ${missing} is not installed`)

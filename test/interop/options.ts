@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander'
 import { decimal, integer, oneOf, port } from '../../src/lib/value-types.ts'
 import { argument, harnessCommand, repeated } from '../../testkit/command-line.ts'
+import { ioThreadsOption } from '../../testkit/io-threads.ts'
 /** Command-line options of the interop suite. */
 
 const targetNames = ['raftmq', 'stock', 'mixed', 'dledger'] as const
@@ -18,6 +19,7 @@ export interface RunOptions {
   readonly lanes: number
   readonly repeat: number
   readonly fillGigabytes: number
+  readonly ioThreads?: number
 }
 
 export interface ServeOptions {
@@ -28,7 +30,7 @@ export interface ServeOptions {
 
 export type Options = RunOptions | ServeOptions | { readonly verb: 'record' | 'record-stores' } | 'help'
 
-type RunFlags = Pick<RunOptions, 'target' | 'shard' | 'lanes' | 'repeat'> & {
+type RunFlags = Pick<RunOptions, 'target' | 'shard' | 'lanes' | 'repeat' | 'ioThreads'> & {
   only?: string[]
   quick?: true
   timed?: true
@@ -69,6 +71,7 @@ function command(names: readonly string[], onParsed: (options: Options) => void)
     .option('--shard <i/n>', 'run only the i-th of n equal parts', argument(shard), { number: 1, count: 1 })
     .option('--lanes <n>', 'concurrent scenarios; at most two that stop nodes, in separate clusters', count, 3)
     .option('--repeat <n>', 'repetitions on the same cluster', count, 1)
+    .addOption(ioThreadsOption())
     .option('--fill <n>', 'gigabytes to write to every node first', argument(decimal(0, 999)), 0)
     .action(({ only = [], quick, timed, untimed, fill, ...rest }: RunFlags) =>
       onParsed({
