@@ -67,9 +67,9 @@ export function nodeThreads(count: number, deps: NodeThreadsDeps): NodeThreads {
     const gateways = new ThreadGateways({ pool, listeners, options, namesrvs, users, clock, log })
     const onAccepted = (username: string): void => gateways.ports.setLimit(username, users.connectionLimitOf(username))
     locator.onChange(oncePerTurn(clock, () => pool.broadcast(GatewayNotices.leader, [locator.current()?.term])))
-    pool.onThread(({ channel, ended }) => {
+    pool.onThread(({ channel, lost }) => {
       channel.send(GatewayNotices.leader, [locator.current()?.term])
-      void ended.then(serveThreadCalls(channel, { broker, operations, listeners, onAccepted }))
+      void lost.then(serveThreadCalls(channel, { broker, operations, listeners, onAccepted }))
     })
     return gateways
   }

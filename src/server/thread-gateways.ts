@@ -56,7 +56,7 @@ export class ThreadGateways implements ProtocolGateway {
         Object.assign(known, { metrics, notReadyReason }),
       )
       thread.channel.on(Notices.drained, () => drained.resolve())
-      void thread.ended.then(() => {
+      void thread.lost.then(() => {
         const counters = metricsOf(known).filter(({ type }) => type !== 'gauge')
         this.#ofEnded = sumOfMetrics([...this.#ofEnded, ...counters])
         this.#known.delete(thread)

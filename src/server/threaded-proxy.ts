@@ -49,6 +49,11 @@ export class ThreadedProxy {
     this.#metrics = proxyMetricsServer(options, { listeners, inMode, log })
   }
 
+  /** See `IoThreads.failed`. */
+  get failed(): Promise<Error> {
+    return this.#pool.failed
+  }
+
   get grpcPort(): number {
     return this.#gateways.ports.portOf('gRPC')
   }

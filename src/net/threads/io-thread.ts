@@ -43,6 +43,7 @@ export class IoThread {
   readonly #clock: Clock
   readonly #worker: Worker
   readonly #socketPort: MessagePort
+  readonly #lost = Promise.withResolvers<void>()
   readonly #sockets = new Map<number, HandedSocket>()
   /** The ids of the sockets for which the thread has reported neither `opened` nor `closed`. */
   readonly #unconfirmed = new Set<number>()
@@ -97,6 +98,11 @@ export class IoThread {
   /** It has failed or was terminated, and has not exited yet. */
   get isEnding(): boolean {
     return this.#failure !== undefined
+  }
+
+  /** Resolves once its channel and connections are closed. In native code, the thread itself can end much later. */
+  get lost(): Promise<void> {
+    return this.#lost.promise
   }
 
   /** Including those in a handshake. */
@@ -180,6 +186,7 @@ export class IoThread {
     this.isBusy = false
     this.channel.close()
     for (const socket of this.#sockets.values()) socket.destroy()
+    this.#lost.resolve()
   }
 }
 

@@ -20,16 +20,19 @@ const gone = notice<[thread: number]>('siblings.gone')
 /** The main thread's part. Each thread needs the result for its `Siblings`. */
 export function connectSiblings(pool: IoThreads): Uint32Array {
   const homes = new Uint32Array(new SharedArrayBuffer(4 * HOMES))
-  pool.onThread(({ id, channel, ended }) => {
+  pool.onThread(({ id, channel, lost, ended }) => {
     channel.on(pass, ([to, name, args], body, block) => {
-      const target = pool.threads.find((thread) => thread.id === to)
+      const target = pool.threads.find((thread) => thread.id === to && !thread.isEnding)
       if (target === undefined) channel.send(gone, [to])
       else target.channel.send(notice<unknown[]>(name), [id, args], [body], { end: () => block?.release() })
     })
-    void ended.then(() => {
+    const forget = (): void => {
       for (let at = homes.indexOf(id); at >= 0; at = homes.indexOf(id, at + 1)) Atomics.store(homes, at, NOBODY)
-      return pool.broadcast(gone, [id])
-    })
+      pool.broadcast(gone, [id])
+    }
+    void lost.then(forget)
+    // Until it has ended, the thread can make further claims.
+    void ended.then(forget)
   })
   return homes
 }

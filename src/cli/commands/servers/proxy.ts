@@ -122,9 +122,10 @@ async function runClusterMode(configured: Properties, { args, printConfig, verbo
     () => proxy.notReadyReason === undefined,
     () => announce(proxyBootLine(), ['proxy']),
   )
-  await signal.requested
+  const end = await ('failed' in proxy ? Promise.race([signal.requested, proxy.failed]) : signal.requested)
   booting.cancel()
   await proxy.close()
+  if (end instanceof Error) throw end
   log.info({}, 'stopped')
   // Open handles, such as a half-open client socket, must not delay the exit.
   process.exit(0)
