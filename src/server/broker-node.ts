@@ -27,7 +27,7 @@ import { advertisedRole } from './advertised-role.ts'
 import { MetadataInit } from './metadata-init.ts'
 import { NamesrvRegistration } from './namesrv-registration.ts'
 import { NodeCore } from './node-core.ts'
-import { NodeNetwork } from './node-network.ts'
+import { NodeNetwork, type NodeParts } from './node-network.ts'
 import { type NodeServices, startServices } from './node-services.ts'
 import { archiveDamaged, openDataDirectory, openNodeState, type NodeState } from './node-state.ts'
 import { selfOf } from './register-request.ts'
@@ -35,7 +35,7 @@ import type { LiveConfiguration } from '../broker/foundation/config/live-configu
 import { MASTER_NODE_ID, type BrokerOptions } from '../broker/foundation/config/options.ts'
 import { controlsAccess } from '../broker/foundation/config/options-access.ts'
 import { type Address } from '../broker/foundation/config/options-values.ts'
-import { type BrokerParts, type BrokerStatus, featuresOf, namesrvsOf, type RunningBroker } from './running-broker.ts'
+import { type BrokerStatus, featuresOf, namesrvsOf, type RunningBroker } from './running-broker.ts'
 import type { AppliedEntry } from '../broker/foundation/replication/state-machine.ts'
 import { type DataDirectory, isDamage } from '../store/index.ts'
 import { AuthThrottle } from '../net/auth-throttle.ts'
@@ -55,7 +55,7 @@ export class BrokerNode implements RunningBroker {
   /** Live options: some values change at run time. */
   readonly #options: BrokerOptions
   /** The host's parts, with a clock that has the group's time. */
-  readonly #parts: BrokerParts
+  readonly #parts: NodeParts
   readonly #groupClock: GroupClock
   readonly #leadership: Leadership
   /**
@@ -82,7 +82,7 @@ export class BrokerNode implements RunningBroker {
   #loggedRole = ''
   #publishedStatus = ''
 
-  constructor(configuration: LiveConfiguration, hostParts: BrokerParts) {
+  constructor(configuration: LiveConfiguration, hostParts: NodeParts) {
     this.#configuration = configuration
     const { options } = configuration
     this.#options = options
@@ -368,8 +368,9 @@ export class BrokerNode implements RunningBroker {
     })
     cluster.onServingChange(advertise)
     this.#metadataInit = metadataInit
+    network.threads?.optionsChanged()
     this.#configuration.onChange(() => {
-      this.#network.threads?.optionsChanged()
+      network.threads?.optionsChanged()
       metadataInit.settingsChanged()
       this.#registration?.settingsChanged()
     })

@@ -14,7 +14,6 @@ export interface GatewayState {
 
 export const GatewayNotices = {
   state: notice<[state: GatewayState]>('gateways.state'),
-  options: notice<[changes: [key: string, value: unknown][]]>('gateways.options'),
   /** In a node: the term of the leader that it knows, if any. */
   leader: notice<[term: number | undefined]>('gateways.leader'),
   drain: notice<[graceMs: number]>('gateways.drain'),

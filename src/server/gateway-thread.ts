@@ -9,7 +9,6 @@ import { Siblings } from '../net/threads/siblings.ts'
 import { GatewayNotices as Notices, REPORT_MS } from './gateway-notices.ts'
 
 export interface GatewayThreadSetup {
-  readonly options: object
   /** From `connectSiblings`. */
   readonly homes: Uint32Array
   readonly clusterSecret: string | undefined
@@ -37,12 +36,11 @@ export class GatewayThread {
   administrators: ReadonlySet<string> = new Set()
 
   constructor(main: MainThread<GatewayThreadSetup>) {
-    const { options, homes, clusterSecret } = main.setup
+    const { homes, clusterSecret } = main.setup
     this.main = main
     this.ports = new ThreadPorts(main)
     this.siblings = new Siblings(main, homes)
     this.clusterSecret = clusterSecret === undefined ? undefined : new ClusterSecret(clusterSecret, 'the main thread')
-    main.channel.on(Notices.options, ([changes]) => Object.assign(options, Object.fromEntries(changes)))
     main.channel.on(Notices.state, ([{ namesrvs, administrators }]) => {
       this.namesrvs = namesrvs
       this.administrators = new Set(administrators)

@@ -47,11 +47,16 @@ import { controlsAccess } from '../broker/foundation/config/options-access.ts'
 import { Arrivals } from '../net/arrivals.ts'
 import { identityOf } from './node-identity.ts'
 import { clientPortLimits, listenerLimits } from './client-port.ts'
-import type { NodeThreads } from './node-threads.ts'
+import type { NodeThreads, NodeThreadsDeps } from './node-threads.ts'
+
+export interface NodeParts extends BrokerParts {
+  /** Set by `startBroker` if the node has I/O threads, whose code is otherwise not loaded. */
+  readonly threads?: ((deps: NodeThreadsDeps) => NodeThreads) | undefined
+}
 
 export interface NodeNetworkDeps {
   readonly options: BrokerOptions
-  readonly parts: BrokerParts
+  readonly parts: NodeParts
   readonly groupClock: GroupClock
   readonly budgets: RegistryBudgets
   readonly identity: () => Omit<Identity, 'peerAddress' | 'maxUnflushedBytes' | 'nowMs'>

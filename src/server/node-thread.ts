@@ -21,7 +21,7 @@ export interface NodeThreadSetup extends GatewayThreadSetup {
 }
 
 export const NODE_THREAD = new URL(import.meta.url)
-export const LIVE_OPTIONS = notice<[options: Partial<BrokerOptions>]>('remoting.options')
+export const LIVE_OPTIONS = notice<[changes: [key: string, value: unknown][]]>('options')
 
 async function serve(main: MainThread<NodeThreadSetup>): Promise<void> {
   const { clock, log, certificates } = main
@@ -30,7 +30,7 @@ async function serve(main: MainThread<NodeThreadSetup>): Promise<void> {
   const listeners = new Listeners({ ...listenerLimits(options), arrivals, clock, log })
   listeners.shareBudgets(main.otherThreads())
   const unknownIds = new UnknownIds(main.setup.unknownIds)
-  main.channel.on(LIVE_OPTIONS, ([changed]) => Object.assign(options, changed))
+  main.channel.on(LIVE_OPTIONS, ([changes]) => Object.assign(options, Object.fromEntries(changes)))
   const agent = await main.attachAgent<ThreadParts>()
   const plain = main.sockets(CLIENT_PORT)
   const { clientPort, nodes } = nodeSocketsOf(options, tls, { sockets: plain, loaded: certificates, clock, log })

@@ -64,7 +64,7 @@ export function nodeThreads(count: number, deps: NodeThreadsDeps): NodeThreads {
 
   function proxyPorts({ broker, operations, locator, users }: OwnGroup): ThreadGateways {
     const namesrvs = namesrvsOf(options, parts)
-    const gateways = new ThreadGateways({ pool, listeners, options, namesrvs, users, clock, log })
+    const gateways = new ThreadGateways({ pool, listeners, namesrvs, users, clock, log })
     const onAccepted = (username: string): void => gateways.ports.setLimit(username, users.connectionLimitOf(username))
     locator.onChange(oncePerTurn(clock, () => pool.broadcast(GatewayNotices.leader, [locator.current()?.term])))
     pool.onThread(({ channel, lost }) => {
@@ -74,9 +74,13 @@ export function nodeThreads(count: number, deps: NodeThreadsDeps): NodeThreads {
     return gateways
   }
 
+  /** As the threads know them. */
+  const shared = new Map<string, unknown>(Object.entries(options))
+
   function optionsChanged(): void {
-    const { brokerFastFailureEnable, waitTimeMillsInSendQueue } = options
-    pool.broadcast(LIVE_OPTIONS, [{ brokerFastFailureEnable, waitTimeMillsInSendQueue }])
+    const changes = Object.entries(options).filter(([key, value]) => value !== shared.get(key))
+    for (const [key, value] of changes) shared.set(key, value)
+    pool.broadcast(LIVE_OPTIONS, [changes])
   }
 
   return { pool, unknownIds, optionsChanged, proxyPorts, clientPort: { sockets: pool.sockets(CLIENT_PORT), threads } }

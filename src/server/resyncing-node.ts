@@ -5,14 +5,15 @@
 import { errorCode, toError } from '../lib/errors.ts'
 import { LiveConfiguration } from '../broker/foundation/config/live-configuration.ts'
 import type { BrokerConfiguration } from '../broker/foundation/config/options.ts'
-import type { BrokerParts, BrokerStatus, RunningBroker } from './running-broker.ts'
+import type { BrokerStatus, RunningBroker } from './running-broker.ts'
 import { BrokerNode } from './broker-node.ts'
+import type { NodeParts } from './node-network.ts'
 import type { BrokerApi } from '../broker/foundation/api/broker-api.ts'
 
 export class ResyncingNode implements RunningBroker {
   /** Shared across restarts, so that run-time changes are preserved. */
   readonly #configuration: LiveConfiguration
-  readonly #parts: BrokerParts
+  readonly #parts: NodeParts
   readonly #ended = Promise.withResolvers<Error | undefined>()
   #node: BrokerNode
   readonly api: BrokerApi = { call: (...args) => this.#node.api.call(...args) }
@@ -20,7 +21,7 @@ export class ResyncingNode implements RunningBroker {
   #restarting: Promise<boolean> | undefined
   #isClosed = false
 
-  constructor(configuration: BrokerConfiguration, parts: BrokerParts) {
+  constructor(configuration: BrokerConfiguration, parts: NodeParts) {
     this.#configuration = new LiveConfiguration(configuration, parts)
     this.#parts = parts
     this.#node = new BrokerNode(this.#configuration, parts)

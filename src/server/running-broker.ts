@@ -16,7 +16,6 @@ import type { Mode } from '../broker/foundation/config/mode.ts'
 import type { BrokerApi } from '../broker/foundation/api/broker-api.ts'
 import type { ClientTap } from '../gateway/routing/client-tap.ts'
 import type { CpuPressure } from '../net/metrics/cpu-pressure.ts'
-import type { NodeThreads, NodeThreadsDeps } from './node-threads.ts'
 
 export interface NodeSockets {
   readonly sockets: Sockets
@@ -79,8 +78,6 @@ export interface BrokerParts {
   readonly clientTap?: ClientTap | undefined
   /** Applies if `ioThreads` is not set. Default 0. */
   readonly defaultIoThreads?: number
-  /** Set by `startBroker` if the node has I/O threads, whose code is otherwise not loaded. */
-  readonly threads?: ((deps: NodeThreadsDeps) => NodeThreads) | undefined
   /** Sockets for `healthCheckPort`, without TLS. Defaults to real TCP sockets. */
   readonly healthSockets?: Sockets
   /** Persists run-time changes to the configuration file. Throws on I/O errors. */

@@ -15,8 +15,9 @@ import { nodeSockets } from '../net/sockets.ts'
 import { DataDirectory, nodeFileSystem, rejectRocketMqStore } from '../store/index.ts'
 import { LiveConfiguration } from '../broker/foundation/config/live-configuration.ts'
 import type { BrokerConfiguration, BrokerOptions } from '../broker/foundation/config/options.ts'
-import { type BrokerParts, type BrokerStatus, type RunningBroker, namesrvsOf } from './running-broker.ts'
+import { type BrokerStatus, type RunningBroker, namesrvsOf } from './running-broker.ts'
 import { BrokerNode } from './broker-node.ts'
+import type { NodeParts } from './node-network.ts'
 import { MasterFinder } from './master-finder.ts'
 import { selfOf } from './register-request.ts'
 import type { BrokerApi } from '../broker/foundation/api/broker-api.ts'
@@ -36,7 +37,7 @@ const unjoined: BrokerStatus = {
 export class SlaveNode implements RunningBroker {
   /** Shared across restarts, so that run-time changes are preserved. */
   readonly #configuration: LiveConfiguration
-  readonly #parts: BrokerParts
+  readonly #parts: NodeParts
   readonly #client: RemotingClient
   readonly #namesrvClient: RemotingClient
   readonly #finder: MasterFinder
@@ -48,7 +49,7 @@ export class SlaveNode implements RunningBroker {
   #isClosed = false
   #lastWarning = ''
 
-  constructor(configuration: BrokerConfiguration, parts: BrokerParts) {
+  constructor(configuration: BrokerConfiguration, parts: NodeParts) {
     const { options } = configuration
     this.#configuration = new LiveConfiguration(configuration, parts)
     this.#parts = parts

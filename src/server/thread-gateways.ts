@@ -10,8 +10,6 @@ import { SharedPorts, type SharedPortsDeps } from '../net/threads/shared-ports.t
 import { GatewayNotices as Notices, type GatewayState, REPORT_MS } from './gateway-notices.ts'
 
 export interface ThreadGatewaysDeps extends SharedPortsDeps {
-  /** Changed in place while the server runs. */
-  readonly options: object
   readonly namesrvs: () => readonly string[]
   /** In a node: its tables. */
   readonly users?: {
@@ -35,8 +33,6 @@ export class ThreadGateways implements ProtocolGateway {
   readonly ports: SharedPorts
   readonly #deps: ThreadGatewaysDeps
   readonly #known = new Map<IoThread, Known>()
-  /** As the threads know them. */
-  readonly #options: Map<string, unknown>
   readonly #timer: Timer
   /** Counters must not drop when a thread is replaced. */
   #ofEnded: readonly Metric[] = []
@@ -45,7 +41,6 @@ export class ThreadGateways implements ProtocolGateway {
   constructor(deps: ThreadGatewaysDeps) {
     this.#deps = deps
     this.ports = new SharedPorts(deps)
-    this.#options = new Map(Object.entries(deps.options))
     this.#timer = deps.clock.every(REPORT_MS, () => this.#update())
     deps.pool.onThread((thread) => {
       const drained = Promise.withResolvers<void>()
@@ -100,10 +95,7 @@ export class ThreadGateways implements ProtocolGateway {
   }
 
   #update(): void {
-    const { pool, listeners, options, namesrvs, users } = this.#deps
-    const changes = Object.entries(options).filter(([key, value]) => value !== this.#options.get(key))
-    for (const [key, value] of changes) this.#options.set(key, value)
-    if (changes.length > 0) pool.broadcast(Notices.options, [changes])
+    const { listeners, namesrvs, users } = this.#deps
     if (users !== undefined) {
       for (const username of this.ports.limitedUsers) this.ports.setLimit(username, users.connectionLimitOf(username))
     }

@@ -45,7 +45,7 @@ export class ThreadedProxy {
     this.#arrivals = arrivals
     this.#certificates = certificates
     this.#pool = pool
-    this.#gateways = new ThreadGateways({ pool, listeners, options, namesrvs: namesrvsOf(options, parts), clock, log })
+    this.#gateways = new ThreadGateways({ pool, listeners, namesrvs: namesrvsOf(options, parts), clock, log })
     this.#metrics = proxyMetricsServer(options, { listeners, inMode, log })
   }
 

@@ -2,6 +2,7 @@
  * The main thread as an I/O thread sees it: the source of its sockets, certificate and time, and the sink of its log.
  */
 import { Buffer } from 'node:buffer'
+import { exit } from 'node:process'
 import { createSecureContext } from 'node:tls'
 import { type MessagePort, parentPort, receiveMessageOnPort, threadId, workerData } from 'node:worker_threads'
 import { present } from '../../lib/assert.ts'
@@ -170,6 +171,6 @@ export class MainThread<Setup = unknown> {
     await this.#served?.close(graceMs)
     this.channel.publish()
     // oxlint-disable-next-line no-restricted-globals -- on a thread, it ends only the thread
-    process.exit(0)
+    exit(0)
   }
 }
