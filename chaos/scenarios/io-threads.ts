@@ -1,7 +1,7 @@
 /** Scenarios in which I/O threads of the leader crash or hang. Their nodes always have two. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ThreadFault } from '../../src/local-cluster/faults/faulty-threads.ts'
+import type { ThreadFault } from '../../src/local-cluster/faults/node-faults.ts'
 import { ioThreadsEnvironment } from '../../testkit/io-threads.ts'
 import { limitElections } from '../elections.ts'
 import type { FaultContext, Heal, Scenario } from '../scenario.ts'

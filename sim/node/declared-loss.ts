@@ -5,9 +5,8 @@ import type { LossStatus } from '../../src/net/status/loss-status.ts'
 import { parseNodeStatus } from '../../src/net/status/node-status.ts'
 import { type AllowedLoss, allowedLossOf } from '../../src/tools/history/allowed-losses.ts'
 import { WALL_START_MS } from '../runtime/process-clock.ts'
-import { BROKER, type Machine } from './machine.ts'
+import { BROKER, isDamaged, type Machine } from './machine.ts'
 import { ELECTION_TIMEOUT_MAX_MS } from './node-options.ts'
-import { isDamaged } from './untrusted-logs.ts'
 import type { WallClocks } from './wall-clocks.ts'
 
 export interface DeclaredLoss {

@@ -50,3 +50,5 @@ export const CLIENT_HOST = '10.0.2.1'
 export const nameOf = ({ brokerName, id }: Machine): string => (brokerName === BROKER ? id : `${brokerName}/${id}`)
 
 export const addressOf = (machine: Pick<Machine, 'host'>): string => `${machine.host}:${CLIENT_PORT}`
+
+export const isDamaged = ({ disk }: Pick<Machine, 'disk'>): boolean => disk.isCorrupted || disk.isReplacement

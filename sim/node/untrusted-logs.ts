@@ -4,7 +4,7 @@
  * includes an untrusted log, and lose committed entries only if a disk is damaged too (docs/concepts/durability.md).
  */
 import type { Cluster } from './cluster.ts'
-import type { Machine } from './machine.ts'
+import { isDamaged } from './machine.ts'
 
 type Group = Pick<Cluster, 'machines' | 'modes' | 'lostPower' | 'copies'>
 
@@ -19,8 +19,4 @@ export function mayHaveLostCommitted(group: Group & Pick<Cluster, 'losesCommits'
 
 export function mayBeUnclean(group: Group): boolean {
   return untrustedLogs(group).size * 2 >= group.copies.minVoters
-}
-
-export function isDamaged({ disk }: Pick<Machine, 'disk'>): boolean {
-  return disk.isCorrupted || disk.isReplacement
 }

@@ -1,27 +1,16 @@
 /** What an I/O thread of a broker node runs. The main thread imports this module to learn where it is. */
-import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import { UnknownIds } from '../broker/messaging/produce/unknown-outcomes.ts'
 import { propertiesOf, refusalFor, refuseOverdue, sendOverload } from '../gateway/remoting/overdue-sends.ts'
 import { brokerDecoding } from '../gateway/remoting/thread-decoding.ts'
 import { Listeners } from '../net/listeners.ts'
-import { notice } from '../net/threads/channel.ts'
 import { type MainThread, mainThread } from '../net/threads/main-thread.ts'
 import { ThreadServer } from '../remoting/thread-server.ts'
 import { CLIENT_PORT, clientPortLimits, listenerLimits } from './client-port.ts'
-import type { GatewayThreadSetup } from './gateway-thread.ts'
-import { type NodeTls, nodeSocketsOf } from './node-tls.ts'
+import { LIVE_OPTIONS, type NodeThreadSetup } from './node-thread-setup.ts'
+import { nodeSocketsOf } from './node-tls.ts'
 import type { ThreadParts } from './running-broker.ts'
 
-export interface NodeThreadSetup extends GatewayThreadSetup {
-  readonly options: BrokerOptions
-  /** The memory of `UnknownIds`. */
-  readonly unknownIds: SharedArrayBuffer
-  readonly tls: NodeTls
-  readonly connectionsMax: number
-}
-
 export const NODE_THREAD = new URL(import.meta.url)
-export const LIVE_OPTIONS = notice<[changes: [key: string, value: unknown][]]>('options')
 
 async function serve(main: MainThread<NodeThreadSetup>): Promise<void> {
   const { clock, log, certificates } = main

@@ -20,7 +20,7 @@ import { MeteredSocket } from '../../net/metered-socket.ts'
 import { WORK_OVERHEAD_BYTES } from '../../net/pending-work.ts'
 import { SigningKey } from '../../net/signing-key.ts'
 import type { ClusterApi } from '../routing/cluster-api.ts'
-import { Session as GatewaySession } from '../grpc/session.ts'
+import { Session as GatewaySession } from '../routing/session.ts'
 import { AMQP_REQUEST, BrokerClient, HOLDER } from './broker-client.ts'
 import {
   Composite,

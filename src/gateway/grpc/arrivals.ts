@@ -11,7 +11,7 @@ import type { RequestContext } from '../../broker/foundation/api/context.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { isUnavailable } from './metadata.ts'
-import { Session } from './session.ts'
+import { Session } from '../routing/session.ts'
 
 export interface Search<Item> {
   /** Equal for the receives that compete for the same messages. */

@@ -1,10 +1,23 @@
 /** A call as the handlers see it. It is on a connection of this thread (`transport.ts`), or of another (`homes.ts`). */
-import type { IncomingHttpHeaders } from 'node:http2'
 import type { Clock } from '../../lib/clock.ts'
 import type { Arrival } from '../../net/arrivals.ts'
 import type { MethodDefinition } from './definitions.ts'
-import { Session } from './session.ts'
-import type { GrpcStatus } from './transport.ts'
+import { Session } from '../routing/session.ts'
+
+export const STATUS_CODES = {
+  OK: 0,
+  INVALID_ARGUMENT: 3,
+  DEADLINE_EXCEEDED: 4,
+  PERMISSION_DENIED: 7,
+  RESOURCE_EXHAUSTED: 8,
+  UNIMPLEMENTED: 12,
+  INTERNAL: 13,
+  UNAVAILABLE: 14,
+} as const
+
+export type GrpcStatus = keyof typeof STATUS_CODES
+
+type Headers = Readonly<Record<string, string | string[] | undefined>>
 
 export interface CallConnection extends Session {
   /** Whether the client answers a ping that follows everything written so far. */
@@ -14,7 +27,7 @@ export interface CallConnection extends Session {
 export interface CallHead {
   readonly method: MethodDefinition
   readonly connection: CallConnection
-  readonly headers: Readonly<IncomingHttpHeaders>
+  readonly headers: Headers
   readonly startedAtMs: number
   readonly deadlineMs: number
   readonly arrival: Arrival | undefined
@@ -24,7 +37,7 @@ export interface CallHead {
 export abstract class Call extends Session {
   readonly method: MethodDefinition
   readonly connection: CallConnection
-  readonly headers: Readonly<IncomingHttpHeaders>
+  readonly headers: Headers
   /** The wall-clock time at which the call began. */
   readonly startedAtMs: number
   /** The client's, on the monotonic clock; Infinity if it has none. */

@@ -31,7 +31,7 @@ import { brokersOf } from './metadata.ts'
 import { parseFilter } from './polls.ts'
 import { Code, type Message, type Status } from './protocol.ts'
 import type { Recipients } from './recipients.ts'
-import { Session } from './session.ts'
+import { Session } from '../routing/session.ts'
 import { StatusError } from './status.ts'
 import type { Call } from './call.ts'
 

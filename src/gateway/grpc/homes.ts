@@ -11,10 +11,9 @@ import { present } from '../../lib/assert.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { notice } from '../../net/threads/channel.ts'
 import type { Siblings } from '../../net/threads/siblings.ts'
-import { Call, type CallConnection, type CallHead } from './call.ts'
+import { Call, type CallConnection, type CallHead, type GrpcStatus } from './call.ts'
 import { methodDefinitions } from './definitions.ts'
-import { Session } from './session.ts'
-import type { GrpcStatus } from './transport.ts'
+import { Session } from '../routing/session.ts'
 
 interface Passed extends Pick<CallHead, 'startedAtMs' | 'deadlineMs' | 'arrival'> {
   readonly connection: readonly [id: number, remoteHost: string, remotePort: number]

@@ -5,7 +5,7 @@ import { compileFilter, isTagExpression, parseSubscription } from '../../broker/
 import { errorCode } from '../../lib/errors.ts'
 import { type Properties, PropertyName } from '../../message/properties.ts'
 import type { CallContext } from './context.ts'
-import { Session } from './session.ts'
+import { Session } from '../routing/session.ts'
 import { StatusError } from './status.ts'
 
 /**

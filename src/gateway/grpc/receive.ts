@@ -33,7 +33,7 @@ import type { Recipients } from './recipients.ts'
 import { release, type Renewals } from './renewals.ts'
 import { ResponseRoom, type Room } from './response-room.ts'
 import { readCount } from './routes.ts'
-import { Session } from './session.ts'
+import { Session } from '../routing/session.ts'
 import { OK, proxyError, StatusError, statusOf } from './status.ts'
 
 interface ReceiveDeps extends HandlerDeps {

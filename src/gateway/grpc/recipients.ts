@@ -9,7 +9,7 @@ import type { PopRecipient } from '../../broker/foundation/api/shapes.ts'
 import { popOperations } from '../../broker/messaging/pop/operations.ts'
 import { sleep, type Timer } from '../../lib/clock.ts'
 import { gatewayContext } from '../routing/holder-client.ts'
-import type { Session } from './session.ts'
+import type { Session } from '../routing/session.ts'
 import type { CallContext, HandlerDeps } from './context.ts'
 import { callBroker } from './broker-calls.ts'
 

@@ -18,22 +18,9 @@ import type { Inbound } from '../../net/inbound.ts'
 import type { Listeners, Port } from '../../net/listeners.ts'
 import { MeteredSocket } from '../../net/metered-socket.ts'
 import type { Sockets, StreamSocket } from '../../net/sockets.ts'
-import { Call, type CallConnection } from './call.ts'
+import { Call, type CallConnection, type GrpcStatus, STATUS_CODES } from './call.ts'
 import { type MethodDefinition, methodDefinitions, PREFIX_BYTES } from './definitions.ts'
-import { Session } from './session.ts'
-
-const STATUS_CODES = {
-  OK: 0,
-  INVALID_ARGUMENT: 3,
-  DEADLINE_EXCEEDED: 4,
-  PERMISSION_DENIED: 7,
-  RESOURCE_EXHAUSTED: 8,
-  UNIMPLEMENTED: 12,
-  INTERNAL: 13,
-  UNAVAILABLE: 14,
-} as const
-
-export type GrpcStatus = keyof typeof STATUS_CODES
+import { Session } from '../routing/session.ts'
 
 export interface TransportDeps {
   readonly host: string

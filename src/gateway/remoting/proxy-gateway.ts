@@ -23,7 +23,7 @@ import { AccessField, Signatures } from '../../remoting/signature.ts'
 import { NO_HOME, staticRouteOf, withQueuesInOneGroup } from '../../remoting/static-routes.ts'
 import type { ClientTap } from '../routing/client-tap.ts'
 import type { ClusterApi } from '../routing/cluster-api.ts'
-import { Session } from '../grpc/session.ts'
+import { Session } from '../routing/session.ts'
 import {
   type CallBroker,
   namespaceOf,

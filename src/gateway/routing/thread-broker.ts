@@ -26,7 +26,7 @@ import { TransitMap } from '../../lib/transit-map.ts'
 import type { Arrival } from '../../net/arrivals.ts'
 import type { Listeners } from '../../net/listeners.ts'
 import { type Channel, notice } from '../../net/threads/channel.ts'
-import { Session } from '../grpc/session.ts'
+import { Session } from './session.ts'
 
 /** The id of an open session. One that is closed or forwarded has no events, so each call describes it. */
 type SessionRef = number | [remoteHost: string, remotePort: number, isForwarded: boolean]

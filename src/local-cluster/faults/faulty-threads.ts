@@ -3,14 +3,8 @@ import type { Notice } from '../../net/threads/channel.ts'
 import type { IoThread } from '../../net/threads/io-thread.ts'
 import type { ThreadAgent } from '../../net/threads/io-threads.ts'
 import type { NetworkFaults } from './faulty-network.ts'
+import type { ThreadFault } from './node-faults.ts'
 import { THREAD_AGENT_URL, type ThreadAgentData, ToAgent, WRITTEN } from './thread-agent.ts'
-
-/** Strikes once, when it is set. The node replaces the threads by itself. */
-export interface ThreadFault {
-  readonly action: 'crash' | 'hang'
-  /** How many threads, beginning with the one that has the most connections. */
-  readonly count: number
-}
 
 export class FaultyThreads implements ThreadAgent {
   readonly module: { readonly url: string; readonly data: ThreadAgentData }

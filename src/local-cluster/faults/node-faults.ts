@@ -4,7 +4,13 @@ import type { NodeStatus } from '../../net/status/node-status.ts'
 import type { ProcessOptions } from '../../process/node-environment.ts'
 import type { DiskFault } from './faulty-disk.ts'
 import type { NetworkFaults } from './faulty-network.ts'
-import type { ThreadFault } from './faulty-threads.ts'
+
+/** Strikes once, when it is set. The node replaces the threads by itself. */
+export interface ThreadFault {
+  readonly action: 'crash' | 'hang'
+  /** How many threads, beginning with the one that has the most connections. */
+  readonly count: number
+}
 
 export type ClientFault = 'lose-send-response' | 'lose-ack'
 

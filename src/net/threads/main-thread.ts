@@ -97,7 +97,9 @@ export class MainThread<Setup = unknown> {
   /** Resolves with what the `AgentModule` replaces on this thread, if there is one. */
   async attachAgent<Parts>(): Promise<Partial<Parts>> {
     const { agent } = this.#data
-    return agent === undefined ? {} : (await import(agent.url)).attachThreadAgent(this, agent.data)
+    return agent === undefined
+      ? {}
+      : (await import(/* webpackIgnore: true */ agent.url)).attachThreadAgent(this, agent.data)
   }
 
   /** The stamps of this thread's requests. They follow the term of the main thread. */

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { brokerError } from '../../../src/broker/foundation/common/errors.ts'
 import { Acknowledgements } from '../../../src/gateway/grpc/acknowledgements.ts'
 import { decodeReceipt } from '../../../src/gateway/grpc/handles.ts'
-import { Session } from '../../../src/gateway/grpc/session.ts'
+import { Session } from '../../../src/gateway/routing/session.ts'
 
 // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the fakes have only what an acknowledgement uses
 const fake = (value: object): never => value as never

@@ -6,7 +6,7 @@ import { standaloneBudgets } from '../../../src/broker/foundation/limits/registr
 import { Clients } from '../../../src/gateway/grpc/clients.ts'
 import { consumeHandlers } from '../../../src/gateway/grpc/consume.ts'
 import type { CallContext } from '../../../src/gateway/grpc/context.ts'
-import { Session } from '../../../src/gateway/grpc/session.ts'
+import { Session } from '../../../src/gateway/routing/session.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { opened } from '../../support/open.ts'
 

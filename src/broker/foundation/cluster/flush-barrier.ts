@@ -10,12 +10,13 @@ import { type Handler, invoke, type OperationPolicy } from '../api/operation.ts'
 import type { OtherGroups } from '../api/other-groups.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
+import type { FeatureLevel } from '../metadata/feature-level.ts'
 import type { GroupMode } from '../metadata/group-mode.ts'
 import { clusterCommands } from './cluster-state.ts'
 
 export interface FlushBarrierDeps {
   readonly mode: GroupMode
-  readonly featureLevel: { readonly current: number }
+  readonly featureLevel: FeatureLevel
   readonly replica: { flushCommitted(): boolean }
   readonly proposals: Proposals
 }

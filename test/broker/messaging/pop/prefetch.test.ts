@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { PopResult } from '../../../../src/broker/foundation/api/shapes.ts'
-import { Session } from '../../../../src/gateway/grpc/session.ts'
+import { Session } from '../../../../src/gateway/routing/session.ts'
 import { sleep } from '../../../../src/lib/clock.ts'
 import { encodeBatch } from '../../../../src/message/batch.ts'
 import { EXTRA_POP_QUEUE_IDS } from '../../../../src/message/pop-limits.ts'
