@@ -19,6 +19,8 @@ export const LanguageCode = {
 
 /** Ordinals of the RocketMQ MQVersion values at which behaviour changes. */
 export const Version = {
+  /** The first version with `DefaultLitePullConsumer`. */
+  V4_6_0: 333,
   /** The last version whose clients add the unique-key query flag after signing (RocketMQ MQAdminImpl). */
   V4_9_3: 399,
   /** The first version whose clients parse routes in standard JSON (ClientRequestProcessor), and read LZ4 and zstd. */

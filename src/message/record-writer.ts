@@ -152,6 +152,13 @@ export function withStoreHost(record: Buffer, host: Host): Buffer {
   return copy
 }
 
+/** A copy of a record with another queue offset. */
+export function withQueueOffset(record: Buffer, queueOffset: number): Buffer {
+  const copy = Buffer.from(record)
+  writeInt64(copy, 20, queueOffset)
+  return copy
+}
+
 function hostLength(host: Host): number {
   return host.ip.length + 4
 }

@@ -100,10 +100,8 @@ export function pullHandlers(deps: HandlerDeps & { readonly metadata: Metadata }
         throw new StatusError('BAD_REQUEST', 'the policy must be BEGINNING, END, or TIMESTAMP with a valid timestamp')
       }
       const search = { timestampMs, boundary: 'lower', ...queue } as const
-      return {
-        status: OK,
-        offset: await callBroker(deps, [brokerName, consumeOperations.searchOffset], context, search),
-      }
+      const found = await callBroker(deps, [brokerName, consumeOperations.searchOffset], context, search)
+      return { status: OK, offset: typeof found === 'number' ? found : found.queueOffset }
     },
   } satisfies Partial<MethodHandlers>
 

@@ -7,7 +7,15 @@ import { findingText, MIRROR_FINDINGS } from '../../../domain/migration-findings
 import { collectPaced } from '../../../lib/pacing.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
 import { adminOperations } from '../../management/admin/operations.ts'
-import { intercept, type Interceptor, type Operation, type RequestOf } from '../../foundation/api/operation.ts'
+import { promised } from '../../foundation/api/broker-api.ts'
+import {
+  intercept,
+  type Interceptor,
+  invoke,
+  type Operation,
+  type RequestOf,
+  type ResultOf,
+} from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
 import type { Command } from '../../foundation/common/ports.ts'
 import { consumeOperations } from '../../messaging/consume/operations.ts'
@@ -369,6 +377,14 @@ export function mirrorInterceptors({ closedTopics, mirrors, mirrorRunner }: Mirr
     checking(popOperations.ackBatch, ({ acks }) => acks.forEach(checkSettleable)),
     checking(popOperations.changeInvisibility, checkSettleable),
     checking(consumeOperations.pull, checkReadable),
+    // The next message of a copy gets its offset from the source, and not from a base of this group.
+    intercept(consumeOperations.getQueueBounds, (next) => (request, context, done) => {
+      if (closedTopics.get(request.topic)?.kind !== 'mirror') return next(request, context, done)
+      const bounds = promised<ResultOf<typeof consumeOperations.getQueueBounds>>((settle) =>
+        invoke(next, request, context, settle),
+      )
+      return bounds.then(({ next: _base, ...rest }) => rest)
+    }),
     checking(popOperations.pop, checkReadable),
     // A closed topic refuses recalls, because the message may be waiting in the other cluster.
     checking(produceOperations.recall, ({ topic }) => {

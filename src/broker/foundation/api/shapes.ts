@@ -137,6 +137,10 @@ export const PullRequest = shape({
   clientFiltersTags: maybe(isBoolean),
   /** The client can read batch records (`message/batch-record.ts`), so they need not be unpacked. */
   acceptsBatches: maybe(isBoolean),
+  /**
+   * The client may have been told an alias (`QueueView`). For any other, a position in a gap means the end of the gap.
+   */
+  mayUseAliases: maybe(isBoolean),
   member: maybe(ReadingMember),
 })
 export type PullRequest = Guarded<typeof PullRequest>

@@ -20,14 +20,16 @@ const REPORTED_QUEUES_MAX = 150_000
 export function groupProgressHandlers(deps: Messaging) {
   const { topics, groups, leadership } = deps
   return {
-    async getGroupProgress({ group, topic, topics: listed }, context) {
+    async getGroupProgress({ group, topic, topics: listed, isDense }, context) {
       await leadership.reportBarrier()
       const names = listed.length > 0 ? [...new Set(listed)] : consumedTopics(deps, group, topic)
       const required = names.flatMap((name) => onSubscription({ topic: name, group }, 'Get'))
       deps.authorizer.require(adminOperations.getGroupProgress, context, required)
       const queues = queueCountOf(deps, names)
       checkQueueCountOfReport(queues)
-      return admitListing(deps.clock, queues * QUEUE_UNITS, () => progressOf(deps, group, names, workMeter(deps.clock)))
+      return admitListing(deps.clock, queues * QUEUE_UNITS, () =>
+        progressOf(deps, group, names, workMeter(deps.clock), isDense),
+      )
     },
 
     async getConsumerLags({ group, topics: listed }, context) {
@@ -72,6 +74,7 @@ async function progressOf(
   group: string,
   names: readonly string[],
   spend: ReturnType<typeof workMeter>,
+  isDense = false,
 ): Promise<GroupProgress> {
   const { topics, offsets, progress, clients, store, identity } = deps
   const offsetTable: GroupProgress['offsetTable'][number][] = []
@@ -96,10 +99,9 @@ async function progressOf(
       offsetTable.push([
         { brokerName: identity.brokerName, queueId, topic },
         {
-          consumerOffset,
           lag: lags.get(queueId) ?? 0,
           lastTimestamp: lastMs ?? 0,
-          ...offsetsAhead(deps, { topic, group, queueId }, consumerOffset, committed),
+          ...offsetsAhead(deps, { topic, group, queueId }, consumerOffset, committed, isDense),
         },
       ])
       await spend(QUEUE_UNITS)
@@ -109,17 +111,26 @@ async function progressOf(
   return { consumeTps, offsetTable }
 }
 
-function offsetsAhead(deps: Messaging, { topic, group, queueId }: GroupQueue, from: number, committed: number) {
+function offsetsAhead(
+  deps: Messaging,
+  { topic, group, queueId }: GroupQueue,
+  from: number,
+  committed: number,
+  isDense: boolean,
+) {
   const { store } = deps
   // A light message queue has no bounds once its last message is deleted, so the consumer offset stands in for its
   // end.
   const end = store.queueBounds(topic, queueId)?.max ?? (isLightQueue(topic) ? from : 0)
   const pulled = Math.max(committed, deps.pullOffsets.get(topic, group, queueId) ?? 0)
-  if (pulled <= end && store.queue(topic, queueId).advance(from, end - from) === end) {
-    return { brokerOffset: end, pullOffset: pulled, endOffset: undefined }
+  const queue = store.queue(topic, queueId)
+  const isBeforeBase = from < queue.min && queue.lowest === 0
+  if (pulled <= end && queue.advance(from, end - from) === end && !isBeforeBase) {
+    return { consumerOffset: from, brokerOffset: end, pullOffset: pulled, endOffset: undefined }
   }
-  const withoutGaps = (to: number): number => from + store.queue(topic, queueId).count(from, to)
-  return { brokerOffset: withoutGaps(end), pullOffset: withoutGaps(pulled), endOffset: end }
+  const consumerOffset = isDense ? queue.dense(from) : from
+  const withoutGaps = (to: number): number => consumerOffset + queue.count(from, to)
+  return { consumerOffset, brokerOffset: withoutGaps(end), pullOffset: withoutGaps(pulled), endOffset: end }
 }
 
 function checkQueueCountOfReport(count: number): void {

@@ -97,7 +97,7 @@ export function offsetResetHandlers(deps: Messaging) {
   } satisfies Partial<AdminHandlers>
 
   async function targetOffsets(request: Reset, config: TopicConfig): Promise<QueueOffsets> {
-    const { topic, queueId = -1, queueOffset = -1 } = request
+    const { topic, queueId = -1 } = request
     if (queueId < 0) {
       const targets = new Map<number, number>()
       const count = options.useServerSideResetOffset ? config.readQueueNums : config.writeQueueNums
@@ -109,6 +109,7 @@ export function offsetResetHandlers(deps: Messaging) {
     if (queueId >= config.readQueueNums) {
       throw brokerError('BROKER_REJECTED', `${topic} has no readable queue ${queueId}`)
     }
+    const queueOffset = store.queue(topic, queueId).resolve(request.queueOffset ?? -1)
     if (queueOffset === -1) return new Map([[queueId, await offsetAtTime(request, queueId)]])
     const { min, max } = store.queue(topic, queueId)
     if (queueOffset < min || queueOffset > max + 1) {

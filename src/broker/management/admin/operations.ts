@@ -292,7 +292,13 @@ export const adminOperations = defineOperations({
   }),
   /** Progress in `topics`, else in `topic`, else in every topic for which the group has offsets. */
   getGroupProgress: query({
-    request: shape({ group: field.name, topic: maybe(field.name), topics: names }),
+    request: shape({
+      group: field.name,
+      topic: maybe(field.name),
+      topics: names,
+      /** Reports positions before a gap by their aliases (`QueueView`), instead of lowering `brokerOffset`. */
+      isDense: maybe(isBoolean),
+    }),
     result: GroupProgress,
     runsOn: 'leader',
     staleReads: 'readOnlyLeader',

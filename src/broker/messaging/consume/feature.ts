@@ -6,6 +6,7 @@ import { keyParts } from '../../foundation/metadata/table-rows.ts'
 import { whileLeading } from '../../foundation/tasks/terms.ts'
 import type { PullDeps } from './pull-validation.ts'
 import { addedQueueCommands, AddedQueues, type AddedQueuesDeps } from './added-queues.ts'
+import { aliasInterceptors } from './aliases.ts'
 import { type AssignmentDeps, assignmentHandlers } from './assignment.ts'
 import { ConsumerPositions, type ConsumerPositionsDeps } from './consumer-positions.ts'
 import { DeliveryHistory, type DeliveryHistoryDeps } from './delivery-history.ts'
@@ -41,7 +42,7 @@ function consumeServices(deps: ConsumeDeps) {
   const { listen, leadership, budgets, relay, options } = deps
   const ranges = new StaleRanges(deps)
   const reused = listen(new ReusedOffsets(deps))
-  const recoveries = listen(new Recoveries({ ...deps, ranges, reused }))
+  const recoveries = new Recoveries({ ...deps, ranges, reused })
   const commits = offsetCommits({ ...deps, limits: OFFSET_COMMIT_LIMITS })
   const report: PullOffsetsDeps['report'] = (positions) => relay.reportPullOffsets(positions)
   const pullOffsets = listen(new PullOffsets({ ...deps, budget: budgets.pullOffsets, report }))
@@ -85,6 +86,7 @@ export const consumeFeature = defineFeature({
     ...assignmentHandlers(deps),
     ...failedDeliveryHandlers(deps),
   }),
+  interceptors: (deps) => aliasInterceptors(deps),
   budgets: {
     offsets: {
       size: 2 / 3,

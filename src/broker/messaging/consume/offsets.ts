@@ -7,7 +7,6 @@ import { retryTopic } from '../../../message/topic-name.ts'
 import { fail } from '../../foundation/api/broker-api.ts'
 import { DEFERRED } from '../../foundation/api/operation.ts'
 import { brokerError } from '../../foundation/common/errors.ts'
-import type { Foundation } from '../../foundation/foundation.ts'
 import { TOPIC_QUEUES_MAX } from '../../foundation/metadata/topics.ts'
 import type { ConsumeHandlers } from './operations.ts'
 import type { ReusedOffsets } from './reused-offsets.ts'
@@ -116,18 +115,23 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
   } satisfies Partial<ConsumeHandlers>
 }
 
-export function queuePositionHandlers({ leadership, store, clock }: Foundation) {
+export function queuePositionHandlers({ leadership, store, clock, recoveries }: ConsumeServices) {
   return {
-    async searchOffset({ topic, queueId, timestampMs, ageMs, boundary }) {
+    async searchOffset({ topic, queueId, timestampMs, ageMs, boundary, withAlias }) {
       const atMs = ageMs === undefined ? timestampMs : clock.nowMs() - ageMs
       await leadership.readBarrier()
-      return store.queueOffsetByTime(topic, queueId, atMs, boundary)
+      const queueOffset = await store.queueOffsetByTime(topic, queueId, atMs, boundary)
+      const alias = withAlias === true ? store.queue(topic, queueId).dense(queueOffset) : queueOffset
+      return alias === queueOffset ? queueOffset : { queueOffset, alias }
     },
 
     async getQueueBounds({ topic, queueId }) {
       await leadership.readBarrier()
-      const { min, max } = store.queue(topic, queueId)
-      return { min, max }
+      const queue = store.queue(topic, queueId)
+      const { min, max, lowest } = queue
+      const alias = queue.dense(min)
+      const next = recoveries.nextOffset(topic, max)
+      return { min, max, ...(alias > min && { alias }), ...(lowest < min && { lowest }), ...(next > max && { next }) }
     },
 
     async getEarliestStoreTime({ topic, queueId }) {

@@ -2,7 +2,17 @@
 import { RequestMode } from '../../../domain/contracts/definitions.ts'
 import { messageContracts } from '../../../domain/contracts/messages.ts'
 import * as field from '../../foundation/api/fields.ts'
-import { arrayOf, type Guarded, isBoolean, isInteger, isString, literal, maybe, shape } from '../../../lib/guards.ts'
+import {
+  arrayOf,
+  either,
+  type Guarded,
+  isBoolean,
+  isInteger,
+  isString,
+  literal,
+  maybe,
+  shape,
+} from '../../../lib/guards.ts'
 import { defineOperations, type Handlers, operation, query } from '../../foundation/api/operation.ts'
 import {
   noPermissions,
@@ -89,23 +99,36 @@ export const consumeOperations = defineOperations({
     expires: 'withTerm',
     permissions: onNamed('Sub', 'Update'),
   }),
-  /** The queue offset of the first (`lower`) or last (`upper`) message stored at `timestampMs`, or `ageMs` ago. */
+  /**
+   * The queue offset of the first (`lower`) or last (`upper`) message stored at `timestampMs`, or `ageMs` ago. With
+   * `withAlias`, the result also has its alias, if that differs.
+   */
   searchOffset: query({
     request: shape({
       ...queueFields,
       timestampMs: isInteger,
       ageMs: maybe(isInteger),
       boundary: literal('lower', 'upper'),
+      withAlias: maybe(isBoolean),
     }),
-    result: isInteger,
+    result: either(isInteger, shape({ queueOffset: isInteger, alias: isInteger })),
     runsOn: 'leader',
     staleReads: 'isolatedSlave',
     permissions: onNamed('Get'),
   }),
-  /** `max` is the queue offset that the next message gets. */
+  /** `max` follows the last message. The optional fields are absent unless a gap makes them differ. */
   getQueueBounds: query({
     request: shape(queueFields),
-    result: shape({ min: isInteger, max: isInteger }),
+    result: shape({
+      min: isInteger,
+      max: isInteger,
+      /** The alias of `min` (`QueueView`). */
+      alias: maybe(isInteger),
+      /** The lowest position from which a consumer misses nothing. */
+      lowest: maybe(isInteger),
+      /** The queue offset that the next message gets. */
+      next: maybe(isInteger),
+    }),
     runsOn: 'leader',
     staleReads: 'isolatedSlave',
     permissions: onNamed('Get'),

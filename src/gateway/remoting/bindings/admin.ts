@@ -10,7 +10,7 @@ import type { ClientInfo, GroupProgress } from '../../../broker/foundation/api/s
 import { parseAttributeChanges } from '../../../broker/foundation/metadata/attributes.ts'
 import type { SubscriptionGroup } from '../../../broker/foundation/metadata/subscription-groups.ts'
 import { type TopicConfig, topicConfig } from '../../../broker/foundation/metadata/topics.ts'
-import { languageName } from '../../../domain/client-versions.ts'
+import { LanguageCode, languageName } from '../../../domain/client-versions.ts'
 import { QueryConsumeQueueResponseBody } from '../../../remoting/bodies/broker.ts'
 import {
   type ClientConnection,
@@ -284,7 +284,14 @@ const groupBindings: readonly Binding[] = [
   bind(adminOperations.getGroupProgress, {
     code: RequestCode.GET_CONSUME_STATS,
     header: GetConsumeStatsRequestHeader,
-    decode: ({ consumerGroup, topic, topicList }) => ({ group: consumerGroup, topic, topics: split(topicList, ';') }),
+    decode: ({ consumerGroup, topic, topicList }, { language }) => ({
+      group: consumerGroup,
+      topic,
+      topics: split(topicList, ';'),
+      // The exporter names a topic, and subtracts from the end of its queues. The tools that compare a group's offset
+      // with that of a message, or copy it, name none.
+      isDense: (language === LanguageCode.JAVA && Boolean(topic)) || undefined,
+    }),
     encode: async (progress, _header, _identity, clock) =>
       withBody(
         await encodeLarge(clock, [ConsumeStats, 'offsetTable'], progress.offsetTable, (offsetTable) =>

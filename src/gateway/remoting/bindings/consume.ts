@@ -24,10 +24,8 @@ import { ResponseCode, PullFlag, RaftmqCode, RequestCode } from '../../../remoti
 import { EXTRA_POP_QUEUE_IDS } from '../../../message/pop-limits.ts'
 import { ConsumerGroupRequestHeader, UnregisterClientRequestHeader } from '../../../remoting/headers/client.ts'
 import {
-  GetMaxOffsetRequestHeader,
   QueryConsumerOffsetRequestHeader,
   QueueRequestHeader,
-  SearchOffsetRequestHeader,
   UpdateConsumerOffsetRequestHeader,
 } from '../../../remoting/headers/offset.ts'
 import {
@@ -39,6 +37,7 @@ import { ConsumerSendMsgBackRequestHeader } from '../../../remoting/headers/send
 import { PATH_PROBE_BODY } from '../../../remoting/limits.ts'
 import type { Reply } from '../../../remoting/route.ts'
 import { type Binding, bind, type RequestFrame, withBody, withHeader, SUCCESS } from './binding.ts'
+import { queuePositionBindings } from './queue-positions.ts'
 import { decompressedPull } from './zlib-clients.ts'
 
 const PULL_CODES: Readonly<Record<PullResult['outcome'], number>> = {
@@ -73,6 +72,7 @@ const pull = (code: number): Binding =>
       filter: filterOf(header),
       subscriptionVersion: header.subVersion,
       acceptsBatches: header.raftmqBatches,
+      mayUseAliases: language === LanguageCode.JAVA,
       member: readingMemberOf(header),
       // Java clients check the tags again themselves, so their pull can be served even if the broker's subscription is
       // older. That is common: they raise its version on every rebalance, and may not report it until the next
@@ -212,28 +212,7 @@ export const consumeBindings: readonly Binding[] = [
       return wasReset ? { code, remark: 'Offset has been previously reset' } : SUCCESS
     },
   }),
-  bind(consumeOperations.searchOffset, {
-    code: RequestCode.SEARCH_OFFSET_BY_TIMESTAMP,
-    header: SearchOffsetRequestHeader,
-    decode: ({ topic, queueId, timestamp, boundaryType, raftmqAgeMs }) => ({
-      topic,
-      queueId,
-      timestampMs: timestamp,
-      ageMs: raftmqAgeMs,
-      boundary: boundaryType?.toUpperCase() === 'UPPER' ? ('upper' as const) : ('lower' as const),
-    }),
-    encode: (offset) => withHeader({ offset }),
-  }),
-  bind(consumeOperations.getQueueBounds, {
-    code: RequestCode.GET_MAX_OFFSET,
-    header: GetMaxOffsetRequestHeader,
-    encode: ({ max }) => withHeader({ offset: max }),
-  }),
-  bind(consumeOperations.getQueueBounds, {
-    code: RequestCode.GET_MIN_OFFSET,
-    header: QueueRequestHeader,
-    encode: ({ min }) => withHeader({ offset: min }),
-  }),
+  ...queuePositionBindings,
   bind(consumeOperations.getEarliestStoreTime, {
     code: RequestCode.GET_EARLIEST_MSG_STORETIME,
     header: QueueRequestHeader,
