@@ -24,7 +24,7 @@ export async function gappedGroup(deps: Partial<ClusterDeps> = {}, configure?: (
     (cluster) => {
       cluster.hasBattery = () => false
       // A base grows with the time.
-      cluster.scheduler.skippedMs += 50 * 365 * 86_400_000
+      cluster.scheduler.skippedMs += 20 * 365 * 86_400_000
       configure?.(cluster)
     },
   )

@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { fc } from '@fast-check/vitest'
 import { expect, onTestFinished, test } from 'vitest'
 import { noDiskFaults } from '../../sim/node/disk.ts'
 import { addressOf, BROKER, type Machine } from '../../sim/node/machine.ts'
@@ -142,7 +143,7 @@ test('a consumer waits among lost messages until the first new one', async () =>
   expect(await pull(6)).toEqual(NEW)
 })
 
-test('a topic that is created after a recovery starts at 0, and a new group may seek in it', async () => {
+test('a new group may seek in a topic that is created after a recovery', async () => {
   const { cluster, host, run, wait, loseMessages, request, leader, sendTo } = await asyncGroup()
   await loseMessages(() => Promise.resolve())
   await run(host.retryForever(() => host.admin.createTopic({ topic: 'later', queues: 1 })))
@@ -151,16 +152,17 @@ test('a topic that is created after a recovery starts at 0, and a new group may 
   await wait(ELECTION_MS)
   await sendTo('later', ['m9'])
   await run(host.retryForever(() => host.admin.createGroup('G')))
-  await request(RequestCode.UPDATE_CONSUMER_OFFSET, { topic: 'later', commitOffset: 9 })
-  expect((await request(RequestCode.QUERY_CONSUMER_OFFSET, { topic: 'later' })).fields.get('offset')).toBe('9')
-  expect(bodiesOf(await request(RequestCode.PULL_MESSAGE, { ...pullAt(9), topic: 'later' }))).toEqual(['m9'])
+  const last = Number((await request(RequestCode.GET_MIN_OFFSET, { topic: 'later' })).fields.get('offset')) + 9
+  await request(RequestCode.UPDATE_CONSUMER_OFFSET, { topic: 'later', commitOffset: last })
+  expect((await request(RequestCode.QUERY_CONSUMER_OFFSET, { topic: 'later' })).fields.get('offset')).toBe(String(last))
+  expect(bodiesOf(await request(RequestCode.PULL_MESSAGE, { ...pullAt(last), topic: 'later' }))).toEqual(['m9'])
 })
 
-test('a topic that a consumer knows, but the recovered log does not, starts beyond its position', async () => {
-  const { host, run, loseMessages, request, sendTo } = await asyncGroup()
+test('a lost topic that is created again a day later starts beyond the position of a stopped consumer', async () => {
+  const { cluster, host, run, loseMessages, request, sendTo } = await asyncGroup()
   await loseMessages(() => Promise.resolve())
   const pull = () => request(RequestCode.PULL_MESSAGE, { ...pullAt(4), topic: 'lost' })
-  expect((await pull()).code).toBe(ResponseCode.TOPIC_NOT_EXIST)
+  cluster.scheduler.skippedMs += 86_400_000
   await run(host.retryForever(() => host.admin.createTopic({ topic: 'lost', queues: 1 })))
   await sendTo('lost', NEW)
   expect(bodiesOf(await pull())).toEqual(NEW)
@@ -179,25 +181,53 @@ test('a recreated topic continues at the end of the deleted one, and a new group
   expect((await request(RequestCode.QUERY_CONSUMER_OFFSET, {})).fields.get('offset')).toBe('2')
 })
 
-test('a consumer of a deleted topic does not move its successor to the base of an earlier recovery', async () => {
-  const { host, run, loseMessages, request, sendTo } = await asyncGroup({ nodes: 1 })
-  await loseMessages(() => Promise.resolve())
-  const create = () => run(host.retryForever(() => host.admin.createTopic({ topic: 'later', queues: 1 })))
-  await create()
-  await sendTo('later', ['old'])
-  await run(host.admin.deleteTopic('later'))
-  await request(RequestCode.PULL_MESSAGE, { ...pullAt(1), topic: 'later' })
-  await create()
-  await sendTo('later', ['new'])
-  expect((await request(RequestCode.GET_MAX_OFFSET, { topic: 'later' })).fields.get('offset')).toBe('2')
+const NOW_MS = Date.UTC(2027, 0)
+const STEP_MS = 4_000
+
+test('a base exceeds all earlier ones in any sequence of elections, backups and restores', async () => {
+  const event = fc.record({
+    kind: fc.constantFrom('election', 'backup', 'restore'),
+    pick: fc.nat(),
+    sent: fc.nat(1_000),
+  })
+  const laterMs = fc.oneof(fc.constant(STEP_MS), fc.integer({ min: STEP_MS, max: 86_400_000 }))
+  // The second log has a base from four single-node recoveries at level 5.
+  const starts = fc.constantFrom({ highest: 90 }, { highest: 4e14 + 5, latest: { base: 4e14, atMs: NOW_MS } })
+  const property = fc.property(starts, fc.array(fc.tuple(event, laterMs), { maxLength: 30 }), (start, events) => {
+    let known: Parameters<typeof baseOf>[1] = start
+    const backups = [known]
+    let atMs = NOW_MS
+    let issued = known.highest
+    for (const [{ kind, pick, sent }, afterMs] of events) {
+      atMs += afterMs
+      if (kind === 'backup') backups.push(known)
+      else {
+        const base = baseOf(
+          atMs,
+          kind === 'restore' ? (backups[pick % backups.length] ?? known) : known,
+          kind === 'restore',
+        )
+        expect([base > issued, base % GAP_STEP]).toEqual([true, 0])
+        issued = base + sent
+        known = { highest: issued, latest: { base, atMs } }
+      }
+    }
+  })
+  await fc.assert(property, { seed: 1, numRuns: 300 })
 })
 
-test('bases differ between elections and restores that know nothing of each other', () => {
-  const atMs = Date.UTC(2027, 0)
-  const known = { term: 0, highest: 90 }
-  const first = baseOf({ term: 3, atMs }, known)
-  const slowClock = baseOf({ term: 4, atMs: atMs - 60_000 }, known)
-  const secondRestore = baseOf({ term: 3, atMs: atMs + 20_000 }, known)
-  const stoppedClock = baseOf({ term: 4, atMs: 0 }, { term: 3, highest: first + 5 })
-  expect(Math.min(slowClock, secondRestore, stoppedClock) - first).toBeGreaterThanOrEqual(GAP_STEP)
+test('a restore passes elections within the same second, and the bases of level 5 that it has lost', () => {
+  let known: Parameters<typeof baseOf>[1] = { highest: 90 }
+  for (let election = 0; election < 5; election++) {
+    const base = baseOf(NOW_MS, known)
+    expect(base).toBeGreaterThan(known.highest)
+    known = { highest: base + 10, latest: { base, atMs: NOW_MS } }
+  }
+  const afterSingleNodeRecovery = (NOW_MS - Date.UTC(2024, 0)) * 100 + 1_010_000 * 1e8
+  expect(baseOf(NOW_MS, { highest: 90 }, true)).toBeGreaterThan(Math.max(known.highest, afterSingleNodeRecovery))
+})
+
+test('a leader whose clock is far behind leaves room for lost messages', () => {
+  const base = baseOf(NOW_MS, { highest: 0 })
+  expect(baseOf(NOW_MS - 3_600_000, { highest: base + 5, latest: { base, atMs: NOW_MS } })).toBeGreaterThan(base + 1e8)
 })

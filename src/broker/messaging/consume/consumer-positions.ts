@@ -254,16 +254,13 @@ export class ConsumerPositions implements Lifecycle {
 
   /** The range is where the topic's successor starts. It is a fence only for a queue that has such offsets anyway. */
   deletingTopic({ topicName: topic }: TopicQueueCount): void {
-    const { topics, commits, pullOffsets, store, ranges, recoveries } = this.#deps
+    const { topics, commits, pullOffsets, ranges, recoveries } = this.#deps
     this.#topicsVersion = topics.version.counter + 1
     commits.forget((name) => name === topic)
     pullOffsets.forget({ topic })
     this.#readers.deleteIn({ topic })
     // A consumer may be waiting in a gap that no message has opened yet.
-    const start = recoveries.nextOffset(topic, 0)
-    const last = store
-      .queueIds(topic)
-      .reduce((end, queueId) => Math.max(end, this.#boundsOf({ topic, queueId }).max), start)
+    const last = recoveries.highestOf(topic)
     if (last > 0) ranges.add(topicKey(topic), { first: 0, last, openUntilMs: 0 })
   }
 

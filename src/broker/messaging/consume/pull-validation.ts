@@ -1,7 +1,6 @@
 /** Decides whether a pull is allowed, and with which subscription it reads. */
 import { BufferLoan } from '../../../lib/buffer-pool.ts'
 import { Perm } from '../../../domain/topic-flags.ts'
-import { topicNameError } from '../../../message/topic-name.ts'
 import type { PullRequest as StorePull } from '../../../store/index.ts'
 import { type RequestContext, pollDeadline } from '../../foundation/api/context.ts'
 import type { Callback } from '../../foundation/api/operation.ts'
@@ -72,7 +71,6 @@ export function validate(
   const topic = consumableTopic(topics, request.topic)
   if (topic === undefined) {
     if (leadership.isCatchingUp) throw notLeader(`this node must catch up with a leader to find ${request.topic}`)
-    if (leadership.isReady && !topicNameError(request.topic)) deps.recoveries.suspectLost(request.topic, queueOffset)
     throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${request.topic}] not exist, apply first please! `)
   }
   if (!isReadable(topic)) {
