@@ -29,6 +29,8 @@ export const LEVEL_OF = {
   manifest: LATEST_LEVEL,
   /** Under async flush too, an entry commits only once a quorum has fsynced it. Followers fsync on request. */
   durableCommits: LATEST_LEVEL,
+  /** The definition of a static topic says where its queues start. */
+  staticStarts: LATEST_LEVEL,
 } as const
 
 export const allows = (level: number, format: keyof typeof LEVEL_OF): boolean => level >= LEVEL_OF[format]

@@ -2,12 +2,14 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { BROKER } from '../../sim/node/machine.ts'
 import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
+import { staticTopicOperations } from '../../src/broker/extensions/static-topics/operations.ts'
 import type { QueueHomes } from '../../src/broker/extensions/static-topics/queue-homes.ts'
 import type { StaticTopics } from '../../src/broker/extensions/static-topics/static-topics.ts'
 import { callAsync } from '../../src/broker/foundation/api/broker-api.ts'
 import { defineFeature } from '../../src/broker/foundation/api/feature.ts'
 import { ForwardedSession } from '../../src/broker/foundation/api/context.ts'
 import { adminOperations } from '../../src/broker/management/admin/operations.ts'
+import { GAP_STEP } from '../../src/domain/queue-gaps.ts'
 import { present } from '../../src/lib/assert.ts'
 import { idleGroup } from './scripted-requests.ts'
 
@@ -37,7 +39,16 @@ async function twoGroups() {
   return {
     ...group,
     other,
-    create: (topic: string) => run(host.admin.createStaticTopic(topic, { queueCount: 2 })),
+    create: (topic: string, home?: string) =>
+      run(host.admin.createStaticTopic(topic, { queueCount: 2, ...(home && { brokerNames: [home] }) })),
+    /** Resolves with the queue offset of the last of `count` messages. */
+    async put(topic: string, home: string, count = 1): Promise<number> {
+      let queueOffset
+      for (let sent = 0; sent < count; sent++) {
+        queueOffset = (await group.send(topic, 'x', cluster.leaderOf(home))).fields.get('queueOffset')
+      }
+      return Number(queueOffset)
+    },
     remove: (topic: string) =>
       run(
         callAsync(present(cluster.leader?.process?.broker, 'a leader').api, adminOperations.deleteTopic, context, {
@@ -62,6 +73,41 @@ test('the marker of a deleted topic stays until a group that was down has delete
   cluster.boot(other)
   await wait(15_000)
   expect([keysIn(BROKER), keysIn(OTHER)]).toEqual([[], []])
+})
+
+test('a topic that is recreated in another group continues at its end, also in a group that has joined since', async () => {
+  const { cluster, create, remove, put, wait } = await twoGroups()
+  await create('orders', OTHER)
+  expect(await put('orders', OTHER, 5)).toBe(4)
+  await remove('orders')
+  await create('orders', BROKER)
+  expect(await put('orders', BROKER, 3)).toBe(7)
+  await remove('orders')
+  cluster.boot(present(cluster.addGroup('broker-c', 1)[0], 'a machine'))
+  await wait(5_000)
+  await create('orders', 'broker-c')
+  expect(await put('orders', 'broker-c')).toBe(8)
+})
+
+test('an ordinary topic, which may be converted, continues where a static one has ended in another group', async () => {
+  const { host, run, create, remove, put } = await twoGroups()
+  await create('orders', OTHER)
+  await put('orders', OTHER, 5)
+  await remove('orders')
+  await run(host.admin.createTopic({ topic: 'orders', queues: 1 }))
+  expect(await put('orders', BROKER)).toBe(5)
+})
+
+test('a topic that is recreated while its former home is down starts at a base', async () => {
+  const { cluster, other, run, create, remove, put, wait } = await twoGroups()
+  await create('orders', OTHER)
+  await put('orders', OTHER, 5)
+  cluster.kill(other)
+  await remove('orders')
+  await wait(15_000)
+  const { api } = present(cluster.leaderOf(BROKER)?.process?.broker, 'a leader')
+  await run(callAsync(api, staticTopicOperations.updateStaticTopic, context, { topic: 'orders', queueCount: 1 }))
+  expect(await put('orders', BROKER)).toBeGreaterThanOrEqual(GAP_STEP)
 })
 
 test('no set of the reconciler keeps the names of deleted topics', async () => {

@@ -2,6 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { STATIC_QUEUES_MAX, type StaticTopicDescription } from '../../../domain/contracts/static-topics.ts'
+import { allows } from '../../../domain/feature-levels.ts'
 import { commandWord } from '../../../lib/command-word.ts'
 import { sleep } from '../../../lib/clock.ts'
 import { SetMap } from '../../../lib/set-map.ts'
@@ -48,6 +49,12 @@ const SYNC_TIMEOUT_MS = 800
  */
 const MAPPING_WAIT_MS = 1_000
 const POLL_MS = 25
+
+const NOT_ASKED: Pick<Awaited<ReturnType<typeof syncGroups>>, 'ordinary' | 'unreachable' | 'highest'> = {
+  ordinary: [],
+  unreachable: [],
+  highest: 0,
+}
 
 const invalid = (message: string): Error => brokerError('BROKER_INVALID_PARAMETER', message)
 
@@ -123,7 +130,7 @@ export function definitionHandlers(deps: DefinitionsDeps): Pick<StaticTopicHandl
 
     async deleteStaticTopic({ topic }) {
       await proposals.command(commands.delete(topic))
-      await finishDeletion(deps, topic)
+      await finishDeletion(deps, topic, true)
     },
 
     async confirmQueueHome({ id, generation, brokerName, ...queue }) {
@@ -163,8 +170,7 @@ async function definitionOf(deps: DefinitionsDeps, request: Update, homeOf?: Hom
 
   const previous = staticTopics.get(topic)
   const live = staticTopics.live(topic)
-  const { ordinary, unreachable } =
-    live === undefined ? await findOrdinary(deps, topic) : { ordinary: [], unreachable: [] }
+  const { ordinary, unreachable, highest } = live === undefined ? await findOrdinary(deps, topic) : NOT_ASKED
   if (ordinary.length > 1) {
     throw invalid(
       `${topic} is an ordinary topic of ${ordinary.map(([name]) => name).join(' and ')}, whose queues cannot be merged; create a static topic with another name`,
@@ -211,6 +217,9 @@ async function definitionOf(deps: DefinitionsDeps, request: Update, homeOf?: Hom
   const isAgeChanged = live !== undefined && limitsOf(config).maxAgeMs !== limitsOf(live.config).maxAgeMs
   const holders = isAgeChanged ? staticTopics.queuesOf(topic).flatMap((one) => one?.target || one?.home || []) : []
   await requireLimitsAccepted(deps, config, [...homes, ...holders])
+  // A group that does not respond may have had a topic of this name.
+  const start = unreachable.length > 0 ? Math.max(highest, deps.recoveries.newBase()) : highest
+  const hasStart = start > 0 && convertedIn === undefined && allows(deps.featureLevel.current, 'staticStarts')
   const row =
     live === undefined
       ? {
@@ -218,6 +227,7 @@ async function definitionOf(deps: DefinitionsDeps, request: Update, homeOf?: Hom
           version: 0,
           config,
           convertedIn,
+          ...(hasStart && { start }),
           isDeleted: false,
         }
       : { ...live, version: live.version + 1, config }
@@ -294,25 +304,42 @@ async function findOrdinary(deps: DefinitionsDeps, topic: string) {
  * Asks every group to apply the current definition of the topic. A group that does not respond applies it later on its
  * own.
  */
-async function syncGroups(deps: DefinitionsDeps, topic: string) {
+async function syncGroups(
+  deps: DefinitionsDeps,
+  topic: string,
+  { start, names = deps.brokerGroups.namesIn('active', 'draining') }: { start?: number; names?: string[] } = {},
+) {
   const ordinary: (readonly [name: string, TopicConfig, obstacle: string | undefined])[] = []
   const unreachable: string[] = []
-  const names = deps.brokerGroups.namesIn('active', 'draining')
-  const ask = (name: string) => deps.otherGroups.call(name, operations.syncStaticTopic, { topic }, SYNC_TIMEOUT_MS)
+  const positions = new Map<string, number>()
+  const request = { topic, start }
+  const ask = (name: string) => deps.otherGroups.call(name, operations.syncStaticTopic, request, SYNC_TIMEOUT_MS)
   for (const [at, result] of (await Promise.allSettled(names.map(ask))).entries()) {
     const name = names[at] ?? ''
     if (result.status === 'rejected') unreachable.push(name)
-    else if (result.value.ordinary !== undefined) ordinary.push([name, result.value.ordinary, result.value.obstacle])
+    else {
+      const { ordinary: config, obstacle, highest = 0 } = result.value
+      positions.set(name, highest)
+      if (config !== undefined) ordinary.push([name, config, obstacle])
+    }
   }
-  return { ordinary, unreachable }
+  return { ordinary, unreachable, positions, highest: Math.max(0, ...positions.values()) }
 }
 
 /**
  * Removes the marker of a deleted topic if every group has deleted its part. Returns whether all groups have done so.
+ *
+ * Every group learns where the topic ended, because the groups that had its queues may be removed before a successor is
+ * created. A group that misses the first attempt may never tell, so a base stands in for its queues.
  */
-export async function finishDeletion(deps: DefinitionsDeps, topic: string): Promise<boolean> {
+export async function finishDeletion(deps: DefinitionsDeps, topic: string, isFirst = false): Promise<boolean> {
   const marker = deps.staticTopics.get(topic)
-  if ((await syncGroups(deps, topic)).unreachable.length > 0) return false
+  const { unreachable, positions, highest } = await syncGroups(deps, topic)
+  const isComplete = unreachable.length === 0
+  if (!isComplete && !isFirst) return false
+  const start = isComplete ? highest : Math.max(highest, deps.recoveries.newBase())
+  const names = [...positions].flatMap(([name, position]) => (position < start ? name : []))
+  if ((await syncGroups(deps, topic, { start, names })).unreachable.length > 0 || !isComplete) return false
   if (marker?.isDeleted === true) await deps.proposals.command(commands.purge({ topic, id: marker.id }))
   return true
 }

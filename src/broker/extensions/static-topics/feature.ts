@@ -133,7 +133,7 @@ function statusHandlers(deps: StatusDeps): Pick<StaticTopicHandlers, Reports> {
         })
     },
 
-    async syncStaticTopic({ topic }) {
+    async syncStaticTopic({ topic, start }) {
       await deps.cluster.sync()
       await staticReconciler.require().settle(topic)
       // Do not report success while this group still has the deleted topic, because the metadata group would then
@@ -141,7 +141,9 @@ function statusHandlers(deps: StatusDeps): Pick<StaticTopicHandlers, Reports> {
       if (staticTopics.get(topic)?.isDeleted === true && queueHomes.adoption(topic) !== undefined) {
         throw busy(`this group has not deleted its part of topic ${topic} yet`)
       }
+      await deps.recoveries.startAt(topic, start)
       return {
+        highest: deps.recoveries.highestOf(topic),
         ordinary: queueHomes.isStatic(topic) ? undefined : topics.get(topic),
         obstacle: deps.topicDependents.ask('immovableState', topic),
       }

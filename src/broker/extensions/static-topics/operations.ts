@@ -115,13 +115,13 @@ export const staticTopicOperations = defineOperations({
   }),
   /**
    * Makes a group apply the current definition of a static topic. Returns the group's ordinary topic of that name, if
-   * it has one.
+   * it has one, and the `highest` position in any topic of that name. The next such topic is to begin at `start`.
    */
   syncStaticTopic: operation({
     ...betweenGroups,
     expires: 'never',
-    request: ofTopic,
-    result: shape({ ordinary: maybe(isTopicConfig), obstacle: maybe(isString) }),
+    request: shape({ ...ofTopic.fields, start: maybe(isCount) }),
+    result: shape({ ordinary: maybe(isTopicConfig), obstacle: maybe(isString), highest: maybe(isCount) }),
     flushes: 'handler',
   }),
   /**

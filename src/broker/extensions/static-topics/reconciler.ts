@@ -33,13 +33,6 @@ const RETRY_MS = 500
 /** A move that fails after it has sealed its queue has interrupted clients, so its pause doubles up to this. */
 const RETRY_MAX_MS = 8_000
 
-/**
- * The queue offset at which a queue continues after it has lost its messages. It must exceed every offset that the
- * queue can have reached, because a consumer that is ahead of a queue is reset to its end and would skip new messages.
- * The result has at most 15 digits until 2055, as gRPC receipts require.
- */
-const startAfterLoss = (nowMs: number): number => Math.max(1, Math.floor(nowMs / 1_000) - 1.7e9) * 1e6
-
 export class Reconciler {
   /** By the key of their queue. */
   readonly moves = new Map<string, QueueMove>()
@@ -228,6 +221,7 @@ export class Reconciler {
         return () => Promise.reject(brokerError('BROKER_ILLEGAL_OPERATION', problem))
       }
       return async () => {
+        await this.#deps.recoveries.startAt(topic, defined.start)
         await this.#deps.proposals.command(queueHomeCommands.adopt({ topic: defined, self: identity.brokerName }))
         this.#changed([topic, ...staticTopics.keys.withPrefix(`${topic}@`)])
       }
@@ -298,12 +292,12 @@ export class Reconciler {
    * previous home was removed, or this group has lost its rows. The queue starts empty unless this group has a copy.
    */
   async #takeOver(queue: Queue, { id, generation }: StaticQueue, holding: Holding | undefined): Promise<void> {
-    const { queueCopier, clock, log } = this.#deps
+    const { queueCopier, recoveries, log } = this.#deps
     const held = { id, state: 'held', generation } as const
     const hasMessages = holding?.state === 'held' || holding?.state === 'released'
     const wasCopied = holding?.state === 'incoming' && holding.generation === generation
     if (hasMessages || wasCopied) return void (await this.#deps.proposals.command(queueHomeCommands.set(queue, held)))
-    const start = startAfterLoss(clock.nowMs())
+    const start = recoveries.newBase()
     await queueCopier.exclusively(queue, () => this.#restart(queue, holding, start, held))
     log.error(
       queue,

@@ -45,6 +45,8 @@ export const StaticTopic = shape({
   config: isTopicConfig,
   /** If it was converted from an ordinary topic: the group that had that topic. Its messages are kept. */
   convertedIn: maybe(isString),
+  /** Where its queues start, if a group may have had an earlier topic of this name. */
+  start: maybe(isCount),
   isDeleted: isBoolean,
 })
 export type StaticTopic = Guarded<typeof StaticTopic>
