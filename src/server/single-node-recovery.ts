@@ -8,7 +8,7 @@
  *
  * Corrupt entries that are not yet applied are first marked unrecoverable (`unrecoverable-entries.ts`), because they
  * would block the state machine. Tables and queue starts that are lost start empty at the start of the log. For a node
- * that is already the only voter, these are the only changes.
+ * that is already the only voter, these are the only changes, besides the gap in its queue offsets.
  */
 import { present } from '../lib/assert.ts'
 import { errorCode } from '../lib/errors.ts'
@@ -22,9 +22,11 @@ import {
   type LogPosition,
   nodeFileSystem,
   saveQueueStarts,
+  splitFrames,
   storeErrors,
 } from '../store/index.ts'
 import { brokerError } from '../broker/foundation/common/errors.ts'
+import type { ReplicatedTable } from '../broker/foundation/common/ports.ts'
 import { decodeMembership, encodeMembership } from '../broker/foundation/replication/raft-log.ts'
 import type { BrokerOptions } from '../broker/foundation/config/options.ts'
 import { formatAddress } from '../broker/foundation/config/options-values.ts'
@@ -37,6 +39,7 @@ import {
   openStoredState,
   type StoredState,
 } from './node-state.ts'
+import { demandGap, GroupsWithOffsets } from './offline-gaps.ts'
 import type { NodeStateDeps } from './state-files.ts'
 
 /**
@@ -94,11 +97,14 @@ export class SingleNodeRecovery {
   /** Corrupt ranges that are not yet applied and will be skipped. */
   readonly corruptRanges: readonly CorruptRange[]
   readonly lost: LostState
+  /** The consumer groups that will have to cross the gap. */
+  readonly groupsBeforeGap: readonly string[]
 
   private constructor(id: string, directory: DataDirectory, state: StoredState, contents: Contents) {
     const { membership, corruptRanges, lost } = contents
     this.#directory = directory
     this.lost = lost
+    this.groupsBeforeGap = contents.groupsBeforeGap
     this.#id = id
     this.#state = state
     this.membership = membership
@@ -165,7 +171,12 @@ export class SingleNodeRecovery {
   async forceSingleNode(): Promise<void> {
     const { log, stableStore } = this.#state
     if (this.corruptRanges.length > 0) await this.#markUnrecoverable()
-    if (this.isAlone) return this.#replaceLostState()
+    if (this.isAlone) {
+      // Its log stays trusted, so its election would not count as a recovery.
+      const { index } = log.end
+      await demandGap(log)
+      return this.#replaceLostState(index)
+    }
     const hardState = stableStore.load()
     await stableStore.save({ ...hardState, isSynced: true, trusted: false, wasForced: true })
     const { index, term } = log.end
@@ -173,15 +184,16 @@ export class SingleNodeRecovery {
     log.appendMembership(next, encodeMembership(forceSingleVoter(this.membership, this.#id)))
     await log.flush()
     // Replace lost state last, because a replica with replaced state must never rejoin its old group.
-    await this.#replaceLostState()
+    await this.#replaceLostState(log.end.index)
   }
 
-  async #replaceLostState(): Promise<void> {
+  /** The entries after `lastIndex` are still to be applied. */
+  async #replaceLostState(lastIndex: number): Promise<void> {
     const { log, tableStore } = this.#state
     const directory = this.#directory
     if (this.lost.tables) await tableStore.replace(log.start.index, [])
     // Otherwise the commands of the next entries would be skipped as already applied.
-    if (isCopyingLog(this.#state)) await tableStore.capture(log.end.index, [])()
+    if (tableStore.appliedIndex > lastIndex) await tableStore.capture(lastIndex, [])()
     if (this.lost.queueStarts) {
       await saveQueueStarts(directory.fileSystem, derivedPathOf(directory), log.start.offset, [])
     }
@@ -205,11 +217,11 @@ export class SingleNodeRecovery {
 }
 
 /** Placeholder tables. Offline tools apply no entries and leave the stored tables unchanged. */
-export function untouchedTables(): NodeStateDeps['tables'] {
+export function untouchedTables(toLoad: readonly ReplicatedTable[] = []): NodeStateDeps['tables'] {
   let lastAppliedIndex = 0
   return {
     changedRows: 0,
-    byName: new Map(),
+    byName: new Map(toLoad.map((table) => [table.name, table])),
     get lastAppliedIndex() {
       return lastAppliedIndex
     },
@@ -242,7 +254,7 @@ async function queuesIndexOf(...args: Parameters<typeof openMessageStore>): Prom
   }
 }
 
-type Contents = Pick<SingleNodeRecovery, 'membership' | 'corruptRanges' | 'lost'>
+type Contents = Pick<SingleNodeRecovery, 'membership' | 'corruptRanges' | 'lost' | 'groupsBeforeGap'>
 
 /**
  * Reads the latest membership and the corrupt ranges. Throws `BROKER_REJECTED` if recovery is impossible or
@@ -259,7 +271,11 @@ async function contentsOf(
     throw brokerError('BROKER_REJECTED', `${id} never received the group's log: there is nothing to recover`)
   }
   const membership = decodeMembership(bytes)
-  const corrupt = await findCorruptRanges(log, Math.min(tableStore.appliedIndex, queuesIndex ?? 0))
+  const groups = new GroupsWithOffsets()
+  if (!lost.tables) await tableStore.load([groups.table])
+  const corrupt = await findCorruptRanges(log, Math.min(tableStore.appliedIndex, queuesIndex ?? 0), (frame) =>
+    groups.add(frame, tableStore.appliedIndex),
+  )
   const corruptRanges = corrupt.filter(
     ({ first, last }) => !unrecoverable.ranges.some((one) => one.first <= first && one.last >= last),
   )
@@ -267,15 +283,24 @@ async function contentsOf(
   if (isOnlyVoter(membership, id) && isWhole) {
     throw brokerError('BROKER_REJECTED', `${id} is already the only voter of its group: start it normally`)
   }
-  return { membership, corruptRanges, lost }
+  return { membership, corruptRanges, lost, groupsBeforeGap: groups.names }
 }
 
-/** Finds the corrupt ranges after `appliedIndex`, which would block a node without peers. */
-async function findCorruptRanges(log: StoredState['log'], appliedIndex: number): Promise<readonly CorruptRange[]> {
+/**
+ * Finds the corrupt ranges after `appliedIndex`, which would block a node without peers. `onEntry` gets the other
+ * entries.
+ */
+async function findCorruptRanges(
+  log: StoredState['log'],
+  appliedIndex: number,
+  onEntry: (frame: Buffer) => void,
+): Promise<readonly CorruptRange[]> {
   const corrupt: CorruptRange[] = []
   for (let next = Math.max(log.start.index, appliedIndex) + 1; next <= log.end.index;) {
     try {
-      next = present(await log.read(next, log.end.index, READ_BYTES), 'retained entries are readable').last + 1
+      const { last, bytes } = present(await log.read(next, log.end.index, READ_BYTES), 'retained entries are readable')
+      for (const frame of splitFrames(bytes)) onEntry(frame)
+      next = last + 1
     } catch (error) {
       if (errorCode(error) !== 'STORE_CORRUPT') throw error
       const range = present(

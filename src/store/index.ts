@@ -47,6 +47,7 @@ export { type KeyCursor, type KeyPage, type KeyQuery, keyMatchUnits, matchesKey 
 export type { CarriedEntry, LogicalQueues, LogicalQueueState, LogicalRead } from './logical/logical-queues.ts'
 export type { OlderMessages, OlderRead, QueueRange } from './older-messages.ts'
 export { Numbering } from './consumequeue/numbering.ts'
+export { splitFrames } from './segment/frame-parser.ts'
 export type { QueueView } from './consumequeue/queue-view.ts'
 export { pacedPull } from './consumequeue/paced-pull.ts'
 export { SCAN_UNITS } from './consumequeue/consume-queue-pull.ts'

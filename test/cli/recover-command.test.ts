@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { register as recover } from '../../src/cli/commands/recovery/recover.ts'
-import { RaftmqCode } from '../../src/remoting/codes.ts'
+import { RaftmqCode, RequestCode } from '../../src/remoting/codes.ts'
 import { FakeCluster, type FakeNode } from '../support/fake-broker.ts'
 import { runWith, type Outcome } from '../support/terminal.ts'
 
@@ -25,9 +25,13 @@ beforeEach(async () => {
     'raftmq.trusted': 'false',
   })
   cluster.fault = (call, node) => {
+    if (call.code === RequestCode.GET_ALL_CONSUMER_OFFSET) {
+      return { code: 0, body: Buffer.from(JSON.stringify({ offsetTable: { 'T@b': {}, 'T@a': {}, 'U@a': {} } })) }
+    }
     if (call.code !== RaftmqCode.ACCEPT_UNTRUSTED_VOTES) return undefined
     if (disconnecting.includes(node)) return 'disconnect'
     overridden.push(node)
+    cluster.leader ??= node
     voterLists.add(call.fields.get('voters'))
     return { code: 0 }
   }
@@ -53,6 +57,7 @@ test('sends the override to all available nodes', async () => {
   const { notes, error } = await run('--yes')
   expect([overridden.length, error]).toEqual([3, undefined])
   expect(notes).toContain('n0, n1, n2 will now elect the node with the most complete log\n')
+  expect(notes).toMatch(/after a gap .* consumer groups that have to cross it: a, b$/m)
 })
 
 test('changes nothing in a dry run, or in a script without --yes', async () => {

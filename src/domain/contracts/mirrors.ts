@@ -18,6 +18,8 @@ import * as field from './fields.ts'
 
 /** A name, or a prefix followed by `*`. */
 export const isTopicPattern = stringOf(256, /^(?:[%|\w-]+\*?|\*)$/)
+export const matchesPattern = (pattern: string, topic: string): boolean =>
+  pattern.endsWith('*') ? topic.startsWith(pattern.slice(0, -1)) : topic === pattern
 export const isMirrorName = stringOf(64, /^[\w-]+$/)
 const pem = stringOf(32_768)
 
@@ -76,6 +78,9 @@ export const MirrorProblem = shape({
 })
 export type MirrorProblem = Guarded<typeof MirrorProblem>
 
+/** The length at which the lists of `MirrorProgress` are cut off. */
+export const PROGRESS_LISTED_MAX = 20
+
 export const MirrorProgress = shape({
   /** When the source last responded. Absent if it never has. */
   contactAtMs: maybe(isCount),
@@ -112,6 +117,19 @@ export const Promotion = shape({
   carried: maybe(Carried),
 })
 export type Promotion = Guarded<typeof Promotion>
+
+/**
+ * The topics in which consumers may have read more in the source than a promotion has copied. Only those need a gap.
+ * The end of a source is known only if it was fenced.
+ */
+export function uncopiedTopics(promotion: Promotion | undefined, progress: MirrorProgress): string[] | 'all' {
+  if (promotion?.isComplete !== true) return 'all'
+  if (promotion.obstacles.length === 0) return []
+  const { behind, problems } = progress
+  const topics = [...behind, ...problems.filter(({ kind }) => kind !== 'uncovered')].map(({ topic }) => topic)
+  const isCutOff = Math.max(behind.length, problems.length) >= PROGRESS_LISTED_MAX
+  return !isCutOff && topics.every(isString) ? [...new Set(topics)].sort() : 'all'
+}
 
 /** A mirror in one broker group. Once it is promoted, `progress` is that of the promotion. */
 export const MirrorState = shape({

@@ -8,24 +8,14 @@
  */
 import { createHash } from 'node:crypto'
 import { join, relative } from 'node:path'
-import type { Command } from '../../broker/foundation/common/ports.ts'
 import type { BrokerOptions } from '../../broker/foundation/config/options.ts'
 import { supportedLevelOf } from '../../broker/foundation/node/replicated-state.ts'
-import { encodeCommand } from '../../broker/foundation/metadata/command-codec.ts'
 import { lossCommands } from '../../broker/foundation/metadata/losses.ts'
-import { deletedQueueCommands, RESTORED_KEY } from '../../broker/messaging/consume/stale-range-table.ts'
-import {
-  entryLength,
-  frameIndex,
-  FrameKind,
-  frameKind,
-  frameTerm,
-  rechainFrame,
-  writeEntry,
-} from '../../message/entry-frame.ts'
+import { frameIndex, FrameKind, frameKind, frameTerm, rechainFrame } from '../../message/entry-frame.ts'
 import { withoutEmpty } from '../../raft/membership/memberships.ts'
 import type { Membership } from '../../raft/protocol/types.ts'
 import { type NodeState, openDataDirectory, openNodeState } from '../../server/node-state.ts'
+import { appendCommand, demandGap, GroupsWithOffsets } from '../../server/offline-gaps.ts'
 import { type BrokerParts, featuresOf } from '../../server/running-broker.ts'
 import { untouchedTables } from '../../server/single-node-recovery.ts'
 import {
@@ -57,6 +47,8 @@ export interface RestoreDeps {
 export interface RestoredBackup extends VerifiedBackup {
   readonly members: readonly Member[]
   readonly membersFrom: MemberSource
+  /** The consumer groups that have to cross the gap. A dry run does not find them. */
+  readonly groupsBeforeGap?: readonly string[]
 }
 
 /** Created by `mkfs` at the top of a volume. */
@@ -95,16 +87,17 @@ export async function restoreFrom(read: ReadBackup, deps: RestoreDeps): Promise<
   await checkEmpty(options, fileSystem)
   const directory = await openDataDirectory(options, parts)
   const { isNew } = directory
+  const groups = new GroupsWithOffsets()
   try {
     if (!isNew) throw refused(`a node was started in ${directory.path} during the restore`)
-    await fill(directory, backup, membership, deps, (sink) => read(sink, progress('restoring')))
+    await fill(directory, backup, membership, { ...deps, groups }, (sink) => read(sink, progress('restoring')))
   } catch (error) {
     await directory.close()
     if (isNew) for (const entry of await entriesOf(options, fileSystem)) await remove(fileSystem, entry)
     throw error
   }
   await directory.close()
-  return { ...backup, members, membersFrom: source }
+  return { ...backup, members, membersFrom: source, groupsBeforeGap: groups.names }
 }
 
 /** Throws `BACKUP_REFUSED` if this build could not run the restored node. */
@@ -150,7 +143,7 @@ async function fill(
   directory: DataDirectory,
   backup: VerifiedBackup,
   members: Membership,
-  { path, options, parts }: RestoreDeps,
+  { path, options, parts, groups }: RestoreDeps & { readonly groups: GroupsWithOffsets },
   read: (sink: BackupSink) => Promise<VerifiedBackup>,
 ): Promise<void> {
   const clusterId = clusterIdOf(backup, members)
@@ -160,10 +153,11 @@ async function fill(
     failure ??= error
     state?.abortRetries()
   }
+  const tables = untouchedTables([groups.table])
   state = await openNodeState(directory, {
     options,
     parts,
-    tables: untouchedTables(),
+    tables,
     onDiskFull: (isFull) => isFull && fail(refused(`the disk of ${options.storePathCommitLog} is full`)),
     onCorruption: () => undefined,
     fatal: fail,
@@ -181,15 +175,17 @@ async function fill(
         await opened.installSnapshot({ start: { index, term }, membership, byteLength }, chunks)
       },
       frames(frames) {
-        for (const frame of frames) append(log, frame)
+        for (const frame of frames) {
+          groups.add(frame, tables.lastAppliedIndex)
+          append(log, frame)
+        }
         return log.flush()
       },
     })
     if (checksum !== backup.checksum) throw refused(`${path} changed during the restore`)
     // The backup lacks what the old group acknowledged after it, so the first leader must declare an unbounded loss.
     await appendCommand(log, lossCommands.early({ term: log.end.term, maxBytes: Infinity }))
-    // Tells the first leader that consumers may have read beyond the backup (`recoveries.ts`).
-    await appendCommand(log, deletedQueueCommands.record({ passed: [], ranges: [[RESTORED_KEY, 0, 0, 0]] }))
+    await demandGap(log)
     await stableStore.save({ ...hardState, term: log.end.term, isSynced: true })
   } catch (error) {
     await state.abandon()
@@ -205,23 +201,6 @@ function append(log: CommitLog, frame: Buffer): void {
   const index = frameIndex(frame, 0)
   const entry = { first: index, last: index }
   log.appendFrames({ ...entry, bytes: [frame] }, [{ ...entry, term: frameTerm(frame, 0) }])
-}
-
-/** Every node must append the same bytes, so the entry depends on neither the clock nor the options. */
-function appendCommand(log: CommitLog, command: Command): Promise<void> {
-  const draft = { records: [], queueOffsets: [], command: encodeCommand(command) }
-  const { index, term, offset, timestampMs, crc: previousCrc } = log.end
-  const frame = Buffer.alloc(entryLength(draft))
-  writeEntry(draft, frame, 0, frame.length, {
-    index: index + 1,
-    term,
-    offset,
-    timestampMs,
-    previousCrc,
-    endsSegment: false,
-  })
-  append(log, frame)
-  return log.flush()
 }
 
 function clusterIdOf({ checksum }: VerifiedBackup, { voters }: Membership): string {

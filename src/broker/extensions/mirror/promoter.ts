@@ -2,7 +2,12 @@
  * Takes a mirror through the phases of a promotion. Each phase follows from the mirror's row, so the next leader
  * continues it.
  */
-import { carriedText, type MirrorProblem, type MirrorProgress } from '../../../domain/contracts/mirrors.ts'
+import {
+  carriedText,
+  type MirrorProblem,
+  type MirrorProgress,
+  uncopiedTopics,
+} from '../../../domain/contracts/mirrors.ts'
 import { chunksOf } from '../../../lib/chunks.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { Semaphore } from '../../../lib/semaphore.ts'
@@ -394,7 +399,7 @@ export class Promoter {
     const session = this.#session
     const { name, promotion } = session.mirror
     const isLossless = promotion?.isComplete === true && promotion.obstacles.length === 0
-    if (!isLossless) await this.#skipUncopied()
+    await this.#skipUncopied()
     await this.#resetConsumers(isLossless)
     await unstage(this.#deps, session)
     await this.#settleRetention()
@@ -405,8 +410,11 @@ export class Promoter {
   /** Consumers may have read messages that were never copied, so new messages must not get their queue offsets. */
   async #skipUncopied(): Promise<void> {
     const { closedTopics, recoveries } = this.#deps
+    const { id, promotion, progress } = this.#session.mirror
+    const uncopied = uncopiedTopics(promotion, progress)
     const base = recoveries.newBase()
-    for (const topics of chunksOf(closedTopics.topicsOf(this.#session.mirror.id), RESETS_PER_COMMAND)) {
+    const skipping = closedTopics.topicsOf(id).filter((topic) => uncopied === 'all' || uncopied.includes(topic))
+    for (const topics of chunksOf(skipping, RESETS_PER_COMMAND)) {
       await Promise.all(topics.map((topic) => recoveries.raise(topic, base)))
     }
   }

@@ -2,7 +2,7 @@
  * A mirror on the leader: it keeps the definitions and offsets in step, reports its progress, and carries out a
  * promotion.
  */
-import type { MirrorProblem, MirrorProgress } from '../../../domain/contracts/mirrors.ts'
+import { type MirrorProblem, type MirrorProgress, PROGRESS_LISTED_MAX } from '../../../domain/contracts/mirrors.ts'
 import { OffsetSync, type OffsetSyncDeps } from './offset-sync.ts'
 import { type Copy, Promoter } from './promoter.ts'
 import { isStop, QueueHistory, type QueueHistoryDeps } from './queue-history.ts'
@@ -20,7 +20,6 @@ const SURVEY_MS = 30_000
 const SAVE_MS = 5_000
 /** Until the source has been silent for this long, a queue that waits for messages counts as complete. */
 const SILENCE_MS = 3_000
-const LISTED_MAX = 20
 
 export class RunningMirror implements Copy {
   readonly session: MirrorSession
@@ -129,14 +128,14 @@ export class RunningMirror implements Copy {
       lagMessages = Math.min(Number.MAX_SAFE_INTEGER, lagMessages + lacking)
       behind.push([lacking, { ...queue, end: bounds.max, sourceEnd }])
     }
-    const listed = behind.sort(([a], [b]) => b - a).slice(0, LISTED_MAX)
+    const listed = behind.sort(([a], [b]) => b - a).slice(0, PROGRESS_LISTED_MAX)
     return {
       ...(isKnown
         ? { lagMessages, topicCount: this.topics.followers.size, queueCount, behind: listed.map(([, queue]) => queue) }
         : saved),
       contactAtMs,
       lagMs: Math.max(0, Math.round(nowMs - completeAtMs)),
-      problems: problems.slice(0, LISTED_MAX),
+      problems: problems.slice(0, PROGRESS_LISTED_MAX),
       problemCount: problems.length,
     }
   }

@@ -1,5 +1,12 @@
 /** The replicated tables of mirrors. The progress of a copy needs no row: it is the end of each queue. */
-import { Carried, MirrorDefinition, MirrorPhase, MirrorProgress, Promotion } from '../../../domain/contracts/mirrors.ts'
+import {
+  Carried,
+  matchesPattern,
+  MirrorDefinition,
+  MirrorPhase,
+  MirrorProgress,
+  Promotion,
+} from '../../../domain/contracts/mirrors.ts'
 import { QueueRows } from '../../../domain/contracts/queue-rows.ts'
 import { fencingSuffixes } from '../../../old-formats/mirrors.ts'
 import { allows } from '../../../domain/feature-levels.ts'
@@ -105,9 +112,7 @@ const NO_PROGRESS: MirrorProgress = {
  */
 export function selects(patterns: readonly string[], topic: string, isSystem = isSystemTopic): boolean {
   if (isSystem(topic) || isRetryTopic(topic) || isTemporaryTopic(topic) || topic === MQTT_TOPIC) return false
-  return patterns.some((pattern) =>
-    pattern.endsWith('*') ? topic.startsWith(pattern.slice(0, -1)) : topic === pattern,
-  )
+  return patterns.some((pattern) => matchesPattern(pattern, topic))
 }
 
 export interface ClosedTopicsDeps {

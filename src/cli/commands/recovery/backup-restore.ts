@@ -27,6 +27,7 @@ import { chainOption, isStore, noteExternal, STORE_HELP, withStore } from '../..
 import { type PassphraseFlags, passphraseOf, passphraseOption } from '../../support/backup-passphrase.ts'
 import { type ClientIo, jsonOption, printStatus, reportChange, stderrLog } from '../../support/client-io.ts'
 import { byteProgress } from '../../support/progress.ts'
+import { gapNotice } from './gap-notice.ts'
 
 interface RestoreFlags extends PassphraseFlags {
   readonly configFile?: string
@@ -183,7 +184,8 @@ async function restore({ path, read }: Source, flags: RestoreFlags, io: ClientIo
   const next =
     backup.members.length > 1 ? `restore the other nodes ${same}, then start them all` : 'you can now start it'
   const line = `${isDryRun ? 'would restore' : 'restored'} ${describe(backup)}, as node ${node} in ${dir}; ${isDryRun ? 'nothing was written' : next}\nmembers, from ${origin}: ${formatMembers(backup.members)}`
-  await reportChange(io, flags, line, {
+  const gap = gapNotice(`the restored queues of ${backup.broker}`, backup.groupsBeforeGap)
+  await reportChange(io, flags, `${line}\n${gap}`, {
     command: 'backup restore',
     ...locationOf(path, backup),
     node,

@@ -6,7 +6,14 @@ import { TableImport } from '../../../client/admin/migration/table-import.ts'
 import { exportUsers } from '../../../client/admin/migration/user-transfer.ts'
 import { AdminConnection } from '../../../client/admin/base/connection.ts'
 import { clientErrors } from '../../../client/core/errors.ts'
-import { carriedText, isMirrorName, isTopicPattern, type SourceAccess } from '../../../domain/contracts/mirrors.ts'
+import {
+  carriedText,
+  isMirrorName,
+  isTopicPattern,
+  matchesPattern,
+  type SourceAccess,
+  uncopiedTopics,
+} from '../../../domain/contracts/mirrors.ts'
 import { sleep } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { LIST_SEPARATOR, splitList } from '../../../lib/typed-text.ts'
@@ -27,6 +34,7 @@ import {
 } from '../../support/client-io.ts'
 import { isTerminal, promptSecrets, readSecret } from '../../support/secret-input.ts'
 import { acceptOption } from './accept-option.ts'
+import { gapNotice, groupsBeforeGap } from './gap-notice.ts'
 import { checkImported, summary } from './metadata-import.ts'
 import { brokerOption } from '../../support/broker-option.ts'
 import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
@@ -178,11 +186,21 @@ async function promote(mirrors: MirrorAdmin, name: string, flags: ChangeFlags, i
   const promoted = ended.filter(({ phase }) => phase === 'promoted')
   if (flags.json === true) await printJson(io, { command: 'mirror promote', name, mirrors: ended })
   else for (const one of promoted) await print(io, promotionText(one))
+  for (const one of promoted) await noteGap(one, flags, io)
   const refusals = ended.flatMap(({ broker, phase, promotion }) =>
     phase === 'promoted' ? [] : (promotion?.obstacles ?? []).map((obstacle) => `${broker}: ${obstacle}`),
   )
   if (promoted.length < ended.length) throw blocked(name, refusals)
   if (flags.json !== true) printStatus(io, `${name} is promoted; point your applications at this cluster`)
+}
+
+async function noteGap({ broker, topics, promotion, progress }: GroupMirror, flags: MirrorFlags, io: ClientIo) {
+  const uncopied = uncopiedTopics(promotion, progress)
+  const patterns = uncopied === 'all' ? topics : uncopied
+  if (patterns.length === 0) return
+  const hasGap = (topic: string): boolean => patterns.some((pattern) => matchesPattern(pattern, topic))
+  const groups = await withConnection(flags, io, (connection) => groupsBeforeGap(connection, broker, hasGap))
+  printStatus(io, gapNotice(`the queues of ${patterns.join(', ')} in ${broker}`, groups))
 }
 
 async function resync(mirrors: MirrorAdmin, name: string, flags: ChangeFlags, io: ClientIo): Promise<void> {

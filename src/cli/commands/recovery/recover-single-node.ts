@@ -9,6 +9,7 @@ import { acceptsConnections } from '../../support/accepts-connections.ts'
 import { type ClientIo, formatTable, printStatus, reportChange, stderrLog } from '../../support/client-io.ts'
 import { confirm, type ConfirmFlags } from '../../support/confirm.ts'
 import { formatBytes } from '../../../lib/format-bytes.ts'
+import { gapNotice } from './gap-notice.ts'
 
 interface SingleNodeFlags extends ConfirmFlags {
   readonly configFile: string
@@ -43,7 +44,15 @@ export async function recoverSingleNode(flags: SingleNodeFlags, io: ClientIo): P
     const line = isAlone
       ? `discarded the ${replica.corruptRanges.length > 0 ? 'corrupt entries' : 'lost state'} of ${nodeId}; you can now start it`
       : `${nodeId} is now the only voter in ${brokerName}; start it, then add nodes with raftmq member add --broker ${brokerName} --id NODE --address ADDRESS`
-    await reportChange(io, flags, line, { command: 'recover', broker: brokerName, nodes: [nodeId], removed: others })
+    const { groupsBeforeGap } = replica
+    const gap = gapNotice(`the queues of ${brokerName}`, groupsBeforeGap)
+    await reportChange(io, flags, `${line}\n${gap}`, {
+      command: 'recover',
+      broker: brokerName,
+      nodes: [nodeId],
+      removed: others,
+      groupsBeforeGap,
+    })
   } finally {
     await replica.close()
   }
@@ -52,9 +61,6 @@ export async function recoverSingleNode(flags: SingleNodeFlags, io: ClientIo): P
 const LOST_TABLES =
   'DATA LOSS if you continue: topics, groups, offsets, users, ACLs, sessions and pending transactions from before the start of the ' +
   'log. Its messages are kept: create the topics again, or run raftmq metadata import FILES --broker GROUP, to read them.'
-const LOST_QUEUE_STARTS =
-  'If you continue, queues that have no message left restart at queue offset 0. Reset the offsets of their groups before ' +
-  'producers resume, or those groups will skip messages.'
 
 function describe(id: string, broker: string, replica: SingleNodeRecovery): string {
   const { end, warnings, membership, others, corruptRanges, corruptBytes, isAlone, lost } = replica
@@ -74,7 +80,6 @@ function describe(id: string, broker: string, replica: SingleNodeRecovery): stri
             'their changes to topics, groups and offsets.',
         ]),
     ...(lost.tables ? [LOST_TABLES] : []),
-    ...(lost.queueStarts ? [LOST_QUEUE_STARTS] : []),
     ...(isAlone
       ? []
       : [

@@ -1,6 +1,8 @@
 import { type Command, Option } from 'commander'
 import { Admin } from '../../../client/admin/admin.ts'
+import type { AdminConnection } from '../../../client/admin/base/connection.ts'
 import { type NodeWithStatus, readNodes } from '../../../client/admin/base/node-statuses.ts'
+import { sleep } from '../../../lib/clock.ts'
 import { errorMessage } from '../../../lib/errors.ts'
 import { groupView, hasStatus, type Reported } from '../../../net/status/group-view.ts'
 import { usageError } from '../../support/arguments.ts'
@@ -16,6 +18,7 @@ import {
 } from '../../support/client-io.ts'
 import { oneBrokerOption, onlyBroker } from '../../support/broker-option.ts'
 import { confirm, type ConfirmFlags, confirming } from '../../support/confirm.ts'
+import { gapNotice, groupsBeforeGap } from './gap-notice.ts'
 
 type Node = Reported<NodeWithStatus>
 
@@ -25,6 +28,9 @@ interface RecoverFlags extends ClientFlags, ConfirmFlags {
   readonly configFile?: string
   readonly unsafe?: boolean
 }
+
+const ELECTION_WAIT_MS = 10_000
+const POLL_MS = 100
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const recovery = clientCommand(
@@ -101,11 +107,21 @@ async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Pro
       failures.size === 0
         ? `${ids.join(', ')} will now elect the node with the most complete log`
         : `recovery enabled on: ${ids.length === 0 ? 'no nodes' : ids.join(', ')}`
-    await reportChange(io, flags, line, { command: 'recover', broker, nodes: ids })
+    const groups = failures.size === 0 ? await groupsAfterElection(connection, broker, io) : undefined
+    const text = ids.length === 0 ? line : `${line}\n${gapNotice(`the queues of ${broker}`, groups)}`
+    await reportChange(io, flags, text, { command: 'recover', broker, nodes: ids, groupsBeforeGap: groups })
     if (failures.size === 0) return
     const reasons = [...failures].map(([id, reason]) => `the request to ${id} failed (${reason})`)
     command.error(`error: ${reasons.join('; ')}. If ${broker} does not elect a leader soon, repeat the command`)
   })
+}
+
+/** Undefined if no leader tells in time. */
+async function groupsAfterElection(connection: AdminConnection, broker: string, { clock }: ClientIo) {
+  for (const untilMs = clock.monotonicMs() + ELECTION_WAIT_MS; ; await sleep(clock, POLL_MS)) {
+    const groups = await groupsBeforeGap(connection, broker)
+    if (groups !== undefined || clock.monotonicMs() > untilMs) return groups
+  }
 }
 
 /** Sends the override to every node, even if some fail. Resolves with the error messages by node ID. */

@@ -192,6 +192,18 @@ test('a forced promotion counts every message of the recreated queue as left beh
   expect((await standby.succeed('mirror promote dr --force --yes')).out).toContain('queues of the source: 8 messages')
 })
 
+test('a forced promotion leaves a gap only in the topics of which the source has more', async () => {
+  const { source, standby } = await expiredCopy()
+  await recreate(source, numbered('new', 8))
+  await source.commit('orders2', 'H', 0)
+  await poll(async () => (await standby.run('mirror promote dr --dry-run')).error).toContain('a different queue')
+  const raise = vi.spyOn(Recoveries.prototype, 'raise')
+  onTestFinished(() => raise.mockRestore())
+  const { notes } = await standby.succeed('mirror promote dr --force --yes')
+  expect(raise.mock.calls.map(([topic]) => topic)).toEqual(['orders'])
+  expect(notes).toMatch(/^the queues of orders in broker-a continue after a gap .* cross it: G$/m)
+})
+
 test('a new leader continues the wait of a promotion for its source', async () => {
   const { standby, link } = await expiredCopy()
   const { change } = mirrorCommands

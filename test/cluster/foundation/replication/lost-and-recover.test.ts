@@ -161,6 +161,7 @@ test('`recover` lets two nodes with untrusted logs elect a leader without the th
   const done = recover('--unsafe', '--yes')
   expect(await done.exit, done.errors()).toBe(0)
   expect(done.errors()).toContain('n0, n1 will now elect the node with the most complete log')
+  expect(done.errors()).toMatch(/after a gap .* consumer groups that have to cross it: none$/m)
   await waitForLeader(group, 'flush async, replication sync', 2)
   expect(await output(group, 'status')).toMatch(
     /Messages acknowledged between .* may be lost .* cannot be known, because the logs may be incomplete/,

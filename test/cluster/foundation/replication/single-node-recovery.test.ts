@@ -110,6 +110,24 @@ test.each([
   expect(await consume(cluster.namesrv, 'readers', count)).toEqual(expect.arrayContaining(numbered('kept', 20)))
 })
 
+test('an only voter that has lost its queue starts leaves a gap, and names the groups that have to cross it', async () => {
+  const cluster = opened(await startCluster({ nodes: 1, properties: { mappedFileSizeCommitLog: '65536' } }))
+  await send(cluster.namesrv, numbered('x'.repeat(1000), 200))
+  await consume(cluster.namesrv, 'readers', 200)
+  await deleteOldSegments(cluster)
+  const node = present(cluster.nodes[0], 'a node')
+  cluster.kill(node)
+  await untilUnlocked(join(node.dir, 'store'))
+  await rm(join(node.dir, 'store', 'derived'), { recursive: true })
+  const { notes } = await recoverSingleNode(node.dir, propertiesFor(node), '--yes', '--unsafe')
+  await cluster.restart(node)
+  await cluster.ready()
+  const producer = opened(new Producer({ namesrv: cluster.namesrv }))
+  await producer.start()
+  expect((await producer.send({ topic: 'traffic', body: 'next' })).queueOffset).toBeGreaterThan(200)
+  expect(notes).toMatch(/after a gap .* consumer groups that have to cross it: readers$/m)
+})
+
 test('one surviving node recovers all acknowledged messages, and the group grows again', async () => {
   const errors: string[] = []
   const log: Log = { ...silentLog, error: (_fields, message) => errors.push(message) }
