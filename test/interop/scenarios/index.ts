@@ -29,6 +29,7 @@ import { offlineMigration } from './offline-migration.ts'
 import { mirror } from './mirror.ts'
 import { migration } from './migration.ts'
 import { oldClients } from './old-clients.ts'
+import { offsetPrograms } from './offset-programs.ts'
 import { orderedPop, orderedPopFailover } from './ordered-pop.ts'
 import { pop, popFailover } from './pop.ts'
 import { powerLoss } from './power-loss.ts'
@@ -116,6 +117,7 @@ export const exclusive: readonly Scenario[] = [
   ...requestsOverTwoNodes,
   ...returningConsumers,
   ...powerLoss,
+  ...offsetPrograms,
   ...grpcReconnects,
   ...fifoTakeover,
   ...verifiedApplications,
