@@ -42,7 +42,7 @@ async function twoGroups() {
     create: (topic: string, home?: string) =>
       run(host.admin.createStaticTopic(topic, { queueCount: 2, ...(home && { brokerNames: [home] }) })),
     /** Resolves with the queue offset of the last of `count` messages. */
-    async put(topic: string, home: string, count = 1): Promise<number> {
+    async put(this: void, topic: string, home: string, count = 1): Promise<number> {
       let queueOffset
       for (let sent = 0; sent < count; sent++) {
         queueOffset = (await group.send(topic, 'x', cluster.leaderOf(home))).fields.get('queueOffset')

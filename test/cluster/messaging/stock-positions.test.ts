@@ -71,7 +71,7 @@ async function siteAt(namesrv: string) {
     java,
     create: (topic: string) => admin.createTopic({ topic, queues: 1 }),
     /** Resolves with the queue offset of the first. */
-    async send(topic: string, bodies: readonly string[]): Promise<number> {
+    async send(this: void, topic: string, bodies: readonly string[]): Promise<number> {
       let end = 0
       for (const body of bodies) end = (await producer.send({ topic, body })).queueOffset + 1
       await until('the messages are applied', async () => (await admin.topicStats(topic))[0]?.maxOffset === end)

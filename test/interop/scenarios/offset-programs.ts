@@ -20,6 +20,8 @@ const FLUSHED_MS = 3_000
 /** Longer than the leader takes to store a message. */
 const BETWEEN_WINDOWS_MS = 50
 const named = (prefix: string, count: number): string[] => Array.from({ length: count }, (_, at) => `${prefix}-${at}`)
+const queueOf = (topic: string, queueId = 0) => ({ topic, brokerName: 'broker-a', queueId })
+const properties = () => Object.entries(TOLERATE_STALLS)
 
 async function startPrograms(namesrv: string) {
   const classPath = await programClassPath('tools-5.5', join(javaSources, 'OffsetPrograms.java'))
@@ -46,7 +48,6 @@ const across = (event: 'a power loss' | 'a restore'): Scenario => ({
     await using stack = new AsyncDisposableStack()
     const dir = temporaryDirectory('offset-programs')
     stack.defer(() => rm(dir, { recursive: true, force: true }))
-    const properties = () => Object.entries(TOLERATE_STALLS)
     const modes = { flush: 'async', replication: 'sync', disk: 'write-back' } as const
     const cluster = await ProcessCluster.start({ nodes: 1, dir, distDir, properties, ...modes })
     stack.defer(() => cluster.kill())
@@ -58,11 +59,11 @@ const across = (event: 'a power loss' | 'a restore'): Scenario => ({
     const producer = new Producer({ namesrv, sendTimeoutMs: PATIENCE_MS })
     stack.defer(() => producer.close())
     await producer.start()
-    const queueOf = (topic: string, queueId = 0) => ({ topic, brokerName: 'broker-a', queueId })
     async function send(topic: string, bodies: readonly string[], queueId = 0): Promise<number> {
       let end = 0
-      for (const body of bodies)
+      for (const body of bodies) {
         end = (await producer.send({ topic, body, queue: queueOf(topic, queueId) })).queueOffset + 1
+      }
       const isVisible = async () => (await admin.topicStats(topic))[queueId]?.maxOffset === end
       await until(`the messages of ${topic}`, isVisible, () => end)
       return end
@@ -77,8 +78,9 @@ const across = (event: 'a power loss' | 'a restore'): Scenario => ({
     }
 
     await admin.createTopic({ topic: 'orders', queues: QUEUE_IDS.length })
-    for (const topic of ['empty', 'cut', 'surviving', 'fresh', 'recreated'])
+    for (const topic of ['empty', 'cut', 'surviving', 'fresh', 'recreated']) {
       await admin.createTopic({ topic, queues: 1 })
+    }
     const beforeMs = await sendOrders('old', 10)
     for (const [group, queueOffset] of Object.entries({ behind: 5, waiting: 10 })) {
       await admin.createGroup(group)

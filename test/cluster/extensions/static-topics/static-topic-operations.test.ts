@@ -1,6 +1,7 @@
 /** Static topics from the side of operators and tenants, on secured groups that are stopped one by one. */
 
 import { expect, test } from 'vitest'
+import { GAP_STEP } from '../../../../src/domain/queue-gaps.ts'
 import { Producer, PushConsumer } from '../../../../src/client/index.ts'
 import { TopicConfigAndQueueMapping } from '../../../../src/remoting/bodies/topic.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
@@ -180,6 +181,8 @@ test('the queues of a group that is removed by force continue elsewhere, and run
   await until('the new message', () => received.includes('new'), 60_000)
 })
 
+const isBase = (queueOffset: number): boolean => queueOffset > 0 && queueOffset % GAP_STEP === 0
+
 test('a group that was down deletes its part of a topic that has been recreated', { timeout }, async () => {
   const groups = await SeparateGroups.start(A, B)
   await succeeds(groups, `topic create Orders --static --queues 1 --broker ${B}`)
@@ -188,5 +191,6 @@ test('a group that was down deletes its part of a topic that has been recreated'
   await groups.call(A, 'deleteTopic', { topic: 'Orders' })
   await groups.call(A, 'updateStaticTopic', { topic: 'Orders', queueCount: 1, brokerNames: [B] })
   await groups.start(B)
-  expect(await groups.call(A, 'send', send(0, 'new'))).toMatchObject({ queueOffset: 1 })
+  // Nobody could tell where the deleted queue had ended, so its successor starts at a base.
+  expect(await groups.call(A, 'send', send(0, 'new'))).toMatchObject({ queueOffset: expect.toSatisfy(isBase) })
 })
