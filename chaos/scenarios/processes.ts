@@ -1,6 +1,7 @@
 /** Scenarios that kill, pause and restart processes, or simulate power failures. */
 import { Admin, groupModes } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
+import { LAG_MS } from '../../src/local-cluster/faults/node-faults.ts'
 import type { NodeProcess } from '../../src/local-cluster/node-process.ts'
 import { pick } from '../../testkit/workloads/combinations.ts'
 import { limitElections } from '../elections.ts'
@@ -274,10 +275,17 @@ export const processScenarios: readonly Scenario[] = [
     name: 'power-in-flush-window',
     family: 'power',
     number: '39',
-    hypothesis: 'With async flush, a power failure of all nodes stays within the loss bound, and the loss is reported.',
+    hypothesis:
+      'With async flush, a power failure of all nodes stays within the loss bound, is reported, takes no delivered message and leaves no gap.',
     mode: { flush: 'async', replication: 'sync' },
     discardUnsynced: true,
-    fault: (context) => kill(context, context.cluster.nodes),
+    fault: async (context) => {
+      const { nodes } = context.cluster
+      // While a consumer waits, the nodes would have flushed nearly everything.
+      await Promise.all(nodes.map((node) => node.setFaults({ disk: [{ on: 'sync', hangs: true }] })))
+      await context.sleep(LAG_MS)
+      return kill(context, nodes)
+    },
     holdMs: 300,
     recoverWithinMs: 30_000,
     maxGapMs: outageMs(300),

@@ -50,12 +50,11 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'async flush delivers messages that are not fsynced',
-    seed: 2,
     file: 'broker/foundation/group/mode-switch',
     find: "isDurable ? 'durable' : 'held'",
     replace: "'held'",
-    scope: 'node',
-    modes: { flush: 'async', replication: 'sync' },
+    scope: 'test',
+    test: { file: 'test/sim/durable-delivery.test.ts', title: 'the checkers accept a power loss', failure: 'position' },
     reference: 'RocketMQ ASYNC_FLUSH: a consumer handles a message that a power loss then takes',
   },
   {

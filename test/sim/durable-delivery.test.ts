@@ -1,7 +1,11 @@
 /** Under async flush, a send does not wait for an fsync, and a consumer sees only what has had one. */
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import type { Cluster, ClusterDeps } from '../../sim/node/cluster.ts'
+import { noDiskFaults } from '../../sim/node/disk.ts'
+import { createHarness, tearDown } from '../../sim/node/harness.ts'
 import { addressOf, type Machine } from '../../sim/node/machine.ts'
+import { expectRecovery } from '../../sim/node/recovery-phase.ts'
+import { bootstrap } from '../../sim/node/scope/run-seed.ts'
 import { GAP_STEP } from '../../src/domain/queue-gaps.ts'
 import { MINIMUM_LEVEL } from '../../src/domain/feature-levels.ts'
 import { present } from '../../src/lib/assert.ts'
@@ -151,4 +155,36 @@ test('stalled disks delay a read of the end of a queue, but do not stop it', asy
     await put(['unflushed'])
     expect((await request(RequestCode.GET_MAX_OFFSET, {})).fields.get('offset')).toBe(String(OLD.length))
   })
+})
+
+/** Cuts the power of a group under load while its fsyncs hang, and runs the simulator's checks. */
+async function checkedPowerLoss(configure?: (cluster: Cluster) => void): Promise<void> {
+  const modes = { flush: 'async', replication: 'sync' } as const
+  const harness = createHarness({ seed: 1, nodes: 3, modes, victim: 0, features: [] })
+  const { cluster, messages } = harness
+  onTestFinished(() => tearDown(harness))
+  cluster.hasBattery = () => false
+  configure?.(cluster)
+  await bootstrap(harness)
+  messages.start()
+  await cluster.run(cluster.scheduler.nowMs + 2_000)
+  for (const { disk } of cluster.machines) disk.faults = { ...disk.faults, slowSyncRate: 1, slowSyncMs: 600_000 }
+  await cluster.run(cluster.scheduler.nowMs + 400)
+  for (const machine of cluster.machines) cluster.powerLoss(machine, true)
+  for (const machine of cluster.machines) {
+    machine.disk.faults = noDiskFaults()
+    cluster.boot(machine)
+  }
+  await expectRecovery(harness)
+}
+
+test('the checkers accept a power loss under load', async () => {
+  await expect(checkedPowerLoss()).resolves.toBeUndefined()
+})
+
+test('the checkers reject the delivery of a message that is then lost, as the previous level makes it', async () => {
+  const run = checkedPowerLoss((cluster) => {
+    cluster.moreFeaturesOf = () => [atLevel(MINIMUM_LEVEL)]
+  })
+  await expect(run).rejects.toThrow(/seen at .* is missing for/)
 })

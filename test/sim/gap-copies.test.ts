@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { Sites, STANDBY } from '../../sim/mirror/sites.ts'
 import { senderTo } from '../../sim/cluster/row-kinds.ts'
 import { callAsGateway } from '../../sim/node/features/gateway-call.ts'
+import { lostCommitsFeature } from '../../sim/node/lost-commits.ts'
 import { addressOf, BROKER } from '../../sim/node/machine.ts'
 import { GAP_STEP } from '../../src/domain/queue-gaps.ts'
 import { present } from '../../src/lib/assert.ts'
@@ -159,7 +160,7 @@ describe.each([{ before: NEW }, { before: [] }])('after a recovery and $before.l
   const queueOffset = OLD.length + LOST.length
 
   async function recoveringGroups() {
-    const groups = await twoGroups()
+    const groups = await twoGroups(undefined, [lostCommitsFeature])
     const { cluster, host, run, home } = groups
     await run(host.admin.updateConfig(home, { flushDiskType: 'ASYNC_FLUSH' }))
     async function recover(): Promise<void> {

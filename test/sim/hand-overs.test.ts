@@ -23,6 +23,7 @@ async function withVictim(side: 'home' | 'other') {
   const { cluster, host, run, retry, leaderOf } = all
   const wait = (ms: number) => cluster.run(cluster.scheduler.nowMs + ms)
   const to = (group: string) => senderTo(host.invoke, addressOf(leaderOf(group)))
+  expect(await run(call(to(all[side]), 'describeUpgrade', {}))).toMatchObject({ level: MINIMUM_LEVEL })
   await run(host.admin.updateConfig(all[side], { flushDiskType: 'ASYNC_FLUSH' }))
   return {
     ...all,

@@ -7,9 +7,10 @@ import { addressOf } from '../../sim/node/machine.ts'
 import { readQueue } from '../../sim/node/read-queue.ts'
 import { WALL_START_MS } from '../../sim/runtime/process-clock.ts'
 import { subscriptionOf } from '../../src/client/core/subscription.ts'
+import { MINIMUM_LEVEL } from '../../src/domain/feature-levels.ts'
 import { pop } from '../../src/client/pop/pop-requests.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
-import { sendHeader } from './scripted-requests.ts'
+import { atLevel, sendHeader } from './scripted-requests.ts'
 import { topic, twoGroups } from './two-groups.ts'
 
 test('with async flush, a power loss on either side of a move loses nothing that was flushed before', async () => {
@@ -18,6 +19,8 @@ test('with async flush, a power loss on either side of a move loses nothing that
     (line) => {
       if (line.includes('moved a static queue')) onMoved?.()
     },
+    // Only there can a power loss undo a commit.
+    [atLevel(MINIMUM_LEVEL)],
   )
   await run(host.admin.updateConfig(other, { flushDiskType: 'ASYNC_FLUSH' }))
   await run(host.admin.createGroup('readers'))
@@ -29,6 +32,8 @@ test('with async flush, a power loss on either side of a move loses nothing that
   }
   for (const target of [other, home]) {
     for (let n = 0; n < 5; n++) await send()
+    // After a power loss, a commit counts only from a consumer that has asked where to continue.
+    if (target === home) await retry(() => offsetOf('readers', true))
     await retry(() => commit('readers', sent.length))
     await cluster.run(cluster.scheduler.nowMs + 1_000)
     let isMoved = false

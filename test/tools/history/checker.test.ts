@@ -157,26 +157,23 @@ describe('a declared loss', () => {
 describe('the gap of a recovery', () => {
   const before = [subscribe('queue'), ...stored(1), ack(1), ack(2), deliver(0)]
   const after = [ack(3, BASE), read(3, BASE), deliver(3, BASE)]
-  const powerLoss = loss(200, true)
+  const damage = loss(200, true)
   run([
-    ['lost messages in it', [], [...before, deliver(1), ...after], powerLoss],
+    ['lost messages in it', [], [...before, deliver(1), ...after], damage],
+    ['a delivered message in it if only the power failed', ['changed'], [...before, deliver(1), ...after], loss(200)],
+    ['the gap itself if only the power failed', ['hole'], [...before, ...after], { ...loss(200), isDense: true }],
     ['messages in it without a declared loss', ['lost', 'lost'], [...before, ...after]],
-    ['a lost message that is handled after one beyond it', [], [...before, ...after, deliver(1)], powerLoss],
-    ['a stored message that is handled then', ['reordered'], [...before, read(1), ...after, deliver(1)], powerLoss],
-    ['a stored message that is skipped with it', ['skipped'], [...before, read(1), ...after], powerLoss],
+    ['a lost message that is handled after one beyond it', [], [...before, ...after, deliver(1)], damage],
+    ['a stored message that is handled then', ['reordered'], [...before, read(1), ...after, deliver(1)], damage],
+    ['a stored message that is skipped with it', ['skipped'], [...before, read(1), ...after], damage],
     ['a reader that misses the first message after it', ['hole'], [...stored(1), sent(1), read(1, BASE + 1)]],
     [
       'a consumed position that is used again instead',
       ['changed', 'skipped'],
       [...before, deliver(1), ack(3, 1), read(3, 1), deliver(3, 1)],
-      powerLoss,
+      damage,
     ],
-    [
-      'an idle queue whose backlog lies in it',
-      [],
-      [...before, ...after, healed, { type: 'fault', atMs: 500 }],
-      powerLoss,
-    ],
+    ['an idle queue whose backlog lies in it', [], [...before, ...after, healed, { type: 'fault', atMs: 500 }], damage],
   ])
 })
 

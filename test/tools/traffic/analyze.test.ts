@@ -1,5 +1,5 @@
 /** Compares the analysis of a recording with what the application itself has counted. */
-import { writeFileSync } from 'node:fs'
+import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
 import {
@@ -244,6 +244,25 @@ test.each(['async', 'sync'] as const)('names the keys that a power loss takes wi
   expect(total).toMatchObject({ acknowledged: acknowledged.length + 1, storedTwice: handled.length - stored.size })
   expect({ lostElsewhere, rounds }).toMatchObject({ lostElsewhere: 0, rounds: [{ lost: lost.length }] })
   expect(rounds[0]?.sendGapMs).toBeGreaterThan(0)
+})
+
+test('a delivered message that the log no longer has is told from other lost ones', async () => {
+  const { namesrv, admin, cluster, ...group } = await recordedGroup()
+  await admin.createTopic({ topic, queues: 1 })
+  const producer = await group.producer()
+  const handled = await handledBy({ namesrv, group: 'paid' }, 'paid')
+  await producer.send(order('unseen'))
+  await producer.send(order('seen', { tag: 'paid' }))
+  await until('the delivery', () => handled.includes('seen'))
+  for (const node of cluster.nodes) {
+    await node.kill()
+    rmSync(join(node.plan.dir, 'store'), { recursive: true })
+    node.start()
+  }
+  await cluster.waitUntilServing()
+  await untilPasses(() => admin.createTopic({ topic, queues: 1 }))
+
+  expect(await group.analyze()).toMatchObject({ total: { lost: 2 }, lostAfterDelivery: 1 })
 })
 
 test('what an application removes on purpose is not lost', async () => {

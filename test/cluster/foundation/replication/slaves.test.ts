@@ -532,7 +532,7 @@ describe('master and slave configured by RocketMQ files', () => {
   })
 
   test('a slave delivers none of the messages that its master loses in a power failure, and saves them', async () => {
-    const master = await startNode('ASYNC_MASTER')
+    const master = await startNode('ASYNC_MASTER', { maxUnflushedMs: '60000' })
     const slave = await startNode('SLAVE')
     await untilFollowing('n1')
     await send('kept')
@@ -541,23 +541,25 @@ describe('master and slave configured by RocketMQ files', () => {
     master.disk = volatileDisk()
     await run(master)
     await untilFollowing('n1')
-    master.disk.set([{ on: 'sync', delayMs: 3_000 }])
-    // An fsync in progress may also cover writes made before it completes.
-    await send('perhaps lost')
+    await send('flushed')
+    await readAt(master)
     await untilCommitted(master, slave)
+    master.disk.set([{ on: 'sync', path: 'commitlog', hangs: true }])
     for (const body of ['lost 1', 'lost 2', 'lost 3']) await send(body)
     await until('the slave has them', async () => (await logOf(slave)).includes('lost 3') || undefined)
     expect((await readAt(slave)).bodies).not.toContain('lost 3')
     // Copy the durable state: this is what a power failure would leave.
     const left = join(dir, 'left')
     await cp(master.directory, left, { recursive: true })
+    master.running?.kill()
+    master.disk.set([])
     await kill(master)
     master.disk = volatileDisk()
     master.properties = { ...master.properties, storePathRootDir: left }
     await run(master)
     await until('the master is ready', () => Promise.resolve(master.running?.status.isReady === true || undefined))
     await send('after')
-    await untilFollowing('n2')
+    await untilFollowing('n1')
     await untilCommitted(master, slave)
     expect((await readAt(slave)).bodies).toEqual((await readAt(master)).bodies)
     expect(await readdir(slave.directory)).not.toContain('archive')
