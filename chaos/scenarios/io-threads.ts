@@ -11,6 +11,7 @@ const THREADS = 2
 const HANG_MS = 11_000
 /** For a thread to start, and for the clients to connect again. */
 const REPLACEMENT_MS = 4_000
+const SETTLED_AFTER_ACKS = 500
 const POLL_MS = 100
 const POLLS_MAX = 600
 
@@ -25,6 +26,8 @@ async function strike(context: FaultContext, action: ThreadFault['action']): Pro
   await leader.setFaults({ threads: { action, count } })
   for (let polls = 0; polls < POLLS_MAX && ended() < expected; polls++) await context.sleep(POLL_MS)
   return async () => {
+    // A replacement that fails, or another thread that follows, shows only now.
+    await context.acknowledged(SETTLED_AFTER_ACKS)
     if (leader.pid === undefined) throw new Error(`${leader.id} has exited`)
     if (ended() !== expected) throw new Error(`${leader.id} has replaced ${ended()} threads, instead of ${expected}`)
     await leader.setFaults({})

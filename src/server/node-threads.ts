@@ -59,7 +59,8 @@ export function nodeThreads(count: number, deps: NodeThreadsDeps): NodeThreads {
   })
   const pool = new IoThreads({ count, entry: NODE_THREAD, setup, agent, sockets, certificates, arrivals, clock, log })
   listeners.shareBudgets(pool.otherThreads)
-  const homes = connectSiblings(pool)
+  // Only the proxy ports receive the notices of siblings.
+  const homes = options.enableProxy ? connectSiblings(pool) : new Uint32Array()
   const { damagedFrames } = listeners
   const threads = handedConnections({ ...brokerDecoding, threads: pool, damagedFrames, onRefused })
 

@@ -163,3 +163,14 @@ test('the VIP port is served, and a message has the address of its PROXY header'
   const { ip, port: bornPort } = decodeRecord(body, 0).bornHost
   expect(`${ip.join('.')}:${bornPort}`).toBe('127.0.0.9:4711')
 })
+
+test('the end of a thread ends no other', async () => {
+  const { threads, producerOf } = await start()
+  const sendOnEach = async (): Promise<unknown> => {
+    const producers = await Promise.all([root, root, root, root].map((user) => producerOf(user, 10)))
+    return Promise.all(producers.map((producer) => producer.send({ topic, body: 'x' })))
+  }
+  await threads[0]?.terminate()
+  await untilPasses(sendOnEach)
+  expect(threads.map(({ threadId }) => threadId !== -1)).toEqual([false, true, true])
+})
