@@ -560,6 +560,8 @@ describe('master and slave configured by RocketMQ files', () => {
     await until('the master is ready', () => Promise.resolve(master.running?.status.isReady === true || undefined))
     await send('after')
     await untilFollowing('n1')
+    // Nothing is flushed within this flush window unless somebody reads.
+    await readAt(master)
     await untilCommitted(master, slave)
     expect((await readAt(slave)).bodies).toEqual((await readAt(master)).bodies)
     expect(await readdir(slave.directory)).not.toContain('archive')
