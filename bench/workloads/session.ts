@@ -4,12 +4,10 @@
  *
  * | Command | Effect |
  * | --- | --- |
- * | `open KEY=VALUE…` | Starts the clients of a row, and waits until every consumer has received a message from each queue. |
- * | `start SENDERS`, `stop` | Starts that many sending threads for each group, or waits for their last sends |
- * | `begin` | Waits until the reader of a backlog, if there is one, has resumed |
- * | `measure MS` | Waits for that time, or until the backlog has been read |
- * | `report` | None |
- * | `close` | Closes the clients |
+ * | `open KEY=VALUE…` | Starts the clients of a row, and waits until every consumer has received a message from each
+ * queue. | | `start SENDERS`, `stop` | Starts that many sending threads for each group, or waits for their last sends |
+ * | `begin` | Waits until the reader of a backlog, if there is one, has resumed | | `measure MS` | Waits for that time,
+ * or until the backlog has been read | | `report` | None | | `close` | Closes the clients |
  */
 import { copyFileSync, existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { getPriority, setPriority } from 'node:os'
@@ -22,7 +20,7 @@ import { type CpuLimit, withCpuLimit } from '../cpu-limit.ts'
 import { Generator, Window } from '../end-to-end/generator.ts'
 import { jsonBodies } from '../load/json-bodies.ts'
 import type { LoadCommand } from '../load/loads.ts'
-import { compilersOf, compilingFromNow, WARM_PERCENT } from '../peers/compilers.ts'
+import { allCompilersOf, compilingFromNow, WARM_PERCENT } from '../peers/compilers.ts'
 import { threadsOf } from '../process-usage.ts'
 import type { Measurement } from './cells.ts'
 import { cpuTimesOf, type Member, usageOf } from './cpu-times.ts'
@@ -42,7 +40,7 @@ const Report = z.extend(Window, {
 type Report = z.infer<typeof Report>
 
 /**
- * Seconds of warm-up. A row continues beyond `min` while JVMs are compiling. The first row of each client on a system
+ * Seconds of warm-up. A row continues beyond `min` while code is compiled. The first row of each client on a system
  * also warms up the code that all of its rows share. It needs `calmSteps` steps in a row with little compilation,
  * because a JVM that is far from warm has such a step now and then.
  */
@@ -50,7 +48,7 @@ const WARM_UP = {
   remoting: { min: 16, max: 150, calmSteps: 8 },
   grpc: { min: 10, max: 70, calmSteps: 4 },
   /** For Node.js, with a warm load generator. */
-  nodes: { min: 8, max: 24, calmSteps: 1 },
+  nodes: { min: 12, max: 60, calmSteps: 3 },
   ownCode: { min: 4, max: 24, calmSteps: 2 },
   further: { min: 2, max: 8, calmSteps: 2 },
   repeated: { min: 2, max: 4, calmSteps: 1 },
@@ -212,12 +210,12 @@ export class Session {
     const endMs = performance.now() + max * warmUpFactor * 1_000
     const threads = (): ReturnType<typeof threadsOf> => pids.flatMap(threadsOf)
     // Among hundreds of busy threads, the compilers would get so little time that a cold JVM would look warm.
-    const compilers = compilersOf(threads())
+    const compilers = allCompilersOf(threads())
     prioritize(compilers, COMPILER_PRIORITY)
     let stepMs = Math.min(minMs, WARM_STEP_MS)
     await sleep(minMs - stepMs)
     for (let calm = 0; calm < calmSteps && stepMs > 0; stepMs = Math.min(WARM_STEP_MS, endMs - performance.now())) {
-      const compiling = compilingFromNow(threads)
+      const compiling = compilingFromNow(threads, allCompilersOf)
       await sleep(stepMs)
       calm = (compiling() ?? 0) <= WARM_PERCENT ? calm + 1 : 0
     }
