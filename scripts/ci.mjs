@@ -98,8 +98,8 @@ function checkStepName(name) {
 function list(steps, run) {
   const whyNot = (step) => (isExcluded(step, run.excluded) ? 'excluded' : earlierResult(step, run) && 'passed earlier')
   for (const step of steps) console.log(`${step.name}: ${whyNot(step) ?? step.command}`)
-  if (run.isAll)
-    console.log(['', forecast(steps.filter((step) => whyNot(step) === undefined)), ...leftOut()].join('\n'))
+  const waiting = steps.filter((step) => whyNot(step) === undefined)
+  if (run.isAll) console.log(['', forecast(waiting), ...leftOut()].join('\n'))
   return 0
 }
 

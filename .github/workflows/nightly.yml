@@ -17,7 +17,19 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        campaign: [long-tests, long-simulation, long-chaos, chaos-modes, endurance, upgrade, long-abuse, long-threads, verdicts, wine]
+        campaign:
+          [
+            long-tests,
+            long-simulation,
+            long-chaos,
+            chaos-modes,
+            endurance,
+            upgrade,
+            long-abuse,
+            long-threads,
+            verdicts,
+            wine,
+          ]
     steps:
       - uses: actions/checkout@v7
         with:
