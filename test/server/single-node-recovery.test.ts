@@ -214,16 +214,16 @@ describe('corrupt entries that are not yet applied', () => {
     expect(end - offset).toBe(recovery.corruptBytes)
   })
 
-  test('are skipped on a node that is already the only voter, without other changes', async () => {
+  test('are skipped on a node that is already the only voter, which only adds the demand for a gap', async () => {
     const machine = await withCorruptEntry({ voters: ['n0'], outgoing: [], learners: ['n1'], clusterId: 'c' })
     const before = await groupOn(machine)
     const recovery = await openRecovery(machine)
     expect([recovery.isAlone, recovery.others]).toEqual([true, []])
     await recovery.forceSingleNode()
     await withClockRunning(machine.clock, recovery.close())
-    expect(await groupOn(machine)).toEqual(before)
+    expect(await groupOn(machine)).toEqual({ ...before, entries: ENTRIES + 1 })
     await expect(openRecovery(machine)).rejects.toThrow('n0 is already the only voter of its group: start it normally')
-    expect((await started(machine)).store.appliedIndex).toBe(ENTRIES)
+    expect((await started(machine)).store.appliedIndex).toBe(ENTRIES + 1)
   })
 })
 

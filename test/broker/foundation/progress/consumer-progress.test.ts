@@ -10,7 +10,7 @@ import { LogHolds } from '../../../../src/broker/foundation/maintenance/log-hold
 import { LeaseSilences } from '../../../../src/broker/foundation/leases/silences.ts'
 import { ReaderHolds } from '../../../../src/broker/foundation/progress/reader-holds.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
-import { testTasks } from '../../../support/tasks.ts'
+import { testTerms } from '../../../support/tasks.ts'
 import { topicConfig } from '../../../../src/broker/foundation/metadata/topics.ts'
 
 const reader = { topic: 'T', group: 'g' }
@@ -20,7 +20,7 @@ const unelected = {
   leaseSilences: new LeaseSilences(),
   leadership: { term: 0 },
   proposals: { commandWithRecords: () => expect.fail('nothing is proposed') },
-  tasks: testTasks({ clock: new ManualClock() }),
+  ...testTerms(fakeDeps({ clock: new ManualClock(), leadership: { isReady: true, term: 0 } }), fakeDeps({})),
 }
 
 async function setUp() {

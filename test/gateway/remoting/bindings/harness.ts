@@ -293,7 +293,18 @@ export function createHarness(
     members,
     configuration,
     peers: { ids: [], handle() {}, sendRequest: unsupported },
-    replica: { status: () => ({ electedUncleanly: true, mayLackDurable: true }), expedite() {}, setAwaited() {} },
+    nameServers: () => [],
+    // No name server responds, so the group joins no cluster.
+    listGroups: () => new Promise(() => {}),
+    replica: {
+      status: () => ({
+        electedUncleanly: true,
+        mayLackDurable: true,
+        members: { voters: [options.nodeId], outgoing: [], learners: [] },
+      }),
+      expedite() {},
+      setAwaited() {},
+    },
     counters: {},
     machine: { appliedIndex: 0, whenApplied: () => Promise.resolve() },
     flushBarrier: new FlushBarrier({
