@@ -32,8 +32,8 @@ export function verifyingBroker({ broker, verify, leadership, clock }: Verifying
           if (isFinal || errorCode(error) !== 'BROKER_UNAUTHENTICATED') return fail(done, error)
           return void clock.after(RECHECK_DELAY_MS, () => attempt(true))
         }
-        const { session, deadlineMs, protocolRequest, arrival } = context
-        broker.call(operation, { principal, session, deadlineMs, protocolRequest, arrival }, request, done)
+        const { session, deadlineMs, protocolRequest, arrival, isOneway } = context
+        broker.call(operation, { principal, session, deadlineMs, protocolRequest, arrival, isOneway }, request, done)
       }
       attempt(leadership.isServing)
     },

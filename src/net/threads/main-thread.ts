@@ -172,7 +172,7 @@ export class MainThread<Setup = unknown> {
   async #stop(graceMs: number): Promise<void> {
     await this.#served?.close(graceMs)
     this.channel.publish()
-    // oxlint-disable-next-line no-restricted-globals -- on a thread, it ends only the thread
+    // On a thread, this ends only the thread.
     exit(0)
   }
 }
