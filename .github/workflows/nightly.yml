@@ -23,10 +23,10 @@ jobs:
             long-simulation,
             long-chaos,
             chaos-modes,
+            long-threads,
             endurance,
             upgrade,
             long-abuse,
-            long-threads,
             verdicts,
             wine,
           ]

@@ -1,6 +1,7 @@
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { Admin, Producer } from '../../../../src/client/index.ts'
+import { GAP_STEP } from '../../../../src/domain/queue-gaps.ts'
 import { startCluster } from '../../../support/cluster.ts'
 import { opened } from '../../../support/open.ts'
 import { temporaryDirectory } from '../../../support/temporary-directory.ts'
@@ -22,7 +23,7 @@ test('a backup of a restored group keeps its gaps, and the next restore adds ano
     queueOffsets.push((await producer.send({ topic: 'T', body })).queueOffset)
   }
   const [, second = 0, third = 0] = queueOffsets
-  expect(Math.min(second, third - second)).toBeGreaterThan(1_000_000)
+  expect(Math.min(second, third - second)).toBeGreaterThanOrEqual(GAP_STEP)
   const bodies = await consume({ namesrv }, 'readers', ({ length }) => length >= 3)
   expect(bodies.toSorted()).toEqual(['first', 'second', 'third'])
 })
