@@ -1,8 +1,9 @@
 /** What Java's pull consumers and admin client are told about queues with gaps. */
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { register as statusCommand } from '../../../src/cli/commands/cluster/status.ts'
 import { leaderAddress } from '../../../src/client/admin/base/connection.ts'
-import { Admin, AdminConnection, GroupOffsets, Producer } from '../../../src/client/index.ts'
+import { Admin, AdminConnection, GroupOffsets, Producer, PullConsumer } from '../../../src/client/index.ts'
 import { LanguageCode, Version } from '../../../src/domain/client-versions.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
@@ -18,6 +19,7 @@ import { takeBackup } from '../../../src/tools/backup/take-backup.ts'
 import { startCluster } from '../../support/cluster.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { runWith } from '../../support/terminal.ts'
 import { PATIENT_SENDS } from '../../support/tolerate-stalls.ts'
 import { until } from '../../support/until.ts'
 import { alone, newGroup, restore, startNode } from '../support/restored-groups.ts'
@@ -89,7 +91,7 @@ async function restored({ connection }: Awaited<ReturnType<typeof siteAt>>) {
   const broker = await startNode(node)
   await until('the restored node leads', () => broker.status.isReady)
   await until('its route', () => opened(new Admin({ namesrv })).route('T'))
-  return { ...(await siteAt(namesrv)), notes }
+  return { ...(await siteAt(namesrv)), namesrv, notes }
 }
 
 const OLD = named('old', 10)
@@ -166,4 +168,25 @@ test("the exporter's lag leaves out a gap, and the offset that it is told can be
   const reset = { group: 'unused', timestamp: 0, isForce: true, offset: base - 8 }
   await admin.invoke(RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, 'T', reset)
   expect(await committed()).toBe(2)
+})
+
+test('a consumer in another language that is given an alias skips nothing', async () => {
+  const { namesrv, send } = await afterRestore()
+  const base = await send('T', NEW)
+  const consumer = opened(new PullConsumer({ namesrv, group: 'unused' })).assign([queueOf('T')])
+  await consumer.start()
+  await consumer.seek(queueOf('T'), base - 2)
+  const bodies: string[] = []
+  for await (const { body } of consumer) if (bodies.push(String(body)) > 0 && String(body) === NEW.at(-1)) break
+  expect(bodies).toEqual([...OLD.slice(8), ...NEW])
+})
+
+test('after a restore, the status names a queue whose lost messages were consumed', async () => {
+  const { namesrv, java, send } = await afterRestore()
+  const status = async () => (await runWith([statusCommand])(['status', '-n', namesrv])).out
+  const base = await send('T', NEW)
+  for (const position of [10, base - 2, base, base + 5]) await java('G').pull('T', position)
+  expect(await status()).not.toContain('lost after delivery')
+  await java('G').pull('T', 14)
+  expect(await status()).toContain('lost after delivery, by queue offset: T/0 10–13')
 })

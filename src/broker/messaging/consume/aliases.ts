@@ -1,6 +1,6 @@
 /**
- * Accepts the aliases of `QueueView` in commits, and in the pulls of Java. Only tools are told aliases, but a script
- * may pass one on to a consumer, which would otherwise skip the messages before the gap.
+ * Accepts the aliases of `QueueView` in commits, and in the pulls of remoting clients. Only tools are told aliases, but
+ * a script may pass one on to a consumer, which would otherwise skip the messages before the gap.
  */
 import { present } from '../../../lib/assert.ts'
 import { withQueueOffset } from '../../../message/record-writer.ts'

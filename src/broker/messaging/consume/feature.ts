@@ -63,7 +63,10 @@ function consumeServices(deps: ConsumeDeps) {
     deliveryHistory: listen(new DeliveryHistory(deps, budgets.deliveries)),
     positions: listen(new ConsumerPositions({ ...deps, commits, pullOffsets, recoveries, ranges, reused })),
     lockLeases: whileLeading(deps, LockLeases),
-    truncatedQueues: new TruncatedQueues({ ...deps, isElectedUncleanly: () => mayHaveLostCommitted(deps) }),
+    truncatedQueues: new TruncatedQueues({
+      ...deps,
+      leadsAfterLoss: () => mayHaveLostCommitted(deps) || deps.recoveryTable.latest?.term === leadership.term,
+    }),
     topicQueues: new TopicQueues({ ...deps, brokerName: options.brokerName }),
   }
 }

@@ -1,7 +1,6 @@
 /**
  * Detects queues that end before an offset that consumers have read. This can happen if the leader was elected from
- * damaged logs: a warning tells operators that consumers have handled messages which no longer
- * exist.
+ * damaged or restored logs: a warning tells operators that consumers have handled messages which no longer exist.
  */
 import type { Foundation } from '../../foundation/foundation.ts'
 
@@ -18,8 +17,8 @@ export interface TruncatedQueue {
 }
 
 export interface TruncatedQueuesDeps extends Foundation {
-  /** Whether this node was elected with votes from nodes whose logs may have lost committed entries. */
-  readonly isElectedUncleanly: () => boolean
+  /** Whether this node was elected after a restore, or by nodes whose logs may have lost committed entries. */
+  readonly leadsAfterLoss: () => boolean
 }
 
 const QUEUES_MAX = 100
@@ -39,11 +38,11 @@ export class TruncatedQueues {
 
   /** Records a consumer's position, and warns if the message before it is lost. */
   observe({ topic, queueId, queueOffset }: { topic: string; queueId: number; queueOffset: number }): void {
-    const { isElectedUncleanly, store, log } = this.#deps
+    const { leadsAfterLoss, store, log } = this.#deps
     const stored = store.queue(topic, queueId)
     const end = Math.min(store.nextQueueOffset(topic, queueId), stored.advance(queueOffset, -1) + 1)
     // A new consumer may be at the start of a queue, or at the end of a gap.
-    if (queueOffset <= end || queueOffset === stored.afterGap(end) || !isElectedUncleanly()) return
+    if (queueOffset <= end || queueOffset === stored.afterGap(end) || !leadsAfterLoss()) return
     const consumedQueueOffset = queueOffset
     const queue = { topic, queueId, consumedQueueOffset, end }
     const key = `${topic}@${queueId}`

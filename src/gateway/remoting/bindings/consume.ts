@@ -20,6 +20,7 @@ import {
   SetMessageRequestModeRequestBody,
   MessageRequestModeSerializeWrapper,
 } from '../../../remoting/bodies/queue.ts'
+import { TOOLS_GROUP } from '../../../message/topic-name.ts'
 import { ResponseCode, PullFlag, RaftmqCode, RequestCode } from '../../../remoting/codes.ts'
 import { EXTRA_POP_QUEUE_IDS } from '../../../message/pop-limits.ts'
 import { ConsumerGroupRequestHeader, UnregisterClientRequestHeader } from '../../../remoting/headers/client.ts'
@@ -72,7 +73,8 @@ const pull = (code: number): Binding =>
       filter: filterOf(header),
       subscriptionVersion: header.subVersion,
       acceptsBatches: header.raftmqBatches,
-      mayUseAliases: language === LanguageCode.JAVA,
+      // RaftMQ's own tools are told no aliases, and read backward across a gap.
+      mayUseAliases: language === LanguageCode.JAVA || header.consumerGroup !== TOOLS_GROUP,
       member: readingMemberOf(header),
       // Java clients check the tags again themselves, so their pull can be served even if the broker's subscription is
       // older. That is common: they raise its version on every rebalance, and may not report it until the next
