@@ -293,6 +293,7 @@ export function createHarness(
     members,
     configuration,
     peers: { ids: [], handle() {}, sendRequest: unsupported },
+    otherGroups: { call: unsupported },
     nameServers: () => [],
     // No name server responds, so the group joins no cluster.
     listGroups: () => new Promise(() => {}),
