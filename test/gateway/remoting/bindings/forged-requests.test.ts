@@ -100,8 +100,6 @@ async function createFixture(): Promise<Fixture> {
   const harness = withTopic(2, { log })
   harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
   for (const text of ['one', 'two']) await harness.sendRequest(10, sendHeader('T'), text)
-  // A new leader records its group, which must not count as the effect of a request.
-  await harness.turn(12)
   return { ...harness, errors }
 }
 

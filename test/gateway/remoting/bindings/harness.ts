@@ -292,10 +292,14 @@ export function createHarness(
     responses,
     members,
     configuration,
-    peers: { ids: [], handle() {}, sendRequest: unsupported },
-    otherGroups: { call: unsupported },
+    peers: {
+      ids: [],
+      handle() {},
+      // No member tells its address, so the leader proposes no row for its group among the proposals that tests count.
+      sendRequest: (_to: string, { method }: { method: string }) =>
+        method === 'clientAddress' ? new Promise<never>(() => {}) : unsupported(),
+    },
     nameServers: () => [],
-    // No name server responds, so the group joins no cluster.
     listGroups: () => new Promise(() => {}),
     replica: {
       status: () => ({
