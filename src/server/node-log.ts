@@ -75,7 +75,7 @@ async function saveOnSlave(deps: NodeLogDeps, offset: number, frames: readonly B
   if (options.role !== 'slave' || isSync || last === undefined) return
   await files.lost.archiveCommitted(offset, frames, frameTerm(last, 0))
   await files.lost.resolvePending(() => true)
-  parts.log.warn({ offset }, 'the master has lost entries that this slave had; raftmq lost list shows their messages')
+  parts.log.warn({ offset }, 'the master has lost entries that this slave had; the slave has saved their messages')
 }
 
 async function recordLastStop(deps: NodeLogDeps, log: CommitLog, logTrust: LogTrust): Promise<void> {
