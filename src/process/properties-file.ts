@@ -26,7 +26,8 @@ export function changePropertiesFile(path: string, changes: ReadonlyMap<string, 
   nodeTextFiles.write(path, editProperties(readFileSync(path), changes))
 }
 
-function readBytes(path: string): Buffer {
+/** Its errors name the file. */
+export function readBytes(path: string): Buffer {
   try {
     return readFileSync(path)
   } catch (error) {

@@ -1,6 +1,6 @@
 /** Combines the user's `broker.conf` with the settings of a mode. */
-import { readFileSync } from 'node:fs'
 import { parseProperties } from '../../lib/properties.ts'
+import { readBytes } from '../../process/properties-file.ts'
 import type { Settings } from './java-server.ts'
 import { failsOver, modeSettings, type RocketmqMode } from './modes.ts'
 
@@ -39,7 +39,7 @@ const TUNING: Settings = {
 
 /** @throws if the file cannot be read, or is not a properties file. */
 export function readBrokerConf(path: string | undefined): BrokerConf {
-  const text = path === undefined ? '' : readFileSync(path, 'utf8')
+  const text = path === undefined ? '' : readBytes(path).toString()
   const { entries } = parseProperties(text, path ?? '')
   const odd = entries.find(({ key }) => !/^[\w.]+$/.test(key))
   if (odd !== undefined) throw new Error(`${path} is not a broker.conf: line ${odd.line} is not KEY=VALUE in UTF-8`)

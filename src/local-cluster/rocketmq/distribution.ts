@@ -1,6 +1,6 @@
 /** Finds the user's RocketMQ and the Java that runs it. Nothing is downloaded, and nothing in it is changed. */
 import { execFile } from 'node:child_process'
-import { globSync } from 'node:fs'
+import { existsSync, globSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
@@ -13,6 +13,8 @@ export interface Distribution {
   readonly jvm: Jvm
 }
 
+const ADVICE = 'pass the directory of an unpacked binary release'
+
 const refuse = (message: string): Error => javaErrors.create('ROCKETMQ_NOT_STARTED', message)
 
 /**
@@ -20,12 +22,13 @@ const refuse = (message: string): Error => javaErrors.create('ROCKETMQ_NOT_START
  * @throws `ROCKETMQ_NOT_STARTED`
  */
 export async function findDistribution(home: string, javaHome = process.env['JAVA_HOME']): Promise<Distribution> {
+  if (!existsSync(home)) throw refuse(`${resolve(home)} does not exist; ${ADVICE}`)
   const lib = resolve(home, 'lib')
   const jars = globSync('rocketmq-broker-*.jar', { cwd: lib })
   const version = /-(\d+\.\d+\..*)\.jar$/.exec(jars[0] ?? '')?.[1]
   if (version === undefined || jars.length > 1) {
     const found = jars.length > 1 ? 'several files' : 'no file'
-    throw refuse(`${lib} has ${found} rocketmq-broker-VERSION.jar; pass the directory of an unpacked binary release`)
+    throw refuse(`${lib} has ${found} rocketmq-broker-VERSION.jar; ${ADVICE}`)
   }
   if (!/^(?:4\.9|5)\./.test(version)) throw refuse(`${home} has RocketMQ ${version}; use 4.9 or 5.x`)
   const java = javaHome ? resolve(javaHome, 'bin', 'java') : 'java'

@@ -42,17 +42,21 @@ export class Tally<Field extends string> {
     if (ofRound !== undefined) ofRound[field] += count
   }
 
-  /** Keeps the longest time between two calls in `field`. A gap belongs to every round that it overlaps. */
+  /**
+   * Keeps the longest time between two calls in `field`. A gap belongs to every round that it overlaps, from the
+   * round's start: what came before is the application's own pause, or the gap of an earlier round.
+   */
   mark(field: Field, name: string, atMs: number): void {
     const named = this.#entryOf(name)
-    const keep = (counts: Record<Field, number>, lastMs = atMs): void => {
-      counts[field] = Math.max(counts[field], Math.round(atMs - lastMs))
+    const lastMs = this.#lastMs ?? atMs
+    const keep = (counts: Record<Field, number>, fromMs: number): void => {
+      counts[field] = Math.max(counts[field], Math.round(atMs - fromMs))
     }
-    keep(named.counts, named.lastMs)
-    keep(this.total, this.#lastMs)
+    keep(named.counts, named.lastMs ?? atMs)
+    keep(this.total, lastMs)
     for (const [at, { startMs, endMs }] of this.#spans.entries()) {
       const counts = this.rounds[at]
-      if (counts !== undefined && startMs <= atMs && endMs >= (this.#lastMs ?? atMs)) keep(counts, this.#lastMs)
+      if (counts !== undefined && startMs <= atMs && endMs >= lastMs) keep(counts, Math.max(startMs, lastMs))
     }
     named.lastMs = atMs
     this.#lastMs = atMs

@@ -17,7 +17,7 @@ export interface Evidence extends RecoveryEvidence {
   readonly report: Omit<Report, 'lost'>
   /** The lost messages. They are shown if `report` has excused all of them. */
   readonly allowedLost?: number
-  /** Why the topic could not be read to its end. Loss, skipped offsets and missed deliveries are then not checked. */
+  /** Why the topic could not be read to its end. A check of the messages can then fail, but not pass. */
   readonly readError: string | null
   /** The outcomes of the sends, without those during rounds of faults, which are judged by themselves. */
   readonly sends: Sends
@@ -72,9 +72,6 @@ const CHECKS: Readonly<Record<Exclude<FindingKind, 'overBound'>, readonly [name:
   ...RECOVERY,
 }
 
-/** These checks need the end of the topic. */
-const NEEDS_END: ReadonlySet<string> = new Set<FindingKind>(['lost', 'hole', 'undelivered', 'skipped', 'stalled'])
-
 export const checkName = (kind: FindingKind): string =>
   kind === 'overBound' ? 'lost beyond the bound' : CHECKS[kind][0]
 
@@ -116,7 +113,7 @@ export function judge(evidence: Evidence): Verdict {
   const findings = (checks: Readonly<Record<string, readonly [string, string]>>): Check[] =>
     Object.entries(checks).map(([kind, [name, meaning]]) => {
       const count = tally[kind] ?? 0
-      const isUnchecked = report.acknowledged === 0 || (readError !== null && NEEDS_END.has(kind))
+      const isUnchecked = report.acknowledged === 0 || readError !== null
       if (count === 0 && isUnchecked) return { name, found: '–', result: 'not checked', meaning }
       const allowedCount = allowed[kind] ?? 0
       if (count === 0 && allowedCount > 0) {

@@ -21,7 +21,7 @@ export interface Verification extends Omit<Report, 'lost'>, SendStatistics, Verd
   /** As given, or as chosen from what the cluster sustained. */
   readonly ratePerSecond: number
   readonly maxGapMs: number | null
-  /** Why the topic could not be read to its end. Loss, skipped offsets and missed deliveries are then not checked. */
+  /** Why the topic could not be read to its end. A check of the messages can then fail, but not pass. */
   readonly readError: string | null
   /** The nodes whose messages were compared. */
   readonly replicas: readonly ReplicaRead[]
@@ -158,9 +158,6 @@ export function sendsText(result: Verification): string {
     `${formatNumber(sent)} messages sent in ${formatNumber(seconds)} s: ${formatNumber(acknowledged)} acknowledged, ` +
     `${formatNumber(failed)} failed, ${formatNumber(indeterminate)} with an unknown outcome` +
     (codes.length === 0 ? '.' : ` (${codes.join(', ')}).`) +
-    (acknowledged > 0 && acknowledged < sent / 2
-      ? ' Most were not acknowledged; unless the cluster was down for that long, it cannot sustain this --rate.'
-      : '') +
     latencyText(result)
   )
 }

@@ -61,7 +61,8 @@ export async function chooseRocketmq(command: Command, flags: RocketmqFlags): Pr
     refuseOptions(command, ['rocketmqModes', 'brokerConf', 'warmUp'], 'needs --rocketmq')
     return undefined
   }
-  refuseOptions(command, ['namesrv', 'broker', 'target', 'nodes'], 'cannot be used with --rocketmq')
+  const ofRunningGroup = ['namesrv', 'broker', 'target', 'force', 'dryRun', 'yes']
+  refuseOptions(command, [...ofRunningGroup, 'nodes'], 'cannot be used with --rocketmq')
   if (conditionsOf(flags).fsyncMs > 0) {
     usageError(command, "RocketMQ's fsyncs cannot be delayed; pass --fsync-ms 0, and put --out on the slow disk itself")
   }

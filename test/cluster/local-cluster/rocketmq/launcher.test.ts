@@ -63,7 +63,10 @@ test('the relay delays a round trip, and closes a connection whose data it has d
 })
 
 test.for([
-  ['5.5.1', ['--rocketmq', 'other'], {}, /has no file rocketmq-broker-VERSION\.jar; pass the directory of an unpacked/],
+  ['5.5.1', ['--rocketmq', 'other'], {}, /other does not exist; pass the directory of an unpacked/],
+  ['5.5.1', ['--rocketmq', '.', '--broker-conf', 'lib'], {}, /lib is a directory, not a file/],
+  ['5.5.1', ['--rocketmq', '.', '--dry-run'], {}, /--dry-run cannot be used with --rocketmq/],
+  ['5.5.1', ['--rocketmq', 'lib'], {}, /has no file rocketmq-broker-VERSION\.jar; pass the directory of an unpacked/],
   ['4.7.1', ['--rocketmq', '.'], {}, /has RocketMQ 4\.7\.1; use 4\.9 or 5\.x/],
   [
     '5.5.1',
