@@ -35,7 +35,7 @@ export interface FrameSplitterDeps {
 /** Initial buffer size for a frame that spans chunks. The buffer doubles as needed, up to the frame's length. */
 const ASSEMBLY_BYTES_MIN = 1024
 /** Node serves smaller buffers cheaply from its internal pool. */
-const BLOCK_BYTES_MIN = 4096
+export const BLOCK_BYTES_MIN = 4096
 
 const EMPTY = Buffer.alloc(0)
 const always = (): boolean => true
@@ -70,6 +70,10 @@ export class FrameSplitter {
   /** Memory held for the incomplete frame: at most twice the bytes received or 1 KiB, rounded up to a pool block. */
   get assemblyBytes(): number {
     return this.#assembly.length
+  }
+
+  get isBetweenFrames(): boolean {
+    return this.#lengthBytes === 0
   }
 
   /** Declared length of the incomplete frame; 0 between frames. */

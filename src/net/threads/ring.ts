@@ -35,10 +35,10 @@ export class RingWriter {
     return (this.#written - this.#published) | 0
   }
 
-  /** Copies as much of `source` as fits, and returns that length. If some is left, the reader will wake this side. */
-  write(source: Buffer): number {
+  /** Copies as much of `source` up to `end` as fits, and returns that length. If some is left, the reader will wake this side. */
+  write(source: Buffer, end = source.length): number {
     const capacity = this.#bytes.length
-    const length = Math.min(source.length, this.#roomFor(source.length))
+    const length = Math.min(end, this.#roomFor(end))
     const at = this.#written & (capacity - 1)
     const beforeWrap = Math.min(length, capacity - at)
     source.copy(this.#bytes, at, 0, beforeWrap)

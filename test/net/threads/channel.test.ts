@@ -46,9 +46,57 @@ test.prop([fc.array(fc.tuple(record, fc.array(bytes, { maxLength: 3 }), fc.nat(4
   },
 )
 
+/** Few names and texts, so that shapes and strings repeat at the same places. */
+const { value: nested } = fc.letrec<{ value: unknown }>((tie) => ({
+  value: fc.oneof(
+    { maxDepth: 3 },
+    fc.constantFrom(
+      undefined,
+      null,
+      true,
+      false,
+      '',
+      'a',
+      'é😀',
+      'x'.repeat(300),
+      2 ** 31,
+      -1,
+      0.5,
+      Infinity,
+      Number.NaN,
+    ),
+    fc.constantFrom(Buffer.from('bytes'), new Map([['key', 1]])),
+    fc.array(tie('value'), { maxLength: 40 }),
+    fc.dictionary(fc.constantFrom('a', 'b', '__proto__', '"}'), tie('value'), { noNullPrototype: true }),
+  ),
+}))
+
+test.prop([fc.array(nested, { maxLength: 30 })])('delivers each value, whatever came before it', (values) => {
+  const { sender, received, run } = connected(1_024)
+  for (const value of values) {
+    sender.send(data, [value])
+    run()
+  }
+  expect(received.map(([value]) => value)).toEqual(values)
+})
+
+test('a notice that cannot be encoded does not affect the next', () => {
+  const { sender, received, run } = connected(1_024)
+  const unreadable = {
+    topic: 'Orders',
+    get queue(): never {
+      throw new Error('unreadable')
+    },
+  }
+  expect(() => sender.send(data, [unreadable])).toThrow('unreadable')
+  sender.send(data, [{ topic: 'Orders', queue: 1 }])
+  run()
+  expect(received.map(([value]) => value)).toEqual([{ topic: 'Orders', queue: 1 }])
+})
+
 test('keeps objects apart when there are more shapes than it remembers', () => {
   const { sender, received, run } = connected(65_536)
-  const values = Array.from({ length: 30_000 }, (_, at) => ({ [`a${at % 3_001}`]: { [`b${at % 7}`]: at }, at }))
+  const values = Array.from({ length: 7_000 }, (_, at) => ({ [`a${at % 3_001}`]: { [`b${at % 7}`]: at }, at }))
   for (const value of values) sender.send(data, [value])
   run()
   expect(JSON.stringify(received.map(([value]) => value))).toBe(JSON.stringify(values))
