@@ -10,7 +10,7 @@
 import type { Clock, ThreadTimes, Timer } from '../../../lib/clock.ts'
 
 /** The longest spacing: in the usual duration of a round, at most, and while the rounds are slow. */
-const SPACING = { rounds: 2, maxMs: 10, slowMs: 1 }
+const SPACING = { rounds: 4, maxMs: 10, slowMs: 1 }
 /** A shorter round is fast however little the thread works for it. */
 const FAST_ROUND_MS = 2
 /** The rounds are slow if none has been fast for this long. */

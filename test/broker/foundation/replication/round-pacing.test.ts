@@ -64,16 +64,16 @@ describe('rounds of replication', () => {
     expect(proposals.roundPeriodMs).toBe(0)
   })
 
-  test.each([SATURATED, PREEMPTED])('are two rounds apart, and take the sends of that time, under %o', (load) => {
+  test.each([SATURATED, PREEMPTED])('are four rounds apart, and take the sends of that time, under %o', (load) => {
     const { run, proposals } = blockingSenders(64, load)
     const { sizes, latencyMs } = run(100)
-    expect(sizes).toEqual(new Set([16]))
-    expect(latencyMs).toBeLessThanOrEqual(3)
-    expect(proposals.roundPeriodMs).toBeGreaterThanOrEqual(2)
+    expect(sizes).toEqual(new Set([32]))
+    expect(latencyMs).toBeLessThanOrEqual(5)
+    expect(proposals.roundPeriodMs).toBeGreaterThanOrEqual(4)
   })
 
   test('stop waiting as soon as every sender is back', () => {
-    // The last of them sends 1.375 ms after the first. Waiting for the spacing of 3.5 ms would take longer.
+    // The last of them sends 1.375 ms after the first. Waiting for the spacing of 7 ms would take longer.
     expect(blockingSenders(12, SATURATED, 1.75).run(100)).toEqual({ sizes: new Set([12]), latencyMs: 3.125 })
   })
 
@@ -120,7 +120,7 @@ function waiting() {
 describe('a send that waits for other senders', () => {
   test('is proposed at the end of the spacing if they do not come', () => {
     const { clock, proposed } = waiting()
-    clock.advance(1)
+    clock.advance(3)
     expect(proposed()).toBe(1)
   })
 
