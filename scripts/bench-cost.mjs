@@ -12,7 +12,7 @@ export async function benchCost(args) {
   const dir = join(root, 'node_modules/.cache/raftmq/cost')
   // Bundled like the server: under valgrind, hundreds of modules would take longer to load than the workload to run.
   await build({
-    input: ['main', 'driver', 'counted'].map((name) => join(root, `bench/cost/${name}.ts`)),
+    input: ['main', 'driver', 'counted', 'threads'].map((name) => join(root, `bench/cost/${name}.ts`)),
     platform: 'node',
     external: (id) => !id.startsWith('.') && !isAbsolute(id) && id !== 'zod/mini',
     output: { dir, cleanDir: true, chunkFileNames: '[name].mjs', entryFileNames: '[name].mjs' },

@@ -1,5 +1,5 @@
 /** Runs callgrind and reads its output (valgrind.org/docs/manual/cl-format.html). */
-import { readFileSync, rmSync } from 'node:fs'
+import { globSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 
 /** V8 then lists the addresses of the functions that it compiles. */
@@ -21,10 +21,20 @@ export const callgrindOptions = (dir: string): readonly string[] => [
   '--compress-strings=no',
 ]
 
-/** The first dump of the main thread. */
-const dumpIn = (dir: string): string => readFileSync(join(dir, 'callgrind.1-01'), 'utf8')
+/** The first call starts the counting on all threads. A later one writes the count of its own thread. */
+export function signalCallgrind(addon: string | undefined): void {
+  if (addon !== undefined) process.dlopen({ exports: {} }, addon)
+}
 
-export const countedInstructions = (dir: string): number => Number(/^totals: (\d+)/m.exec(dumpIn(dir))?.[1])
+/** What the main thread has written, and then each I/O thread. */
+const dumpsIn = (dir: string): string[] =>
+  globSync('callgrind.*-*', { cwd: dir })
+    .toSorted()
+    .map((name) => readFileSync(join(dir, name), 'utf8'))
+
+/** Of the main thread, and then of each I/O thread. */
+export const countedInstructions = (dir: string): number[] =>
+  dumpsIn(dir).map((dump) => Number(/^totals: (\d+)/m.exec(dump)?.[1]))
 
 /** V8 aligns code to 32 bytes. */
 const slotOf = (address: number): number => Math.floor(address / 32)
@@ -47,11 +57,18 @@ function compiledFunctions(pid: number): (address: number) => string | undefined
 /** Instructions per message by function: its own, and for JavaScript also those with everything that it calls. */
 export function profileText(dir: string, pid: number, messages: number): string {
   const compiledAt = compiledFunctions(pid)
+  const titleOf = (at: number): string => (at === 0 ? 'Main thread' : `I/O thread ${at}`)
+  return dumpsIn(dir)
+    .map((dump, at) => `${titleOf(at)}\n${threadProfile(dump, compiledAt, messages)}`)
+    .join('\n')
+}
+
+function threadProfile(dump: string, compiledAt: (address: number) => string | undefined, messages: number): string {
   const own = new Map<string, number>()
   const inclusive = new Map<string, number>()
   let symbol = ''
   let isCall = false
-  for (const line of dumpIn(dir).split('\n')) {
+  for (const line of dump.split('\n')) {
     if (line.startsWith('fn=')) symbol = line.slice(3).replace(/'\d+$/, '').slice(0, 110)
     if (line.startsWith('0x')) {
       const [address = 0, count = 0] = line.split(' ').map(Number)

@@ -2,18 +2,22 @@
 import { subscriptionOf } from '../../src/client/core/subscription.ts'
 import { type ReceivedMessage, receivedMessages } from '../../src/client/core/received-message.ts'
 import { type Invoke, succeeded } from '../../src/client/core/broker-client.ts'
+import { socketsByTls } from '../../src/client/core/client-tls.ts'
 import { Producer, PushConsumer } from '../../src/client/index.ts'
 import { acknowledge, pop } from '../../src/client/pop/pop-requests.ts'
 import { fromMs } from '../../src/gateway/grpc/protocol.ts'
+import { present } from '../../src/lib/assert.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import type { GrpcClient, Outcome } from '../../testkit/grpc-client.ts'
+import { authority } from '../security.ts'
+import { APPLICATION, PREFIX } from '../workloads/resources.ts'
 import { noteEvent, START_MS } from './lockstep.ts'
 
-export const TOPIC = 'Orders'
-export const GROUP = 'Billing'
+export const TOPIC = `${PREFIX}Orders`
+export const GROUP = `${PREFIX}Billing`
 export const QUEUES = 8
 const BROKER = 'broker-a'
 const TAG = 'paid'
@@ -25,12 +29,19 @@ const FAILS_ONE_IN = 10
 /** Starts a send. A failure ends the process, as an unhandled rejection or an exception. */
 export type Send = (sequence: number) => void
 /** Starts the clients of a workload. They call `done` once for each message that has completed it. */
-export type Clients = (
-  addresses: { readonly namesrv: string; readonly remoting: string; readonly grpc: string },
-  done: () => void,
-) => Promise<Send>
+export type Clients = (target: Target, done: () => void) => Promise<Send>
+
+interface Target {
+  readonly namesrv: string
+  readonly remoting: string
+  readonly grpc: string
+  readonly connections: number
+  readonly isSecured: boolean
+}
 
 const messageIdOf = (sequence: number): string => `7F000001166A4E0E2F2A${sequence.toString(16).padStart(12, '0')}`
+
+const inTurn = <T>(all: readonly T[], sequence: number): T => present(all[sequence % all.length], 'a connection')
 
 interface Remoting {
   /** Added to the properties of each message. */
@@ -38,12 +49,17 @@ interface Remoting {
   readonly consumer: 'none' | 'pull' | 'retry' | 'pop'
 }
 
-/** `DefaultMQProducer` and `DefaultMQPushConsumer`, which share one connection. */
+/** `DefaultMQProducer` and `DefaultMQPushConsumer`. */
 export const remotingClients =
   ({ properties, consumer }: Remoting): Clients =>
-  async ({ remoting: address }, done) => {
-    const client = new RemotingClient({ clock, log: silentLog })
-    const invoke: Invoke = (to, request) => client.invoke(to, request, TIMEOUT_MS).finally(noteEvent)
+  async ({ remoting: address, connections, isSecured }, done) => {
+    const deps = { clock, log: silentLog }
+    const security = isSecured && { credentials: APPLICATION, sockets: socketsByTls({ ca: authority() }, deps) }
+    const producers = Array.from({ length: connections }, (): Invoke => {
+      const client = new RemotingClient({ ...deps, ...security })
+      return (to, request) => client.invoke(to, request, TIMEOUT_MS).finally(noteEvent)
+    })
+    const invoke = inTurn(producers, 0)
     const retryTopic = `%RETRY%${GROUP}`
     const subscription = subscriptionOf(TOPIC, TAG, START_MS)
 
@@ -64,7 +80,7 @@ export const remotingClients =
         m: false,
         n: BROKER,
       }
-      succeeded(await invoke(address, { code: RequestCode.SEND_MESSAGE_V2, header, body: BODY }))
+      succeeded(await inTurn(producers, sequence)(address, { code: RequestCode.SEND_MESSAGE_V2, header, body: BODY }))
       if (consumer === 'none') done()
     }
 
@@ -125,7 +141,11 @@ export const remotingClients =
       unitMode: false,
     }
     const heartbeat = { clientID: '127.0.0.1@cost', producerDataSet: [], consumerDataSet: [consumerData] }
-    succeeded(await invoke(address, { code: RequestCode.HEART_BEAT, body: Buffer.from(JSON.stringify(heartbeat)) }))
+    const beat = async (one: Invoke, index: number): Promise<unknown> => {
+      const body = index === 0 ? heartbeat : { ...heartbeat, clientID: `127.0.0.1@${index}`, consumerDataSet: [] }
+      return succeeded(await one(address, { code: RequestCode.HEART_BEAT, body: Buffer.from(JSON.stringify(body)) }))
+    }
+    await Promise.all(producers.map(beat))
     if (consumer === 'pop') void popForever()
     if (consumer === 'pull' || consumer === 'retry') {
       for (let queueId = 0; queueId < QUEUES; queueId++) void pullForever(TOPIC, queueId)
@@ -140,16 +160,19 @@ function checked(outcome: Outcome): Outcome {
   throw new Error(`a gRPC call failed with ${outcome.code}: ${outcome.details}`)
 }
 
-/** The `Producer` and `PushConsumer` of the gRPC SDK, which have a connection each, without TLS. */
-export const grpcClients: Clients = async ({ grpc: address }, done) => {
+/** The `Producer` and `PushConsumer` of the gRPC SDK, which have a connection each. */
+export const grpcClients: Clients = async ({ grpc: address, connections, isSecured }, done) => {
   // The counted process has no use for grpc-js, which is slow to load under valgrind.
   const grpc = await import('../../testkit/grpc-client.ts')
   const headers = { 'x-mq-date-time': new Date(START_MS).toISOString().replaceAll(/[-:]|\.\d+/g, '') }
-  const connect = (): GrpcClient => new grpc.GrpcClient(address, { headers })
-  const producer = connect()
+  const { ChannelCredentials } = await import('@grpc/grpc-js')
+  const user = { username: APPLICATION.accessKey, password: APPLICATION.secretKey }
+  const security = isSecured && { user, credentials: ChannelCredentials.createSsl(authority()) }
+  const connect = (): GrpcClient => new grpc.GrpcClient(address, { headers, ...security })
+  const producers = Array.from({ length: connections }, connect)
   const consumer = connect()
   const filterExpression = { type: 1, expression: TAG }
-  checked(await producer.asProducer(TOPIC).first)
+  await Promise.all(producers.map(async (producer) => checked(await producer.asProducer(TOPIC).first)))
   checked(await consumer.asConsumer(TOPIC, GROUP, 2, filterExpression).first)
 
   async function receiveForever(id: number): Promise<void> {
@@ -180,7 +203,7 @@ export const grpcClients: Clients = async ({ grpc: address }, done) => {
       bodyEncoding: 1,
       queueId: sequence % QUEUES,
     }
-    void producer.send(grpc.message(TOPIC, BODY, system)).then(checked)
+    void inTurn(producers, sequence).send(grpc.message(TOPIC, BODY, system)).then(checked)
   }
 }
 

@@ -3,33 +3,32 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { GCProfiler, getHeapStatistics } from 'node:v8'
 import { tuneGarbageCollector } from '../../src/process/garbage-collection.ts'
-import { startNode } from './group.ts'
+import { parseJson } from '../../testkit/json.ts'
+import { signalCallgrind } from './callgrind.ts'
+import { type Site, startNode } from './group.ts'
 import { Load } from './load.ts'
-import { Baton, enterLockstep, Order, runUntilIdle } from './lockstep.ts'
-import { workloadNamed } from './workloads.ts'
+import { Baton, enterLockstep, Order, QUIET_TURNS, runUntilIdle } from './lockstep.ts'
+import { LockstepThreads } from './threads.ts'
+import { workloadOf } from './workloads.ts'
 
-/** A node reads a request in one turn and reacts by the next, and `node:http2` writes in the turn after that. */
-const QUIET_TURNS = 3
-
-const [name = '', dir = '', firstPort, mode] = process.argv.slice(2)
-const workload = workloadNamed(name)
-const site = { dir, firstPort: Number(firstPort), hasGrpc: workload.hasGrpc }
+const [variant = '', siteText = '', mode] = process.argv.slice(2)
+const workload = workloadOf(parseJson(variant))
+const site = parseJson<Site>(siteText)
+const { dir } = site
+const addon = mode === 'bytes' ? undefined : join(dir, 'count.node')
+const threads = new LockstepThreads(workload.ioThreads, addon)
 const load = new Load(workload)
 const collections = new GCProfiler()
 let allocatedBytes = 0
 
-function signalCallgrind(): void {
-  if (mode !== 'bytes') process.dlopen({ exports: {} }, join(dir, 'count.node'))
-}
-
 function startCounting(): void {
   collections.start()
   allocatedBytes = -getHeapStatistics().used_heap_size
-  signalCallgrind()
+  signalCallgrind(addon)
 }
 
 function stopCounting(): void {
-  signalCallgrind()
+  signalCallgrind(addon)
   allocatedBytes += getHeapStatistics().used_heap_size
   for (const { beforeGC, afterGC } of collections.stop().statistics) {
     allocatedBytes += beforeGC.heapStatistics.usedHeapSize - afterGC.heapStatistics.usedHeapSize
@@ -40,7 +39,8 @@ function stopCounting(): void {
 enterLockstep()
 if (workload.counted !== 'clients') {
   tuneGarbageCollector(process.execArgv)
-  await startNode(site, workload.counted)
+  await startNode(site, workload.counted, workload.ioThreads, threads)
+  threads.begin()
 }
 const baton = new Baton(3, 4)
 for (let turn = baton.pass(0, 0); turn !== undefined;) {
@@ -49,7 +49,10 @@ for (let turn = baton.pass(0, 0); turn !== undefined;) {
   if (order === Order.SEND_BATCH) load.sendBatch()
   if (order === Order.START_COUNTING) startCounting()
   if (order === Order.STOP_COUNTING) stopCounting()
-  const wasActive = await runUntilIdle(turn[0] ?? 0, QUIET_TURNS)
+  const nowMs = turn[0] ?? 0
+  const hadInput = threads.run(nowMs, order)
+  const isMainActive = await runUntilIdle(nowMs, QUIET_TURNS)
+  const wasActive = (isMainActive && threads.run(nowMs)) || isMainActive || hadInput
   turn = baton.pass(Number(wasActive), load.done)
 }
 process.exit(0)

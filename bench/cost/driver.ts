@@ -6,17 +6,20 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { Admin } from '../../src/client/index.ts'
 import { silentLog } from '../../src/lib/log.ts'
-import { localNamesrvOptions } from '../../src/local-cluster/cluster-directory.ts'
+import { localNamesrvOptions, writeNamesrvProperties } from '../../src/local-cluster/cluster-directory.ts'
 import { nodeProcessOptions } from '../../src/process/node-environment.ts'
 import { startNamesrv } from '../../src/process/start-namesrv.ts'
+import { parseJson } from '../../testkit/json.ts'
 import { checkout } from '../../testkit/paths.ts'
 import { freePorts } from '../../testkit/ports.ts'
+import { ACCESS_CONTROL, connectToRaftmq, securedProperties } from '../security.ts'
+import { createApplicationUser } from '../workloads/resources.ts'
 import { callgrindOptions, countedInstructions, PROFILE_FLAGS, profileText } from './callgrind.ts'
 import { QUEUES, TOPIC } from './clients.ts'
 import { namesrvOf, plansOf, PORTS, startNode } from './group.ts'
 import { Load } from './load.ts'
 import { Baton, enterLockstep, Order, runUntilIdle } from './lockstep.ts'
-import { workloadNamed } from './workloads.ts'
+import { workloadOf } from './workloads.ts'
 
 const V8_FLAGS = [
   // One thread, fixed seeds, and no decision that depends on the time.
@@ -37,14 +40,17 @@ const MEMORY_BYTES = 2 ** 30
 /** The driver's turns are not counted, so it can wait longer than grpc-js needs to pass on a response. */
 const QUIET_TURNS = 12
 const SETUP_STEP_MS = 100
-/** The times by which the group has a leader, and the clients have started. */
+/** The times by which the group has a leader, has the topic and the user, and the clients have started. */
 const ELECTED_MS = 3_000
-const STARTED_MS = 5_000
+const CREATED_MS = 5_000
+const STARTED_MS = 7_000
 
-const [name = '', dir = '', mode = ''] = process.argv.slice(2)
-const workload = workloadNamed(name)
+const [variant = '', dir = '', mode = ''] = process.argv.slice(2)
+const workload = workloadOf(parseJson(variant))
 const hasClients = workload.counted !== 'clients'
-const site = { dir, firstPort: await freePorts(PORTS), hasGrpc: workload.hasGrpc }
+const tls = workload.isSecured ? securedProperties(dir) : undefined
+const security = tls && { ...tls, ...ACCESS_CONTROL }
+const site = { dir, firstPort: await freePorts(PORTS), hasGrpc: workload.hasGrpc, security }
 const load = new Load(workload)
 let nowMs = 0
 let doneByCounted = 0
@@ -97,7 +103,7 @@ const orders = openPipe(join(dir, 'orders'))
 const replies = openPipe(join(dir, 'replies'))
 const baton = new Baton(replies.input, orders.output)
 const { env, execArgv } = nodeProcessOptions({ env: { PATH: process.env['PATH'] }, execArgv: V8_FLAGS }, MEMORY_BYTES)
-const program = [fileURLToPath(new URL('counted.mjs', import.meta.url)), name, dir, String(site.firstPort), mode]
+const program = [fileURLToPath(new URL('counted.mjs', import.meta.url)), variant, JSON.stringify(site), mode]
 const node = [process.execPath, ...execArgv, ...(mode === 'profile' ? PROFILE_FLAGS : []), ...program]
 const [command = '', ...args] = mode === 'bytes' ? node : ['valgrind', ...callgrindOptions(dir), ...node]
 const counted = spawn(command, args, {
@@ -111,11 +117,13 @@ closeSync(replies.output)
 baton.take()
 
 enterLockstep()
-await startNamesrv(localNamesrvOptions(dir, site.firstPort), silentLog)
+writeNamesrvProperties(dir, Object.entries(tls ?? {}))
+await startNamesrv(localNamesrvOptions(dir, site.firstPort, tls?.['clusterSecretFile']), silentLog)
 for (const index of plansOf(site).keys()) if (index !== workload.counted) await startNode(site, index)
 await setUpUntil(ELECTED_MS)
-const admin = new Admin({ namesrv: namesrvOf(site) })
-await setUpUntil(ELECTED_MS + 1_000, admin.createTopic({ topic: TOPIC, queues: QUEUES }))
+const admin = connectToRaftmq(namesrvOf(site), workload.isSecured)
+const topic = new Admin(admin).createTopic({ topic: TOPIC, queues: QUEUES })
+await setUpUntil(CREATED_MS, workload.isSecured ? topic.then(() => createApplicationUser(admin)) : topic)
 admin.close()
 if (!hasClients) await settle(Order.START_CLIENTS)
 await setUpUntil(STARTED_MS, hasClients ? load.start(site) : undefined)
@@ -128,13 +136,14 @@ await settle(Order.STOP_COUNTING)
 const done = load.done + doneByCounted - doneBefore
 const sent = workload.countedBatches * workload.batch
 // A workload that stalls would look cheap.
-if (Math.abs(done - sent) > sent / 10) throw new Error(`${done} messages completed ${name} while ${sent} were sent`)
+if (Math.abs(done - sent) > sent / 10) throw new Error(`${done} messages completed while ${sent} were sent`)
 // Delayed messages arrive in bursts, so a few more or fewer are delivered than are sent. Both cost about the same.
 const messages = (sent + done) / 2
 
 if (mode === 'profile') writeSync(2, `${profileText(dir, counted.pid ?? 0, messages)}\n`)
-const instructions = mode === 'bytes' ? undefined : Math.round(countedInstructions(dir) / messages)
+const [instructions, ...others] = countedInstructions(dir).map((count) => Math.round(count / messages))
+const ioThreadInstructions = others.length === 0 ? undefined : others.reduce((sum, count) => sum + count)
 const allocatedBytes = Math.round(Number(readFileSync(join(dir, 'allocated-bytes'), 'utf8')) / messages)
 // Exit before the clients notice that the counted process has gone.
-writeSync(1, JSON.stringify({ instructions, allocatedBytes }))
+writeSync(1, JSON.stringify({ instructions, ioThreadInstructions, allocatedBytes }))
 process.exit(0)

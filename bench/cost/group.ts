@@ -6,6 +6,8 @@ import { silentLog } from '../../src/lib/log.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import { HOST, type NodePlan, planCluster } from '../../src/local-cluster/cluster-plan.ts'
+import type { ThreadAgent } from '../../src/net/threads/io-threads.ts'
+import { loadClusterSecret } from '../../src/process/cluster-secret-file.ts'
 import { thisMachine } from '../../src/process/machine.ts'
 import { startBroker } from '../../src/server/main.ts'
 import type { RunningBroker } from '../../src/server/running-broker.ts'
@@ -16,6 +18,8 @@ export interface Site {
   readonly firstPort: number
   /** The gRPC gateway is slow to load under valgrind. */
   readonly hasGrpc: boolean
+  /** The options for TLS and access control. Undefined without them. */
+  readonly security: Readonly<Record<string, string>> | undefined
 }
 
 export const PORTS = 10
@@ -38,15 +42,18 @@ export const plansOf = ({ dir, firstPort, hasGrpc }: Site): readonly NodePlan[] 
     },
   })
 
-export function startNode(site: Site, node: number): Promise<RunningBroker> {
+export function startNode(site: Site, node: number, ioThreads = 0, threadAgent?: ThreadAgent): Promise<RunningBroker> {
   const properties = {
     ...Object.fromEntries(plansOf(site)[node]?.properties ?? []),
     namesrvAddr: namesrvOf(site),
+    ioThreads,
+    ...site.security,
     // The same node must win the election on every run.
     ...(node !== LEADER && { raftElectionTimeoutMinMs: 5_000, raftElectionTimeoutMaxMs: 6_000 }),
   }
   const configuration = readBrokerOptions(propertiesOf(properties, 'the cost benchmark'), thisMachine())
   const log = { ...silentLog, error: console.error }
   const random = seededRandom(node + 1)
-  return startBroker(configuration, { log, clock: systemClock, random, pid: node + 1 })
+  const parts = { log, clock: systemClock, random, pid: node + 1, ...(threadAgent && { threadAgent }) }
+  return startBroker(configuration, { ...parts, clusterSecret: loadClusterSecret(configuration.options) })
 }

@@ -19,7 +19,7 @@ export class Load {
   async start(site: Site): Promise<void> {
     const { ports } = present(plansOf(site)[this.#workload.gateway], 'the node exists')
     const addresses = { namesrv: namesrvOf(site), remoting: `${HOST}:${ports.client}`, grpc: `${HOST}:${ports.grpc}` }
-    this.#send = await this.#workload.clients(addresses, () => void this.done++)
+    this.#send = await this.#workload.clients({ ...this.#workload, ...addresses }, () => void this.done++)
   }
 
   sendBatch(): void {

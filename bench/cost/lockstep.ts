@@ -8,6 +8,9 @@ import { type Clock, systemClock, type Timer } from '../../src/lib/clock.ts'
 /** The wall-clock time at which every run begins. */
 export const START_MS = Date.UTC(2026, 0, 1, 12)
 
+/** A node reads a request in one turn and reacts by the next, and `node:http2` writes in the turn after that. */
+export const QUIET_TURNS = 3
+
 interface Alarm {
   dueMs: number
   readonly periodMs: number | undefined

@@ -13,10 +13,21 @@ export interface Workload {
   /** The messages that are sent together, once per `periodMs`. */
   readonly batch: number
   readonly periodMs: number
+  /** Among which the producer divides a batch. The consumer uses the first. */
+  readonly connections: number
+  /** With TLS and ACLs. */
+  readonly isSecured: boolean
+  /** Of the counted node. */
+  readonly ioThreads: number
   /** Both last whole seconds, and the warm-up outlasts any delay, so that as many messages arrive as are sent. */
   readonly warmBatches: number
   readonly countedBatches: number
 }
+
+/** As in the workload matrix. */
+const CONNECTIONS = 8
+/** More messages would only take longer to count. */
+const COUNTED_MESSAGES = 4_096
 
 const plain: Workload = {
   clients: remotingClients({ consumer: 'pull' }),
@@ -25,6 +36,9 @@ const plain: Workload = {
   gateway: LEADER,
   batch: 32,
   periodMs: 20,
+  connections: 1,
+  isSecured: false,
+  ioThreads: 0,
   warmBatches: 150,
   countedBatches: 50,
 }
@@ -57,7 +71,27 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
   'relay-leader': { ...grpc, gateway: FOLLOWER },
   // This includes what the node does as a follower.
   'relay-gateway': { ...grpc, gateway: FOLLOWER, counted: FOLLOWER },
+  'io-threads': { ...plain, batch: 64, connections: CONNECTIONS, isSecured: true, ioThreads: 2 },
   'own-client': { ...plain, clients: ownClients, counted: 'clients', batch: 256 },
 }
 
-export const workloadNamed = (name: string): Workload => present(WORKLOADS[name], `the workload ${name} exists`)
+/** A workload, and the changes that the command line makes to it. */
+export interface Variant {
+  readonly name: string
+  readonly senders?: number | undefined
+  readonly ioThreads?: number | undefined
+  readonly secured?: boolean | undefined
+  readonly follower?: boolean | undefined
+}
+
+export function workloadOf({ name, senders, ioThreads, secured, follower }: Variant): Workload {
+  const named = present(WORKLOADS[name], `the workload ${name} exists`)
+  const countedBatches = Math.min(named.countedBatches, Math.ceil(COUNTED_MESSAGES / (senders ?? 1)))
+  return {
+    ...named,
+    ...(senders !== undefined && { batch: senders, connections: CONNECTIONS, countedBatches }),
+    ...(follower === true && { counted: FOLLOWER }),
+    ioThreads: ioThreads ?? named.ioThreads,
+    isSecured: secured ?? named.isSecured,
+  }
+}

@@ -6,7 +6,8 @@ import { freePorts } from '../../testkit/ports.ts'
 import { createApplicationUser } from './resources.ts'
 import type { Point } from './rows.ts'
 import type { System } from './system.ts'
-import { ACCESS_CONTROL, checkIoThreads, connectToRaftmq, securedProperties } from './systems.ts'
+import { ACCESS_CONTROL, connectToRaftmq, securedProperties } from '../security.ts'
+import { checkIoThreads } from './systems.ts'
 
 const NODES = 3
 /** A thread with a small share of a core pauses as many times longer, for example to collect garbage. */

@@ -1,25 +1,23 @@
 /** Starts the systems of the workload matrix, in one of its layouts. */
-import { randomBytes } from 'node:crypto'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Admin, AdminConnection } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { ProcessCluster } from '../../src/local-cluster/process-cluster.ts'
 import { haproxyCommand } from '../../testkit/haproxy.ts'
-import { checkout, distDir } from '../../testkit/paths.ts'
+import { distDir } from '../../testkit/paths.ts'
 import { freePorts } from '../../testkit/ports.ts'
 import { threadsOf } from '../../src/process/threads.ts'
 import { ioThreadsOf } from './cpu-times.ts'
 import { startFloor } from './floor-system.ts'
 import type { RunContext } from '../peers/contender.ts'
 import { startRocketmq, type Topology } from '../peers/rocketmq.ts'
+import { ACCESS_CONTROL, ADMIN, connectToRaftmq, REQUEST_TIMEOUT_MS, securedProperties } from '../security.ts'
 import { untilAccepted } from './resources.ts'
 import { type ClientName, IO_THREADS, type SystemName } from './rows.ts'
 import type { RunningSystem } from './system.ts'
 
-const ADMIN = { accessKey: 'admin', secretKey: 'password-of-the-benchmark' }
-const REQUEST_TIMEOUT_MS = 60_000
 const BROKER = 'broker-a'
 /** The longest election timeout. If the suspension causes an election, it has begun by then. */
 const RESUME_MS = 1_000
@@ -40,34 +38,6 @@ export function startSystem(name: SystemName, options: SystemOptions): Promise<R
   if (name === 'pair' || name === 'controller' || name === 'dledger') return startStock(name, options)
   return startRaftmq(options, IO_THREADS.get(name))
 }
-
-export const ACCESS_CONTROL = {
-  authenticationEnabled: 'true',
-  authorizationEnabled: 'true',
-  initAuthenticationUser: JSON.stringify({ username: ADMIN.accessKey, password: ADMIN.secretKey }),
-}
-
-const certificate = (file: string): string => join(checkout, 'test/support/certificates', file)
-
-/** The TLS options of RaftMQ's nodes and name servers, and a cluster secret that is written into `dir`. */
-export function securedProperties(dir: string): Record<string, string> {
-  const secretFile = join(dir, 'cluster.secret')
-  writeFileSync(secretFile, randomBytes(32).toString('hex'), { mode: 0o600 })
-  return {
-    clusterSecretFile: secretFile,
-    'tls.server.mode': 'enforcing',
-    'tls.server.certPath': certificate('node.pem'),
-    'tls.server.keyPath': certificate('node.key'),
-    'tls.server.trustCertPath': certificate('authority.pem'),
-  }
-}
-
-export const connectToRaftmq = (namesrv: string, isSecured: boolean): AdminConnection =>
-  new AdminConnection({
-    namesrv,
-    requestTimeoutMs: REQUEST_TIMEOUT_MS,
-    ...(isSecured && { ...ADMIN, tls: { ca: readFileSync(certificate('authority.pem')) } }),
-  })
 
 /** Without this check, a node that ignored `ioThreads` would be published under the wrong name. */
 export async function checkIoThreads(cluster: ProcessCluster, expected: number): Promise<void> {
