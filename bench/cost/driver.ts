@@ -35,15 +35,18 @@ const V8_FLAGS = [
   '--invocation-count-for-turbofan=150',
   '--minimum-invocations-after-ic-update=30',
 ]
+/** Large copies would use `rep movsb`, for which callgrind counts one instruction per byte. */
+const GLIBC_TUNABLES = 'glibc.cpu.x86_rep_movsb_threshold=0x40000000'
 /** The young generation of a larger node would be collected too rarely for a short run. */
 const MEMORY_BYTES = 2 ** 30
 /** The driver's turns are not counted, so it can wait longer than grpc-js needs to pass on a response. */
 const QUIET_TURNS = 12
 const SETUP_STEP_MS = 100
-/** The times by which the group has a leader, has the topic and the user, and the clients have started. */
+/** The times by which the group has a leader, has the topic and the user, and the clients have started. No counted
+ * second is then a multiple of five, at which the rarer periodic work would weigh too much. */
 const ELECTED_MS = 3_000
 const CREATED_MS = 5_000
-const STARTED_MS = 7_000
+const STARTED_MS = 8_000
 
 const [variant = '', dir = '', mode = ''] = process.argv.slice(2)
 const workload = workloadOf(parseJson(variant))
@@ -102,7 +105,8 @@ if (mode !== 'bytes') {
 const orders = openPipe(join(dir, 'orders'))
 const replies = openPipe(join(dir, 'replies'))
 const baton = new Baton(replies.input, orders.output)
-const { env, execArgv } = nodeProcessOptions({ env: { PATH: process.env['PATH'] }, execArgv: V8_FLAGS }, MEMORY_BYTES)
+const variables = { PATH: process.env['PATH'], GLIBC_TUNABLES }
+const { env, execArgv } = nodeProcessOptions({ env: variables, execArgv: V8_FLAGS }, MEMORY_BYTES)
 const program = [fileURLToPath(new URL('counted.mjs', import.meta.url)), variant, JSON.stringify(site), mode]
 const node = [process.execPath, ...execArgv, ...(mode === 'profile' ? PROFILE_FLAGS : []), ...program]
 const [command = '', ...args] = mode === 'bytes' ? node : ['valgrind', ...callgrindOptions(dir), ...node]

@@ -29,7 +29,7 @@ const V1_TOPIC_BYTES_MAX = 127
 const topicLength = rememberLast((topic: string) => Buffer.byteLength(topic))
 
 /** The fields that differ between the records of a batch. */
-export interface RecordContent {
+export interface RecordContent extends Pick<RecordDraft, 'summed'> {
   readonly flag: number
   readonly body: Uint8Array
   readonly properties: Uint8Array
@@ -126,13 +126,13 @@ function writeContent(
   topicEnd: number,
   stamp: RecordPosition,
 ): number {
-  const { flag, body, properties } = content
+  const { flag, body, properties, summed } = content
   const bodyStart = recordBodyStart(target, at)
   const end = topicEnd + 2 + properties.length
   assert(properties.length <= PROPERTIES_BYTES_MAX, 'record properties exceed 32,767 bytes')
   assert(end <= target.length, 'a record was written beyond its buffer')
   writeInt32(target, at, end - at)
-  writeInt32(target, at + 8, bodyCrc(body))
+  writeInt32(target, at + 8, summed?.body === body ? summed.crc : bodyCrc(body))
   writeInt32(target, at + 16, flag)
   writeInt64(target, at + 20, stamp.queueOffset)
   writeInt64(target, at + 28, stamp.offset)

@@ -62,10 +62,18 @@ export interface RecordHead {
 }
 
 /** A message before it is appended: every field except those in `RecordStamp`. */
+/** A body whose `bodyCrc` an I/O thread has computed. */
+export interface SummedBody {
+  readonly body: Buffer
+  readonly crc: number
+}
+
 export interface RecordDraft extends RecordHead {
   /** User-defined int32. */
   readonly flag: number
   readonly body: Buffer
+  /** Ignored unless it has this very `body`, so a draft that is copied with another cannot get a wrong checksum. */
+  summed?: SummedBody | undefined
   /** Encoded properties (`properties.ts`), at most 32,767 bytes. */
   readonly properties: Buffer
   /**

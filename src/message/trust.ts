@@ -148,6 +148,7 @@ export const FIELD_SOURCES: Readonly<Record<keyof StoredMessage, Source>> = {
   preparedTransactionOffset: 'broker',
   size: 'broker',
   bodyCrc: 'broker',
+  summed: 'broker',
   originalStoreTimestampMs: 'broker',
   survivorQueueOffset: 'broker',
   minQueueOffset: 'broker',

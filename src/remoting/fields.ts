@@ -13,6 +13,7 @@ export type HeaderRecord = Readonly<Record<string, string | number | boolean | u
 
 const FIELDS_MAX = JsonValuesMax.header
 const noBytes = Buffer.alloc(0)
+const RECENT_LENGTH_MAX = 64
 const NOT_ASCII = /[^ -~]/
 
 /** The validated byte range of the pairs in a frame. */
@@ -149,12 +150,12 @@ export function readLength(bytes: Buffer, at: number): number {
 function readPairs(bytes: Buffer, { start, end }: BinaryPairs): Record<string, string> {
   const record: Record<string, string> = {}
   let at = start
-  while (at < end) {
+  for (let place = 0; at < end; place += 2) {
     const keyBytes = bytes.readUInt16BE(at)
-    const name = bytes.toString('utf8', at + 2, at + 2 + keyBytes)
+    const name = plainText(place, bytes, at + 2, at + 2 + keyBytes)
     at += 2 + keyBytes
     const valueBytes = readLength(bytes, at)
-    if (valueBytes > 0) setOwn(record, name, bytes.toString('utf8', at + 4, at + 4 + valueBytes))
+    if (valueBytes > 0) setOwn(record, name, plainText(place + 1, bytes, at + 4, at + 4 + valueBytes))
     at += 4 + valueBytes
   }
   return record
@@ -162,10 +163,25 @@ function readPairs(bytes: Buffer, { start, end }: BinaryPairs): Record<string, s
 
 function readTexts(bytes: Buffer, pairs: readonly JsonPair[]): Record<string, string> {
   const record: Record<string, string> = {}
-  for (const { nameStart, nameEnd, valueStart, valueEnd } of pairs) {
-    setOwn(record, bytes.toString('utf8', nameStart, nameEnd), jsonText(bytes, valueStart, valueEnd))
+  let place = 0
+  for (const { nameStart, nameEnd, valueStart, valueEnd, isPlain } of pairs) {
+    const value = isPlain ? plainText(place + 1, bytes, valueStart, valueEnd) : jsonText(bytes, valueStart, valueEnd)
+    setOwn(record, plainText(place, bytes, nameStart, nameEnd), value)
+    place += 2
   }
   return record
+}
+
+/** The last short ASCII name or value at each place of a header. */
+const recentTexts = Array.from({ length: 64 }, () => '')
+
+/** Every signed request is decoded whole, and mostly repeats the last one. Comparing costs a tenth of decoding. */
+function plainText(place: number, bytes: Buffer, start: number, end: number): string {
+  const recent = recentTexts[place]
+  if (recent !== undefined && isName(bytes, start, end, recent)) return recent
+  const text = bytes.toString('utf8', start, end)
+  if (recent !== undefined && text.length <= RECENT_LENGTH_MAX && !NOT_ASCII.test(text)) recentTexts[place] = text
+  return text
 }
 
 /** Assignment would lose a field called `__proto__`. */

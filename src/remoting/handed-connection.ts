@@ -192,7 +192,7 @@ class HandedConnection implements AcceptedConnection {
   }
 
   receive(args: CallArgs, frame: Buffer, block: Block | undefined): void {
-    const [, , code, , , , , term, deadlineMs, hasWaited, signedWith, common, header] = args
+    const [, , code, , , , , , term, deadlineMs, hasWaited, signedWith, common, header] = args
     const { schemaOf, commonFields } = this.#decoding
     const decode = header === undefined ? undefined : schemaOf(code)?.decode
     const decoded = { decode, header, names: commonFields, values: common, all: () => decodeCommand(frame).fields }
@@ -280,6 +280,7 @@ class HandedCall implements Call {
   readonly frame: Buffer
   readonly fields: Fields
   readonly body: Buffer
+  readonly bodyCrc: number | undefined
   readonly arrival: Arrival
   readonly signedWith: string | undefined
   isHeld = false
@@ -289,7 +290,7 @@ class HandedCall implements Call {
 
   constructor(
     connection: HandedConnection,
-    [, number, code, version, language, isOneway, bodyStart]: CallArgs,
+    [, number, code, version, language, isOneway, bodyStart, bodyCrc]: CallArgs,
     { frame, block, arrival }: Pick<HandedCall, 'frame' | 'arrival'> & { readonly block: Block | undefined },
     fields: Fields,
     signedWith: string | undefined,
@@ -303,6 +304,7 @@ class HandedCall implements Call {
     this.frame = frame
     this.fields = fields
     this.body = frame.subarray(bodyStart)
+    this.bodyCrc = bodyCrc
     this.arrival = arrival
     this.signedWith = signedWith
     this.#block = block

@@ -91,6 +91,8 @@ export interface Call {
   readonly frame?: Buffer
   /** A password for which an I/O thread has found the signature valid. It need not be the user's current one. */
   readonly signedWith?: string | undefined
+  /** See `Decoding.bodyCrcOf`. */
+  readonly bodyCrc?: number | undefined
   /**
    * Keeps a one-way request counted against the connection's limits until `respond` is called. For asynchronous
    * handlers; it has no effect on other requests, which always count.

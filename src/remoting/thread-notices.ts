@@ -14,6 +14,8 @@ export interface Decoding {
   readonly schemaOf: (code: number) => HeaderSchema<unknown> | undefined
   /** The fields that are looked up in most requests, whatever their schema. */
   readonly commonFields: readonly string[]
+  /** The checksum with which the body of a request will be stored. Undefined if it is not one message. */
+  readonly bodyCrcOf: (code: number, body: Buffer) => number | undefined
 }
 
 export type CallArgs = [
@@ -24,6 +26,7 @@ export type CallArgs = [
   language: number,
   isOneway: boolean,
   bodyStart: number,
+  bodyCrc: number | undefined,
   /** The fields of `Arrival`. */
   term: number,
   deadlineMs: number,

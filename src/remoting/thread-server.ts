@@ -148,7 +148,7 @@ export class ThreadServer {
   }
 
   #pass(call: Call): void {
-    const { main, commonFields } = this.#deps
+    const { main, commonFields, bodyCrcOf } = this.#deps
     const link = present(this.#byConnection.get(call.connection), 'the link of an open connection')
     const { code, version, language, oneway, fields, body } = call
     const frame = present(call.frame, 'the frame of a request')
@@ -167,6 +167,7 @@ export class ThreadServer {
         language,
         oneway,
         frame.length - body.length,
+        bodyCrcOf(code, body),
         term,
         deadlineMs,
         hasWaited,
@@ -206,9 +207,10 @@ export class ThreadServer {
   }
 
   #signedWith({ keys }: Link, { code, fields, body }: Call): number {
-    const known = keys.size === 0 ? undefined : keys.get(fields.get(AccessField.accessKey) ?? '')
-    if (known === undefined) return -1
+    if (keys.size === 0) return -1
     const request = { code, fields: fields.toRecord(), body }
+    const known = keys.get(fields.get(AccessField.accessKey) ?? '')
+    if (known === undefined) return -1
     return this.#signatures.isSignedBy(known.key, request, fields.get(AccessField.signature) ?? '')
       ? known.position
       : -1

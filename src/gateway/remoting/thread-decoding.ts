@@ -1,4 +1,6 @@
 import { TICKET_FIELD } from '../../domain/tickets.ts'
+import { bodyCrc } from '../../message/record.ts'
+import { RequestCode } from '../../remoting/codes.ts'
 import { AccessField } from '../../remoting/signature.ts'
 import type { Decoding } from '../../remoting/thread-notices.ts'
 import { NAMESPACE_FIELD } from './bindings/binding.ts'
@@ -8,4 +10,6 @@ import { bindingOf } from './routes.ts'
 export const brokerDecoding: Decoding = {
   schemaOf: (code) => bindingOf(code)?.header,
   commonFields: [AccessField.accessKey, NAMESPACE_FIELD, TICKET_FIELD],
+  bodyCrcOf: (code, body) =>
+    code === RequestCode.SEND_MESSAGE_V2 || code === RequestCode.SEND_MESSAGE ? bodyCrc(body) : undefined,
 }

@@ -235,7 +235,7 @@ export class Channel {
 
   #receive(bytes: Buffer, start: number, body: Buffer, block: Block | undefined): void {
     const kind = bytes.readUInt32BE(start)
-    const args = this.#values.read(kind, bytes, start + PREFIX_BYTES - LENGTH_BYTES)
+    const args = this.#values.read(bytes, start + PREFIX_BYTES - LENGTH_BYTES)
     if (kind !== ANNOUNCEMENT) this.received++
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- `send` has checked them against the same notice
     present(this.#receivedKinds[kind], 'the kind of a notice')(args as never, body, block)

@@ -1,8 +1,11 @@
 /**
- * Encodes the arguments of notices. Each stream of values remembers its last ones, because most of a request repeats the
- * one before it: the names of its fields, its topic, its user. A repeated string costs one byte, and arrives as the same
- * string again, whose hash V8 has already computed. That makes a send's round trip several times cheaper for the main
- * thread than MessagePack, which only carries the rare values here, such as maps.
+ * Encodes the arguments of notices. Most of a request repeats the one before it: its field names, its topic, its user.
+ * Both sides therefore remember the last record or short array at each place, and only the fields that differ cross.
+ * That costs a fraction of MessagePack, which carries only the rare values here, such as maps. A repeated string also
+ * arrives as the same string, whose hash V8 has already computed.
+ *
+ *     value    = tag [word] [bytes]
+ *     changes  = (index value)* END
  */
 import { Buffer } from 'node:buffer'
 import { pack, Unpackr } from 'msgpackr'
@@ -11,62 +14,60 @@ import { present } from '../../lib/assert.ts'
 const UNDEFINED = 0
 const FALSE = 1
 const TRUE = 2
-/** The string that was last at this place. */
-const SAME = 3
-const INT32 = 4
-const FLOAT64 = 5
-const TEXT = 6
-const ARRAY = 7
-/** Followed by the number of a shape, and the value of each of its fields. */
-const RECORD = 8
-/** The same, with the field names after the number. */
-const NEW_RECORD = 9
-const PACKED = 10
+const INT32 = 3
+const FLOAT64 = 4
+const TEXT = 5
+/** The number of a template, and changes. */
+const CHANGED = 6
+/** The same, with the template's field names, or the length of its array, after the number. */
+const NEW_TEMPLATE = 7
+/** A length, and that many values. */
+const LIST = 8
+const PACKED = 9
+const END = 255
 
-/** A tag, and a length or a number. */
-const VALUE_BYTES_MAX = 9
+/** An index, a tag, a number and `END`. */
+const VALUE_BYTES_MAX = 11
 const UTF8_BYTES_MAX = 3
+/** Longer strings are written with `Buffer.write`, whose call costs as much as this many characters. */
+const SHORT_TEXT = 32
 const START_BYTES = 16_384
 /** These bound what both sides remember. */
-const REMEMBERED = { shapes: 1_024, fields: 64, textLength: 256, elements: 32 }
+const REMEMBERED = { templates: 2_048, fields: 64, textLength: 256 }
+/** Differs from every value. */
+const FORGOTTEN = Symbol('forgotten')
 
-/** What was last at a place: a field of a shape, an element of an array there, or the root. */
-class Place {
-  text = ''
-  #elements: Place[] | undefined
+const isRemembered = (value: unknown): boolean =>
+  typeof value === 'string' ? value.length <= REMEMBERED.textLength : typeof value !== 'object'
 
-  /** The elements of a long array share their last place. */
-  element(index: number): Place {
-    const elements = (this.#elements ??= [])
-    return (elements[Math.min(index, REMEMBERED.elements)] ??= new Place())
-  }
-}
-
-/** A node in the tree of field names. The path to it names the fields of a record. */
-class Shape {
-  number = -1
-  places: readonly Place[] = []
-  readonly fields: number
-  #lastName: string | undefined
-  #last: Shape | undefined
-  #children: Map<string, Shape> | undefined
-
-  constructor(fields: number) {
-    this.fields = fields
-  }
-
-  with(name: string): Shape {
-    if (name === this.#lastName && this.#last !== undefined) return this.#last
-    this.#lastName = name
-    this.#last = (this.#children ??= new Map()).getOrInsertComputed(name, () => new Shape(this.fields + 1))
-    return this.#last
-  }
-}
-
-const isRecord = (value: unknown): value is Readonly<Record<string, unknown>> =>
+const isRecord = (value: unknown): value is object =>
   typeof value === 'object' && value !== null && Object.getPrototypeOf(value) === Object.prototype
 
 const viewOf = (bytes: Buffer): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+
+/** The field names of a record, or the length of an array. */
+type Layout = readonly string[] | number
+
+function isSameLayout(first: Layout, second: Layout): boolean {
+  if (typeof first === 'number' || typeof second === 'number') return first === second
+  if (first.length !== second.length) return false
+  for (let index = 0; index < first.length; index++) if (first[index] !== second[index]) return false
+  return true
+}
+
+/** The last values of one layout at one place. */
+interface Template {
+  readonly number: number
+  readonly layout: Layout
+  readonly values: unknown[]
+  readonly places: (Place | undefined)[]
+}
+
+/** The arguments of a kind of notice, or a field of a template. Places form a tree, so no template contains itself. */
+class Place {
+  last: Template | undefined
+  readonly templates = new Map<string, Template>()
+}
 
 export class ValueWriter {
   /** The output is `bytes` up to `length`. */
@@ -74,20 +75,19 @@ export class ValueWriter {
   length = 0
   #view = viewOf(this.bytes)
   #roots: Place[] = []
-  #shapes = new Shape(0)
-  #shapeCount = 0
+  #templates = 0
 
   /**
-   * Writes `value` after `gapBytes` for the caller's words, and returns their position. `stream` is a small number. If
-   * this throws, nothing was written.
+   * Writes `value` after `gapBytes` for the caller's words, and returns their position. Values of one `kind`, a small
+   * number, are alike. If this throws, nothing was written.
    */
-  write(stream: number, value: unknown, gapBytes = 0): number {
+  write(kind: number, value: unknown, gapBytes: number): number {
     const start = this.length
-    if (this.#shapeCount >= REMEMBERED.shapes) this.#forget()
-    this.#reserve(gapBytes)
+    if (this.#templates >= REMEMBERED.templates) this.#forget()
+    this.#reserve(gapBytes + VALUE_BYTES_MAX)
     this.length += gapBytes
     try {
-      this.#value(value, (this.#roots[stream] ??= new Place()))
+      this.#value(value, this.#roots, kind)
     } catch (error) {
       this.length = start
       this.#forget()
@@ -106,28 +106,72 @@ export class ValueWriter {
     if (this.bytes.length > 16 * START_BYTES) this.#use(Buffer.allocUnsafeSlow(START_BYTES))
   }
 
-  /** The reader need not know: every later string and shape is written out, and replaces what it has. */
+  /** The reader need not know: a new template replaces the one that had its number. */
   #forget(): void {
     this.#roots = []
-    this.#shapes = new Shape(0)
-    this.#shapeCount = 0
+    this.#templates = 0
   }
 
-  #value(value: unknown, place: Place): void {
-    this.#reserve(VALUE_BYTES_MAX)
-    if (value === undefined) this.bytes[this.length++] = UNDEFINED
-    else if (typeof value === 'string') this.#text(value, place)
-    else if (typeof value === 'number') this.#number(value)
+  /** Its place is `places[index]`. The caller has reserved `VALUE_BYTES_MAX`. */
+  #value(value: unknown, places: (Place | undefined)[], index: number): void {
+    if (typeof value === 'number') this.#number(value)
+    else if (typeof value === 'string') this.#text(value)
+    else if (value === undefined) this.bytes[this.length++] = UNDEFINED
     else if (typeof value === 'boolean') this.bytes[this.length++] = value ? TRUE : FALSE
-    else if (Array.isArray(value)) {
-      this.#tagged(ARRAY, value.length)
-      for (let index = 0; index < value.length; index++) this.#value(value[index], place.element(index))
-    } else if (!isRecord(value) || !this.#record(value)) {
-      const packed = pack(value)
-      this.#tagged(PACKED, packed.length)
-      this.#reserve(packed.length)
-      this.length += packed.copy(this.bytes, this.length)
+    else this.#object(value, (places[index] ??= new Place()))
+  }
+
+  #object(value: unknown, place: Place): void {
+    if (Array.isArray(value)) {
+      if (value.length <= REMEMBERED.fields) return this.#changes(value, this.#template(value.length, place))
+      this.#tagged(LIST, value.length)
+      const places = [place]
+      for (const element of value) {
+        this.#reserve(VALUE_BYTES_MAX)
+        this.#value(element, places, 0)
+      }
+      return
     }
+    if (isRecord(value)) {
+      const names = Object.keys(value)
+      if (names.length <= REMEMBERED.fields) return this.#changes(Object.values(value), this.#template(names, place))
+    }
+    const packed = pack(value)
+    this.#tagged(PACKED, packed.length)
+    this.#reserve(packed.length)
+    this.length += packed.copy(this.bytes, this.length)
+  }
+
+  /** Writes which template the changes that follow apply to. */
+  #template(layout: Layout, place: Place): Template {
+    const { last, templates } = place
+    const key = last !== undefined && isSameLayout(last.layout, layout) ? undefined : JSON.stringify(layout)
+    const known = key === undefined ? last : templates.get(key)
+    if (known !== undefined) {
+      this.#tagged(CHANGED, known.number)
+      return (place.last = known)
+    }
+    const length = typeof layout === 'number' ? layout : layout.length
+    const values = Array.from({ length }, (): unknown => FORGOTTEN)
+    const text = present(key, 'the key of a new template')
+    place.last = { number: this.#templates++, layout, values, places: Array.from({ length }) }
+    templates.set(text, place.last)
+    this.#tagged(NEW_TEMPLATE, place.last.number)
+    this.#text(text)
+    return place.last
+  }
+
+  #changes(current: readonly unknown[], { values, places }: Template): void {
+    for (let index = 0; index < current.length; index++) {
+      const value = current[index]
+      if (Object.is(value, values[index])) continue
+      values[index] = isRemembered(value) ? value : FORGOTTEN
+      this.#reserve(VALUE_BYTES_MAX)
+      this.bytes[this.length++] = index
+      this.#value(value, places, index)
+    }
+    this.#reserve(1)
+    this.bytes[this.length++] = END
   }
 
   #number(value: number): void {
@@ -137,32 +181,21 @@ export class ValueWriter {
     this.length += 9
   }
 
-  #text(text: string, place: Place): void {
-    if (text === place.text && text !== '') return void (this.bytes[this.length++] = SAME)
-    place.text = text.length <= REMEMBERED.textLength ? text : ''
-    this.#reserve(VALUE_BYTES_MAX + text.length * UTF8_BYTES_MAX)
-    const length = this.bytes.write(text, this.length + 5)
-    this.#tagged(TEXT, length)
-    this.length += length
-  }
-
-  /** Returns false, and writes nothing, if the record has too many fields. */
-  #record(record: Readonly<Record<string, unknown>>): boolean {
-    let shape = this.#shapes
-    for (const name in record) {
-      if (shape.fields === REMEMBERED.fields) return (this.#shapeCount++, false)
-      shape = shape.with(name)
+  #text(text: string): void {
+    const { length } = text
+    this.#reserve(VALUE_BYTES_MAX + length * UTF8_BYTES_MAX)
+    const { bytes } = this
+    const start = this.length + 5
+    let copied = 0
+    for (const end = length <= SHORT_TEXT ? length : 0; copied < end; copied++) {
+      // A method call would be megamorphic across V8's representations of strings.
+      const unit = String.prototype.charCodeAt.call(text, copied)
+      if (unit > 0x7f) break
+      bytes[start + copied] = unit
     }
-    if (shape.number >= 0) this.#tagged(RECORD, shape.number)
-    else {
-      shape.number = this.#shapeCount++
-      shape.places = Array.from({ length: shape.fields }, () => new Place())
-      this.#tagged(NEW_RECORD, shape.number)
-      this.#value(Object.keys(record), new Place())
-    }
-    let index = 0
-    for (const name in record) this.#value(record[name], present(shape.places[index++], 'the place of a field'))
-    return true
+    const written = copied === length ? length : bytes.write(text, start)
+    this.#tagged(TEXT, written)
+    this.length += written
   }
 
   #tagged(tag: number, word: number): void {
@@ -174,7 +207,7 @@ export class ValueWriter {
   #reserve(bytes: number): void {
     if (this.length + bytes <= this.bytes.length) return
     const earlier = this.bytes
-    this.#use(Buffer.allocUnsafeSlow(2 * this.length + bytes))
+    this.#use(Buffer.allocUnsafeSlow(2 * this.length + bytes + VALUE_BYTES_MAX))
     earlier.copy(this.bytes, 0, 0, this.length)
   }
 
@@ -184,66 +217,65 @@ export class ValueWriter {
   }
 }
 
-type ReadValue = (place: Place) => unknown
+interface ReceivedTemplate {
+  readonly values: unknown[]
+  /** Undefined for an array. */
+  readonly make: ((values: readonly unknown[]) => object) | undefined
+}
 
 export class ValueReader {
-  readonly #roots: Place[] = []
-  readonly #records: (() => object)[] = []
+  readonly #templates: ReceivedTemplate[] = []
   readonly #unpackr = new Unpackr({ copyBuffers: true, mapsAsObjects: false })
   #bytes: Buffer = Buffer.alloc(0)
   #view = viewOf(this.#bytes)
   #at = 0
 
   /** The result refers to none of `bytes`. */
-  read(stream: number, bytes: Buffer, at: number): unknown {
+  read(bytes: Buffer, at: number): unknown {
     if (bytes !== this.#bytes) this.#view = viewOf(bytes)
     this.#bytes = bytes
     this.#at = at
-    return this.#value((this.#roots[stream] ??= new Place()))
+    return this.#value()
   }
 
-  readonly #value: ReadValue = (place) => {
-    const tag = this.#bytes[this.#at++]
-    if (tag === UNDEFINED) return undefined
-    if (tag === SAME) return place.text
-    if (tag === FALSE || tag === TRUE) return tag === TRUE
-    const start = this.#at
-    if (tag === FLOAT64) {
-      this.#at += 8
-      return this.#view.getFloat64(start, true)
-    }
+  #value(): unknown {
+    const start = this.#at + 1
+    const tag = this.#view.getUint8(this.#at++)
+    if (tag <= TRUE) return tag === UNDEFINED ? undefined : tag === TRUE
+    this.#at = start + (tag === FLOAT64 ? 8 : 4)
+    if (tag === FLOAT64) return this.#view.getFloat64(start, true)
     const word = this.#view.getInt32(start, true)
-    this.#at += 4
-    return tag === INT32 ? word : this.#composite(tag, word, place)
+    if (tag === INT32) return word
+    if (tag === NEW_TEMPLATE) this.#templates[word] = receivedTemplate(JSON.parse(String(this.#value())))
+    if (tag === CHANGED || tag === NEW_TEMPLATE) return this.#changed(present(this.#templates[word], 'a template'))
+    if (tag === LIST) return this.#list(word)
+    this.#at += word
+    if (tag === TEXT) return this.#bytes.toString(undefined, start + 4, this.#at)
+    return this.#unpackr.unpack(this.#bytes.subarray(start + 4, this.#at))
   }
 
-  #composite(tag: number | undefined, word: number, place: Place): unknown {
-    if (tag === ARRAY) {
-      const array: unknown[] = []
-      for (let index = 0; index < word; index++) array.push(this.#value(place.element(index)))
-      return array
+  #list(length: number): unknown[] {
+    return Array.from({ length }, () => this.#value())
+  }
+
+  #changed({ values, make }: ReceivedTemplate): unknown {
+    const current = values.slice()
+    for (let index = this.#view.getUint8(this.#at++); index !== END; index = this.#view.getUint8(this.#at++)) {
+      const value = this.#value()
+      current[index] = value
+      if (isRemembered(value)) values[index] = value
     }
-    if (tag === NEW_RECORD) this.#records[word] = recordReader(this.#value)
-    if (tag === RECORD || tag === NEW_RECORD) return present(this.#records[word], 'the shape of a record')()
-    const start = this.#at
-    this.#at += word
-    if (tag === PACKED) return this.#unpackr.unpack(this.#bytes.subarray(start, this.#at))
-    const text = this.#bytes.toString('utf8', start, this.#at)
-    if (text.length <= REMEMBERED.textLength) place.text = text
-    return text
+    return make === undefined ? current : make(current)
   }
 }
 
-/** Reads the field names of a shape. An object literal is several times faster than an object that is filled in a loop. */
-function recordReader(read: ReadValue): () => object {
-  const names = read(new Place())
-  const quoted = [names].flat().map((name) => JSON.stringify(name))
-  // Without brackets, this one name would set the prototype.
-  const fields = quoted.map((name, index) => `${name === '"__proto__"' ? `[${name}]` : name}: read(places[${index}])`)
+function receivedTemplate(layout: Layout): ReceivedTemplate {
+  if (typeof layout === 'number') return { values: Array.from({ length: layout }), make: undefined }
+  // Without brackets, that one name would set the prototype.
+  const keyOf = (name: string): string => (name === '__proto__' ? '["__proto__"]' : JSON.stringify(name))
+  const fields = layout.map((name, index) => `${keyOf(name)}: values[${index}]`)
+  // An object literal is several times faster than an object that is filled in a loop.
   // oxlint-disable-next-line no-new-func, typescript/no-implied-eval -- the names are quoted
-  const bind = new Function('read', 'places', `return () => ({ ${fields.join()} })`)
-  return bind(
-    read,
-    quoted.map(() => new Place()),
-  )
+  const make = new Function('values', `return { ${fields.join()} }`) as ReceivedTemplate['make']
+  return { values: Array.from(layout, () => undefined), make }
 }

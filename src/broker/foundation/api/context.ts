@@ -15,6 +15,7 @@ import {
   recordOf,
 } from '../../../lib/guards.ts'
 import { FORWARDED_POLL_MAX_MS } from '../../../domain/wait-limits.ts'
+import type { SummedBody } from '../../../message/record.ts'
 import type { Arrival } from '../../../net/arrivals.ts'
 import { brokerError } from '../common/errors.ts'
 import { bytes, OffsetTable, SendRequest } from './shapes.ts'
@@ -96,6 +97,8 @@ export interface RequestContext {
   readonly isUnordered?: boolean | undefined
   /** The client expects no response, so it has no timeout and cannot learn of a rejection. */
   readonly isOneway?: boolean | undefined
+  /** For a send. It is not forwarded. */
+  readonly summedBody?: SummedBody | undefined
   /** Set by the broker, for the handler of a change that has a valid ticket. */
   readonly ticket?: Ticket | undefined
 }

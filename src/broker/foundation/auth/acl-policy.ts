@@ -17,13 +17,15 @@ interface Entry {
 
 /** Maximum number of cached decisions. The cache is cleared when it is full. */
 const DECISIONS_MAX = 4_096
-/** Longer keys are not cached. Valid topic and group names are shorter, but a request can contain any name. */
-const KEY_LENGTH_MAX = 512
+/** Longer names are not cached. Valid topic and group names are shorter, but a request can contain any name. */
+const NAME_LENGTH_MAX = 512
 
 export class AclPolicy {
   readonly #custom: readonly Entry[]
   readonly #default: readonly Entry[]
-  readonly #decisions = new Map<string, Decision>()
+  /** By address and name. Building one key for each request would cost more than the rest of its authorization. */
+  readonly #decisions = new Map<string, Map<string, { permission: Permission; decision: Decision }[]>>()
+  #decisionCount = 0
 
   constructor(policies: readonly Policy[]) {
     const entriesOf = (type: Policy['policyType']): Entry[] =>
@@ -37,14 +39,14 @@ export class AclPolicy {
 
   /** Decides whether any action of `permission` is allowed from `address`. */
   decide(permission: Permission, address: string): Decision {
-    const key = `${permission.actions.join()} ${address} ${permission.isPrefix === true} ${permission.type}:${permission.name}`
-    const cached = this.#decisions.get(key)
-    if (cached !== undefined) return cached
+    const { name } = permission
+    const cached = this.#decisions.get(address)?.get(name)
+    for (const one of cached ?? []) if (isSameExceptName(one.permission, permission)) return one.decision
     const decision =
       permission.isPrefix === true ? this.#evaluateAny(permission, address) : this.#evaluate(permission, address)
-    if (key.length > KEY_LENGTH_MAX) return decision
-    if (this.#decisions.size >= DECISIONS_MAX) this.#decisions.clear()
-    this.#decisions.set(key, decision)
+    if (name.length > NAME_LENGTH_MAX) return decision
+    if (this.#decisionCount++ % DECISIONS_MAX === 0) this.#decisions.clear()
+    this.#decisions.getOrInsert(address, new Map()).getOrInsert(name, []).push({ permission, decision })
     return decision
   }
 
@@ -69,6 +71,12 @@ export class AclPolicy {
     return entry?.decision ?? 'undecided'
   }
 }
+
+const isSameExceptName = (first: Permission, second: Permission): boolean =>
+  first.type === second.type &&
+  first.isPrefix === second.isPrefix &&
+  first.actions.length === second.actions.length &&
+  first.actions.every((action, at) => action === second.actions[at])
 
 function parseEntry({ resource: text, actions, sourceIps, decision }: PolicyEntry): Entry[] {
   const resource = parseResource(text)

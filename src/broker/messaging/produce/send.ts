@@ -85,6 +85,8 @@ export function sendHandlers(deps: SendDeps): Pick<ProduceHandlers, 'send'> {
     const prepared = withSender(deps, validator.prepare(request, bornHost(requester.session), topic), requester)
     const { uniqueKey: ownKey } = prepared
     const isBatch = 'batch' in prepared.draft
+    const { summedBody } = requester
+    if (summedBody !== undefined && !('batch' in prepared.draft)) prepared.draft.summed = summedBody
     // As in RocketMQ, a batch that has an id and is stored as one record is acknowledged like one message.
     const batchKey = isBatch && isBatchQueue(topic) ? ownKey : undefined
     const write = { requester, sends: [prepared], id: sendId, isReturn: isReturn(request) }

@@ -16,6 +16,7 @@ import { afterPoll, type Clock } from '../../../lib/clock.ts'
 import { CLIENT_TIMEOUT_MS } from '../../../domain/wait-limits.ts'
 import { errorCode, formatErrorForLog, toError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
+import type { SummedBody } from '../../../message/record.ts'
 import { ERROR_FIELD, ResponseCode, requestCodeName } from '../../../remoting/codes.ts'
 import type { HeaderRecord } from '../../../remoting/fields.ts'
 import type { Body } from '../../../remoting/frame-writer.ts'
@@ -253,6 +254,11 @@ export class CallContext implements RequestContext {
 
   release(): void {
     if (!this.keepsFrame) this.call.release?.()
+  }
+
+  get summedBody(): SummedBody | undefined {
+    const { body, bodyCrc: crc } = this.call
+    return crc === undefined ? undefined : { body, crc }
   }
 
   get isOneway(): boolean {
