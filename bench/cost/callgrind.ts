@@ -57,9 +57,8 @@ function compiledFunctions(pid: number): (address: number) => string | undefined
 /** Instructions per message by function: its own, and for JavaScript also those with everything that it calls. */
 export function profileText(dir: string, pid: number, messages: number): string {
   const compiledAt = compiledFunctions(pid)
-  const titleOf = (at: number): string => (at === 0 ? 'Main thread' : `I/O thread ${at}`)
   return dumpsIn(dir)
-    .map((dump, at) => `${titleOf(at)}\n${threadProfile(dump, compiledAt, messages)}`)
+    .map((dump, at) => `${at === 0 ? 'Main thread' : `I/O thread ${at}`}\n${threadProfile(dump, compiledAt, messages)}`)
     .join('\n')
 }
 

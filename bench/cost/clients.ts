@@ -203,7 +203,9 @@ export const grpcClients: Clients = async ({ grpc: address, connections, isSecur
       bodyEncoding: 1,
       queueId: sequence % QUEUES,
     }
-    void inTurn(producers, sequence).send(grpc.message(TOPIC, BODY, system)).then(checked)
+    void inTurn(producers, sequence)
+      .send(grpc.message(TOPIC, BODY, system))
+      .then(checked)
   }
 }
 

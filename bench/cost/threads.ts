@@ -11,7 +11,10 @@ import { signalCallgrind } from './callgrind.ts'
 import { enterLockstep, Order, QUIET_TURNS, runUntilIdle } from './lockstep.ts'
 
 /** The shared words of a thread. `RUNS` is 1 during its turn. */
-const [RUNS, NOW_MS, ORDER, WAS_ACTIVE] = [0, 1, 2, 3]
+const RUNS = 0
+const NOW_MS = 1
+const ORDER = 2
+const WAS_ACTIVE = 3
 const WORDS = 4
 
 const TAKE_TURNS = notice<[position: number]>('cost.takeTurns')

@@ -35,7 +35,7 @@ export class RingWriter {
     return (this.#written - this.#published) | 0
   }
 
-  /** Copies as much of `source` up to `end` as fits, and returns that length. If some is left, the reader will wake this side. */
+  /** Copies what fits of the first `end` bytes, and returns that length. For the rest, the reader wakes this side. */
   write(source: Buffer, end = source.length): number {
     const capacity = this.#bytes.length
     const length = Math.min(end, this.#roomFor(end))

@@ -149,7 +149,8 @@ export class ValueWriter {
     const known = key === undefined ? last : templates.get(key)
     if (known !== undefined) {
       this.#tagged(CHANGED, known.number)
-      return (place.last = known)
+      place.last = known
+      return known
     }
     const length = typeof layout === 'number' ? layout : layout.length
     const values = Array.from({ length }, (): unknown => FORGOTTEN)
@@ -269,13 +270,14 @@ export class ValueReader {
   }
 }
 
+/** Without brackets, that one name would set the prototype. */
+const keyOf = (name: string): string => (name === '__proto__' ? '["__proto__"]' : JSON.stringify(name))
+
 function receivedTemplate(layout: Layout): ReceivedTemplate {
   if (typeof layout === 'number') return { values: Array.from({ length: layout }), make: undefined }
-  // Without brackets, that one name would set the prototype.
-  const keyOf = (name: string): string => (name === '__proto__' ? '["__proto__"]' : JSON.stringify(name))
   const fields = layout.map((name, index) => `${keyOf(name)}: values[${index}]`)
   // An object literal is several times faster than an object that is filled in a loop.
-  // oxlint-disable-next-line no-new-func, typescript/no-implied-eval -- the names are quoted
+  // oxlint-disable-next-line no-new-func, typescript/no-implied-eval, typescript/no-unsafe-type-assertion -- the names are quoted
   const make = new Function('values', `return { ${fields.join()} }`) as ReceivedTemplate['make']
   return { values: Array.from(layout, () => undefined), make }
 }
