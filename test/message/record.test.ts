@@ -35,6 +35,13 @@ function encode(value: RecordDraft): Buffer {
 }
 
 describe('stored message record', () => {
+  test('has the checksum from an I/O thread only for the body that the thread has seen', () => {
+    const sent = draft({})
+    const summed = { body: sent.body, crc: 7 }
+    expect(recordBodyCrc(encode({ ...sent, summed }), 0)).toBe(7)
+    expect(encode({ ...sent, summed, body: Buffer.from(sent.body) })).toEqual(encode(sent))
+  })
+
   // Derived by hand from RocketMQ MessageExtEncoder.encode.
   test('an IPv4 V1 record matches the RocketMQ encoding', () => {
     const expected = [

@@ -38,6 +38,16 @@ const sample = fc.record<Sample>({
 })
 
 describe('header codec', () => {
+  // As Latin-1, the bytes of the second text are the third.
+  const similar = fc.constantFrom('ab', 'é', 'Ã©', 'ac', 'a"', 'x'.repeat(65))
+  const headers = fc.array(fc.dictionary(fc.constantFrom('a', 'b', 'ab'), similar), { maxLength: 12 })
+  it.prop([headers, fc.constantFrom(SerializeType.JSON, SerializeType.ROCKETMQ)])(
+    'reads all fields of a header whatever headers came before it',
+    (all, form) => {
+      expect(all.map((header) => sent(header, form).toRecord())).toEqual(all)
+    },
+  )
+
   it.prop([sample, fc.constantFrom(SerializeType.JSON, SerializeType.ROCKETMQ)])(
     'round-trips with long and short names in both encodings',
     (header, form) => {

@@ -43,3 +43,18 @@ test('the decision cache does not retain oversized topic names', async () => {
   })
   expect(retained).toBeLessThan(10 * MiB)
 })
+
+test('a cached decision is not used for another action, type, address or prefix', () => {
+  const entry = { resource: 'Topic:ab', actions: ['Pub'], sourceIps: ['10.0.0.1'], decision: 'Allow' } as const
+  const policy = new AclPolicy([{ policyType: 'Custom', entries: [entry] }])
+  const allowed = { type: 'Topic', name: 'ab', actions: ['Pub'] } as const
+  const decisions = [
+    policy.decide(allowed, '10.0.0.1'),
+    policy.decide({ ...allowed, actions: ['Sub'] }, '10.0.0.1'),
+    policy.decide({ ...allowed, type: 'Group' }, '10.0.0.1'),
+    policy.decide(allowed, '10.0.0.2'),
+    policy.decide({ ...allowed, name: 'a', isPrefix: true }, '10.0.0.1'),
+    policy.decide({ ...allowed, name: 'a' }, '10.0.0.1'),
+  ]
+  expect(decisions).toEqual(['Allow', 'undecided', 'undecided', 'undecided', 'Allow', 'undecided'])
+})
