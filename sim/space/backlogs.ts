@@ -171,8 +171,6 @@ export function leftBacklog(cluster: Cluster, host: ClientHost): Backlog {
     await joinAsBroadcaster(driver, reader, 'replaced')
     await host.sleep(RECORDED_MS)
     await visitAsBroadcaster(driver, reader, 'replaced')
-    // Absences are counted only in topics that have had a message.
-    await fill(host, reader.topic, 1)
     await passHours(cluster, host, 3)
     const stored = await fill(host, reader.topic, count)
     if (stored < count) throw new Violation('rejection', 'a member that has left has stopped its topic')

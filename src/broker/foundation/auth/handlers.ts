@@ -294,6 +294,9 @@ function parseEntry(entry: AclDetails['policies'][number]['entries'][number]): P
   const resource = parseResource(entry.resource ?? '')
   if (resource === undefined) throw invalid('The resource is null.')
   if (findIgnoringCase(entry.actions, 'Any') !== undefined) throw invalid('The actions can not be Any.')
+  // RocketMQ drops it, and a `Deny` rule with a misspelled action would then deny less than its author thinks.
+  const unknown = entry.actions.find((action) => action !== '' && findIgnoringCase(actions, action) === undefined)
+  if (unknown !== undefined) throw invalid(`The action "${unknown}" is unknown; use ${actions.join(', ')}.`)
   const known = actions.filter((action) => findIgnoringCase(entry.actions, action) !== undefined)
   if (known.length === 0) throw invalid('The actions is empty.')
   for (const range of entry.sourceIps) {

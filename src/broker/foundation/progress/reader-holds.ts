@@ -184,10 +184,11 @@ export class ReaderHolds {
   }
 
   async *#absentees(): AsyncGenerator<Absentee> {
-    const { store, progress, clock } = this.#deps
+    const { store, topics, progress, clock } = this.#deps
     const spend = workMeter(clock)
     const readersOf = progress.allReaders()
-    for (const topic of Array.from(store.topics())) {
+    // A reader can leave a topic before its first message.
+    for (const topic of new Set([...store.topics(), ...Array.from(topics.all(), ({ topicName }) => topicName)])) {
       const members = progress.membersOf(topic)
       for (const group of this.#withOwnHolds(topic, readersOf(topic), members)) {
         const absentee = this.#absenteeOf({ topic, group })

@@ -121,6 +121,7 @@ describe('ACLs', () => {
     ]),
     [{ actions: [] }, 'The actions is empty.'],
     [{ actions: ['Any'] }, 'The actions can not be Any.'],
+    [{ actions: ['Pub', 'Sbu'] }, 'The action "Sbu" is unknown; use All, Pub, Sub, Create, Update, Delete, Get, List.'],
     [{ sourceIps: [''] }, 'The source ip is empty.'],
     [{ sourceIps: ['10.0.0.0/33'] }, 'The source ip is invalid.'],
     [{ sourceIps: ['localhost'] }, 'The source ip is invalid.'],
