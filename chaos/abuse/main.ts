@@ -49,6 +49,8 @@ import { createUsers, honest, nobody, shop, visitor } from './users.ts'
 const RSS_MB_MAX = 500
 /** With every table and cache full at once, while the input of earlier floods is still being stored. */
 const FULL_RSS_MB_MAX = 650
+/** An I/O thread has its own heap, whose young generation alone grows to three spaces of 32 MiB. */
+const THREAD_RSS_MB_MAX = 100
 
 const flags = flagsOrExit<{
   brief?: true
@@ -122,7 +124,8 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
   const asTenant = <T>(user: Credentials, use: (tenant: Tenant) => Promise<T>): Promise<T> =>
     connect(admin, (caller) => use({ username: user.accessKey, admin: caller, connect: (run) => connect(user, run) }))
   let groups = 0
-  let rssMbMax = RSS_MB_MAX
+  const threadsMb = THREAD_RSS_MB_MAX * (flags.ioThreads ?? 0)
+  let rssMbMax = RSS_MB_MAX + threadsMb
   const consumeAll = (): Promise<string> => clients.consumeAll(`${HONEST_NAME}-${++groups}`)
   /** Rejects unless an honest tenant can add to every table, and a new consumer group receives everything. */
   const serveHonestTenant = async (): Promise<string> => {
@@ -219,7 +222,7 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
     )
   }
 
-  rssMbMax = FULL_RSS_MB_MAX
+  rssMbMax = FULL_RSS_MB_MAX + threadsMb
   // The group restarts with everything that the hostile tenant can make it hold.
   await attack('fill every table', () =>
     asTenant(shop, async (tenant) => {
