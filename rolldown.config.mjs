@@ -62,7 +62,7 @@ const server = {
     intro,
     chunkFileNames: 'chunks/[name].js',
     // Each command uses other parts of these groups, which would otherwise become dozens of tiny chunks.
-    // The exception loads a native addon, which most commands do not need.
+    // The exceptions load native addons, which most commands do not need.
     codeSplitting: {
       groups: [
         { name: 'lib', test: (id) => /src.(lib|domain).(?!bounded-msgpack)[\w-]+\.ts$/.test(id) },
@@ -70,7 +70,7 @@ const server = {
           name: 'process',
           test: (id) => /src.process.(notify-supervisor|open-files|stop-signal)\.ts$/.test(id),
         },
-        { name: 'message', test: (id) => /src.message.[\w-]+\.ts$/.test(id) },
+        { name: 'message', test: (id) => /src.message.(?!entry-frame|lost-entry)[\w-]+\.ts$/.test(id) },
       ],
     },
     sourcemap: true,

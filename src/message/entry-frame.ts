@@ -17,7 +17,8 @@
  *     56   c      command: a table command or a membership, opaque to this module
  *     56+c …      concatenated records (`record.ts`) in the format of a pull response, or batch records (`batch-record.ts`)
  */
-import { crc32 } from 'node:zlib'
+// Every node sums every entry, and this is three times as fast as `node:zlib`.
+import { crc32 } from '@node-rs/crc32'
 import { assert } from '../lib/assert.ts'
 import { draftLength, type MessagesDraft, writeDraft } from './batch-draft.ts'
 import { type BatchOpener, messageInRecord } from './batch-record.ts'

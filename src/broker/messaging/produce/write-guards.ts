@@ -75,18 +75,20 @@ export class WriteGuards {
   chargeListings: WriteGuard['charge']
   readonly #guards: WriteGuard[] = []
   /** The guards that have the methods which every send calls. Guards differ in shape, so asking each one is slow. */
+  readonly #refusing: WriteGuard[] = []
   readonly #refusingNew: WriteGuard[] = []
   readonly #charging: WriteGuard[] = []
 
   add(guard: WriteGuard): void {
     this.#guards.push(guard)
+    if (guard.refusal !== undefined) this.#refusing.push(guard)
     if (guard.refusalOfNew !== undefined || guard.refusalOfWrite !== undefined) this.#refusingNew.push(guard)
     if (guard.charge !== undefined) this.#charging.push(guard)
   }
 
   /** The first error that a guard returns for a topic. */
   refusal(question: 'creationRefusal' | 'refusal' | 'admissionRefusal', topic: string): Error | undefined {
-    for (const guard of this.#guards) {
+    for (const guard of question === 'refusal' ? this.#refusing : this.#guards) {
       const refusal = guard[question] !== undefined && guard.scope(topic) ? guard[question](topic) : undefined
       if (refusal !== undefined) return refusal
     }
