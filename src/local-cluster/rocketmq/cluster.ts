@@ -16,6 +16,7 @@ import {
   BROKER,
   brokersIn,
   controllerSettings,
+  failsOver,
   memberSettings,
   modeSettings,
   type Ports,
@@ -190,7 +191,10 @@ export class RocketmqCluster {
     if (!listed.has(LEADER_ID)) return 'no master is registered'
     if (new Set(listed.values()).size < length) return `only ${listed.size} of ${length} brokers are registered`
     if (this.#redirects) await this.#redirect(connection)
-    if (((await this.relay?.order('count')) ?? Infinity) < length - 1) return 'a slave has not connected to its master'
+    if (((await this.relay?.order('count')) ?? Infinity) < length - 1) {
+      if (!failsOver(this.#deps.mode)) await this.#pointSlaveAtRelay(connection)
+      return 'a slave has not connected to its master'
+    }
     if (this.#deps.mode !== 'controller') return null
     const request = { code: RequestCode.CONTROLLER_GET_SYNC_STATE_DATA, body: Buffer.from(JSON.stringify([BROKER])) }
     const { body } = succeeded(await connection.namesrvAt(`${HOST}:${this.#ports.controller}`, request))
@@ -211,6 +215,14 @@ export class RocketmqCluster {
       succeeded(await connection.invoke(address, { code: RequestCode.UPDATE_BROKER_CONFIG, body }))
       this.#redirected.add(server)
     }
+  }
+
+  /** RocketMQ 5 reads `haMasterAddress` before it can use it, and forgets it. 4.9 needs no help, and does not respond. */
+  async #pointSlaveAtRelay(connection: AdminConnection): Promise<void> {
+    const [masterAddress, slave = ''] = this.addresses
+    const header = { masterHaAddress: `${HOST}:${this.#ports.relay(0)}`, masterAddress }
+    const request = { code: RequestCode.EXCHANGE_BROKER_HA_INFO, header }
+    await connection.invoke(slave, request, { timeoutMs: 500 }).catch(() => undefined)
   }
 
   #connect(): AdminConnection {
