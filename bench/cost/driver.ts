@@ -42,11 +42,13 @@ const MEMORY_BYTES = 2 ** 30
 /** The driver's turns are not counted, so it can wait longer than grpc-js needs to pass on a response. */
 const QUIET_TURNS = 12
 const SETUP_STEP_MS = 100
-/** The times by which the group has a leader, has the topic and the user, and the clients have started. No counted
- * second is then a multiple of five, at which the rarer periodic work would weigh too much. */
+/**
+ * The times by which the group has a leader, has the topic and the user, and the clients have started. Most workloads
+ * are then counted before the first checkpoint, which would weigh far too much in one second.
+ */
 const ELECTED_MS = 3_000
-const CREATED_MS = 5_000
-const STARTED_MS = 8_000
+const CREATED_MS = 4_400
+const STARTED_MS = 5_000
 
 const [variant = '', dir = '', mode = ''] = process.argv.slice(2)
 const workload = workloadOf(parseJson(variant))
