@@ -29,7 +29,7 @@ test('the sizing guide has the rates that init prints', async () => {
   const section = [
     ...table(['Cores of each of three hosts', 'Messages/s, one group', 'Proposed groups', 'Messages/s, those'], rows),
     '',
-    `These rates to plan for are derived from the cost of a plain message with TLS and ACLs: ${leader} µs on the leader, of which ${leaderMainThread} on its main thread, and ${follower} on each follower.`,
+    `These rates to plan for are derived from the cost of a plain message with TLS and ACLs: ${leader} µs on the leader, or ${leaderMainThread} on its main thread if it has I/O threads, and ${follower} on each follower.`,
   ]
   const generated = /(?<=<!-- generated: plan -->).*?(?=<!-- end -->)/s
   const page = readPage('docs/operations/sizing.md')

@@ -5,10 +5,11 @@
 import { defaultIoThreads } from '../../process/io-thread-count.ts'
 
 /**
- * CPU time per message of 1 KiB with one consumer group, for remoting clients with TLS and ACLs. After a change,
- * `npm test -- test/docs/sizing -u` copies it to the chart and the guide.
+ * CPU time per message of 1 KiB with one consumer group, for 64 remoting senders with TLS and ACLs
+ * (bench/results/cores.md). The first is measured with I/O threads, and the others without, as when groups fill their
+ * hosts. After a change, `npm test -- test/docs/sizing -u` copies it to the chart and the guide.
  */
-export const MESSAGE_COST_US = { leaderMainThread: 82, leader: 100, follower: 36 } as const
+export const MESSAGE_COST_US = { leaderMainThread: 78, leader: 117, follower: 24 } as const
 
 /** Their default names end with a letter. */
 export const GROUPS_MAX = 26
