@@ -177,6 +177,15 @@ test('added groups go to the emptiest hosts, and a host with some of the groups 
   expect(placementOf(out)).toEqual(['abc', 'aeh', 'bch', 'efg'])
 })
 
+test('an added group has five replicas only if they were asked for', async () => {
+  const [single, several] = [temporaryDirectory(), temporaryDirectory()]
+  const { out: text } = await init(single, '--hosts', 'a,b,c,d,e', '--cores', '8', '--no-tls')
+  expect(text).toContain('20 groups would use all cores')
+  await init(several, '--hosts', 'a,b,c,d,e', '--groups', '2', '--replicas', '5', '--no-tls')
+  for (const out of [single, several]) await init(out, '--add-group', 'more')
+  expect([single, several].map((out) => placementOf(out).at(-1))).toEqual(['abc', 'abcde'])
+})
+
 test.each(['a,b,c', 'a,b,c,d,e'])(
   'the groups that --cores proposes for %s have the rate that it names',
   async (hosts) => {

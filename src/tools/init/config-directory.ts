@@ -43,7 +43,7 @@ import {
 } from './host-files.ts'
 import { ADMIN_USER, FAULTS_FILE } from './admin-files.ts'
 import { faultCommandsText, INVENTORY_FILE, inventoryText, type Layout, stableAddressIn } from './inventory.ts'
-import { defaultReplicas, emptiestHosts, MEMBERS_MAX } from './placement.ts'
+import { addedReplicas, defaultReplicas, emptiestHosts, MEMBERS_MAX } from './placement.ts'
 
 export const initErrors = defineErrors({
   INIT_REFUSED: {
@@ -185,7 +185,7 @@ export class ConfigDirectory {
     return { namesrvAddr: cluster.namesrvAddr }
   }
 
-  /** Uses the emptiest of `requested`. Without them, it uses those of the cluster, and as many as the newest group. */
+  /** Uses the emptiest of `requested`. Without them, it uses those of the cluster, and follows the newest group. */
   async addGroup(brokerName: string, requested: readonly string[] | undefined, replicas: number | undefined) {
     const nodes = this.#nodes()
     const isTaken = nodes.some(({ settings }) => settings['brokerName']?.toLowerCase() === brokerName.toLowerCase())
@@ -193,9 +193,11 @@ export class ConfigDirectory {
       throw refused(`the name ${brokerName} is already used in ${this.#root}: choose another, or use --add-node`)
     }
     const model = nodes.reduce((newest, node) => (portOf(node) > portOf(newest) ? node : newest))
-    const occupied = this.#layout().groups.flatMap(({ members }) => members.map(({ host }) => host))
+    const { groups } = this.#layout()
+    const occupied = groups.flatMap(({ members }) => members.map(({ host }) => host))
     const candidates = requested?.map((host) => this.#spelling(host)) ?? [...new Set(occupied)]
-    const size = replicas ?? (requested === undefined ? model.members.length : defaultReplicas(requested.length, 1))
+    const usual = addedReplicas(model.members.length, groups.length)
+    const size = replicas ?? (requested === undefined ? usual : defaultReplicas(requested.length, 1))
     if (size > candidates.length) {
       throw refused(
         `${size} replicas need as many hosts, but there are ${candidates.length}: name more in --hosts, or pass --replicas`,

@@ -7,6 +7,10 @@ const DEFAULT_REPLICAS = 3
 export const defaultReplicas = (hosts: number, groups: number): number =>
   groups === 1 && hosts <= MEMBERS_MAX ? hosts : Math.min(hosts, DEFAULT_REPLICAS)
 
+/** An added group is like `model`, one of `groups`. A single group's size says nothing, because it takes every host. */
+export const addedReplicas = (model: number, groups: number): number =>
+  groups === 1 ? Math.min(model, DEFAULT_REPLICAS) : model
+
 /** The `replicas` hosts with the fewest nodes, in the order of `hosts`. `occupied` names the host of each node. */
 export function emptiestHosts(hosts: readonly string[], occupied: readonly string[], replicas: number): string[] {
   const nodesAt = (host: string): number => occupied.filter((other) => other === host).length

@@ -1,7 +1,7 @@
 /** What `raftmq init` says about the capacity of a cluster, and the `ioThreads` that it gives the nodes. */
 import { commandText } from '../../lib/command-word.ts'
 import { capacityOf, GROUPS_MAX, proposedGroups } from './capacity.ts'
-import { defaultReplicas, emptiestHosts } from './placement.ts'
+import { addedReplicas, defaultReplicas, emptiestHosts } from './placement.ts'
 
 export interface SizingRequest {
   readonly out: string
@@ -45,10 +45,11 @@ export function sizingOf(groups: ReadonlyMap<string, readonly string[]>, request
   const replicas = Math.min(...groups.values().map(({ length }) => length))
   const present = { hosts: hosts.length, cores, replicas }
   const { plannedRate, ioThreads } = capacityOf(present, groups.size, mostOnOneHost(occupied))
-  // Added groups are like the existing ones, whereas a new cluster of several groups has its own default.
   const grown = {
     ...present,
-    replicas: isNew ? (request.replicas ?? defaultReplicas(hosts.length, GROUPS_MAX)) : replicas,
+    replicas: isNew
+      ? (request.replicas ?? defaultReplicas(hosts.length, GROUPS_MAX))
+      : addedReplicas(replicas, groups.size),
   }
   const proposed = proposedGroups(grown)
   const filled = isNew ? [] : [...occupied]

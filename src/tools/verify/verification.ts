@@ -94,7 +94,7 @@ export const boundText = ({ boundMs }: Pick<Round, 'boundMs'>): string =>
   boundMs === 0 ? NOTHING : `last ${duration(boundMs)}`
 
 export const roundResultText = ({ problem, excess }: Pick<Round, 'problem' | 'excess'>): string =>
-  problem === null && excess === null ? 'ok' : 'VIOLATION'
+  excess !== null ? 'VIOLATION of safety' : problem !== null ? 'VIOLATION of recovery' : 'ok'
 
 export function lossText({ lost, lostMs, isTested }: Pick<Round, 'lost' | 'lostMs' | 'isTested'>): string {
   if (!isTested) return 'not tested'
