@@ -49,7 +49,7 @@ import { createUsers, honest, nobody, shop, visitor } from './users.ts'
 const RSS_MB_MAX = 500
 /** With every table and cache full at once, while the input of earlier floods is still being stored. */
 const FULL_RSS_MB_MAX = 650
-/** An I/O thread has its own heap, whose young generation alone grows to three spaces of 32 MiB. */
+/** An I/O thread has its own heap. The sizing guide tells users to allow this much. */
 const THREAD_RSS_MB_MAX = 100
 
 const flags = flagsOrExit<{

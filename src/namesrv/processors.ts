@@ -234,6 +234,7 @@ function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call
     brokerId,
     haServerAddr: header.haServerAddr ?? '',
     directAddrs: directAddrsOf(header, connection),
+    hostId: header.raftmqHostId,
     zoneName: call.fields.get(ZONE_NAME),
     heartbeatTimeoutMs: header.heartbeatTimeoutMillis,
     enableActingMaster: header.enableActingMaster,

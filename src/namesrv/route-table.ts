@@ -50,6 +50,7 @@ export interface Registration extends BrokerIdentity {
   readonly haServerAddr: string
   /** See `BrokerData.raftmqDirectAddrs`. */
   readonly directAddrs?: string[] | undefined
+  readonly hostId?: string | undefined
   readonly zoneName: string | undefined
   readonly heartbeatTimeoutMs: number | undefined
   /** Undefined for brokers without acting-master support (RocketMQ before 5.0, and RaftMQ). */
@@ -140,6 +141,7 @@ interface LiveBroker {
   readonly channel: Channel
   readonly haServerAddr: string
   readonly directAddrs: string[] | undefined
+  readonly hostId: string | undefined
   readonly dataVersion: DataVersion
   readonly filterServers: readonly string[]
   readonly heartbeatTimeoutMs: number
@@ -290,7 +292,8 @@ export class RouteTable {
           name,
           {
             ...brokerDataOf(group, group.addresses, view),
-            raftmqDirectAddrs: view === 'nodes' ? this.#directAddrs(group) : undefined,
+            raftmqDirectAddrs: view === 'nodes' ? this.#byAddress(group, (live) => live.directAddrs) : undefined,
+            raftmqHostIds: view === 'nodes' ? this.#byAddress(group, (live) => live.hostId) : undefined,
           },
         ]),
       ),
@@ -349,11 +352,13 @@ export class RouteTable {
     return isNeeded ? formatQueueList(listed) : undefined
   }
 
-  #directAddrs({ cluster: clusterName, addresses }: Group): BrokerData['raftmqDirectAddrs'] {
-    const found = new Map<string, string[]>()
-    for (const brokerAddr of addresses.values()) {
-      const direct = this.#live.get(keyOf({ clusterName, brokerAddr }))?.directAddrs
-      if (direct !== undefined) found.set(brokerAddr, direct)
+  /** What the nodes of a group have registered. Undefined if none has. */
+  #byAddress<T>(group: Group, pick: (live: LiveBroker) => T | undefined): Map<string, T> | undefined {
+    const found = new Map<string, T>()
+    for (const brokerAddr of group.addresses.values()) {
+      const live = this.#live.get(keyOf({ clusterName: group.cluster, brokerAddr }))
+      const value = live && pick(live)
+      if (value !== undefined) found.set(brokerAddr, value)
     }
     return found.size === 0 ? undefined : found
   }
@@ -371,7 +376,7 @@ export class RouteTable {
     for (const name of [clusterName, brokerName, brokerAddr, haServerAddr, zoneName, logId, ...filterServers]) {
       checkLength(name)
     }
-    checkLength(registration.stable?.address)
+    for (const name of [registration.stable?.address, registration.hostId]) checkLength(name)
     for (const { topicName } of topics.topicConfigTable.values()) checkLength(topicName)
     for (const { bname, scope, topic } of topics.topicQueueMappingInfoMap.values()) {
       for (const name of [bname, scope, topic]) checkLength(name)
@@ -584,6 +589,7 @@ function liveOf(registration: Registration, nowMs: number): LiveBroker {
     channel: registration.channel,
     haServerAddr: registration.haServerAddr,
     directAddrs: registration.directAddrs,
+    hostId: registration.hostId,
     dataVersion: registration.topics.dataVersion ?? noDataVersion,
     filterServers: registration.filterServers,
     heartbeatTimeoutMs: Math.min(registration.heartbeatTimeoutMs ?? HEARTBEAT_TIMEOUT_MS, HEARTBEAT_TIMEOUT_MS),
@@ -608,6 +614,7 @@ function brokerDataOf(group: Group, addresses: ReadonlyMap<number, string>, view
     cluster,
     enableActingMaster,
     raftmqDirectAddrs: undefined,
+    raftmqHostIds: undefined,
     raftmqStableAddr,
     zoneName,
   }

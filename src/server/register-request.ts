@@ -15,6 +15,8 @@ export interface RegisteredSelf {
   readonly address: string
   /** Set if `address` has another port. */
   readonly listenPort?: number | undefined
+  /** See the option `raftHostId`. */
+  readonly hostId?: string | undefined
   /** The group's load balancer, `host:port`. */
   readonly stableAddress?: string | undefined
   /** Advertised to peers, `host:port`. */
@@ -68,6 +70,7 @@ export function selfOf(options: BrokerOptions): RegisteredSelf {
     get listenPort() {
       return options.listenPort === options.advertised.port ? undefined : options.listenPort
     },
+    hostId: options.raftHostId,
     stableAddress: options.stableAddress && formatAddress(options.stableAddress),
     haAddress: formatAddress({ host: brokerIP2, port: role === undefined ? peerListen.port : haListenPort }),
     followerId: followerId(options),
@@ -118,6 +121,7 @@ export function registerRequest(self: RegisteredSelf, registration: Registration
       ? {}
       : { raftmqStableAddr: self.stableAddress, raftmqFollowerId: self.followerId }),
     raftmqListenPort: self.listenPort,
+    raftmqHostId: self.hostId,
     raftmqComplete: registration.isComplete,
     raftmqPage: registration.page,
     raftmqControlsAccess: registration.controlsAccess,

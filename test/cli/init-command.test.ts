@@ -178,7 +178,8 @@ test('added groups go to the emptiest hosts, and a host with some of the groups 
 })
 
 test('an added group has five replicas only if they were asked for', async () => {
-  const [single, several] = [temporaryDirectory(), temporaryDirectory()]
+  const single = temporaryDirectory()
+  const several = temporaryDirectory()
   const { out: text } = await init(single, '--hosts', 'a,b,c,d,e', '--cores', '8', '--no-tls')
   expect(text).toContain('20 groups would use all cores')
   await init(several, '--hosts', 'a,b,c,d,e', '--groups', '2', '--replicas', '5', '--no-tls')

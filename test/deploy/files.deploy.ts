@@ -106,11 +106,12 @@ test.skipIf(!has('helm'))('passwords, settings and names in the chart stay text'
     valueFrom: { secretKeyRef: { name: '1e3' } },
   })
   for (const password of [String.raw`Xk3\9aQ-long`, 'a"b', text, '$(POD_NAME)', '{"a":1}', '密码:1']) {
-    const known = { ADMIN_PASSWORD: password, POD_NAME: 'pod' }
+    const known = { ADMIN_PASSWORD: password, POD_NAME: 'pod', NODE_NAME: 'machine' }
     const environment = Object.fromEntries(variables.map(({ name, value = '' }) => [name, expanded(value, known)]))
     const entries = environmentSettings('BROKER', Object.keys(brokerOptionTable), environment)
     const settings = Object.fromEntries(entries.map(({ key, value }) => [key, value]))
     expect(settings).toMatchObject({ 'tls.server.keyPassword': text, brokerIP2: 'pod', maxMessageSize: '10000000' })
+    expect(settings['raftHostId']).toBe('machine')
     const user = brokerOptionTable.initAuthenticationUser.fromText(settings['initAuthenticationUser'] ?? '')
     expect(user).toEqual({ username: 'admin', password })
   }

@@ -1,6 +1,6 @@
 /** Name server requests over real sockets. */
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { listedMaster, routeLookup } from '../../src/gateway/remoting/route-lookup.ts'
+import { groupHostsLookup, listedMaster, routeLookup } from '../../src/gateway/remoting/route-lookup.ts'
 import { type Clock, nextTurn, systemClock } from '../../src/lib/clock.ts'
 import { type Log, silentLog } from '../../src/lib/log.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
@@ -272,6 +272,21 @@ describe('route lookup', () => {
     const registration = { code: RequestCode.REGISTER_BROKER, header: registerHeader, body: twoTopics }
     expect(await client.invoke(empty.address, registration, 5000)).toMatchObject({ code: 0 })
     expect(client.existing(empty.address)).toBe(connection)
+  })
+
+  test('a node is on the host that it names, and otherwise on the host of its address', async () => {
+    const { address, invoke } = await start()
+    const register = (brokerId: number, brokerAddr: string, raftmqHostId?: string) =>
+      invoke(RequestCode.REGISTER_BROKER, { ...registerHeader, brokerId, brokerAddr, raftmqHostId }, twoTopics)
+    const hosts = async () => {
+      const groups = await groupHostsLookup({ client: newClient(), namesrvs: () => [address] })()
+      return Object.fromEntries(groups?.get('broker-a') ?? [])
+    }
+    await register(0, 'pod-0:10911', 'machine-1')
+    await register(2, 'pod-1:10911')
+    expect(await hosts()).toEqual({ 0: 'machine-1', 2: 'pod-1' })
+    await register(0, 'pod-0:10911', 'machine-2')
+    expect(await hosts()).toEqual({ 0: 'machine-2', 2: 'pod-1' })
   })
 
   test('returns the RocketMQ code and remark for an unknown topic', async () => {

@@ -131,6 +131,7 @@ describe('body codec', () => {
           cluster: 'c',
           enableActingMaster: false,
           raftmqDirectAddrs: undefined,
+          raftmqHostIds: undefined,
           raftmqStableAddr: undefined,
           zoneName: undefined,
         },

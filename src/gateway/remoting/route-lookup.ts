@@ -4,7 +4,7 @@ import type { GroupListing } from '../../broker/foundation/cluster/cluster-membe
 import type { LeaderBalancerDeps } from '../../broker/foundation/group/leader-balancer.ts'
 import type { OffsetInheritanceDeps } from '../../broker/messaging/consume/offset-inheritance.ts'
 import type { TopicQueuesDeps } from '../../broker/messaging/consume/topic-queues.ts'
-import { ClusterInfo, TopicRouteData } from '../../remoting/bodies/route.ts'
+import { type BrokerData, ClusterInfo, TopicRouteData } from '../../remoting/bodies/route.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
 
@@ -42,8 +42,10 @@ export function topicBrokersLookup(deps: RouteLookupDeps): OffsetInheritanceDeps
   }
 }
 
-const hostsOf = (addresses: ReadonlyMap<number, string>): ReadonlyMap<number, string> =>
-  new Map(Array.from(addresses, ([id, address]) => [id, address.slice(0, address.lastIndexOf(':'))]))
+function hostsOf({ brokerAddrs, raftmqHostIds }: BrokerData): ReadonlyMap<number, string> {
+  const hostOf = (address: string): string => raftmqHostIds?.get(address) ?? address.slice(0, address.lastIndexOf(':'))
+  return new Map(Array.from(brokerAddrs, ([id, address]) => [id, hostOf(address)]))
+}
 
 /** Passes over a name server that no broker has registered with, unless no other responds. */
 async function clusterInfo({ client, namesrvs }: RouteLookupDeps, header: { readonly raftmqNodeAddrs?: true }) {
@@ -62,7 +64,7 @@ async function clusterInfo({ client, namesrvs }: RouteLookupDeps, header: { read
 export function groupHostsLookup(deps: RouteLookupDeps): LeaderBalancerDeps['groupHosts'] {
   return async () => {
     const info = await clusterInfo(deps, { raftmqNodeAddrs: true })
-    return info && new Map(Array.from(info.brokerAddrTable, ([name, { brokerAddrs }]) => [name, hostsOf(brokerAddrs)]))
+    return info && new Map(Array.from(info.brokerAddrTable, ([name, group]) => [name, hostsOf(group)]))
   }
 }
 

@@ -217,7 +217,7 @@ export class RocketmqCluster {
     }
   }
 
-  /** RocketMQ 5 reads `haMasterAddress` before it can use it, and forgets it. 4.9 needs no help, and does not respond. */
+  /** RocketMQ 5 reads `haMasterAddress` too early, and forgets it. 4.9 needs no help, and does not respond. */
   async #pointSlaveAtRelay(connection: AdminConnection): Promise<void> {
     const [masterAddress, slave = ''] = this.addresses
     const header = { masterHaAddress: `${HOST}:${this.#ports.relay(0)}`, masterAddress }

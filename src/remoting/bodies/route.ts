@@ -38,6 +38,8 @@ const BrokerData = objectOf({
    * container ports.
    */
   raftmqDirectAddrs: optional(mapOf(listOf(text))),
+  /** By advertised address, the `raftHostId` of the nodes that have one. */
+  raftmqHostIds: optional(mapOf(text)),
   raftmqStableAddr: optional(text),
   zoneName: optional(text),
 })

@@ -40,6 +40,8 @@ export const RegisterBrokerRequestHeader = defineHeader({
   raftmqFollowerId: optional(integer),
   /** The port on which the node listens, if `brokerAddr` has another. */
   raftmqListenPort: optional(integer),
+  /** See the option `raftHostId`. */
+  raftmqHostId: optional(name),
 })
 export type RegisterBrokerRequestHeader = HeaderOf<typeof RegisterBrokerRequestHeader.fields>
 

@@ -90,7 +90,7 @@ interface NodeFile {
 const CLUSTER_KEY =
   /^(?:brokerClusterName|auth(?:entication|orization)\w+|initAuthenticationUser|innerClientAuthenticationCredentials)$/
 /** The settings that a new node must not copy from another member. */
-const NODE_KEY = /^(?:brokerId|brokerIP2|bindAddress|raftListen|raftPeerAddresses|raftAdvertisedPort)$/
+const NODE_KEY = /^(?:brokerId|brokerIP2|bindAddress|raft(?:HostId|Listen|PeerAddresses|AdvertisedPort))$/
 
 const refused = (message: string): Error => initErrors.create('INIT_REFUSED', message)
 const idNumber = (id = ''): number => Number(id.slice(1))

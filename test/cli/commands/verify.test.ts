@@ -274,8 +274,9 @@ test('does not pass, and claims no loss, when the messages cannot be read back',
     '1',
   )
   expect(error).toMatch(/^INCONCLUSIVE: cannot read T@/)
-  for (const check of ['lost', 'duplicated', 'moved'])
+  for (const check of ['lost', 'duplicated', 'moved']) {
     expect(out).toMatch(new RegExp(`^${check} +– +not checked `, 'm'))
+  }
 })
 
 test('rejects a topic that does not exist', async () => {

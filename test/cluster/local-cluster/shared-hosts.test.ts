@@ -4,7 +4,7 @@ import { Admin, Producer } from '../../../src/client/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
-import { hasLoopbackRange, leaderAmong, openGroup, openNamesrv } from '../support/three-hosts.ts'
+import { hasLoopbackRange, HOSTS, leaderAmong, openGroup, openNamesrv } from '../support/three-hosts.ts'
 import { PATIENT_SENDS } from '../../support/tolerate-stalls.ts'
 
 test.runIf(hasLoopbackRange)(
@@ -27,3 +27,20 @@ test.runIf(hasLoopbackRange)(
     for (const body of ['one', 'two']) await producer.send({ topic: 'orders', body })
   },
 )
+
+test.runIf(hasLoopbackRange)('groups whose nodes have addresses of their own spread by raftHostId', async () => {
+  const namesrvAddr = await openNamesrv()
+  const groups = await Promise.all(
+    ['broker-a', 'broker-b'].map((brokerName, group) =>
+      openGroup((node) => ({
+        brokerName,
+        namesrvAddr,
+        metadataBrokerName: 'broker-a',
+        brokerIP1: group === 0 ? (HOSTS[node] ?? '') : `::ffff:${HOSTS[node]}`,
+        raftHostId: `machine-${node}`,
+      })),
+    ),
+  )
+  const leaders = async () => new Set((await Promise.all(groups.map(leaderAmong))).map(({ id }) => id))
+  await until('the leaders are on different hosts', async () => (await leaders()).size === 2, 70_000)
+})

@@ -19,6 +19,8 @@ export const HOSTS = ['127.0.0.2', '127.0.0.3', '127.0.0.4']
 /** Other systems configure only 127.0.0.1. */
 export const hasLoopbackRange = process.platform === 'linux'
 
+type Settings = Readonly<Record<string, string | number | boolean>>
+
 export interface HostedNode {
   readonly id: string
   readonly host: string
@@ -42,7 +44,7 @@ async function socketsThrough(link: Link, peerPort: number | undefined): Promise
 
 /** Resolves when the group has a registered leader. Its nodes reach each other through `link`, if there is one. */
 export async function openGroup(
-  settings: Readonly<Record<string, string | number | boolean>>,
+  settings: Settings | ((node: number) => Settings),
   link?: Link,
 ): Promise<readonly HostedNode[]> {
   const dir = temporaryDirectory()
@@ -62,7 +64,7 @@ export async function openGroup(
         dLegerSelfId: id,
         dLegerPeers: HOSTS.map((peer, number) => `n${number}-${peer}:${peerPort}`).join(';'),
         storePathRootDir: join(dir, id),
-        ...settings,
+        ...(typeof settings === 'function' ? settings(at) : settings),
       }
       const configuration = nodeConfiguration(properties)
       return { id, host, address: `${host}:${listenPort}`, broker: opened(await startBroker(configuration, parts)) }

@@ -147,6 +147,11 @@ spec:
         - name: POD_NAME
           valueFrom:
             fieldRef: { fieldPath: metadata.name }
+        {{- if eq $command "broker" }}
+        - name: NODE_NAME
+          valueFrom:
+            fieldRef: { fieldPath: spec.nodeName }
+        {{- end }}
         - name: NAMESRV_ADDR
           value: {{ include "raftmq.namesrvAddr" .root }}
         {{- if and $all.auth.enabled (eq $command "broker") }}

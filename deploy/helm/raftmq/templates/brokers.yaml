@@ -40,6 +40,7 @@
   "brokerName" $group.name
   "metadataBrokerName" (get $installed $group.name | default $toJoin)
   "brokerIP1" (printf "$(POD_NAME).%s" $domain)
+  "raftHostId" "$(NODE_NAME)"
   "stableAddress" (printf "%s:10911" (include "raftmq.host" $self))
   "enableDLegerCommitLog" true
   "dLegerPeers" (join ";" $peers)

@@ -134,6 +134,10 @@ const group = {
     isLive: true,
     doc: 'Transfers leadership so that groups that share hosts spread their leaders evenly.',
   }),
+  raftHostId: optional(matching(/^[\w.:-]{1,253}$/, 'a name of at most 253 letters, digits and _.:-'), {
+    defaultDoc: 'brokerIP1',
+    doc: 'Names the host for raftBalanceLeaders, if the nodes on it have different addresses, as containers do.',
+  }),
   raftListen: optional(address, {
     defaultDoc: 'bindAddress and the port in dLegerPeers',
     doc: 'Address to listen on for peers, if it differs from dLegerPeers.',
