@@ -51,6 +51,7 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
   'group create': '$groupName',
   'group delete': '$group --yes',
   'group reset': `$group -t ${WIDE} --to-last --yes`,
+  'group skip': `$group ${ON} -t ${WIDE} --queue 0 --offset 0 --yes`,
   'group clone': `${READER} $group --yes`,
   'group clients': '$member',
   'group lag': '',

@@ -64,6 +64,7 @@ export const httpJobs: Readonly<Record<string, Job>> = Object.fromEntries([
   route('deleteGroupFilter', async (f) => ({ group: await f.filtered() })),
   route('previewReset', { group, topic, to: 'last' }),
   route('resetOffsets', async (f) => ({ group: await f.group(), topic, to: 'last' as const })),
+  route('skipMessage', async (f) => ({ group: await f.group(), topic, broker, queueId: 0, queueOffset: 0 })),
   route('listDeadLetters', { group }),
   route('resendDeadLetters', async (f) => ({ group: await f.letters() })),
   route('sendMessage', { topic: 'topic0', body: 'x' }),

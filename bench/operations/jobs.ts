@@ -30,7 +30,7 @@ const NOT_MEASURED: Readonly<Record<string, readonly string[]>> = {
     'client \\w+.(start|close|assign|hasSubscriptions|(start|resume|stop)Fetching|flush|leave|startOnce|checkOpen)',
     'client (Push|Pull|Pop)Consumer.(subscribe|unsubscribe)',
     'client AdminConnection.(namesrv|namesrvAt|allNamesrvs|registered|brokersOf|brokerOf|requireRoute|groupOfQueue)',
-    'client (AdminConnection.(leader|fromEach|bodies)|GroupOffsets.commitIn|OrderedTopics.recordCreated)',
+    'client (AdminConnection.(call|leader|fromEach|bodies)|GroupOffsets.commitIn|OrderedTopics.recordCreated)',
   ],
   'needs the data directory of a stopped node': [
     'cli (migrate|recover|lost list|lost resend)',
