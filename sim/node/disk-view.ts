@@ -111,6 +111,7 @@ export class DiskView extends MemoryFileSystem {
   protected override applyWrite(write: Write): readonly Sync[] {
     const { path, buffers, position, isDurable } = write
     const { faults } = this.#disk
+    if (faults.lacksDescriptors === true && path.includes('/commitlog/')) throw systemError('EMFILE', path)
     if (faults.failsJournalWrite === true && isDurable && path.endsWith('.journal')) {
       faults.failsJournalWrite = false
       this.#disk.counts.add('failed journal write')

@@ -25,6 +25,8 @@ export interface DiskFaults {
   failingSyncs: number
   /** The next write to a journal finds no descriptor, while all other calls succeed. */
   failsJournalWrite?: boolean
+  /** No write to the log finds a descriptor. */
+  lacksDescriptors?: boolean
 }
 
 export const noDiskFaults = (): DiskFaults => ({

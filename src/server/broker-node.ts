@@ -100,7 +100,9 @@ export class BrokerNode implements RunningBroker {
       readIndex: () => this.#openCore().replica.readIndex(),
       whenApplied: (index) => this.#openCore().machine.whenApplied(index),
       sendsApplied: () => this.#openCore().ownSends.applied(),
-      lacksDescriptors: () => this.#state?.lacksDescriptors === true,
+      lacksDescriptors: () =>
+        this.#state?.lacksDescriptors === true ||
+        this.#services?.provided.group.fitness.unfitMembers.some(({ cause }) => cause === 'descriptors') === true,
       isSlave: options.role === 'slave',
       clock: parts.clock,
       electionTimeoutMaxMs: options.raftElectionTimeoutMaxMs,

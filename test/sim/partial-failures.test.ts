@@ -49,6 +49,17 @@ test('disks that all hang cause no election, and take no node out of service', a
   ])
 })
 
+test('followers without descriptors are not reported as a full disk', async () => {
+  const { cluster, host, run, leader, wait } = await group()
+  for (const machine of cluster.machines) machine.disk.faults.lacksDescriptors = machine !== leader
+  const request = { code: RequestCode.SEND_MESSAGE, header: sendHeader(TOPIC), body: Buffer.from('x') }
+  void host.invoke(addressOf(leader), request).catch(() => undefined)
+  await wait(5_000)
+  const { code, remark } = await run(host.invoke(addressOf(leader), request))
+  expect(code).toBe(ResponseCode.SYSTEM_BUSY)
+  expect(remark).toMatch(/^this attempt was not stored: .* no file descriptor left/)
+})
+
 describe("an administrator's transfer away from the preferred leader", () => {
   test('holds until that node has restarted', async () => {
     const { cluster, run, leader, wait } = await group({ preferredLeaderId: 'n0;n1' })

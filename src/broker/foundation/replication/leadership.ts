@@ -71,7 +71,7 @@ export class Leadership {
     return this.#view.role === 'leader' && this.#isReadOnly
   }
 
-  /** Whether the cause of `isReadOnly` is a lack of file descriptors on this node. */
+  /** Whether the cause of `isReadOnly` is a lack of file descriptors, on this node or on another member. */
   get lacksDescriptors(): boolean {
     return this.#deps.lacksDescriptors?.() === true
   }

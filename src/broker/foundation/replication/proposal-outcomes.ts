@@ -11,7 +11,7 @@ export const notLeader = (message: string): Error =>
   withoutStack(() => brokerErrors.create('BROKER_NOT_LEADER', message))
 export const outcomeUnknown = (message: string): Error =>
   withoutStack(() => brokerErrors.create('BROKER_OUTCOME_UNKNOWN', message))
-export const NO_DESCRIPTORS = 'the broker group is read-only, because its leader has no file descriptor left'
+export const NO_DESCRIPTORS = 'the broker group is read-only, because a member has no file descriptor left'
 const NO_SPACE = 'the broker group is read-only until disk space is freed'
 
 export const diskFull = (leader?: { readonly isReadOnly: boolean; readonly lacksDescriptors?: boolean }): Error =>
