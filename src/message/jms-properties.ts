@@ -121,6 +121,9 @@ export function priorityOf(properties: Properties): number {
   return Number.isInteger(priority) && priority >= 0 && priority <= 255 ? priority : DEFAULT_PRIORITY
 }
 
+/** Whether the name is that of a JMS queue's or subscription's consumer group. */
+export const isJmsGroup = (group: string): boolean => /^JMS_[QDV]_/.test(group)
+
 /** JMS requires the prefix. */
 export function jmsMessageId(properties: Properties): string | undefined {
   const key = properties.get(PropertyName.UNIQ_KEY)

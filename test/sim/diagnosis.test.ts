@@ -1,8 +1,10 @@
 /** What the diagnosis blames and advises, with the production intervals of consumers and the default limit. */
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { BROKER } from '../../sim/node/machine.ts'
+import type { Settlement } from '../../src/broker/extensions/jms/shapes.ts'
 import { diagnoseGroup, problemAndFix, skipMessage } from '../../src/client/admin/consumer-groups/group-diagnoses.ts'
 import { groupClients } from '../../src/client/admin/consumer-groups/group-clients.ts'
+import { checkNoMembers, groupMembers } from '../../src/client/admin/consumer-groups/group-members.ts'
 import { GroupSettings } from '../../src/client/admin/consumer-groups/group-settings.ts'
 import { DeadLetters } from '../../src/client/admin/dead-letters.ts'
 import { AdminConnection, LiteConsumer, PushConsumer, type ReceivedMessage } from '../../src/client/index.ts'
@@ -261,14 +263,14 @@ describe('a JMS queue', () => {
     await call('openConsumer', { lease, consumer, definition, waitedMs: 0 })
     const take = (attempt: number, received: number) =>
       call('takeDeliveries', { consumer, topic: TOPIC, attempt, received, maxCount: 10 })
-    async function settle(attempt: number, outcome: 'accept' | 'fail', messages: readonly { record: Buffer }[]) {
+    async function settle(attempt: number, outcome: Settlement['outcome'], messages: readonly { record: Buffer }[]) {
       const settlements = messages.map(({ record }) => {
         const position = { topic: TOPIC, queueId: recordQueueId(record, 0), queueOffset: recordQueueOffset(record, 0) }
         return { ...position, consumer, attempt, outcome }
       })
       await call('settleDeliveries', { settlements })
     }
-    return { ...app, take, settle }
+    return { ...app, call, take, settle }
   }
 
   test('is stuck while its consumer acknowledges nothing, without a message to blame', async () => {
@@ -282,6 +284,25 @@ describe('a JMS queue', () => {
     })
     await settle(1, 'accept', messages)
     expect((await diagnosis(group)).state).toBe('keepingUp')
+  })
+
+  test('lists its consumers as members, which protect it from deletion', async () => {
+    const { run, connection } = await jmsApplication('')
+    expect(await run(groupMembers(connection, group))).toEqual([
+      { clientId: 'billing', address: 'JMS', language: 'OTHER' },
+    ])
+    expect(await run(checkNoMembers(connection, group).catch(errorMessage))).toContain('(billing at JMS)')
+  })
+
+  test('keeps its dead letters from a resend to its retries, also without consumers', async () => {
+    const { take, settle, call, run, wait, connection } = await jmsApplication('')
+    await settle(1, 'reject', (await take(1, 0)).messages)
+    await wait(5_000)
+    const letters = new DeadLetters(connection, group)
+    const resend = () => run(letters.resend(async () => ({ status: 'SEND_OK' })).catch(errorMessage))
+    expect(await resend()).toMatch('--to-topic')
+    await call('closeLease', { lease })
+    expect(await resend()).toMatch('--to-topic')
   })
 
   test('is failing if its consumer returns everything', async () => {

@@ -6,6 +6,7 @@ import { isString, shape } from '../../lib/guards.ts'
 import { boolean, string } from '../../lib/value-types.ts'
 import { liteQueueName } from '../../message/logical-queues.ts'
 import { poppedTopicOf } from '../../message/pop-retries.ts'
+import { isJmsGroup } from '../../message/jms-properties.ts'
 import { PropertyName } from '../../message/properties.ts'
 import {
   dlqTopic,
@@ -161,7 +162,7 @@ export class DeadLetters {
    * Resends dead letters through `send`, records the progress and returns the number resent. A letter
    * that cannot be resent is skipped and stays unconsumed in the dead-letter topic. Any other error of `send` is
    * rethrown, and earlier messages remain resent.
-   * @throws `CLIENT_OPTION` if a requested ID is not found, or if without `toTopic` the group's connected consumers
+   * @throws `CLIENT_OPTION` if a requested ID is not found, or if without `toTopic` the group's consumers
    * read no retries; `CLIENT_PAYLOAD`, after resending the rest, if some letters are corrupt or not valid for a send,
    * or with `toTopic` name a topic that does not exist or are a consumer's copy of a message that the topic does not
    * have; `CLIENT_NOT_CONFIRMED` if `send` resolves with another status than `SEND_OK`.
@@ -259,11 +260,12 @@ export class DeadLetters {
   /** A group may have changed between popping and pulling since a letter failed, so its present consumers decide. */
   async #retryDestination(): Promise<Destination> {
     // Listing the members needs a permission that resending does not.
-    const read = await retriesReadBy(this.#connection, this.#group).catch(() => undefined)
+    const connected = await retriesReadBy(this.#connection, this.#group).catch(() => undefined)
+    const read = connected ?? (isJmsGroup(this.#group) ? 'none' : undefined)
     if (read !== 'none') return read === undefined || read === 'both' ? 'asConsumed' : read
     throw clientErrors.create(
       'CLIENT_OPTION',
-      `the connected consumers of group ${this.#group} read no retries, so they would never receive the dead letters; ` +
+      `the consumers of group ${this.#group} read no retries, so they would never receive the dead letters; ` +
         'resend them to the topic (--to-topic), where every group receives them',
     )
   }

@@ -19,6 +19,7 @@ import type { Consumer, DestinationsTable } from './destinations-table.ts'
 const COMPARISONS_PER_UNIT = 2_000
 
 export function jmsConsumers(table: DestinationsTable, clock: Clock): ConsumerKind {
+  const clientOf = ({ lease }: Consumer): string => table.leases.get(lease)?.clientId || lease
   return {
     isTransient: isTemporaryTopic,
     *durableSubscriptions() {
@@ -45,12 +46,16 @@ export function jmsConsumers(table: DestinationsTable, clock: Clock): ConsumerKi
         return selector({ properties: decodeProperties(encoded), bornTimestampMs: recordBornTimestampMs(record, 0) })
       }
     },
-    consumersOf: (group) => (table.subscriptions.has(group) ? table.consumerCount(group) : undefined),
+    consumersOf(group) {
+      if (!table.subscriptions.has(group)) return undefined
+      const clientIds = new Set(table.consumersOfGroup(group).map(clientOf))
+      return Array.from(clientIds, (clientId) => ({ clientId, address: 'JMS' }))
+    },
     holderOf(queue, queueOffset) {
       if (!table.subscriptions.has(queue.group)) return undefined
       const backlog = table.backlogs.get(queue)
       const holder = table.consumers.get(backlog?.pending.get(queueOffset)?.holder ?? '')
-      if (holder !== undefined) return { client: table.leases.get(holder.lease)?.clientId || holder.lease }
+      if (holder !== undefined) return { client: clientOf(holder) }
       const hasPassed = ({ id }: Consumer): boolean => (backlog?.scanned.get(id) ?? 0) > queueOffset
       return {
         isUnwanted:

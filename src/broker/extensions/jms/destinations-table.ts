@@ -206,10 +206,6 @@ export class DestinationsTable implements ReplicatedTable {
     for (const id of this.#consumersByGroup.values(group)) yield present(this.consumers.get(id), 'an indexed consumer')
   }
 
-  consumerCount(group: string): number {
-    return this.#consumersByGroup.count(group)
-  }
-
   consumerOfGroup(group: string): Consumer | undefined {
     const [first] = this.consumersOfGroup(group)
     return first

@@ -115,8 +115,8 @@ export interface ConsumerKind {
    * For a group that consumes out of order: what it has done with a message of the queue, leaving dead letters aside.
    */
   stateOf?(queue: GroupQueue, message: StoredMessage): MessageState | undefined
-  /** For a group whose consumers send no heartbeats: how many it has. */
-  consumersOf?(group: string): number | undefined
+  /** For a group whose consumers send no heartbeats: their clients. `address` names the protocol. */
+  consumersOf?(group: string): readonly { clientId: string; address: string }[] | undefined
   /** For such a group: the client that has an unacknowledged message, or whether none of the consumers wants it. */
   holderOf?(queue: GroupQueue, queueOffset: number): { client?: string; isUnwanted?: boolean } | undefined
   /** For a group that consumes by key: those that have been held for `limitMs`, longest first. */

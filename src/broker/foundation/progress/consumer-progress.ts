@@ -292,7 +292,7 @@ export class ConsumerProgress {
   }
 
   /** See `ConsumerKind.consumersOf`. */
-  consumersOf(group: string): number | undefined {
+  consumersOf(group: string): ReturnType<Required<ConsumerKind>['consumersOf']> {
     return this.#ask((kind) => kind.consumersOf?.(group))
   }
 

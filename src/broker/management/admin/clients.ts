@@ -2,6 +2,7 @@
  * Lists connected clients, and relays administrators' queries to consumers through whichever node holds their
  * connection (RocketMQ AdminBrokerProcessor, Broker2Client).
  */
+import { LanguageCode } from '../../../domain/client-versions.ts'
 import type { GatewayConnection } from '../../../domain/contracts/nodes.ts'
 import { decodeOffsetMessageId, isOfTopic } from '../../../message/message-id.ts'
 import { decodeRecord } from '../../../message/record.ts'
@@ -21,22 +22,21 @@ export interface ClientAdminDeps extends Foundation {
 /** Below the 5 s that mqadmin waits. */
 const QUERY_TIMEOUT_MS = 4_500
 const CONNECTIONS_LISTED_MAX = 1_000
+const WITHOUT_HEARTBEATS = { language: LanguageCode.OTHER, version: 0, lastHeartbeatAtMs: 0 }
 
 export function clientAdminHandlers(deps: ClientAdminDeps) {
-  const { authorizer, topics, groups, clients, relay, store, identity, gateways } = deps
+  const { authorizer, topics, groups, clients, relay, store, identity, gateways, progress } = deps
   return {
     describeConsumers({ group: name }) {
       const group = clients.consumerGroup(name)
-      if (group === undefined) throw brokerError('BROKER_CONSUMER_OFFLINE', `the consumer group[${name}] not online`)
-      const { consumeType, messageModel, consumeFromWhere } = group
-      const subscriptions = Array.from(group.subscriptions.values(), ({ data }) => data)
-      return {
-        members: clients.consumers(name).map(infoOf),
-        consumeType,
-        messageModel,
-        consumeFromWhere,
-        subscriptions,
+      const others = (progress.consumersOf(name) ?? []).map((client) => ({ ...client, ...WITHOUT_HEARTBEATS }))
+      if (group === undefined && others.length === 0) {
+        throw brokerError('BROKER_CONSUMER_OFFLINE', `the consumer group[${name}] not online`)
       }
+      const { consumeType = 'CONSUME_ACTIVELY', messageModel = 'CLUSTERING', consumeFromWhere } = group ?? {}
+      const subscriptions = Array.from(group?.subscriptions.values() ?? [], ({ data }) => data)
+      const members = [...clients.consumers(name).map(infoOf), ...others]
+      return { members, consumeType, messageModel, consumeFromWhere, subscriptions }
     },
 
     describeProducers({ producerGroup }) {

@@ -194,7 +194,7 @@ export class FactFinder {
       broker: identity.brokerName,
       limitMs,
       isEnabled: groups.get(group)?.consumeEnable !== false,
-      clients: clients.clientIds(group).length + (progress.consumersOf(group) ?? 0),
+      clients: clients.clientIds(group).length + (progress.consumersOf(group)?.length ?? 0),
       queues,
       unlocated,
       unreadable,
@@ -233,7 +233,7 @@ export class FactFinder {
     const next = progress.nextOf(queue, 'replicated')
     const { stillMs, firstStillMs, advancedAgoMs } = trafficHistory.motionOf(queue, next, min)
     const facts = { topic, queueId, messages, ageMs: ageMs ?? 0, advancedAgoMs }
-    const oldestMs = Math.min(progress.consumersOf(group) === 0 ? Infinity : firstStillMs, ageMs ?? 0)
+    const oldestMs = Math.min(progress.consumersOf(group)?.length === 0 ? Infinity : firstStillMs, ageMs ?? 0)
     const holder = oldestMs < limitMs ? undefined : this.#holderOf(queue, min)
     if (holder !== undefined) {
       return { stall: { ...this.#stallOf(queue, min, oldestMs, limitMs), isSkippable: false, ...holder }, ...facts }

@@ -267,7 +267,7 @@ export class TrafficHistory {
     const sinceMs = Math.round(monotonicMs - (this.#rounds.at(-1)?.monotonicMs ?? monotonicMs))
     const elapsedMs = Math.min(2 * this.#periodMs, sinceMs)
     const { progress, clients } = this.#deps
-    const isAttended = clients.consumerGroup(group) !== undefined || (progress.consumersOf(group) ?? 0) > 0
+    const isAttended = clients.consumerGroup(group) !== undefined || (progress.consumersOf(group)?.length ?? 0) > 0
     return new Map(
       spans.map(({ queueId, min: first }): [number, Motion] => {
         const next = progress.nextOf({ topic, group, queueId }, 'replicated')
