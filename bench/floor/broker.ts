@@ -2,7 +2,6 @@
  * A name server and broker that does only what the row `plain` needs: no index, validation, offsets, election or
  * recovery. It keeps a message in memory until its only consumer has pulled it.
  */
-import { createServer, type Socket } from 'node:net'
 import { present } from '../../src/lib/assert.ts'
 import { recordLength, writeRecord } from '../../src/message/record-writer.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
@@ -11,6 +10,7 @@ import type { HeaderRecord } from '../../src/remoting/fields.ts'
 import { type Body, FrameWriter } from '../../src/remoting/frame-writer.ts'
 import { frameSplitter } from '../../testkit/frames.ts'
 import { parseJson } from '../../testkit/json.ts'
+import { listen } from './connections.ts'
 
 const BROKER = 'broker-a'
 const QUEUES = 8
@@ -45,7 +45,7 @@ class Queue {
 
 const json = (value: object): Buffer => Buffer.from(JSON.stringify(value))
 
-export function serve(port: number, store: (record: Buffer, done: () => void) => void): void {
+export function serve(port: number, threads: number, store: (record: Buffer, done: () => void) => void): void {
   const host = { ip: Uint8Array.of(127, 0, 0, 1), port }
   const broker = { cluster: 'DefaultCluster', brokerName: BROKER, brokerAddrs: { 0: `127.0.0.1:${port}` } }
   const topics = new Map<string, Queue[]>()
@@ -113,14 +113,10 @@ export function serve(port: number, store: (record: Buffer, done: () => void) =>
     }
   }
 
-  function accept(socket: Socket): void {
+  listen(port, threads, (write) => {
     const writer = new FrameWriter()
-    const flush = (): void => {
-      socket.cork()
-      for (const piece of writer.take()) socket.write(piece)
-      socket.uncork()
-    }
-    const receive = (frame: Buffer): void => {
+    const flush = (): void => write(writer.take())
+    return frameSplitter((frame) => {
       const request = decodeCommand(frame, 4)
       const { form, language, version, opaque } = request
       const head = { form, language, version, opaque, code: ResponseCode.SUCCESS, flag: Flag.RESPONSE }
@@ -129,9 +125,6 @@ export function serve(port: number, store: (record: Buffer, done: () => void) =>
         if (writer.bytes === 0) process.nextTick(flush)
         writer.write(head, header, undefined, body)
       })
-    }
-    socket.on('data', frameSplitter(receive)).on('error', () => socket.destroy())
-  }
-
-  createServer({ noDelay: true }, accept).listen(port, '127.0.0.1', () => console.log('ready'))
+    })
+  })
 }

@@ -9,14 +9,14 @@ import type { RunContext } from '../peers/contender.ts'
 import type { RunningSystem } from './system.ts'
 import { WRITES_IN_FLIGHT_MAX } from '../floor/replicas.ts'
 
-export async function startFloor({ dir, children, environment }: RunContext): Promise<RunningSystem> {
+export async function startFloor({ dir, children, environment }: RunContext, threads: number): Promise<RunningSystem> {
   const port = await freePorts(3)
-  const start = async (own: number, ...followers: number[]): Promise<ChildProcess> => {
+  const start = async (own: number, ...ofLeader: number[]): Promise<ChildProcess> => {
     const args = [
       fileURLToPath(new URL('../floor/main.ts', import.meta.url)),
       join(dir, `${own}.log`),
       own,
-      ...followers,
+      ...ofLeader,
     ]
     const child = children.start(process.execPath, args.map(String), {
       env: { ...process.env, ...environment, UV_THREADPOOL_SIZE: String(WRITES_IN_FLIGHT_MAX) },
@@ -27,7 +27,7 @@ export async function startFloor({ dir, children, environment }: RunContext): Pr
     return child
   }
   const followers = await Promise.all([start(port + 1), start(port + 2)])
-  const nodes = [await start(port, port + 1, port + 2), ...followers]
+  const nodes = [await start(port, threads, port + 1, port + 2), ...followers]
   const pids = nodes.flatMap(({ pid }) => pid ?? [])
   const address = `127.0.0.1:${port}`
   const admin = new AdminConnection({ namesrv: address })

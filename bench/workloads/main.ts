@@ -123,7 +123,7 @@ async function measureMatrix(part: Part, site: Site): Promise<void> {
   const systems = plan.systems.flatMap((name) => select('system', SYSTEM_NAMES, [name]))
   for (const { row, round, contender: name } of turnsOf(rowsOf(part), plan.rounds, systems)) {
     if (children.isInterrupted) return
-    if (name === 'floor' && row.name !== 'plain') continue
+    if (name.startsWith('floor') && row.name !== 'plain') continue
     const contender = await activate(name).catch(errorMessage)
     contenders.set(name, contender)
     // DLedger does not sync.

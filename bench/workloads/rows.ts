@@ -72,6 +72,7 @@ export const SYSTEMS = {
   controller: 'Controller mode',
   dledger: 'DLedger',
   floor: 'Floor',
+  'floor-io-2': 'Floor, 2 I/O threads',
 } as const
 export type SystemName = keyof typeof SYSTEMS
 /** RocketMQ comes first, so that the load generator warms up during the long warm-up that its JVMs need anyway. */
@@ -84,6 +85,7 @@ export const SYSTEM_NAMES: readonly SystemName[] = [
   'io-2',
   'io-4',
   'floor',
+  'floor-io-2',
 ]
 
 /** The systems that run this build, with their value of `ioThreads`. */

@@ -34,7 +34,7 @@ export interface SystemOptions extends RunContext {
 }
 
 export function startSystem(name: SystemName, options: SystemOptions): Promise<RunningSystem> {
-  if (name === 'floor') return startFloor(options)
+  if (name === 'floor' || name === 'floor-io-2') return startFloor(options, name === 'floor' ? 0 : 2)
   if (name === 'pair' || name === 'controller' || name === 'dledger') return startStock(name, options)
   return startRaftmq(options, IO_THREADS.get(name))
 }
