@@ -1,10 +1,11 @@
 /** The tables that are derived from CPU times: those of the scenarios `cores`, `sizing` and `scaling`. */
-import { proposedGroups } from '../../src/tools/init/capacity.ts'
+import { present } from '../../src/lib/assert.ts'
+import { capacityOf, proposedGroups } from '../../src/tools/init/capacity.ts'
 import { median } from '../../src/tools/report/statistics.ts'
 import { markdownTable } from '../../src/tools/report/text.ts'
 import { type Ceiling, ceilingOf, type Costs, costsOf } from './ceilings.ts'
 import { type Cell, cellsAt, type Measurement, measurementsAt, type Place, ratiosOf } from './cells.ts'
-import { IO_THREADS, pointOf, rowOf, SCALING_LIMIT, SYSTEMS, withSenders } from './rows.ts'
+import { IO_THREADS, pointOf, type Row, rowOf, SCALING_LIMIT, SYSTEMS, withSenders } from './rows.ts'
 import {
   coldIn,
   conditionsOf,
@@ -13,6 +14,7 @@ import {
   rangeOf,
   ratioRange,
   rounded,
+  tableOf,
   titleOf,
   valuesOf,
   whole,
@@ -31,6 +33,20 @@ const completing =
   ({ sent, delivered }: Measurement): number =>
     Math.max(1, (sent * (rowOf(row).row?.deliveriesPerSend ?? 1)) / delivered)
 
+/** Only `mainThreadTableOf` shows the other build. */
+const withoutOther = (cells: readonly Cell[]): Cell[] => cells.filter(({ system }) => system !== 'other')
+
+/** The CPU times from which the ceilings are derived. */
+export const costsTableOf = (cells: readonly Cell[]): string =>
+  tableOf(withoutOther(cells), [
+    'sent',
+    'delivered',
+    'leaderMicros',
+    'followerMicros',
+    'proxyMicros',
+    'busiestThreadMicros',
+  ])
+
 /** The leader's main thread relative to the plain row of the other build, and what threads add to the total. */
 export function mainThreadTableOf(cells: readonly Cell[]): string {
   const at = (place: Place, key: 'mainThreadMicros' | 'serversMicros'): number =>
@@ -45,9 +61,14 @@ export function mainThreadTableOf(cells: readonly Cell[]): string {
       ...systems.map((system) => ratio(at({ ...place, system }, 'mainThreadMicros') / base)),
       ratio(total('io-2') / total('raftmq')),
       ratio(total('raftmq') / total('other')),
+      ratioRange(ratiosOf(cells, { ...place, system: 'raftmq' }, 'other')),
     ]
   })
-  const totals = ['All servers: two I/O threads against none', 'All servers: none against the other build']
+  const totals = [
+    'All servers: two I/O threads against none',
+    'All servers: none against the other build',
+    'Deliveries, likewise',
+  ]
   return markdownTable([['Workload', ...systems.map((system) => SYSTEMS[system]), ...totals], ...lines])
 }
 
@@ -61,7 +82,8 @@ const ceilingText = ({ rate, limit }: Ceiling): string => `${threeDigits(rate)} 
  * all, and it is not charged for deliveries that it still owes.
  */
 export function ceilingsTableOf(cells: readonly Cell[], moreGroups = PROPOSED_GROUPS): string {
-  const lines = placesOf(cells).flatMap((place) => {
+  const current = withoutOther(cells)
+  const lines = placesOf(current).flatMap((place) => {
     const stockRounds = measurementsAt(cells, { ...place, system: 'pair' })
     const stock = costsOf(stockRounds)
     const cold = rangeOf(coldIn(stockRounds))
@@ -69,7 +91,7 @@ export function ceilingsTableOf(cells: readonly Cell[], moreGroups = PROPOSED_GR
     const onAllCores = stock && { ...stock, busiestThread: 0 }
     const against = (groups: number, { rate }: Ceiling): string => ratio(rate / stockRate(groups, onAllCores))
     const own = OURS.flatMap((system) => {
-      const costs = costsOf(measurementsAt(cells, { ...place, system }), completing(place.row))
+      const costs = costsOf(measurementsAt(current, { ...place, system }), completing(place.row))
       if (costs === undefined) return []
       const one = ceilingOf(costs, { ...HOSTS, groups: 1, replicas: 3 })
       const proposed = ceilingOf(costs, { ...HOSTS, groups: moreGroups, replicas: 3 })
@@ -84,6 +106,61 @@ export function ceilingsTableOf(cells: readonly Cell[], moreGroups = PROPOSED_GR
   const ofOne = ['Derived: one group', '× one master', '× three masters']
   const ofAll = [`Derived: the ${moreGroups} groups that init proposes, or three masters`, '× three masters']
   return markdownTable([['Workload', 'System', ...ofOne, ...ofAll], ...lines])
+}
+
+/** Each deployment of the README, with RocketMQ's masters on the same hosts. */
+const DEPLOYED = [
+  { groups: 1, masters: 1 },
+  { groups: PROPOSED_GROUPS, masters: HOSTS.hosts },
+]
+
+const DEPLOYED_TEXTS = {
+  en: {
+    heads: [
+      'Derived',
+      'One group, messages/s',
+      '× one master',
+      `${PROPOSED_GROUPS} groups, messages/s`,
+      '× three masters',
+    ],
+    title: (row: Row, senders: number) => `${row.title}, ${senders} senders`,
+    commit: (commit: string) => `Commit ${commit}.`,
+    cold: " † RocketMQ's JVMs were still compiling, so the ratios are too high.",
+  },
+  zh: {
+    heads: [
+      '推算',
+      '一个组，每秒消息数',
+      '相对一个主节点的倍数',
+      `${PROPOSED_GROUPS} 个组，每秒消息数`,
+      '相对三个主节点的倍数',
+    ],
+    title: (row: Row, senders: number) => `${row.name === 'plain' ? '普通消息' : row.title}，${senders} 个发送线程`,
+    commit: (commit: string) => `提交 ${commit}。`,
+    cold: '† RocketMQ 的 JVM 仍在编译，因此倍数偏高。',
+  },
+}
+
+/** The README's first table: the ceilings with TLS and ACLs, and with I/O threads where `init --cores` sets some. */
+export function deployedTableOf(cells: readonly Cell[], language: keyof typeof DEPLOYED_TEXTS): string {
+  const texts = DEPLOYED_TEXTS[language]
+  const secured = cellsAt(cells, { layout: 'secured' })
+  const isCold = (place: Place): boolean => coldIn(measurementsAt(secured, { ...place, system: 'pair' })).length > 0
+  const lines = placesOf(secured).map((place) => {
+    const stock = costsOf(measurementsAt(secured, { ...place, system: 'pair' }))
+    const figures = DEPLOYED.flatMap(({ groups, masters }) => {
+      const system = capacityOf({ ...HOSTS, replicas: 3 }, groups).ioThreads === 0 ? 'raftmq' : 'io-2'
+      const costs = costsOf(measurementsAt(secured, { ...place, system }), completing(place.row))
+      if (costs === undefined) return ['–', '–']
+      const { rate } = ceilingOf(costs, { ...HOSTS, groups, replicas: 3 })
+      const times = rate / stockRate(masters, stock && { ...stock, busiestThread: 0 })
+      return [threeDigits(rate), times < 1 ? `**${ratio(times)}**` : ratio(times) || '–']
+    })
+    const { row, senders } = rowOf(place.row)
+    return [texts.title(present(row, place.row), senders) + (isCold(place) ? '†' : '')].concat(figures)
+  })
+  const commit = texts.commit(secured[0]?.build.commit ?? 'unknown')
+  return `${markdownTable([texts.heads, ...lines])}\n\n${commit}${isCold({}) ? texts.cold : ''}`
 }
 
 /** The busiest thread's cost per message for the sizing guide, and half of the rate at which it would fill a core. */

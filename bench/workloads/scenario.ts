@@ -14,7 +14,14 @@ import { javaProgram, missingJavaTool } from '../peers/java-load.ts'
 import { publishSection } from '../publish.ts'
 import { type Bench, type Measured, Samples, type Scenario, type Skipped } from '../scenario.ts'
 import { Cell, withEarlier } from './cells.ts'
-import { ceilingsTableOf, mainThreadTableOf, scalingTableOf, sizingTableOf } from './derived-tables.ts'
+import {
+  ceilingsTableOf,
+  costsTableOf,
+  deployedTableOf,
+  mainThreadTableOf,
+  scalingTableOf,
+  sizingTableOf,
+} from './derived-tables.ts'
 import { missingFor } from './machine.ts'
 import {
   type ClientName,
@@ -101,7 +108,7 @@ export const workloads: Scenario = {
 }
 
 const CORES_ROWS = { loopback: ['plain', 'timers', 'pop'], secured: ['plain', 'grpc-push'] }
-const CORES_TABLES = { ceilings: ceilingsTableOf, 'main-thread': mainThreadTableOf, cores: tableOf }
+const CORES_TABLES = { ceilings: ceilingsTableOf, 'main-thread': mainThreadTableOf, cores: costsTableOf }
 
 export const cores: Scenario = {
   name: 'cores',
@@ -120,6 +127,8 @@ export const cores: Scenario = {
       tableOf: (cells) => tables.map(([, table]) => table(cells)).join('\n\n'),
       publish(cells) {
         for (const [section, table] of tables) publishSection(section, table(cells), CORES_PAGE)
+        publishSection('deployed', deployedTableOf(cells, 'en'), 'README.md')
+        publishSection('deployed', deployedTableOf(cells, 'zh'), 'README.zh-CN.md')
       },
     })
   },

@@ -105,16 +105,10 @@ export const placesOf = (cells: readonly Cell[]): Pick<Cell, 'layout' | 'row'>[]
       .map((row) => ({ layout, row })),
   )
 
-const ONLY_IN_DATA_FILE = new Set<NumberKey>([
-  'sendP50Ms',
-  'delayP50Ms',
-  'delayP99Ms',
-  'clientMicros',
-  'compilingPercent',
-])
+const USUAL_COLUMNS: readonly NumberKey[] = ['sent', 'delivered', 'sendP99Ms', 'leaderMicros']
 
 /** One table, with the systems of a row below each other, and then the conditions. The data file has all columns. */
-export function tableOf(cells: readonly Cell[]): string {
+export function tableOf(cells: readonly Cell[], shown = USUAL_COLUMNS): string {
   const lines = placesOf(cells).flatMap((place) =>
     Object.entries(SYSTEMS).flatMap(([system, name]) => {
       const own = cellsAt(cells, { ...place, system })
@@ -123,7 +117,7 @@ export function tableOf(cells: readonly Cell[]): string {
     }),
   )
   const measured = measurementsAt(cells, {})
-  const columns = COLUMNS.filter(([, key]) => !ONLY_IN_DATA_FILE.has(key) && valuesOf(measured, key).length > 0)
+  const columns = COLUMNS.filter(([, key]) => shown.includes(key) && valuesOf(measured, key).length > 0)
   const table = markdownTable([
     ['Workload', 'System', 'RaftMQ delivers, times', ...columns.map(([head]) => head), 'Notes'],
     ...lines.map(({ title, name, own, ratios }, at) => {
@@ -140,11 +134,10 @@ export function tableOf(cells: readonly Cell[]): string {
   return [table, ...failureList(failures), conditionsOf(cells)].join('\n\n')
 }
 
-/** The rows of the README. */
+/** The measured rows of the README. */
 const COMPARED = [
   ...[
     { row: 'plain', en: 'Plain', zh: '普通消息' },
-    { row: 'retries', en: '10% retries', zh: '10% 重试' },
     { row: 'delay-levels', en: 'Delay level', zh: '延时级别' },
     { row: 'timers', en: 'Timers', zh: '定时消息' },
     { row: 'pop', en: 'POP', zh: 'POP' },
@@ -166,7 +159,7 @@ const COMPARED = [
 
 const README_TEXTS = {
   en: {
-    heads: ['Workload', 'RaftMQ, delivered/s'],
+    heads: ['Measured', 'RaftMQ, delivered/s'],
     bases: { pair: '× master/slave', controller: '× controller' },
     summary: (rounds: string, commit: string, node: string) =>
       `Ranges of ${rounds} rounds on commit ${commit}, Node.js ${node}.`,
@@ -174,7 +167,7 @@ const README_TEXTS = {
     disturbed: (count: number) => `Failed or disturbed measurements: ${count}.`,
   },
   zh: {
-    heads: ['负载', 'RaftMQ 每秒投递数'],
+    heads: ['实测', 'RaftMQ 每秒投递数'],
     bases: { pair: '相对主从的倍数', controller: '相对 Controller 模式的倍数' },
     summary: (rounds: string, commit: string, node: string) =>
       `表中为 ${rounds} 轮测量的范围，提交 ${commit}，Node.js ${node}。`,
@@ -183,7 +176,7 @@ const README_TEXTS = {
   },
 }
 
-/** The README's table, from the cells of `workloads` and `slow-disks`. It leaves out what has not been measured. */
+/** The README's second table, from the cells of `workloads` and `slow-disks`. It leaves out what has not been measured. */
 export function comparisonOf(cells: readonly Cell[], language: keyof typeof README_TEXTS): string {
   const texts = README_TEXTS[language]
   const rows = COMPARED.filter((place) => cellsAt(cells, place).length > 0)

@@ -4,6 +4,7 @@ import type { Cell, Measurement } from '../../bench/workloads/cells.ts'
 import { cpuTimesOf, type Usage } from '../../bench/workloads/cpu-times.ts'
 import {
   ceilingsTableOf,
+  deployedTableOf,
   mainThreadTableOf,
   scalingTableOf,
   sizingTableOf,
@@ -102,6 +103,25 @@ test('the ceilings say that a RocketMQ that is still compiling makes the ratios 
   expect(table).toContain('| Master/slave, **not warm (JIT 30%): the ratios are too high** |')
 })
 
+test("the README's ceilings have TLS and ACLs and the I/O threads of init, and mark lower rates and cold JVMs", () => {
+  const costs = { leaderMicros: 100, followerMicros: 50, busiestThreadMicros: 100 }
+  const table = deployedTableOf(
+    [
+      with64('loopback raftmq', costs, 'Timers of 2 s'),
+      with64('secured raftmq', costs),
+      with64('secured io-2', { ...costs, leaderMicros: 200, busiestThreadMicros: 50 }),
+      with64('secured pair', { ...costs, leaderMicros: 200, followerMicros: 100, compilingPercent: 30 }),
+      with64('secured raftmq', costs, 'gRPC push'),
+    ],
+    'en',
+  )
+  expect(linesOf(table)).toEqual([
+    '| Plain, 64 senders† | 20,000 | **0.50** | 120,000 | 1.50 |',
+    '| gRPC push, 64 senders | – | – | 120,000 | – |',
+  ])
+  expect(table).toContain("† RocketMQ's JVMs were still compiling")
+})
+
 test('the main thread is compared with the plain row of the other build that has as many senders', () => {
   const table = mainThreadTableOf([
     with64('loopback other', { mainThreadMicros: 40, serversMicros: 100 }),
@@ -111,9 +131,9 @@ test('the main thread is compared with the plain row of the other build that has
     with64('secured io-2', { mainThreadMicros: 60, serversMicros: 330 }, 'gRPC push'),
   ])
   expect(linesOf(table)).toEqual([
-    '| Plain × 64 | 1.00 | | | | |',
-    '| Plain × 512 | 1.00 | | | | |',
-    '| gRPC push × 64, with TLS and ACLs | 5.00 | 4.00 | 1.50 | 1.10 | 0.75 |',
+    '| Plain × 64 | 1.00 | | | | | |',
+    '| Plain × 512 | 1.00 | | | | | |',
+    '| gRPC push × 64, with TLS and ACLs | 5.00 | 4.00 | 1.50 | 1.10 | 0.75 | 1.00 |',
   ])
 })
 
