@@ -43,11 +43,8 @@ function supportedCodes(address: string): Promise<number[]> {
   })
 }
 
-/** The titles of the sections that list `code`. */
-function handlersOf(code: number): string[] {
-  if (sentToClients.has(code)) return ['Sent by the broker to clients']
-  return [...(brokerCodes.includes(code) ? ['Broker'] : []), ...(namesrvCodes.includes(code) ? ['Name server'] : [])]
-}
+const isServed = (code: number): boolean =>
+  sentToClients.has(code) || brokerCodes.includes(code) || namesrvCodes.includes(code)
 
 /** Groups the requests under each key that `keysOf` gives them, in the order of their codes. */
 function requestsBy(keysOf: (code: number) => string[]): [key: string, requests: string][] {
@@ -59,19 +56,12 @@ function requestsBy(keysOf: (code: number) => string[]): [key: string, requests:
 }
 
 test('the request codes page matches a running broker and name server', async () => {
-  const unsupported = requestsBy((code) =>
-    handlersOf(code).length > 0 ? [] : [unsupportedReason(code) ?? 'not implemented'],
-  )
+  const unsupported = requestsBy((code) => (isServed(code) ? [] : [unsupportedReason(code) ?? 'not implemented']))
   await expectReferencePage('request-codes', [
     '# Request codes',
     '',
-    'The server that handles each RocketMQ request. Codes from 700000 are RaftMQ extensions and are not listed.',
-    '`UPDATE_BROKER_CONFIG` changes only [live options](options.md). See also [compatibility](../compatibility.md).',
-    '',
-    ...requestsBy(handlersOf).flatMap(([title, requests]) => [`## ${title}`, '', `${requests}.`, '']),
-    '## Not supported',
-    '',
-    'These requests return `REQUEST_CODE_NOT_SUPPORTED` with the reason.',
+    'RaftMQ serves every request of RocketMQ 5.5 except those below, which return `REQUEST_CODE_NOT_SUPPORTED` with the reason.',
+    'Codes from 700000 are RaftMQ extensions. See also [compatibility](../compatibility.md).',
     '',
     ...table(['Reason', 'Requests'], unsupported),
   ])

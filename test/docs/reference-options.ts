@@ -1,7 +1,7 @@
 /** Renders the option tables of the servers as docs/reference/options.md. */
 import { brokerOptionTable } from '../../src/broker/foundation/config/options-table.ts'
 import { brokerKeys } from '../../src/broker/foundation/config/options.ts'
-import type { KeyClassification, ServerKeys } from '../../src/domain/server-keys.ts'
+import type { ServerKeys } from '../../src/domain/server-keys.ts'
 import { assert } from '../../src/lib/assert.ts'
 import { type Option, type OptionTable, plainValue, unitOf } from '../../src/lib/options.ts'
 import { boolean, port, string } from '../../src/lib/value-types.ts'
@@ -23,7 +23,7 @@ const BROKER_SECTIONS: ReadonlyMap<string, string> = new Map([
   ['messageDelayLevel', 'Message types'],
   ['tierUrl', 'Tiered storage, budgets and compaction'],
   ['metricsExporterType', 'Metrics'],
-  ['enableProxy', 'gRPC and the built-in proxy'],
+  ['ioThreads', 'I/O threads, gRPC and the built-in proxy'],
   ['enableMqtt', 'MQTT and AMQP'],
   ['authenticationEnabled', 'Access control'],
 ])
@@ -59,14 +59,12 @@ export function optionsPage(): string[] {
     'These keys configure features that RaftMQ does not implement. For a value other than the default, the server logs a warning',
     'with the reason or the replacement. It does not start if ignoring the value would be unsafe.',
     '',
-    ...otherKeys('unsupported'),
+    ...unsupportedKeys(),
     '## Ignored RocketMQ keys',
     '',
-    'These keys tune components that RaftMQ does not have, such as thread pools, memory-mapped files, RocksDB and the controller.',
-    'They cause no warning. Use `maxUnflushedMs` instead of flush intervals, `maxInFlightBytes` instead of queue capacities, and',
-    '`proposalTimeoutMs` instead of `forwardTimeout`.',
-    '',
-    ...otherKeys('inapplicable'),
+    "RocketMQ's other keys tune components that RaftMQ does not have, such as thread pools, memory-mapped files, RocksDB and the controller.",
+    'They cause no warning, and `-p` lists each with the reason. Use `maxUnflushedMs` instead of flush intervals, `maxInFlightBytes` instead',
+    'of queue capacities, and `proposalTimeoutMs` instead of `forwardTimeout`.',
   ]
 }
 
@@ -80,23 +78,25 @@ function brokerSections(): string[] {
   })
 }
 
-/** The rows that differ from the broker's, and only the keys of the others. */
+/** The rows that differ from the broker's in more than their default, and only the keys of the others. */
 function besidesBroker(options: OptionTable): string[] {
-  const brokerRows = new Set(Object.entries<Option<unknown>>(brokerOptionTable).map((one) => rowOf(one).join()))
-  const all = Object.entries(options)
-  const shared = all.filter((one) => brokerRows.has(rowOf(one).join()))
-  return [
-    ...table(HEADER, all.filter((one) => !shared.includes(one)).map(rowOf)),
-    '',
-    `These options work as on a [broker](#broker-options): ${codeList(shared.map(([key]) => key))}.`,
-    '',
-  ]
+  const brokerRows = new Map(Object.entries<Option<unknown>>(brokerOptionTable).map((one) => [one[0], rowOf(one)]))
+  const own: string[][] = []
+  const shared: string[] = []
+  for (const entry of Object.entries(options)) {
+    const row = rowOf(entry)
+    const [name, value, description] = row
+    const [brokerName, brokerValue, brokerDescription] = brokerRows.get(entry[0]) ?? []
+    if (name !== brokerName || description !== brokerDescription) own.push(row)
+    else shared.push(value === brokerValue ? `${name}` : `${name} (default ${value})`)
+  }
+  return [...table(HEADER, own), '', `These options work as on a [broker](#broker-options): ${shared.join(', ')}.`, '']
 }
 
-function otherKeys(kind: KeyClassification['class']): string[] {
+function unsupportedKeys(): string[] {
   const servers: Record<string, ServerKeys> = { Broker: brokerKeys, 'Name server': namesrvKeys, Proxy: proxyKeys }
   return Object.entries(servers).flatMap(([server, { others }]) => {
-    const keys = [...others].filter(([, other]) => other.class === kind).map(([key]) => key)
+    const keys = [...others].filter(([, other]) => other.class === 'unsupported').map(([key]) => key)
     return [`**${server}:** ${codeList(keys.toSorted())}.`, '']
   })
 }
@@ -104,7 +104,7 @@ function otherKeys(kind: KeyClassification['class']): string[] {
 function rowOf([key, option]: readonly [string, Option<unknown>]): string[] {
   const marks = [...(option.scope === 'process' ? [] : [option.scope]), ...(option.isLive ? ['live'] : [])]
   const name = marks.length === 0 ? `\`${key}\`` : `\`${key}\` (*${marks.join(', ')}*)`
-  const doc = option.doc.replaceAll(/\(docs\/(\S+\.md)\)/g, '([details](../$1))')
+  const doc = option.doc.replaceAll(/\(docs\/(\S+\.md(?:#[\w-]+)?)\)/g, '([details](../$1))')
   return [name, defaultOf(key, option), needsFormat(option) ? `${doc} Value: ${option.allowed}.` : doc]
 }
 

@@ -9,14 +9,14 @@ import { amqpFamilies } from '../../src/gateway/amqp/metrics.ts'
 import { grpcFamilies } from '../../src/gateway/grpc/metrics.ts'
 import { mqttFamilies } from '../../src/gateway/mqtt/metrics.ts'
 import { namesrvFamilies } from '../../src/namesrv/metrics.ts'
-import { cpuMetrics, exposition } from '../../src/net/metrics/exposition.ts'
+import { cpuMetrics } from '../../src/net/metrics/exposition.ts'
 import { certificateExpiryFamily } from '../../src/net/tls/status.ts'
 import { damagedFramesFamily } from '../../src/net/frame-checksum.ts'
 import { ioThreadFamilies } from '../../src/net/threads/families.ts'
 import { proxyFamilies } from '../../src/server/proxy-metrics.ts'
 import { readPage, root } from './pages.ts'
 import { optionsPage } from './reference-options.ts'
-import { codeList, expectReferencePage, table } from './reference-page.ts'
+import { expectReferencePage, table } from './reference-page.ts'
 
 test('the options page matches the option tables', async () => {
   await expectReferencePage('options', optionsPage())
@@ -31,16 +31,6 @@ function metricsTable(metrics: readonly MetricRow[]): string[] {
     help.replace(/\.$/, ''),
   ])
   return table(['Name', 'Description'], rows)
-}
-
-/** The default metrics of prom-client. They depend on the platform, so elsewhere than on Linux the page is trusted. */
-async function processMetricNames(): Promise<string[]> {
-  if (process.platform !== 'linux') {
-    return readPage('docs/reference/metrics.md').match(/(?<=`)(?:process|nodejs)_\w+(?=`)/g) ?? []
-  }
-  let text = ''
-  for await (const chunk of exposition([], {})) text += chunk
-  return text.match(/(?<=^# TYPE )(?:process|nodejs)_\w+/gm) ?? []
 }
 
 const brokerFamilies = [...families, ...features.flatMap((feature: AnyFeature) => feature.metrics ?? [])]
@@ -113,7 +103,7 @@ test('the metrics page matches the metric definitions', async () => {
     '',
     ...metricsTable([certificateExpiryFamily, damagedFramesFamily, ...ioThreadFamilies, ...cpuMetrics()]),
     '',
-    `Servers also export the default metrics of prom-client, some of them only on Linux: ${codeList(await processMetricNames())}.`,
+    'Servers also export the default metrics of prom-client, `process_*` and `nodejs_*`.',
     '',
     '## Readiness',
     '',

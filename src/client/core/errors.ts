@@ -25,7 +25,7 @@ export const clientErrors = defineErrors({
   CLIENT_EXISTS: { retriable: false, doc: 'What was to be created already exists. Nothing was changed.' },
   CLIENT_GROUP_IN_USE: {
     retriable: false,
-    doc: 'A consumer group was not deleted, because its connected consumers would create it again without its offsets. Stop them first.',
+    doc: 'A consumer group was not deleted, because it has connected consumers. Stop them first.',
   },
   CLIENT_NO_LEADER: { retriable: true, doc: 'The broker group has no leader. The message was not stored.' },
   CLIENT_CONNECT: { retriable: true, doc: 'The connection could not be established. Nothing was sent.' },
@@ -45,11 +45,11 @@ export const clientErrors = defineErrors({
   },
   CLIENT_OUTCOME_UNKNOWN: {
     retriable: true,
-    doc: 'The response was lost, or the broker did not learn the outcome in time, so the message may or may not be stored. Resending it may create a duplicate.',
+    doc: 'The message may or may not be stored. Resending it may create a duplicate.',
   },
   CLIENT_NOT_CONFIRMED: {
     retriable: true,
-    doc: 'The master stored the message, but did not confirm its replication or flush: the status is not `SEND_OK`. It is lost if the master’s disk is. Resending it may create a duplicate.',
+    doc: 'The master stored the message, but did not confirm its replication or flush. Resending it may create a duplicate.',
   },
   CLIENT_MESSAGE_ILLEGAL: {
     retriable: false,

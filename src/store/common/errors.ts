@@ -15,7 +15,7 @@ export const storeErrors = defineErrors({
     retriable: false,
   },
   STORE_ROCKETMQ: {
-    doc: 'The directory belongs to the store of a RocketMQ broker, whose format differs. Nothing was modified. Use another directory (storePathRootDir, storePathCommitLog), and `raftmq migrate` to bring the data along.',
+    doc: 'The directory has a RocketMQ store. Nothing was modified. Use another directory, and `raftmq migrate` to convert the data.',
     retriable: false,
   },
   STORE_MIGRATION_INCOMPLETE: {
@@ -23,7 +23,7 @@ export const storeErrors = defineErrors({
     retriable: false,
   },
   STORE_IDENTITY_MISSING: {
-    doc: 'The directory contains data but no `identity` file, so its owner is unknown. Nothing was modified. If the node has peers, move the directory away and it will resync from them. On a single broker, keep it: there is no other copy.',
+    doc: 'The directory contains data but no `identity` file. Nothing was modified. If the node has peers, move the directory away and it will resync.',
     retriable: false,
   },
   STORE_NEWER_FORMAT: {
@@ -43,7 +43,7 @@ export const storeErrors = defineErrors({
     retriable: false,
   },
   STORE_TABLES_LOST: {
-    doc: 'Topics, groups and offsets are corrupt or missing, and the log has been compacted too far to rebuild them. Start the node while its group has a leader, and it will resync from that leader. Restore a single broker from a backup, or keep its messages with `raftmq recover --force-single-node`.',
+    doc: 'Topics, groups and offsets are corrupt or missing, and the log has been compacted too far to rebuild them. The node needs a resync. Restore a single broker from a backup, or keep its messages with `raftmq recover --force-single-node`.',
     retriable: false,
   },
   STORE_SEGMENT_MISSING: {

@@ -12,7 +12,7 @@ export const comparedGroupErrors = defineErrors({
     retriable: false,
   },
   COMPARE_MODE_ENDED: {
-    doc: 'The running group has returned to its own mode during a measurement, for example because another producer has appeared.',
+    doc: 'The running group returned to its own mode during a measurement, for example because of another producer.',
     retriable: false,
   },
   COMPARE_RATE: {

@@ -40,7 +40,7 @@ export const carryFeature = defineFeature({
     {
       name: 'raftmq_carried_bytes_total',
       type: 'counter',
-      help: 'Bytes of held messages that this node has carried out of old segments as the leader',
+      help: 'Bytes of held messages that this node has carried out of old segments',
       samples: ({ carryWriter }) => [{ value: carryWriter.writtenBytes }],
     },
   ],

@@ -104,7 +104,7 @@ export const compactionFeature = defineFeature({
     {
       name: 'raftmq_compaction_passes_total',
       type: 'counter',
-      help: 'Passes over compacted queues that this node has completed as the leader',
+      help: 'Passes over compacted queues completed on this node',
       samples: ({ compaction }) => [{ value: compaction.totals.passCount }],
     },
     {
@@ -116,13 +116,13 @@ export const compactionFeature = defineFeature({
     {
       name: 'raftmq_compaction_removed_messages_total',
       type: 'counter',
-      help: 'Superseded messages and expired deletion markers that this node has removed as the leader',
+      help: 'Superseded messages and expired deletion markers removed on this node',
       samples: ({ compaction }) => [{ value: compaction.totals.removedCount }],
     },
     {
       name: 'raftmq_compaction_written_bytes_total',
       type: 'counter',
-      help: 'Bytes of surviving messages that this node has written to the log again as the leader',
+      help: 'Bytes of surviving messages rewritten on this node',
       samples: ({ compaction }) => [{ value: compaction.totals.writtenBytes }],
     },
   ],

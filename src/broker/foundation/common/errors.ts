@@ -45,7 +45,7 @@ export const brokerErrors = defineErrors({
     retriable: true,
   },
   BROKER_NEEDS_TICKET: {
-    doc: 'An administrative change may be late, and changed nothing. RaftMQ’s tools repeat it, and fail only if others keep changing the same target. Stop those, and repeat the change.',
+    doc: 'An administrative change may be late, and changed nothing. If others keep changing the same target, stop them, and repeat it.',
     retriable: true,
   },
   BROKER_TIER_UNAVAILABLE: {
@@ -138,7 +138,7 @@ export const brokerErrors = defineErrors({
     retriable: false,
   },
   BROKER_LOG_DIVERGED: {
-    doc: 'After a power loss with async flush, the group elected a leader that lacks entries this node had committed; or the node lost its tables. The node archives its data and resyncs from the leader.',
+    doc: 'The leader lacks entries that this node had committed, or the node lost its tables. The node archives its data and resyncs.',
     retriable: false,
   },
   BROKER_UPGRADE_REQUIRED: {

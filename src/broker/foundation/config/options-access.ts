@@ -25,7 +25,7 @@ export const accessOptions = {
   authorizationEnabled: option(boolean, {
     default: false,
     scope: 'group',
-    doc: 'Denies users other than super users whatever no ACL allows. With authenticationEnabled alone, a user without an ACL may do everything but change the cluster. Without authenticationEnabled, the user name in a request is not verified.',
+    doc: 'Denies users other than super users whatever no ACL allows. Only authenticationEnabled verifies their names (docs/operations/security.md).',
   }),
   accessLeaseSeconds: option(integer(0), {
     default: 60,

@@ -8,7 +8,7 @@ export const amqpOptions = {
   enableAmqp: option(boolean, { default: false, doc: 'Serves AMQP 1.0 and JMS clients on amqpPort.' }),
   amqpPort: option(port, {
     default: 5_672,
-    doc: 'Port for AMQP 1.0 clients. It has the TLS settings of the other client ports.',
+    doc: 'Port for AMQP 1.0 clients.',
   }),
   amqpMaxConnections: option(integer(1), { default: 10_000, doc: 'Maximum number of AMQP connections to this node.' }),
   amqpMaxBufferBytes: option(integer(MiB), {
@@ -17,7 +17,7 @@ export const amqpOptions = {
   }),
   amqpIdleTimeoutMs: option(integer(1_000, 3_600_000), {
     default: 60_000,
-    doc: 'An AMQP connection that sends nothing for this long is closed. Clients are told to send heartbeats.',
+    doc: 'An AMQP connection that sends nothing for this long is closed.',
   }),
   amqpLeaseMs: option(integer(1_000, 600_000), {
     default: 8_000,

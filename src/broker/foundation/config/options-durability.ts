@@ -10,13 +10,13 @@ export const durability = {
     default: 'SYNC_FLUSH',
     scope: 'group',
     isLive: true,
-    doc: 'When a replica counts an entry as stored: after fsync (SYNC_FLUSH), or after the write, within maxUnflushedBytes and maxUnflushedMs (ASYNC_FLUSH). The file sets only the initial value of a new group; change it with `raftmq mode`.',
+    doc: 'When a replica counts an entry as stored: after fsync (SYNC_FLUSH), or after the write, within maxUnflushedBytes and maxUnflushedMs (ASYNC_FLUSH). Only an initial value; change it with `raftmq mode`.',
   }),
   raftReplication: option(oneOf(['sync', 'async']), {
     default: 'sync',
     scope: 'group',
     isLive: true,
-    doc: 'When a send is acknowledged: after a majority has stored it (sync), or after the leader has, within maxUnreplicatedBytes and maxUnreplicatedMs (async). The file sets only the initial value of a new group; change it with `raftmq mode`.',
+    doc: 'When a send is acknowledged: after a majority has stored it (sync), or after the leader has, within maxUnreplicatedBytes and maxUnreplicatedMs (async). Only an initial value; change it with `raftmq mode`.',
   }),
   raftFlushWhenPeerDown: option(boolean, {
     default: true,
@@ -26,7 +26,7 @@ export const durability = {
   maxUnflushedBytes: option(integer(64 * KiB), {
     default: 64 * MiB,
     scope: 'group',
-    doc: 'With ASYNC_FLUSH, the maximum bytes written but not yet fsynced. At the limit, acknowledgements wait for fsync.',
+    doc: 'With ASYNC_FLUSH, the maximum bytes written but not yet fsynced.',
   }),
   maxUnflushedMs: option(integer(10, 60_000), {
     default: 500,
@@ -36,7 +36,7 @@ export const durability = {
   maxUnreplicatedBytes: option(integer(64 * KiB), {
     default: 64 * MiB,
     scope: 'group',
-    doc: 'With raftReplication=async, the maximum bytes acknowledged but not yet committed. At the limit, acknowledgements wait for the commit.',
+    doc: 'With raftReplication=async, the maximum bytes acknowledged but not yet committed.',
   }),
   maxUnreplicatedMs: option(integer(10, 60_000), {
     default: 1000,

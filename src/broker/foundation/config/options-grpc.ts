@@ -17,10 +17,10 @@ export const grpcOptions = {
   grpcEndpoints: option(addresses, {
     default: [],
     defaultDoc: 'none',
-    doc: 'IPv4 addresses of all gRPC ports of the cluster. A client that is configured with some of them learns the others from its routes, and fails over to them.',
+    doc: 'IPv4 addresses of all gRPC ports of the cluster, which clients learn from their routes.',
   }),
   grpcStableAddress: optional(address, {
-    doc: 'Address of a load balancer in front of the gRPC ports. Routes send every gRPC client to it, whichever address the client was configured with.',
+    doc: 'Address of a load balancer in front of the gRPC ports. Routes send every gRPC client to it.',
   }),
   grpcMessageTypeCheck: option(boolean, {
     default: true,
@@ -42,7 +42,7 @@ export const grpcOptions = {
   grpcClientUtcOffsets: option(utcOffsets, {
     default: [],
     defaultDoc: 'all time zones',
-    doc: 'The time zones of gRPC clients. The Java, Go, Python and C# SDKs sign their local time as if it were UTC, so a signature is accepted if it is fresh in any of these. By default, the zones of each user are learned (docs/client/grpc.md).',
+    doc: 'The time zones of gRPC clients. A signature must be fresh in one of them. By default, the zones of each user are learned (docs/client/grpc.md).',
   }),
   grpcClientConsumerMinLongPollingTimeoutMillis: option(integer(0, 60_000), {
     default: 5_000,
@@ -58,7 +58,7 @@ export const grpcOptions = {
   }),
   defaultInvisibleTimeMills: option(integer(4_000, 43_200_000), {
     default: 60_000,
-    doc: 'Invisible duration of the messages of gRPC push consumers, which is renewed while they are processed. The FIFO queues of a crashed consumer, and messages that were lost with a gateway, wait for up to this time.',
+    doc: 'Invisible duration of the messages of gRPC push consumers, which is renewed while they are processed. After a crash, they wait for up to this time.',
   }),
   renewMaxTimeMillis: option(integer(0), {
     default: 10_800_000,

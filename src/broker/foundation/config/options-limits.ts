@@ -21,19 +21,19 @@ export const limitOptions = {
     default: 0,
     scope: 'replicated',
     isLive: true,
-    doc: "Size of the messages in all compacted topics, which never expire. It is shared between the topics' owners like maxStateBytes, and sends beyond it are rejected. 0 means a quarter of the leader's CommitLog disk.",
+    doc: "Size of the messages in all compacted topics, which never expire. The topics' owners share it. 0 means a quarter of the leader's CommitLog disk.",
   }),
   maxPendingMessageBytes: option(integer(0), {
     default: 0,
     scope: 'replicated',
     isLive: true,
-    doc: "Size of all delayed and timer messages that are not due yet, plus 1 KiB each. Open transactions may take a sixteenth of it in addition. It is shared between the topics' owners like maxStateBytes, and sends beyond it are rejected. 0 means a quarter of the leader's CommitLog disk, and at least 256 MiB.",
+    doc: "Size of all delayed and timer messages that are not due yet, plus 1 KiB each. Open transactions may take a sixteenth of it in addition. The topics' owners share it. 0 means a quarter of the leader's CommitLog disk, and at least 256 MiB.",
   }),
   maxLogicalQueueBytes: option(integer(0), {
     default: 192 * MiB,
     scope: 'replicated',
     isLive: true,
-    doc: "Memory for the keys of lite topics and the light message queues that have messages, at 80 bytes plus the length of each. It is shared between the topics' owners like maxStateBytes, and sends that would create more are rejected.",
+    doc: "Memory for the keys of lite topics and the light message queues that have messages. The topics' owners share it.",
   }),
   compactionScheduleInternal: option(integer(1_000), {
     default: 900_000,
@@ -46,6 +46,6 @@ export const limitOptions = {
     default: 32 * MiB,
     isLive: true,
     unit: 'bytes',
-    doc: 'Memory for the keys of one compaction pass, at 25 bytes per key. A queue with more new keys needs several passes. In RocketMQ the default is 100 MiB.',
+    doc: 'Memory for the keys of one compaction pass, at 25 bytes per key. A queue with more new keys needs several passes.',
   }),
 } as const

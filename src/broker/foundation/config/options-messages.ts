@@ -35,7 +35,7 @@ export const messageOptions = {
     default: 250_000,
     scope: 'replicated',
     isLive: true,
-    doc: 'Maximum number of messages in the deduplication windows of all topics, at about 250 bytes of memory each. Above it, the oldest messages of the topic with the most are forgotten early.',
+    doc: 'Maximum number of messages in the deduplication windows of all topics, at about 250 bytes of memory each. Above it, the oldest are forgotten early.',
   }),
   brokerFastFailureEnable: option(boolean, {
     default: true,
@@ -45,11 +45,11 @@ export const messageOptions = {
   waitTimeMillsInSendQueue: option(integer(10, 60_000), {
     default: 200,
     isLive: true,
-    doc: 'A send is never rejected for a wait shorter than this. Unlike in RocketMQ, it only raises the limits that follow from the timeout of clients: by default 800 ms in socket buffers, and 600 to 2,000 ms for the log.',
+    doc: 'A send is never rejected for a wait shorter than this. It can only raise the built-in limits of 600 to 2,000 ms.',
   }),
   proposalTimeoutMs: option(integer(100, 60_000), {
     default: RESPONSE_DEADLINE_MS,
-    doc: 'Time after which a send gets a response even if its outcome is unknown, and after which a follower stops waiting for the leader to answer a forwarded request. The limits on waiting for the log are proportional to it. Keep it below the timeout of clients, which is 3 s for stock ones.',
+    doc: 'Time after which a send gets a response even if its outcome is unknown, also from a follower. The limits on waiting for the log are proportional to it. Keep it below the timeout of clients (3 s).',
   }),
   autoCreateTopicEnable: option(boolean, {
     default: true,
@@ -99,24 +99,24 @@ export const messageOptions = {
     default: false,
     scope: 'replicated',
     isLive: true,
-    doc: 'Allows consumers to filter with SQL92 expressions on message properties. Otherwise they get SYSTEM_ERROR.',
+    doc: 'Allows consumers to filter with SQL92 expressions on message properties.',
   }),
   enableScriptFilter: option(boolean, {
     default: false,
     scope: 'replicated',
     isLive: true,
-    doc: 'Allows consumer groups to register a JavaScript predicate that runs in a sandbox on the broker. When disabled, groups that have one receive their messages unfiltered.',
+    doc: 'Allows script filters. When disabled, groups that have one receive their messages unfiltered.',
   }),
   scriptFilterTimeoutMs: option(integer(10, 5_000), {
     default: 100,
     scope: 'replicated',
     isLive: true,
-    doc: 'Time limit of a script filter for one message. A message on which the filter exceeds it is delivered.',
+    doc: 'Time limit of a script filter for one message.',
   }),
   scriptFilterMemoryBytes: option(integer(16 * MiB, 256 * MiB), {
     default: 32 * MiB,
     scope: 'replicated',
-    doc: 'Memory of one script filter, including about 6 MiB for the interpreter. Each thread keeps up to 32 filters loaded.',
+    doc: 'Memory of one script filter, including about 6 MiB for the interpreter.',
   }),
   scriptFilterThreads: option(integer(2, 64), {
     default: 2,
@@ -132,7 +132,7 @@ export const messageOptions = {
     default: 10_000,
     scope: 'replicated',
     isLive: true,
-    doc: 'Maximum number of unacknowledged popped messages per consumer group and queue. At the limit, POP returns no new messages.',
+    doc: 'Maximum number of unacknowledged popped messages per consumer group and queue.',
   }),
   popFromRetryProbability: option(integer(0, 100), {
     default: 20,
@@ -197,7 +197,7 @@ export const messageOptions = {
   }),
   maxHeldPulls: option(integer(1), {
     default: 200_000,
-    doc: 'Maximum number of waiting long-polling pulls. Further pulls are rejected with SYSTEM_BUSY, and clients retry after at least a second.',
+    doc: 'Maximum number of waiting long-polling pulls. Further ones get SYSTEM_BUSY.',
   }),
   shortPollingTimeMills: option(integer(1, 60_000), {
     default: 1000,

@@ -33,18 +33,18 @@ export const mqttOptions = {
   ...mqttGatewayOptions,
   mqttMaxSessionBytes: option(integer(1_024), {
     default: 192 * MiB,
-    doc: 'Memory for all MQTT sessions with their subscriptions and wills, about 1 KiB each. It is shared between users like maxStateBytes, which also applies.',
+    doc: 'Memory for all MQTT sessions with their subscriptions and wills, about 1 KiB each. maxStateBytes also applies.',
   }),
   mqttMaxRetainedBytes: option(integer(0), {
     default: 448 * MiB,
     scope: 'replicated',
     isLive: true,
-    doc: 'Memory for all retained MQTT messages, each about 100 bytes more than its topic, client id and payload. It is shared between users like maxStateBytes, but is not part of it.',
+    doc: 'Memory for all retained MQTT messages, each about 100 bytes more than its topic, client id and payload. It is not part of maxStateBytes.',
   }),
   mqttMaxSessionExpirySeconds: option(integer(1, 2 ** 32 - 1), {
     default: 7 * 86_400,
     scope: 'replicated',
     isLive: true,
-    doc: 'Longest time for which the session of a disconnected MQTT client is kept. While it is not set, a session ends after 7 days only if its user is running out of `mqttMaxSessionBytes`. A lower value also applies to existing sessions. 4294967295 means forever.',
+    doc: 'Longest time for which the session of a disconnected MQTT client is kept. While it is not set, a session ends after 7 days only if its user is running out of `mqttMaxSessionBytes`. 4294967295 means forever.',
   }),
 } as const

@@ -32,7 +32,7 @@ export const slaveOptions = {
   }),
   inSyncReplicas: option(integer(1, 15), {
     default: 1,
-    doc: 'On a SYNC_MASTER, the number of replicas, including the master, that must store a send. 1 is treated as 2, because a SYNC_MASTER always waits for a slave.',
+    doc: 'On a SYNC_MASTER, the number of replicas, including the master, that must store a send. 1 is treated as 2.',
   }),
   slaveTimeout: option(integer(1), {
     default: 3000,
@@ -43,7 +43,7 @@ export const slaveOptions = {
   slaveReadEnable: option(boolean, {
     default: false,
     isLive: true,
-    doc: 'Allows redirecting stock consumers to a follower or slave; the RaftMQ client always pulls from the leader. The subscription group selects the node with `brokerId`, or `whichBrokerWhenConsumeSlowly` for lagging consumers. A slave serves pulls regardless of this option.',
+    doc: 'Allows redirecting stock consumers to a follower or slave; the RaftMQ client always pulls from the leader. The subscription group selects the node with `brokerId`, or `whichBrokerWhenConsumeSlowly` for lagging consumers.',
   }),
   accessMessageInMemoryMaxRatio: option(integer(1, 100), {
     default: 40,

@@ -42,12 +42,12 @@ const identity = {
   brokerClusterName: option(name, {
     default: DEFAULT_CLUSTER_NAME,
     scope: 'group',
-    doc: 'Cluster name shown in routes and admin tools.',
+    doc: 'Name of the cluster.',
   }),
   brokerName: optional(name, {
     defaultDoc: 'the host name',
     scope: 'group',
-    doc: 'Name of the broker group as seen by producers and consumers.',
+    doc: 'Name of the broker group.',
   }),
   brokerId: option(integer(-1), {
     default: 0,
@@ -55,7 +55,7 @@ const identity = {
   }),
   brokerRole: option(oneOf(['ASYNC_MASTER', 'SYNC_MASTER', 'SLAVE']), {
     default: 'ASYNC_MASTER',
-    doc: 'Role in a master/slave deployment. A master is never replaced automatically, a SLAVE replicates its master, and a SYNC_MASTER waits for its slaves before acknowledging. Ignored with enableDLegerCommitLog.',
+    doc: 'Role in a master/slave deployment: ASYNC_MASTER, SYNC_MASTER, which waits for its slaves, or SLAVE. Ignored with enableDLegerCommitLog.',
   }),
 } as const
 
@@ -63,7 +63,7 @@ const network = {
   listenPort: option(port, { default: 10_911, doc: 'Port for client connections.' }),
   vipChannel: option(boolean, {
     default: true,
-    doc: 'Also accepts clients on listenPort − 2, if that port is free. The RocketMQ dashboard and old Java clients use it as the VIP channel.',
+    doc: 'Also accepts clients on listenPort − 2, if that port is free. The RocketMQ dashboard and old Java clients use it.',
   }),
   bindAddress: optional(host, {
     defaultDoc: '`0.0.0.0`, or `::` if brokerIP1 or the address of this node in dLegerPeers is IPv6',
@@ -79,7 +79,7 @@ const network = {
   }),
   stableAddress: optional(address, {
     scope: 'group',
-    doc: 'Address of a load balancer in front of all nodes of the Raft group. Routes show it to stock clients as the master, so they need no route refresh after a failover (docs/operations/failover.md).',
+    doc: 'Address of a load balancer in front of all nodes of the Raft group. Routes show it to stock clients as the master (docs/operations/failover.md).',
   }),
   healthCheckPort: optional(port, {
     doc: 'Port on bindAddress for the HTTP checks of a load balancer: `/health` and `/leader`.',
@@ -153,7 +153,7 @@ const group = {
   }),
   raftElectionTimeoutMinMs: option(integer(20), {
     default: raft.electionTimeoutMinMs,
-    doc: 'Lower bound of the randomized election timeout. A follower starts an election after this long without contact from a leader.',
+    doc: 'Lower bound of the randomized time without a leader after which a follower starts an election.',
   }),
   raftElectionTimeoutMaxMs: option(integer(20), {
     default: raft.electionTimeoutMaxMs,
@@ -180,7 +180,7 @@ const store = {
   mappedFileSizeCommitLog: option(integer(64 * KiB, 4 * GiB), {
     default: GiB,
     unit: 'bytes',
-    doc: 'Size of a CommitLog segment in bytes. It may differ between nodes, because followers use the segment boundaries of the leader.',
+    doc: 'Size of a CommitLog segment in bytes. Followers use the segment boundaries of the leader.',
   }),
   deleteWhen: option(hours, {
     default: [4],
@@ -193,7 +193,7 @@ const store = {
     scope: 'replicated',
     isLive: true,
     unit: 'hours',
-    doc: 'Hours to retain a segment after its last write. A value that you set, even 72, deletes unconsumed messages too. While the key is not set, they stay for as long as the disks have room. `raftmq config set fileReservedTime=default` returns to that.',
+    doc: 'Hours to retain a segment after its last write. A value that you set, even 72, deletes unconsumed messages too. The value `default` keeps them (docs/concepts/deletion.md#ages).',
   }),
   diskMaxUsedSpaceRatio: option(integer(10, 95), {
     default: 75,
@@ -205,13 +205,13 @@ const store = {
     default: 85,
     scope: 'replicated',
     isLive: true,
-    doc: 'Disk usage percentage above which unexpired segments are also deleted (see cleanFileForciblyEnable), and readers that are away give up what exceeds the share of their topic. A full disk on one node does not trigger this if a quorum can write without it.',
+    doc: 'Disk usage percentage above which unexpired segments are also deleted (see cleanFileForciblyEnable), and readers that are away give up what exceeds the share of their topic.',
   }),
   cleanFileForciblyEnable: option(forcedCleaning, {
     default: 'consumed',
     scope: 'replicated',
     isLive: true,
-    doc: 'Which unexpired segments are deleted above diskSpaceCleanForciblyRatio. `consumed`: those whose messages every consumer group has consumed. `true`: the oldest, consumed or not, which is the default in RocketMQ. `false`: none. Sends are rejected when the disk is full.',
+    doc: 'Which unexpired segments are deleted above diskSpaceCleanForciblyRatio. `consumed`: those that every reader has consumed. `true`: the oldest, consumed or not, as in RocketMQ. `false`: none.',
   }),
   diskSpaceWarningLevelRatio: option(integer(35, 99), {
     default: 90,

@@ -21,7 +21,7 @@ const storeUrl: TextType<string> = {
 
 export const tierOptions = {
   tierUrl: optional(storeUrl, {
-    doc: 'Object store for the topics whose maximum age exceeds fileReservedTime: `s3://bucket/prefix`, or a directory that all members share. All members must reach the same store.',
+    doc: 'Object store for the topics whose maximum age exceeds fileReservedTime. All members must share it.',
   }),
   tierCacheBytes: option(integer(MiB), {
     default: 16 * MiB,
@@ -32,6 +32,6 @@ export const tierOptions = {
     default: 168,
     scope: 'replicated',
     isLive: true,
-    doc: 'Hours after a backup file for which the objects that it refers to are not deleted from tiered storage. Those of a backup in a store are kept until it is pruned.',
+    doc: 'Hours for which tiered objects are kept for a backup file.',
   }),
 } as const

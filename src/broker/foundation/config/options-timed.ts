@@ -20,19 +20,19 @@ export const timedOptions = {
     default: 31_622_400,
     scope: 'replicated',
     isLive: true,
-    doc: 'Maximum delay of a timer message. The default is 366 days; in RocketMQ it is three days (259200).',
+    doc: 'Maximum delay of a timer message. The default is 366 days.',
   }),
   recallMessageEnable: option(boolean, {
     default: true,
     scope: 'replicated',
     isLive: true,
-    doc: 'Allows producers to recall pending timer messages (RECALL_MESSAGE). In RocketMQ the default is false.',
+    doc: 'Allows producers to recall pending timer messages (RECALL_MESSAGE).',
   }),
   enableTopicMessageTypeCheck: option(boolean, {
     default: false,
     scope: 'replicated',
     isLive: true,
-    doc: 'Rejects messages that do not match the message.type attribute of their topic. In RocketMQ, only the proxy checks types.',
+    doc: 'Rejects messages that do not match the message.type attribute of their topic.',
   }),
   enableMixedMessageType: option(boolean, {
     default: false,
