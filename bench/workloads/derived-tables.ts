@@ -5,7 +5,7 @@ import { median } from '../../src/tools/report/statistics.ts'
 import { markdownTable } from '../../src/tools/report/text.ts'
 import { type Ceiling, ceilingOf, type Costs, costsOf } from './ceilings.ts'
 import { type Cell, cellsAt, type Measurement, measurementsAt, type Place, ratiosOf } from './cells.ts'
-import { IO_THREADS, pointOf, type Row, rowOf, SCALING_LIMIT, SYSTEMS, withSenders } from './rows.ts'
+import { IO_THREADS, pointOf, type Row, rowOf, SCALING_LIMIT, SYSTEMS } from './rows.ts'
 import {
   coldIn,
   conditionsOf,
@@ -22,7 +22,7 @@ import {
 
 const HOSTS = { hosts: 3, cores: 8 }
 const PROPOSED_GROUPS = proposedGroups({ ...HOSTS, replicas: 3 })
-const OURS = ['other', 'raftmq', 'io-2', 'io-4'] as const
+const OURS = ['raftmq', 'io-2', 'io-4'] as const
 
 const threeDigits = rounded(3)
 const ratio = (value: number): string => (Number.isFinite(value) ? value.toFixed(2) : '')
@@ -33,43 +33,27 @@ const completing =
   ({ sent, delivered }: Measurement): number =>
     Math.max(1, (sent * (rowOf(row).row?.deliveriesPerSend ?? 1)) / delivered)
 
-/** Only `mainThreadTableOf` shows the other build. */
-const withoutOther = (cells: readonly Cell[]): Cell[] => cells.filter(({ system }) => system !== 'other')
-
-/** The CPU times from which the ceilings are derived. */
+/** The CPU times from which the ceilings are derived. Only `buildsTableOf` shows the other build. */
 export const costsTableOf = (cells: readonly Cell[]): string =>
-  tableOf(withoutOther(cells), [
-    'sent',
-    'delivered',
-    'leaderMicros',
-    'followerMicros',
-    'proxyMicros',
-    'busiestThreadMicros',
-  ])
+  tableOf(
+    cells.filter(({ system }) => system !== 'other'),
+    ['sent', 'delivered', 'leaderMicros', 'followerMicros', 'proxyMicros', 'busiestThreadMicros'],
+  )
 
-/** The leader's main thread relative to the plain row of the other build, and what threads add to the total. */
-export function mainThreadTableOf(cells: readonly Cell[]): string {
-  const at = (place: Place, key: 'mainThreadMicros' | 'serversMicros'): number =>
-    median(valuesOf(measurementsAt(cells, place), key))
-  const systems = OURS.filter((system) => cellsAt(cells, { system }).length > 0)
+/** What I/O threads add to the CPU time of all servers, and how this build compares with the other. */
+export function buildsTableOf(cells: readonly Cell[]): string {
   const lines = placesOf(cells).map((place) => {
-    const plain = withSenders({ title: 'Plain' }, rowOf(place.row).senders)
-    const base = at({ layout: 'loopback', row: plain, system: 'other' }, 'mainThreadMicros')
-    const total = (system: string): number => at({ ...place, system }, 'serversMicros')
+    const total = (system: string): number =>
+      median(valuesOf(measurementsAt(cells, { ...place, system }), 'serversMicros'))
     return [
       titleOf(place),
-      ...systems.map((system) => ratio(at({ ...place, system }, 'mainThreadMicros') / base)),
       ratio(total('io-2') / total('raftmq')),
       ratio(total('raftmq') / total('other')),
       ratioRange(ratiosOf(cells, { ...place, system: 'raftmq' }, 'other')),
     ]
   })
-  const totals = [
-    'All servers: two I/O threads against none',
-    'All servers: none against the other build',
-    'Deliveries, likewise',
-  ]
-  return markdownTable([['Workload', ...systems.map((system) => SYSTEMS[system]), ...totals], ...lines])
+  const heads = ['CPU time: two I/O threads against none', 'CPU time against the other build', 'Deliveries against it']
+  return markdownTable([['Workload', ...heads], ...lines])
 }
 
 const stockRate = (groups: number, costs: Costs | undefined): number =>
@@ -82,8 +66,7 @@ const ceilingText = ({ rate, limit }: Ceiling): string => `${threeDigits(rate)} 
  * all, and it is not charged for deliveries that it still owes.
  */
 export function ceilingsTableOf(cells: readonly Cell[], moreGroups = PROPOSED_GROUPS): string {
-  const current = withoutOther(cells)
-  const lines = placesOf(current).flatMap((place) => {
+  const lines = placesOf(cells).flatMap((place) => {
     const stockRounds = measurementsAt(cells, { ...place, system: 'pair' })
     const stock = costsOf(stockRounds)
     const cold = rangeOf(coldIn(stockRounds))
@@ -91,7 +74,7 @@ export function ceilingsTableOf(cells: readonly Cell[], moreGroups = PROPOSED_GR
     const onAllCores = stock && { ...stock, busiestThread: 0 }
     const against = (groups: number, { rate }: Ceiling): string => ratio(rate / stockRate(groups, onAllCores))
     const own = OURS.flatMap((system) => {
-      const costs = costsOf(measurementsAt(current, { ...place, system }), completing(place.row))
+      const costs = costsOf(measurementsAt(cells, { ...place, system }), completing(place.row))
       if (costs === undefined) return []
       const one = ceilingOf(costs, { ...HOSTS, groups: 1, replicas: 3 })
       const proposed = ceilingOf(costs, { ...HOSTS, groups: moreGroups, replicas: 3 })

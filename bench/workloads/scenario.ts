@@ -15,10 +15,10 @@ import { publishSection } from '../publish.ts'
 import { type Bench, type Measured, Samples, type Scenario, type Skipped } from '../scenario.ts'
 import { Cell, withEarlier } from './cells.ts'
 import {
+  buildsTableOf,
   ceilingsTableOf,
   costsTableOf,
   deployedTableOf,
-  mainThreadTableOf,
   scalingTableOf,
   sizingTableOf,
 } from './derived-tables.ts'
@@ -108,7 +108,7 @@ export const workloads: Scenario = {
 }
 
 const CORES_ROWS = { loopback: ['plain', 'timers', 'pop'], secured: ['plain', 'grpc-push'] }
-const CORES_TABLES = { ceilings: ceilingsTableOf, 'main-thread': mainThreadTableOf, cores: costsTableOf }
+const CORES_TABLES = { ceilings: ceilingsTableOf, builds: buildsTableOf, cores: costsTableOf }
 
 export const cores: Scenario = {
   name: 'cores',

@@ -65,19 +65,17 @@ export function cellText(cell: Cell): string {
   return `${place}: ${[...values, outcome.busiestThread && `busiest is ${outcome.busiestThread}`, notesOf([cell])].filter(Boolean).join(', ')}`
 }
 
-/** The build, which all published cells share, and each run. The rows are named if they come from several runs. */
+/** The build, which all published cells share, and each run. Several runs name their rows, or a whole layout. */
 export function conditionsOf(cells: readonly Cell[]): string {
   const [first] = cells
   if (first === undefined) return 'Nothing has been measured.'
   const runs = [...new Set(cells.map(({ conditions }) => conditions))]
+  const nameOf = ({ layout, row, conditions }: Cell): string => {
+    if (layout === 'loopback') return row
+    return cellsAt(cells, { layout }).every((other) => other.conditions === conditions) ? layout : `${row} (${layout})`
+  }
   const rowsOf = (run: string): string =>
-    [
-      ...new Set(
-        cells
-          .filter(({ conditions }) => conditions === run)
-          .map(({ layout, row }) => (layout === 'loopback' ? row : `${row} (${layout})`)),
-      ),
-    ].join(', ')
+    [...new Set(cells.filter(({ conditions }) => conditions === run).map(nameOf))].join(', ')
   const texts = runs.map((run) => (runs.length === 1 ? run : `${rowsOf(run)}: ${run}`))
   return `${[`Commit ${first.build.commit}`, first.build.machine, ...texts].join('; ')}.`
 }
@@ -176,7 +174,7 @@ const README_TEXTS = {
   },
 }
 
-/** The README's second table, from the cells of `workloads` and `slow-disks`. It leaves out what has not been measured. */
+/** The README's second table, from the cells of `workloads` and `slow-disks`. It leaves out what was not measured. */
 export function comparisonOf(cells: readonly Cell[], language: keyof typeof README_TEXTS): string {
   const texts = README_TEXTS[language]
   const rows = COMPARED.filter((place) => cellsAt(cells, place).length > 0)

@@ -3,9 +3,9 @@ import { ceilingOf } from '../../bench/workloads/ceilings.ts'
 import type { Cell, Measurement } from '../../bench/workloads/cells.ts'
 import { cpuTimesOf, type Usage } from '../../bench/workloads/cpu-times.ts'
 import {
+  buildsTableOf,
   ceilingsTableOf,
   deployedTableOf,
-  mainThreadTableOf,
   scalingTableOf,
   sizingTableOf,
 } from '../../bench/workloads/derived-tables.ts'
@@ -122,19 +122,14 @@ test("the README's ceilings have TLS and ACLs and the I/O threads of init, and m
   expect(table).toContain("† RocketMQ's JVMs were still compiling")
 })
 
-test('the main thread is compared with the plain row of the other build that has as many senders', () => {
-  const table = mainThreadTableOf([
-    with64('loopback other', { mainThreadMicros: 40, serversMicros: 100 }),
-    { ...cell('loopback other', { mainThreadMicros: 10 }), row: 'Plain × 512' },
-    with64('secured other', { mainThreadMicros: 200, serversMicros: 400 }, 'gRPC push'),
-    with64('secured raftmq', { mainThreadMicros: 160, serversMicros: 300 }, 'gRPC push'),
-    with64('secured io-2', { mainThreadMicros: 60, serversMicros: 330 }, 'gRPC push'),
+test('I/O threads are compared with none, and this build with the other, within a workload', () => {
+  const table = buildsTableOf([
+    with64('loopback other', { serversMicros: 100 }),
+    with64('secured other', { serversMicros: 400 }, 'gRPC push'),
+    with64('secured raftmq', { serversMicros: 300, delivered: 800 }, 'gRPC push'),
+    with64('secured io-2', { serversMicros: 330 }, 'gRPC push'),
   ])
-  expect(linesOf(table)).toEqual([
-    '| Plain × 64 | 1.00 | | | | | |',
-    '| Plain × 512 | 1.00 | | | | | |',
-    '| gRPC push × 64, with TLS and ACLs | 5.00 | 4.00 | 1.50 | 1.10 | 0.75 | 1.00 |',
-  ])
+  expect(linesOf(table)).toEqual(['| Plain × 64 | | | |', '| gRPC push × 64, with TLS and ACLs | 1.10 | 0.75 | 0.80 |'])
 })
 
 test('the sizing table derives its rates from the highest cost of a message that was also delivered', () => {
