@@ -54,7 +54,7 @@ export const namesrvOptionTable = {
   scanNotActiveBrokerInterval: option(integer(10, 3_600_000), {
     default: 5000,
     unit: 'ms',
-    doc: 'Interval in milliseconds between scans for brokers whose heartbeat has timed out.',
+    doc: 'Milliseconds between scans for brokers whose heartbeat has timed out.',
   }),
   enableAllTopicList: option(boolean, {
     default: true,
@@ -107,7 +107,7 @@ export const namesrvOptionTable = {
   ...clusterSecretOptions,
   maxConnectionBufferBytes: option(integer(20_971_520), {
     default: 33_554_432,
-    doc: 'Memory limit for incomplete frames and unsent responses across all connections. Above it, the connections that use the most are closed.',
+    doc: 'Memory for partial frames and unsent responses of connections. Above it, the heaviest are closed.',
   }),
   ...clientPortOptions,
   ...metricsOptions,

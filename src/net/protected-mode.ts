@@ -22,7 +22,7 @@ export const networks = stringList(
 
 export const trustedNetworksOption = option(networks, {
   default: ['private'],
-  doc: 'Who may use what has no authentication, besides this machine (docs/operations/security.md).',
+  doc: 'The networks that ports without authentication admit, besides this machine (docs/operations/security.md).',
 })
 
 export interface ProtectedModeDeps {

@@ -12,7 +12,7 @@ export const objectStoreErrors = defineErrors({
     retriable: true,
   },
   OBJECT_STORE_DENIED: {
-    doc: 'The object store found no credentials or rejected them, or the bucket does not exist. Check the URL, the credentials and their permissions.',
+    doc: 'The credentials are missing or were rejected, or the bucket does not exist.',
     retriable: false,
   },
   OBJECT_STORE_INVALID: {

@@ -31,7 +31,7 @@ export const proxyOptionTable = {
   namesrvAddr: option(addresses, {
     default: [],
     defaultDoc: 'the `NAMESRV_ADDR` environment variable',
-    doc: 'Name servers, such as `a:9876;b:9876`.',
+    doc: 'Name servers.',
   }),
   ...discoveryOptions,
   proxyMode: option(oneOf(['CLUSTER', 'LOCAL']), {
@@ -84,7 +84,7 @@ export const proxyOptionTable = {
   }),
   maxConnectionBufferBytes: {
     ...messageOptions.maxConnectionBufferBytes,
-    doc: 'Memory budget for partial frames and unsent responses across all remoting connections.',
+    doc: 'Memory for partial frames and unsent responses of remoting connections.',
   },
   authenticationEnabled: option(boolean, {
     default: false,

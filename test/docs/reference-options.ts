@@ -1,13 +1,11 @@
 /** Renders the option tables of the servers as docs/reference/options.md. */
 import { brokerOptionTable } from '../../src/broker/foundation/config/options-table.ts'
-import { brokerKeys } from '../../src/broker/foundation/config/options.ts'
-import type { ServerKeys } from '../../src/domain/server-keys.ts'
 import { assert } from '../../src/lib/assert.ts'
 import { type Option, type OptionTable, plainValue, unitOf } from '../../src/lib/options.ts'
 import { boolean, port, string } from '../../src/lib/value-types.ts'
-import { namesrvKeys, namesrvOptionTable } from '../../src/namesrv/options.ts'
-import { proxyKeys, proxyOptionTable } from '../../src/server/proxy-options.ts'
-import { codeList, table } from './reference-page.ts'
+import { namesrvOptionTable } from '../../src/namesrv/options.ts'
+import { proxyOptionTable } from '../../src/server/proxy-options.ts'
+import { table } from './reference-page.ts'
 
 /** Each title, by the key of the broker's table at which its section starts. */
 const BROKER_SECTIONS: ReadonlyMap<string, string> = new Map([
@@ -54,17 +52,14 @@ export function optionsPage(): string[] {
     'Set these in the JSON file of [`raftmq proxy -pc`](../operations/proxy.md), or with `--set`.',
     '',
     ...besidesBroker(proxyOptionTable),
-    '## Unsupported RocketMQ keys',
+    '## Other RocketMQ keys',
     '',
-    'These keys configure features that RaftMQ does not implement. For a value other than the default, the server logs a warning',
-    'with the reason or the replacement. It does not start if ignoring the value would be unsafe.',
+    "With `-p`, each server lists RocketMQ's other keys, and why it does not use them:",
     '',
-    ...unsupportedKeys(),
-    '## Ignored RocketMQ keys',
-    '',
-    "RocketMQ's other keys tune components that RaftMQ does not have, such as thread pools, memory-mapped files, RocksDB and the controller.",
-    'They cause no warning, and `-p` lists each with the reason. Use `maxUnflushedMs` instead of flush intervals, `maxInFlightBytes` instead',
-    'of queue capacities, and `proposalTimeoutMs` instead of `forwardTimeout`.',
+    '- An *unsupported* key configures a feature that RaftMQ lacks. For a value other than the default, the server logs a warning. It does not start if',
+    '  [ignoring the value would be unsafe](../compatibility.md#configuration-files).',
+    '- A key that is *not applicable* tunes a component such as a thread pool, RocksDB or the controller, and is ignored silently. Use `maxUnflushedMs`',
+    '  instead of flush intervals, `maxInFlightBytes` instead of queue capacities, and `proposalTimeoutMs` instead of `forwardTimeout`.',
   ]
 }
 
@@ -91,14 +86,6 @@ function besidesBroker(options: OptionTable): string[] {
     else shared.push(value === brokerValue ? `${name}` : `${name} (default ${value})`)
   }
   return [...table(HEADER, own), '', `These options work as on a [broker](#broker-options): ${shared.join(', ')}.`, '']
-}
-
-function unsupportedKeys(): string[] {
-  const servers: Record<string, ServerKeys> = { Broker: brokerKeys, 'Name server': namesrvKeys, Proxy: proxyKeys }
-  return Object.entries(servers).flatMap(([server, { others }]) => {
-    const keys = [...others].filter(([, other]) => other.class === 'unsupported').map(([key]) => key)
-    return [`**${server}:** ${codeList(keys.toSorted())}.`, '']
-  })
 }
 
 function rowOf([key, option]: readonly [string, Option<unknown>]): string[] {

@@ -14,5 +14,3 @@ const tableLine = (cells: readonly string[]): string =>
 export function table(header: readonly string[], rows: readonly (readonly string[])[]): string[] {
   return [header, header.map(() => '---'), ...rows].map(tableLine)
 }
-
-export const codeList = (names: readonly string[]): string => names.map((name) => `\`${name}\``).join(', ')

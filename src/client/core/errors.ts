@@ -10,7 +10,7 @@ export const clientErrors = defineErrors({
   },
   CLIENT_STATE: {
     retriable: false,
-    doc: 'The call is invalid in the current state, for example before `start()`, a second `start()` or a second handler.',
+    doc: 'The call is invalid in the current state, for example before `start()`.',
   },
   CLIENT_CLOSED: { retriable: false, doc: 'The client is closed. Sends that were in flight have an unknown outcome.' },
   CLIENT_ABORTED: {
@@ -66,11 +66,11 @@ export const clientErrors = defineErrors({
   },
   CLIENT_OFFSET_RESET: {
     retriable: false,
-    doc: "A commit was not applied, because the group was reset or the queue was replaced. Keep consuming: the consumer continues at the group's offset.",
+    doc: 'A commit was not applied, because the group was reset or the queue was replaced. Keep consuming.',
   },
   CLIENT_QUEUE_LOST: {
     retriable: true,
-    doc: 'An ordered queue was reassigned while its message was being handled, or its lock expired before a commit. The new owner receives the message again.',
+    doc: 'An ordered queue was reassigned, or its lock expired, before a commit. The new owner receives the message again.',
   },
   CLIENT_OFFSET_FILE: {
     retriable: false,

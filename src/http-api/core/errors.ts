@@ -21,7 +21,7 @@ export const consoleErrors = defineErrors({
   },
   CONSOLE_FORBIDDEN: {
     retriable: false,
-    doc: 'The HTTP request comes from another site, or names a host that is not in `--allowed-hosts`.',
+    doc: 'The request comes from another site, or names a host that is not in `--allowed-hosts`.',
   },
   CONSOLE_NOT_FOUND: { retriable: false, doc: 'The endpoint or resource does not exist.' },
   CONSOLE_EXISTS: { retriable: false, doc: 'The resource to create already exists.' },
@@ -33,13 +33,13 @@ export const consoleErrors = defineErrors({
     retriable: false,
     doc: 'The change maps keys to other queues, or deletes or hides messages. Nothing was done. Repeat the request with `confirm` to accept that.',
   },
-  CONSOLE_TOO_LARGE: { retriable: false, doc: 'The body of the HTTP request exceeds the limit.' },
-  CONSOLE_NOT_JSON: { retriable: false, doc: 'The content type of the HTTP request is not `application/json`.' },
+  CONSOLE_TOO_LARGE: { retriable: false, doc: 'The request body exceeds the limit.' },
+  CONSOLE_NOT_JSON: { retriable: false, doc: 'The content type is not `application/json`.' },
   CONSOLE_THROTTLED: { retriable: true, doc: 'Too many logins from this address have failed.' },
   CONSOLE_BUSY: { retriable: true, doc: 'The console has too many requests in flight. Nothing was done.' },
   CONSOLE_EXPIRED: {
     retriable: true,
-    doc: 'The HTTP request has waited in a paused console until its caller may have given up. Nothing was done.',
+    doc: 'The request waited too long in a paused console. Nothing was done.',
   },
   CONSOLE_INTERNAL: { retriable: false, doc: "An unexpected error. The console's log has the details." },
 })

@@ -9,7 +9,7 @@ import { atExit } from '../../process/at-exit.ts'
 
 export const javaErrors = defineErrors({
   ROCKETMQ_NOT_STARTED: {
-    doc: 'The RocketMQ of `--rocketmq` cannot run: Java or its jars are missing, or one of its servers has exited or is not ready.',
+    doc: 'The RocketMQ of `--rocketmq` lacks Java or its jars, or one of its servers failed.',
     retriable: false,
   },
 })

@@ -15,11 +15,11 @@ const labels: TextType<ReadonlyMap<string, string>> = {
 export const metricsOptions = {
   metricsExporterType: option(oneOf(['DISABLE', 'PROM']), {
     default: 'DISABLE',
-    doc: 'PROM serves Prometheus metrics at `http://metricsPromExporterHost:metricsPromExporterPort/metrics` (`https` with TLS).',
+    doc: 'PROM serves Prometheus metrics, and DISABLE none.',
   }),
   metricsPromExporterPort: option(port, {
     default: 5_557,
-    doc: 'Port of the metrics endpoint. Nodes on the same host need different ports.',
+    doc: 'Port of the metrics endpoint.',
   }),
   metricsPromExporterHost: optional(host, {
     defaultDoc: 'brokerIP1, or bindAddress if brokerIP1 is not a local address',
@@ -27,7 +27,7 @@ export const metricsOptions = {
   }),
   metricsPromExporterTls: optional(oneOf(['disabled', 'permissive', 'enforcing']), {
     defaultDoc: 'tls.server.mode if tls.server.certPath is set, otherwise disabled',
-    doc: 'TLS mode of the metrics endpoint: plain text only (disabled), both (permissive) or TLS only (enforcing).',
+    doc: 'TLS on the metrics port: disabled, permissive or enforcing.',
   }),
   metricsPromExporterToken: option(string, {
     default: '',

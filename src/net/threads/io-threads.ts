@@ -20,7 +20,7 @@ import { type AgentModule, BEAT_MS, ToThread } from './notices.ts'
 
 export const ioThreadErrors = defineErrors({
   IO_THREAD_FAILED: {
-    doc: 'I/O threads failed to start, so its server has stopped. Give it more memory, or lower ioThreads.',
+    doc: 'I/O threads failed to start, so the server has stopped. Give it more memory, or lower ioThreads.',
     retriable: false,
   },
 })

@@ -12,7 +12,7 @@ import type { CertificatePaths } from './certificate-files.ts'
 export const clientPortOptions = {
   'tls.server.mode': option(oneOf(['disabled', 'permissive', 'enforcing']), {
     default: 'permissive',
-    doc: 'TLS on the client port: off, accepted alongside plain text, or required.',
+    doc: 'TLS on the client port: disabled, permissive (beside plain text) or enforcing.',
   }),
   'tls.server.certPath': option(string, {
     default: '',

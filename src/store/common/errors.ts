@@ -27,11 +27,11 @@ export const storeErrors = defineErrors({
     retriable: false,
   },
   STORE_NEWER_FORMAT: {
-    doc: 'The data directory has an unknown format, usually that of a newer version whose upgrade was finalized. It is left unchanged. Run the version that wrote it.',
+    doc: 'The data directory has an unknown format, and is left unchanged. Run the version that wrote it.',
     retriable: false,
   },
   STORE_SLOTS_CORRUPT: {
-    doc: 'Both copies of a critical metadata file (hard state, log start, sync mark or identity) are corrupt. The node needs a resync. If it is the identity, move the directory away first, as for a slave.',
+    doc: 'Both copies of a critical metadata file are corrupt. The node needs a resync. If it is the identity, move the directory away first, as for a slave.',
     retriable: false,
   },
   STORE_FILE_MISSING: {
@@ -39,7 +39,7 @@ export const storeErrors = defineErrors({
     retriable: false,
   },
   STORE_FILE_OUTDATED: {
-    doc: 'A file is older than the rest of the data directory: it was restored alone, or the disk has lost a synced write. The node needs a resync.',
+    doc: 'A file is older than the rest of the data directory. The node needs a resync.',
     retriable: false,
   },
   STORE_TABLES_LOST: {
@@ -67,7 +67,7 @@ export const storeErrors = defineErrors({
     retriable: true,
   },
   STORE_INDEX_CORRUPT: {
-    doc: 'A file of the key index is corrupt, so a query by key could miss messages. Stop the node, delete `derived/checkpoint` and start it: it rebuilds its indexes from the log.',
+    doc: 'The key index is corrupt. To rebuild it, stop the node, delete `derived/checkpoint` and start it.',
     retriable: false,
   },
   STORE_LOST: {

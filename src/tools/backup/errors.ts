@@ -6,7 +6,7 @@ export const backupErrors = defineErrors({
     retriable: false,
   },
   BACKUP_PASSPHRASE: {
-    doc: 'The passphrase of an encrypted backup is missing or wrong, or one was given for a backup that is not encrypted. Nothing was restored.',
+    doc: 'The passphrase is missing or wrong, or the backup is not encrypted. Nothing was restored.',
     retriable: false,
   },
   BACKUP_NOT_FOUND: {
@@ -14,7 +14,7 @@ export const backupErrors = defineErrors({
     retriable: false,
   },
   BACKUP_REFUSED: {
-    doc: 'The backup or restore would be unsafe, for example because the destination is not empty, belongs to another group or has running peers. Nothing was overwritten.',
+    doc: 'The backup or restore would be unsafe, for example because the destination is not empty. Nothing was overwritten.',
     retriable: false,
   },
 })

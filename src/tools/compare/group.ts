@@ -20,7 +20,7 @@ export const comparedGroupErrors = defineErrors({
     retriable: false,
   },
   COMPARE_ELECTION: {
-    doc: 'An unplanned election has spoiled a measurement of the running group. The step is attempted three times.',
+    doc: 'An unplanned election spoiled a measurement.',
     retriable: true,
   },
 })

@@ -10,7 +10,7 @@ import { endsProcess } from './target.ts'
 
 export const scheduleErrors = defineErrors({
   SCHEDULE_INVALID: {
-    doc: 'A schedule of faults has a line that is not of the form `FAULT after DURATION for DURATION`, or has no fault or too many.',
+    doc: 'A schedule has a malformed line, no fault or too many.',
     retriable: false,
   },
 })

@@ -47,7 +47,7 @@ import { addedReplicas, defaultReplicas, emptiestHosts, MEMBERS_MAX } from './pl
 
 export const initErrors = defineErrors({
   INIT_REFUSED: {
-    doc: 'The directory of `raftmq init` does not fit the request: for example, the group or node already exists. No file was changed.',
+    doc: 'The directory of `raftmq init` does not fit the request. No file was changed.',
     retriable: false,
   },
 })

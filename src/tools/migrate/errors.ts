@@ -6,7 +6,7 @@ export const migrationErrors = defineErrors({
     retriable: false,
   },
   MIGRATION_REFUSED: {
-    doc: 'The destination is not empty, is a slave or has running peers, or the migration would lose something that `--accept` does not list. Nothing was overwritten.',
+    doc: 'The destination is not empty, is a slave or has running peers, or a finding is not accepted. Nothing was overwritten.',
     retriable: false,
   },
   MIGRATION_MISMATCH: {

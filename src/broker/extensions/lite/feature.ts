@@ -159,7 +159,7 @@ export const liteFeature = defineFeature({
     {
       name: 'raftmq_lite_expired_total',
       type: 'counter',
-      help: 'Idle lite topics that this node has removed. All their messages were consumed',
+      help: 'Idle lite topics that this node has removed',
       samples: ({ liteExpiration }) => [{ value: liteExpiration.expired }],
     },
     {

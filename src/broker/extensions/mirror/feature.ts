@@ -92,7 +92,7 @@ export const mirrorFeature = defineFeature({
     ),
     gauge(
       'raftmq_mirror_problems',
-      'the problems that `raftmq mirror status` lists, such as queues that differ from the source',
+      'the problems that `raftmq mirror status` lists',
       ({ problemCount }) => problemCount,
     ),
   ],

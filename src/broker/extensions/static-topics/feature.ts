@@ -93,7 +93,7 @@ export const staticTopicFeature = defineFeature({
     {
       name: 'raftmq_static_topic_problems',
       type: 'gauge',
-      help: 'On the leader: static topics and queues whose last step failed, such as a move to a group that is down',
+      help: 'On the leader: static topics and queues whose last step failed',
       samples: ({ staticReconciler }) => [{ value: staticReconciler.current?.problems.size ?? 0 }],
     },
   ],

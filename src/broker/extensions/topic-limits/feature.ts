@@ -79,7 +79,7 @@ export const topicLimitFeature = defineFeature({
       type: 'counter',
       help:
         'On the leader: messages of a `topic` that were deleted before a `consumer_group` had consumed them, by `cause`: age, bytes, ' +
-        'purge, retention or disk. The group is empty if the topic has no consumers. The counts are replicated',
+        'purge, retention or disk. The group is empty if the topic has no consumers',
       samples: ({ deletions, leadership }) =>
         (leadership.isReady ? deletions.all() : []).flatMap(({ topic, group, counts }) =>
           CAUSES.flatMap((cause, at) =>

@@ -38,7 +38,7 @@ export const clusterFeature = defineFeature({
     {
       name: 'raftmq_metadata_version',
       type: 'gauge',
-      help: 'Version of the cluster-wide metadata on this node. It is equal in all broker groups that are up to date, and 0 before joining',
+      help: 'Version of the cluster-wide metadata on this node. It is 0 before joining',
       samples: ({ clusterState }) => [{ value: clusterState.position?.version ?? 0 }],
     },
     {

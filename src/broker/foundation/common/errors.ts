@@ -17,7 +17,7 @@ export const brokerErrors = defineErrors({
     retriable: true,
   },
   BROKER_EXPIRED: {
-    doc: 'A pause, a partition or an election delayed the request for too long. This attempt changed nothing. Repeat it if it is still wanted.',
+    doc: 'A pause, a partition or an election delayed the request for too long. This attempt changed nothing.',
     retriable: true,
   },
   BROKER_QUEUE_MOVED: {
@@ -25,15 +25,15 @@ export const brokerErrors = defineErrors({
     retriable: true,
   },
   BROKER_DISK_FULL: {
-    doc: 'No quorum of the group has disk space, or a file descriptor, for the request. Nothing was stored. Reads continue, and writes resume by themselves.',
+    doc: 'No quorum of the group has disk space, or a file descriptor, for the request. Nothing was stored.',
     retriable: true,
   },
   BROKER_TOPIC_FULL: {
-    doc: 'The topic has reached its share of the disk, or a limit on its size, backlog or age, in this broker group. Nothing was stored. Retry when consumers have caught up, or follow the message.',
+    doc: 'The topic has reached its share of the disk, or one of its limits. Nothing was stored. Retry when consumers have caught up.',
     retriable: true,
   },
   BROKER_DRAINING: {
-    doc: 'The broker group is being drained and accepts no new messages. Nothing was stored. Refresh the route and send to another group.',
+    doc: 'The broker group is being drained. Nothing was stored. Send to another group.',
     retriable: true,
   },
   BROKER_OUTCOME_UNKNOWN: {
@@ -41,7 +41,7 @@ export const brokerErrors = defineErrors({
     retriable: true,
   },
   BROKER_METADATA_UNAVAILABLE: {
-    doc: 'A cluster-wide change needs the metadata group, which is unreachable or is being replaced. Nothing was changed. Messaging is not affected.',
+    doc: 'The metadata group is unreachable or is being replaced. Nothing was changed.',
     retriable: true,
   },
   BROKER_NEEDS_TICKET: {
@@ -49,7 +49,7 @@ export const brokerErrors = defineErrors({
     retriable: true,
   },
   BROKER_TIER_UNAVAILABLE: {
-    doc: 'The messages are in tiered storage, which is slow, unreachable or damaged. Nothing was skipped. Retry at the same offset; `raftmq tier status` shows the cause.',
+    doc: 'Tiered storage is slow, unreachable or damaged. Nothing was skipped. `raftmq tier status` shows the cause.',
     retriable: true,
   },
   BROKER_LIMIT_EXCEEDED: {
@@ -65,7 +65,7 @@ export const brokerErrors = defineErrors({
     retriable: false,
   },
   BROKER_UNVERIFIABLE_NODE: {
-    doc: 'A learner was not promoted, because clients would reject its certificate: it is untrusted or expired, or lacks the advertised or stable address.',
+    doc: 'A learner was not promoted, because clients would reject its certificate.',
     retriable: false,
   },
   BROKER_UNAUTHENTICATED: {
@@ -98,7 +98,7 @@ export const brokerErrors = defineErrors({
     retriable: true,
   },
   BROKER_SUBSCRIPTION_NOT_LATEST: {
-    doc: 'The subscription registered on this node is older than the one in the request. The next heartbeat updates it.',
+    doc: 'The node has an older subscription than the request, until the next heartbeat.',
     retriable: true,
   },
   BROKER_SUBSCRIPTION_UNREADABLE: {

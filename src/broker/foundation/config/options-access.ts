@@ -55,16 +55,16 @@ export const accessOptions = {
   ...clusterSecretOptions,
   raftPeerSecretRequired: option(boolean, {
     default: true,
-    doc: 'Rejects peers without the cluster secret, if one is set. Disable it only while rolling out a secret to a running group (docs/operations/security.md).',
+    doc: 'Rejects peers without the cluster secret, if one is set. Disable it only to roll out a secret (docs/operations/security.md).',
   }),
   exposeUserPasswords: option(boolean, {
     default: false,
-    doc: 'AUTH_GET_USER and AUTH_LIST_USER return passwords to super users. Needed to copy users, and by the RocketMQ proxy. Cannot be set remotely.',
+    doc: 'Returns passwords to super users, for copying users and for the RocketMQ proxy.',
   }),
   aclEnable: option(boolean, {
     default: false,
     scope: 'group',
-    doc: 'Enforces ACL 1.0 from aclFile (docs/operations/security.md). The node does not start if that is missing or invalid.',
+    doc: 'Enforces ACL 1.0 from aclFile (docs/operations/security.md).',
   }),
   aclFile: option(string, {
     default: '',

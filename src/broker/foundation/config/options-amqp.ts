@@ -13,7 +13,7 @@ export const amqpOptions = {
   amqpMaxConnections: option(integer(1), { default: 10_000, doc: 'Maximum number of AMQP connections to this node.' }),
   amqpMaxBufferBytes: option(integer(MiB), {
     default: 64 * MiB,
-    doc: 'Memory for messages that are not stored yet, open transactions and unsent deliveries. Above it, the AMQP connections that hold the most are closed.',
+    doc: 'Memory for messages that are not stored yet, open transactions and unsent deliveries. Above it, the heaviest connections are closed.',
   }),
   amqpIdleTimeoutMs: option(integer(1_000, 3_600_000), {
     default: 60_000,

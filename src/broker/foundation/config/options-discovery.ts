@@ -31,6 +31,6 @@ export const discoveryOptions = {
   fetchNamesrvAddrInterval: option(integer(100, 86_400_000), {
     default: 10_000,
     unit: 'ms',
-    doc: 'Interval in milliseconds between queries of the address server or DNS.',
+    doc: 'Milliseconds between queries of the address server or DNS.',
   }),
 } as const

@@ -10,13 +10,13 @@ export const durability = {
     default: 'SYNC_FLUSH',
     scope: 'group',
     isLive: true,
-    doc: 'When a replica counts an entry as stored: after fsync (SYNC_FLUSH), or after the write, within maxUnflushedBytes and maxUnflushedMs (ASYNC_FLUSH). Only an initial value; change it with `raftmq mode`.',
+    doc: 'Whether a send waits for fsync (SYNC_FLUSH) or only for the write (ASYNC_FLUSH). Only an initial value; change it with `raftmq mode`.',
   }),
   raftReplication: option(oneOf(['sync', 'async']), {
     default: 'sync',
     scope: 'group',
     isLive: true,
-    doc: 'When a send is acknowledged: after a majority has stored it (sync), or after the leader has, within maxUnreplicatedBytes and maxUnreplicatedMs (async). Only an initial value; change it with `raftmq mode`.',
+    doc: 'Whether a send waits for a majority (sync) or only for the leader (async). Only an initial value; change it with `raftmq mode`.',
   }),
   raftFlushWhenPeerDown: option(boolean, {
     default: true,
@@ -45,6 +45,6 @@ export const durability = {
   }),
   slowDiskLimitMs: option(integer(1), {
     default: 500,
-    doc: 'A leader transfers leadership if its 99th percentile fsync latency exceeds this for 2 seconds, and another member is clearly faster.',
+    doc: 'The 99th percentile of fsync latency above which a disk is slow (docs/concepts/failover.md#slow-and-full-disks).',
   }),
 } as const

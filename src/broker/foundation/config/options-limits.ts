@@ -9,13 +9,13 @@ export const limitOptions = {
     default: 192 * MiB,
     scope: 'replicated',
     isLive: true,
-    doc: 'Memory for the replicated state that clients create, such as topics, offsets, locks and MQTT sessions. The budget of each table is a fraction of it (docs/operations/limits.md).',
+    doc: 'Memory for the replicated state that clients create (docs/operations/limits.md).',
   }),
   maxOwnerSharePercent: option(integer(1, 100), {
     default: 66,
     scope: 'replicated',
     isLive: true,
-    doc: 'How much of a budget one user (without authentication, one address) may hold, in percent of what the others leave. Lower it if there are many tenants.',
+    doc: 'How much of a budget one owner may hold, in percent of what the others leave. Lower it if there are many tenants.',
   }),
   maxCompactedBytes: option(integer(0), {
     default: 0,
@@ -40,12 +40,12 @@ export const limitOptions = {
     scope: 'replicated',
     isLive: true,
     unit: 'ms',
-    doc: 'Interval between compactions, in milliseconds. Younger messages are not compacted, so a consumer that lags less than this receives every message.',
+    doc: 'Milliseconds between compactions. Younger messages are not compacted.',
   }),
   maxOffsetMapSize: option(integer(100, 2 ** 31), {
     default: 32 * MiB,
     isLive: true,
     unit: 'bytes',
-    doc: 'Memory for the keys of one compaction pass, at 25 bytes per key. A queue with more new keys needs several passes.',
+    doc: 'Memory for the keys of one compaction pass, at 25 bytes per key.',
   }),
 } as const

@@ -7,14 +7,14 @@ export const liteOptions = {
     default: 180_000,
     scope: 'replicated',
     isLive: true,
-    doc: 'A client loses its subscriptions to lite topics when it has neither popped nor synchronized them for this long, in milliseconds. The official SDKs synchronize every 30 s.',
+    doc: 'Milliseconds after which a silent client loses its subscriptions to lite topics. The official SDKs synchronize every 30 s.',
   }),
   liteTtlCheckInterval: option(integer(1_000), {
     default: 120_000,
     scope: 'replicated',
     isLive: true,
     unit: 'ms',
-    doc: 'Interval between the checks for idle lite topics, in milliseconds.',
+    doc: 'Milliseconds between checks for idle lite topics.',
   }),
   minLiteTTl: option(integer(0), {
     default: 900_000,

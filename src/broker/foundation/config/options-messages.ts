@@ -29,7 +29,7 @@ export const messageOptions = {
   }),
   maxConnectionBufferBytes: option(integer(20 * MiB), {
     default: 96 * MiB,
-    doc: 'Memory budget for partial frames and unsent responses across all client connections. Above half of it, large frames are delayed and pulls return less data. Above the limit, the connections using the most memory are closed.',
+    doc: 'Memory for partial frames and unsent responses. Above half of it, clients are slowed. Above it, the heaviest connections are closed.',
   }),
   deduplicationMaxKeys: option(integer(1_000, 10_000_000), {
     default: 250_000,
@@ -170,7 +170,7 @@ export const messageOptions = {
     default: 'PULL',
     scope: 'replicated',
     isLive: true,
-    doc: 'Request mode of consumers that use QUERY_ASSIGNMENT, unless SET_MESSAGE_REQUEST_MODE set one for the group and topic.',
+    doc: 'Whether consumers that use QUERY_ASSIGNMENT PULL or POP, unless `raftmq group mode` has chosen.',
   }),
   defaultPopShareQueueNum: option(integer(-1), {
     default: -1,
@@ -193,7 +193,7 @@ export const messageOptions = {
   longPollingEnable: option(boolean, {
     default: true,
     isLive: true,
-    doc: 'A pull that finds no messages waits for as long as the consumer allows. When disabled, it waits for shortPollingTimeMills.',
+    doc: 'An empty pull waits for as long as the consumer allows, instead of shortPollingTimeMills.',
   }),
   maxHeldPulls: option(integer(1), {
     default: 200_000,
@@ -213,7 +213,7 @@ export const messageOptions = {
     // Clients accept frames of up to 16 MiB, including the header.
     default: 4 * MiB,
     isLive: true,
-    doc: 'Maximum bytes in a pull response. A single message is always returned, even if it is larger.',
+    doc: 'Maximum bytes in a pull response. A larger message is returned alone.',
   }),
   maxTransferCountOnMessageInMemory: option(integer(1, 65_536), {
     default: 8192,

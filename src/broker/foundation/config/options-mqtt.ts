@@ -21,11 +21,11 @@ export const mqttGatewayOptions = {
   }),
   mqttMaxBufferBytes: option(integer(MiB), {
     default: 64 * MiB,
-    doc: 'Memory for MQTT packets that are not stored yet, topic aliases and the output of clients that have stopped reading. Above it, the connections that hold the most are closed.',
+    doc: 'Memory for MQTT packets that are not stored yet, topic aliases and the output of clients that have stopped reading. Above it, the heaviest connections are closed.',
   }),
   mqttNodeTimeoutMs: option(integer(3_000), {
     default: 6_000,
-    doc: "The leader publishes the wills of a node's MQTT clients when it has not heard from that node for this long. A node that reaches no leader for twice as long disconnects its clients.",
+    doc: "The wills of a silent node's MQTT clients are published after this long. A node that reaches no leader for twice as long disconnects its clients.",
   }),
 } as const
 
@@ -45,6 +45,6 @@ export const mqttOptions = {
     default: 7 * 86_400,
     scope: 'replicated',
     isLive: true,
-    doc: 'Longest time for which the session of a disconnected MQTT client is kept. While it is not set, a session ends after 7 days only if its user is running out of `mqttMaxSessionBytes`. 4294967295 means forever.',
+    doc: 'Longest time for which the session of a disconnected MQTT client is kept. While it is not set, only a lack of room ends one (docs/client/mqtt.md#fleets). 4294967295 means forever.',
   }),
 } as const

@@ -16,7 +16,7 @@ export const slaveOptions = {
     doc: 'Host advertised for replication between a master and its slaves. Brokers and proxies also try it if they cannot reach brokerIP1.',
   }),
   haMasterAddress: optional(address, {
-    doc: 'On a SLAVE, the replication address of its master. Overrides the `haServerAddr` returned by the name server.',
+    doc: 'On a SLAVE, the replication address of its master. Overrides the one from the name server.',
   }),
   haHousekeepingInterval: option(integer(1000), {
     default: 20_000,
@@ -43,7 +43,7 @@ export const slaveOptions = {
   slaveReadEnable: option(boolean, {
     default: false,
     isLive: true,
-    doc: 'Allows redirecting stock consumers to a follower or slave; the RaftMQ client always pulls from the leader. The subscription group selects the node with `brokerId`, or `whichBrokerWhenConsumeSlowly` for lagging consumers.',
+    doc: 'Allows redirecting stock consumers to a follower or slave. The subscription group selects the node with `brokerId`, or `whichBrokerWhenConsumeSlowly` for lagging consumers.',
   }),
   accessMessageInMemoryMaxRatio: option(integer(1, 100), {
     default: 40,

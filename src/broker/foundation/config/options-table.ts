@@ -51,7 +51,7 @@ const identity = {
   }),
   brokerId: option(integer(-1), {
     default: 0,
-    doc: '0 for a master, and a positive number for a slave. In a Raft group the leader registers as 0, and a follower as the number in its node id plus 1.',
+    doc: '0 for a master, and a positive number for a slave. A Raft group assigns the ids itself.',
   }),
   brokerRole: option(oneOf(['ASYNC_MASTER', 'SYNC_MASTER', 'SLAVE']), {
     default: 'ASYNC_MASTER',
@@ -71,7 +71,7 @@ const network = {
   }),
   brokerIP1: optional(advertisedHost, {
     defaultDoc: 'bindAddress if it is a specific address, otherwise the first address of this machine',
-    doc: 'Host advertised to clients. Message ids contain its IP address, so a host name must resolve at start-up.',
+    doc: 'Host advertised to clients. A name must resolve at start-up.',
   }),
   raftAdvertisedPort: optional(port, {
     defaultDoc: 'listenPort',
@@ -87,7 +87,7 @@ const network = {
   namesrvAddr: optional(addresses, {
     defaultDoc: 'the `NAMESRV_ADDR` environment variable',
     isLive: true,
-    doc: 'Name servers to register with, such as `a:9876;b:9876`. Only a super user can change them at run time.',
+    doc: 'Name servers to register with. Only a super user can change them.',
   }),
   ...discoveryOptions,
   serverChannelMaxIdleTimeSeconds: option(integer(1, 86_400), {
@@ -102,7 +102,7 @@ const network = {
   registerNameServerPeriod: option(integer(10_000, 60_000), {
     default: 30_000,
     unit: 'ms',
-    doc: 'Interval in milliseconds between periodic name server registrations.',
+    doc: 'Milliseconds between name server registrations.',
   }),
   registerBrokerTimeoutMills: option(integer(100), { default: 24_000, doc: 'Timeout for a name server registration.' }),
 } as const
@@ -111,7 +111,7 @@ const group = {
   enableDLegerCommitLog: option(boolean, {
     default: false,
     scope: 'group',
-    doc: 'Runs the node as a member of the Raft group in dLegerPeers. Otherwise it is a master or slave (see brokerRole).',
+    doc: 'Runs the node as a member of the Raft group in dLegerPeers.',
   }),
   dLegerGroup: optional(name, {
     defaultDoc: 'brokerName',
@@ -127,7 +127,7 @@ const group = {
     doc: 'The id of this node in dLegerPeers.',
   }),
   preferredLeaderId: optional(matching(/^n\d{1,9}(;n\d{1,9})*;?$/, 'semicolon-separated ids such as n0;n1'), {
-    doc: 'Preferred leaders, in order. Leadership is transferred to the first one that is caught up.',
+    doc: 'Leadership is transferred to the first of these nodes that is caught up.',
   }),
   raftBalanceLeaders: optional(boolean, {
     defaultDoc: 'true in a cluster of several groups, unless preferredLeaderId is set',
@@ -145,7 +145,7 @@ const group = {
   raftPeerAddresses: option(dialAddresses, {
     default: [],
     defaultDoc: 'as in dLegerPeers',
-    doc: 'Addresses this node uses to connect to peers, if they differ from dLegerPeers, such as `n1=127.0.0.1:7001;…`.',
+    doc: 'Addresses at which this node reaches its peers, if they differ from dLegerPeers.',
   }),
   raftHeartbeatMs: option(integer(10), {
     default: raft.heartbeatMs,
@@ -217,7 +217,7 @@ const store = {
     default: 90,
     scope: 'replicated',
     isLive: true,
-    doc: 'With cleanFileForciblyEnable=true, the disk usage percentage above which sends are rejected, until it is back at diskSpaceCleanForciblyRatio. A lower value than that ratio is raised to it.',
+    doc: 'With cleanFileForciblyEnable=true, the disk usage percentage above which sends are rejected, until it is back at diskSpaceCleanForciblyRatio.',
   }),
   tailCacheBytes: option(integer(64 * KiB), {
     // Covers one client's in-flight bytes. With less, entries are evicted before they are applied and must be reread.

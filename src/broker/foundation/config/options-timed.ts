@@ -58,7 +58,7 @@ export const timedOptions = {
     scope: 'replicated',
     isLive: true,
     unit: 'ms',
-    doc: 'Interval in milliseconds between transaction status checks.',
+    doc: 'Milliseconds between transaction status checks.',
   }),
   transactionCheckMax: option(integer(1, 1000), {
     default: 15,

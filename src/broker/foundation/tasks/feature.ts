@@ -23,7 +23,7 @@ export const taskFeature = defineFeature({
     {
       name: 'raftmq_task_bugs_total',
       type: 'counter',
-      help: 'Attempts of background tasks that failed because of a bug. The log has the stack trace.',
+      help: 'Attempts of background tasks that failed because of a bug',
       samples: ({ tasks }) => [{ value: tasks.bugCount }],
     },
   ],

@@ -52,7 +52,7 @@ export const upgradeFeature = defineFeature({
     {
       name: 'raftmq_supported_feature_level',
       type: 'gauge',
-      help: 'Highest feature level that this build supports. While it is higher than that of the group, an upgrade is not finalized',
+      help: 'Highest feature level that this build supports',
       samples: ({ featureLevel }) => [{ value: featureLevel.supported }],
     },
   ],

@@ -197,16 +197,8 @@ export const families: readonly Family[] = [
         value: lastContactMs / 1_000,
       })),
   ),
-  raft(
-    'isSynced',
-    'Whether this node has completed its initial sync. Until then its vote cannot complete a quorum',
-    'initial_sync_complete',
-  ),
-  raft(
-    'trusted',
-    '0 if the log may lack acknowledged entries, after a power loss with async flush or damage to its end',
-    'log_trusted',
-  ),
+  raft('isSynced', 'Whether this node has completed its initial sync', 'initial_sync_complete'),
+  raft('trusted', '0 if the log may lack acknowledged entries', 'log_trusted'),
   gauge(
     'raftmq_loss_term',
     'Raft term of the last election that may have lost acknowledged messages (see `raftmq status`), or 0',

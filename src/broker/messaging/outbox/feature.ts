@@ -30,7 +30,7 @@ export const outboxFeature = defineFeature({
     {
       name: 'raftmq_outbox_messages',
       type: 'gauge',
-      help: 'Messages that wait to be handed to the broker group `target`. Retention keeps the log from the oldest of them on.',
+      help: 'Messages that wait to be handed to the broker group `target`',
       samples: ({ outbox, leadership }) =>
         leadership.isReady
           ? outbox.backlogs().map(({ target, messages }) => ({ labels: { target }, value: messages }))
