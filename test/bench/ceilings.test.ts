@@ -3,8 +3,9 @@ import { ceilingOf } from '../../bench/workloads/ceilings.ts'
 import type { Cell, Measurement } from '../../bench/workloads/cells.ts'
 import { cpuTimesOf, type Usage } from '../../bench/workloads/cpu-times.ts'
 import {
+  buildsTableOf,
   ceilingsTableOf,
-  mainThreadTableOf,
+  deployedTableOf,
   scalingTableOf,
   sizingTableOf,
 } from '../../bench/workloads/derived-tables.ts'
@@ -102,19 +103,33 @@ test('the ceilings say that a RocketMQ that is still compiling makes the ratios 
   expect(table).toContain('| Master/slave, **not warm (JIT 30%): the ratios are too high** |')
 })
 
-test('the main thread is compared with the plain row of the other build that has as many senders', () => {
-  const table = mainThreadTableOf([
-    with64('loopback other', { mainThreadMicros: 40, serversMicros: 100 }),
-    { ...cell('loopback other', { mainThreadMicros: 10 }), row: 'Plain × 512' },
-    with64('secured other', { mainThreadMicros: 200, serversMicros: 400 }, 'gRPC push'),
-    with64('secured raftmq', { mainThreadMicros: 160, serversMicros: 300 }, 'gRPC push'),
-    with64('secured io-2', { mainThreadMicros: 60, serversMicros: 330 }, 'gRPC push'),
-  ])
+test("the README's ceilings have TLS and ACLs and the I/O threads of init, and mark lower rates and cold JVMs", () => {
+  const costs = { leaderMicros: 100, followerMicros: 50, busiestThreadMicros: 100 }
+  const table = deployedTableOf(
+    [
+      with64('loopback raftmq', costs, 'Timers of 2 s'),
+      with64('secured raftmq', costs),
+      with64('secured io-2', { ...costs, leaderMicros: 200, busiestThreadMicros: 50 }),
+      with64('secured pair', { ...costs, leaderMicros: 200, followerMicros: 100, compilingPercent: 30 }),
+      with64('secured raftmq', costs, 'gRPC push'),
+    ],
+    'en',
+  )
   expect(linesOf(table)).toEqual([
-    '| Plain × 64 | 1.00 | | | | |',
-    '| Plain × 512 | 1.00 | | | | |',
-    '| gRPC push × 64, with TLS and ACLs | 5.00 | 4.00 | 1.50 | 1.10 | 0.75 |',
+    '| Plain, 64 senders† | 20,000 | **0.50** | 120,000 | 1.50 |',
+    '| gRPC push, 64 senders | – | – | 120,000 | – |',
   ])
+  expect(table).toContain("† RocketMQ's JVMs were still compiling")
+})
+
+test('I/O threads are compared with none, and this build with the other, within a workload', () => {
+  const table = buildsTableOf([
+    with64('loopback other', { serversMicros: 100 }),
+    with64('secured other', { serversMicros: 400 }, 'gRPC push'),
+    with64('secured raftmq', { serversMicros: 300, delivered: 800 }, 'gRPC push'),
+    with64('secured io-2', { serversMicros: 330 }, 'gRPC push'),
+  ])
+  expect(linesOf(table)).toEqual(['| Plain × 64 | | | |', '| gRPC push × 64, with TLS and ACLs | 1.10 | 0.75 | 0.80 |'])
 })
 
 test('the sizing table derives its rates from the highest cost of a message that was also delivered', () => {

@@ -10,7 +10,7 @@ export const clientErrors = defineErrors({
   },
   CLIENT_STATE: {
     retriable: false,
-    doc: 'The call is invalid in the current state, for example before `start()`, a second `start()` or a second handler.',
+    doc: 'The call is invalid in the current state, for example before `start()`.',
   },
   CLIENT_CLOSED: { retriable: false, doc: 'The client is closed. Sends that were in flight have an unknown outcome.' },
   CLIENT_ABORTED: {
@@ -25,7 +25,7 @@ export const clientErrors = defineErrors({
   CLIENT_EXISTS: { retriable: false, doc: 'What was to be created already exists. Nothing was changed.' },
   CLIENT_GROUP_IN_USE: {
     retriable: false,
-    doc: 'A consumer group was not deleted, because its connected consumers would create it again without its offsets. Stop them first.',
+    doc: 'A consumer group was not deleted, because it has connected consumers. Stop them first.',
   },
   CLIENT_NO_LEADER: { retriable: true, doc: 'The broker group has no leader. The message was not stored.' },
   CLIENT_CONNECT: { retriable: true, doc: 'The connection could not be established. Nothing was sent.' },
@@ -45,11 +45,11 @@ export const clientErrors = defineErrors({
   },
   CLIENT_OUTCOME_UNKNOWN: {
     retriable: true,
-    doc: 'The response was lost, or the broker did not learn the outcome in time, so the message may or may not be stored. Resending it may create a duplicate.',
+    doc: 'The message may or may not be stored. Resending it may create a duplicate.',
   },
   CLIENT_NOT_CONFIRMED: {
     retriable: true,
-    doc: 'The master stored the message, but did not confirm its replication or flush: the status is not `SEND_OK`. It is lost if the master’s disk is. Resending it may create a duplicate.',
+    doc: 'The master stored the message, but did not confirm its replication or flush. Resending it may create a duplicate.',
   },
   CLIENT_MESSAGE_ILLEGAL: {
     retriable: false,
@@ -66,11 +66,11 @@ export const clientErrors = defineErrors({
   },
   CLIENT_OFFSET_RESET: {
     retriable: false,
-    doc: "A commit was not applied, because the group was reset or the queue was replaced. Keep consuming: the consumer continues at the group's offset.",
+    doc: 'A commit was not applied, because the group was reset or the queue was replaced. Keep consuming.',
   },
   CLIENT_QUEUE_LOST: {
     retriable: true,
-    doc: 'An ordered queue was reassigned while its message was being handled, or its lock expired before a commit. The new owner receives the message again.',
+    doc: 'An ordered queue was reassigned, or its lock expired, before a commit. The new owner receives the message again.',
   },
   CLIENT_OFFSET_FILE: {
     retriable: false,

@@ -15,7 +15,7 @@ export const storeErrors = defineErrors({
     retriable: false,
   },
   STORE_ROCKETMQ: {
-    doc: 'The directory belongs to the store of a RocketMQ broker, whose format differs. Nothing was modified. Use another directory (storePathRootDir, storePathCommitLog), and `raftmq migrate` to bring the data along.',
+    doc: 'The directory has a RocketMQ store. Nothing was modified. Use another directory, and `raftmq migrate` to convert the data.',
     retriable: false,
   },
   STORE_MIGRATION_INCOMPLETE: {
@@ -23,15 +23,15 @@ export const storeErrors = defineErrors({
     retriable: false,
   },
   STORE_IDENTITY_MISSING: {
-    doc: 'The directory contains data but no `identity` file, so its owner is unknown. Nothing was modified. If the node has peers, move the directory away and it will resync from them. On a single broker, keep it: there is no other copy.',
+    doc: 'The directory contains data but no `identity` file. Nothing was modified. If the node has peers, move the directory away and it will resync.',
     retriable: false,
   },
   STORE_NEWER_FORMAT: {
-    doc: 'The data directory has an unknown format, usually that of a newer version whose upgrade was finalized. It is left unchanged. Run the version that wrote it.',
+    doc: 'The data directory has an unknown format, and is left unchanged. Run the version that wrote it.',
     retriable: false,
   },
   STORE_SLOTS_CORRUPT: {
-    doc: 'Both copies of a critical metadata file (hard state, log start, sync mark or identity) are corrupt. The node needs a resync. If it is the identity, move the directory away first, as for a slave.',
+    doc: 'Both copies of a critical metadata file are corrupt. The node needs a resync. If it is the identity, move the directory away first, as for a slave.',
     retriable: false,
   },
   STORE_FILE_MISSING: {
@@ -39,11 +39,11 @@ export const storeErrors = defineErrors({
     retriable: false,
   },
   STORE_FILE_OUTDATED: {
-    doc: 'A file is older than the rest of the data directory: it was restored alone, or the disk has lost a synced write. The node needs a resync.',
+    doc: 'A file is older than the rest of the data directory. The node needs a resync.',
     retriable: false,
   },
   STORE_TABLES_LOST: {
-    doc: 'Topics, groups and offsets are corrupt or missing, and the log has been compacted too far to rebuild them. Start the node while its group has a leader, and it will resync from that leader. Restore a single broker from a backup, or keep its messages with `raftmq recover --force-single-node`.',
+    doc: 'Topics, groups and offsets are corrupt or missing, and the log has been compacted too far to rebuild them. The node needs a resync. Restore a single broker from a backup, or keep its messages with `raftmq recover --force-single-node`.',
     retriable: false,
   },
   STORE_SEGMENT_MISSING: {
@@ -67,7 +67,7 @@ export const storeErrors = defineErrors({
     retriable: true,
   },
   STORE_INDEX_CORRUPT: {
-    doc: 'A file of the key index is corrupt, so a query by key could miss messages. Stop the node, delete `derived/checkpoint` and start it: it rebuilds its indexes from the log.',
+    doc: 'The key index is corrupt. To rebuild it, stop the node, delete `derived/checkpoint` and start it.',
     retriable: false,
   },
   STORE_LOST: {

@@ -12,7 +12,7 @@ export const comparedGroupErrors = defineErrors({
     retriable: false,
   },
   COMPARE_MODE_ENDED: {
-    doc: 'The running group has returned to its own mode during a measurement, for example because another producer has appeared.',
+    doc: 'The running group returned to its own mode during a measurement, for example because of another producer.',
     retriable: false,
   },
   COMPARE_RATE: {
@@ -20,7 +20,7 @@ export const comparedGroupErrors = defineErrors({
     retriable: false,
   },
   COMPARE_ELECTION: {
-    doc: 'An unplanned election has spoiled a measurement of the running group. The step is attempted three times.',
+    doc: 'An unplanned election spoiled a measurement.',
     retriable: true,
   },
 })

@@ -16,7 +16,7 @@ export const slaveOptions = {
     doc: 'Host advertised for replication between a master and its slaves. Brokers and proxies also try it if they cannot reach brokerIP1.',
   }),
   haMasterAddress: optional(address, {
-    doc: 'On a SLAVE, the replication address of its master. Overrides the `haServerAddr` returned by the name server.',
+    doc: 'On a SLAVE, the replication address of its master. Overrides the one from the name server.',
   }),
   haHousekeepingInterval: option(integer(1000), {
     default: 20_000,
@@ -32,7 +32,7 @@ export const slaveOptions = {
   }),
   inSyncReplicas: option(integer(1, 15), {
     default: 1,
-    doc: 'On a SYNC_MASTER, the number of replicas, including the master, that must store a send. 1 is treated as 2, because a SYNC_MASTER always waits for a slave.',
+    doc: 'On a SYNC_MASTER, the number of replicas, including the master, that must store a send. 1 is treated as 2.',
   }),
   slaveTimeout: option(integer(1), {
     default: 3000,
@@ -43,7 +43,7 @@ export const slaveOptions = {
   slaveReadEnable: option(boolean, {
     default: false,
     isLive: true,
-    doc: 'Allows redirecting stock consumers to a follower or slave; the RaftMQ client always pulls from the leader. The subscription group selects the node with `brokerId`, or `whichBrokerWhenConsumeSlowly` for lagging consumers. A slave serves pulls regardless of this option.',
+    doc: 'Allows redirecting stock consumers to a follower or slave. The subscription group selects the node with `brokerId`, or `whichBrokerWhenConsumeSlowly` for lagging consumers.',
   }),
   accessMessageInMemoryMaxRatio: option(integer(1, 100), {
     default: 40,
