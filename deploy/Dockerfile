@@ -1,4 +1,4 @@
-# Build from the repository root: docker build -f deploy/Dockerfile -t raftmq:0.5.0 .
+# Build from the repository root: docker build -f deploy/Dockerfile -t raftmq:0.6.0 .
 # The base image must provide Node.js 26.10 or later, npm, Bash and a user with id 1000.
 ARG BASE_IMAGE=docker.io/library/node:26-slim
 

@@ -26,7 +26,7 @@ x-healthcheck: &healthcheck
   start_period: 5m
 
 x-raftmq: &raftmq
-  image: ${RAFTMQ_IMAGE:-raftmq:0.5.0}
+  image: ${RAFTMQ_IMAGE:-raftmq:0.6.0}
   pull_policy: never
   network_mode: service:network
   restart: on-failure
@@ -64,7 +64,7 @@ x-broker: &broker
 services:
   # Holds the network namespace, so that any other service can be killed or restarted.
   network:
-    image: ${RAFTMQ_IMAGE:-raftmq:0.5.0}
+    image: ${RAFTMQ_IMAGE:-raftmq:0.6.0}
     build:
       context: ../..
       dockerfile: deploy/Dockerfile
