@@ -13,7 +13,7 @@ export interface Reader {
   readonly isClosed?: boolean
   /** Continues reading, synchronously. */
   wake(): void
-  /** Called once per turn while the reader stays queued. */
+  /** Called at each review of the queue. */
   stillQueued(): void
 }
 
@@ -33,6 +33,10 @@ const HANDSHAKE_COST_MS = 10
 const OVERDUE_MS = 1_000
 /** Only one slice in this many starts with an overdue reader, because one TLS handshake can use up a slice. */
 const OVERDUE_SLICES = 5
+/** A review visits every queued reader, so a longer queue has one only in some slices. */
+const REVIEWED_PER_SLICE = 500
+/** The next owner is the cheapest of this many at the head of the queue. */
+const COMPARED_OWNERS = 32
 
 interface Cost {
   readonly ms: number
@@ -48,7 +52,7 @@ export class ReadScheduler {
   readonly #isBackground: boolean
   readonly #sliceMs: number
   /** By owner. No set is empty. */
-  readonly #queued = new Map<string, Set<Reader>>()
+  #queued = new Map<string, Set<Reader>>()
   readonly #costs = new WeakMap<Reader, Cost>()
   /** Recorded only while readers compete. */
   readonly #ownerCostsMs = new Map<string, number>()
@@ -58,6 +62,7 @@ export class ReadScheduler {
   readonly #arrivals = new WeakMap<Reader, { readonly order: number; readonly atMs: number }>()
   #lastArrival = 0
   #slices = 0
+  #slicesUntilReview = 0
   /**
    * The reader that was charged last. It is also charged for the promise callbacks that it caused, and is cleared once
    * they have run.
@@ -121,7 +126,7 @@ export class ReadScheduler {
   #add(reader: Reader, ms: number, nowMs: number): void {
     if (this.#spentMs === 0) this.#sliceStartMs = nowMs - ms
     this.#spentMs += ms
-    if (this.#queued.size > 0) this.#ownerCostsMs.set(reader.owner, (this.#ownerCostsMs.get(reader.owner) ?? 0) + ms)
+    if (this.#queued.size > 0) this.#ownerCostsMs.set(reader.owner, this.#costOf(reader.owner) + ms)
     // Record only high costs per reader. Ordinary requests cost less than this, and are not worth the bookkeeping.
     if (ms >= QUANTUM_MS / 2) this.#costs.set(reader, { ms: decayed(this.#costs.get(reader), nowMs) + ms, atMs: nowMs })
     this.#arm()
@@ -160,22 +165,33 @@ export class ReadScheduler {
     this.#spentMs = spentMs
     if (this.#queued.size === 0) {
       this.#hasAccepted = false
+      this.#slicesUntilReview = 0
       if (this.#ownerCostsMs.size > 0) this.#ownerCostsMs.clear()
       return
     }
-    const nowMs = this.#clock.monotonicMs()
+    this.#slices++
+    this.#isServing = true
+    // The order of a background queue must be current, and the limit on unauthenticated connections keeps it short.
+    if (--this.#slicesUntilReview <= 0 || this.#isBackground) this.#review(this.#clock.monotonicMs())
+    this.#serve()
+  }
+
+  #review(nowMs: number): void {
+    for (const readers of this.#queued.values()) for (const reader of readers) reader.stillQueued()
     const decay = decayed({ ms: 1, atMs: this.#decayedAtMs }, nowMs)
     this.#decayedAtMs = nowMs
-    this.#slices++
     for (const [owner, ms] of this.#ownerCostsMs) {
       if (ms * decay < NEGLIGIBLE_MS) this.#ownerCostsMs.delete(owner)
       else this.#ownerCostsMs.set(owner, ms * decay)
     }
-    for (const [owner, readers] of this.#queued) {
-      if (readers.size > 1) this.#queued.set(owner, this.#ranked(readers, nowMs))
-    }
-    this.#isServing = true
-    this.#serve()
+    const owners = Array.from(this.#queued, ([owner, readers]) => ({ owner, readers, ms: this.#costOf(owner) }))
+    this.#slicesUntilReview = owners.reduce((sum, { readers }) => sum + readers.size, 0) / REVIEWED_PER_SLICE
+    owners.sort((a, b) => a.ms - b.ms)
+    this.#queued = new Map(owners.map(({ owner, readers }) => [owner, this.#ranked(readers, nowMs)]))
+  }
+
+  #costOf(owner: string): number {
+    return this.#ownerCostsMs.get(owner) ?? 0
   }
 
   /**
@@ -184,7 +200,8 @@ export class ReadScheduler {
    * Connections that keep sending are always the newest, so some slices start with an overdue reader, which would
    * otherwise never be served.
    */
-  #ranked(readers: ReadonlySet<Reader>, nowMs: number): Set<Reader> {
+  #ranked(readers: Set<Reader>, nowMs: number): Set<Reader> {
+    if (readers.size === 1) return readers
     const ranked = [...readers].map((reader) => {
       const ms = decayed(this.#costs.get(reader), nowMs)
       if (!this.#isBackground) return { reader, cost: Math.floor(ms), order: 0, atMs: nowMs }
@@ -206,22 +223,13 @@ export class ReadScheduler {
       if (this.#lastReader !== undefined) return
     }
     this.#isServing = false
-    for (const readers of this.#queued.values()) for (const reader of readers) reader.stillQueued()
     if (this.#spentMs > 0) this.#arm()
   }
 
   #cheapest(): Reader | undefined {
-    let cheapest: Set<Reader> | undefined
-    let cheapestMs = Infinity
-    for (const [owner, readers] of this.#queued) {
-      const ms = this.#ownerCostsMs.get(owner) ?? 0
-      if (ms < cheapestMs) {
-        cheapest = readers
-        cheapestMs = ms
-      }
-      if (ms === 0) break
-    }
-    const [reader] = cheapest ?? []
+    if (this.#queued.size === 0) return undefined
+    const owners = this.#queued.keys().take(COMPARED_OWNERS)
+    const [reader] = this.#queued.get(owners.reduce((a, b) => (this.#costOf(b) < this.#costOf(a) ? b : a))) ?? []
     return reader
   }
 }

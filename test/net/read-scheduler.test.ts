@@ -1,6 +1,6 @@
 /** Fair scheduling of input, and the integrity of input that is deferred. */
 import { Duplex } from 'node:stream'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { BufferBudget } from '../../src/net/buffer-budget.ts'
 import { FrameSplitter } from '../../src/net/frame.ts'
 import { Intake } from '../../src/net/intake.ts'
@@ -147,4 +147,43 @@ test('overdue readers that each take a whole slice leave time for a new one', ()
   })
   clock.advance(30)
   expect(isServed).toBe(true)
+})
+
+test.each([
+  ['one address', () => '10.0.0.7'],
+  ['an address each', (at: number) => `address ${at}`],
+])('the work for a wake does not grow with the queued connections of %s', (_, ownerOf) => {
+  const stepsPerWake = (count: number): number => {
+    const clock = new ManualClock()
+    const scheduler = new ReadScheduler(clock, false)
+    let wakes = 0
+    let steps = 0
+    for (let at = 0; at < count; at++) {
+      const reader: Reader = {
+        owner: ownerOf(at),
+        stillQueued: () => void steps++,
+        wake() {
+          scheduler.charge(reader, 1, clock.monotonicMs())
+          if (++wakes < 2 * count) scheduler.enqueue(reader)
+        },
+      }
+      scheduler.enqueue(reader)
+    }
+    // The scheduler looks up the cost of each owner that it compares.
+    using lookups = vi.spyOn(Map.prototype, 'get')
+    clock.advance(count)
+    expect(wakes).toBeGreaterThanOrEqual(2 * count)
+    return (steps + lookups.mock.calls.length) / wakes
+  }
+  expect(stepsPerWake(2_000)).toBeLessThan(2 * stepsPerWake(400))
+})
+
+test('a quiet address is soon served before thousands of busy ones', () => {
+  const { clock, woken, enqueue } = flood(0)
+  for (let at = 0; at < 2_000; at++) enqueue(`address ${at}`, 5_000)
+  while (woken.length < 2_000) clock.advance(1)
+  const before = woken.length
+  enqueue('10.0.0.8', 0)
+  while (!woken.includes('10.0.0.8')) clock.advance(1)
+  expect(woken.indexOf('10.0.0.8') - before).toBeLessThanOrEqual(50)
 })
