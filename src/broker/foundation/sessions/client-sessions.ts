@@ -102,9 +102,10 @@ export class ClientSessions {
     })
     if (!leadership.isReady) return undefined
     const members = heartbeat.consumers.map((consumer) => clients.membersDigest(consumer.groupName))
-    const isShared = heartbeat.consumers.every(({ groupName }) => clients.filtersOf(groupName, false) !== undefined)
+    const isShared = ({ groupName }: ConsumerInfo): boolean => clients.filtersOf(groupName, false) !== undefined
+    const mismatchedTopics = mismatched.length > 0 && heartbeat.consumers.every(isShared) ? [] : mismatched
     const maxRetries = this.#deps.groups.get(heartbeat.consumers[0]?.groupName ?? '')?.retryMaxTimes
-    return { memberDigests: members, mismatchedTopics: isShared ? [] : mismatched, maxRetries }
+    return { memberDigests: members, mismatchedTopics, maxRetries }
   }
 
   /** Calls `listener` when a consumer unregisters on this node. */

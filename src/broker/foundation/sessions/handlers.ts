@@ -1,7 +1,8 @@
 /** Client registration and group membership (RocketMQ ClientManageProcessor, ConsumerManageProcessor). */
+import { pace } from '../../../lib/pacing.ts'
 import type { Base } from '../base/base.ts'
 import { brokerError } from '../common/errors.ts'
-import { ownerOf } from '../limits/owner.ts'
+import { ownerOf, type OwnerSource } from '../limits/owner.ts'
 import type { ClientSessions } from './client-sessions.ts'
 import type { Clients } from './clients.ts'
 import type { SessionHandlers } from './operations.ts'
@@ -18,7 +19,16 @@ export interface SessionHandlersDeps extends Base {
   readonly clients: Clients
 }
 
-export function sessionHandlers({ sessions, clients, leadership, options }: SessionHandlersDeps) {
+const UNPACED_MEMBERS_MAX = 100
+const ENCODED_IDS_PER_UNIT = 8
+
+export function sessionHandlers({ sessions, clients, leadership, options, clock }: SessionHandlersDeps) {
+  /** A notification makes all n members ask, and one barrier releases their responses, which have n² ids to encode. */
+  async function paced<Result>(result: Result, group: string, context: OwnerSource): Promise<Result> {
+    const { length } = clients.clientIds(group)
+    if (length > UNPACED_MEMBERS_MAX) await pace(clock, length / ENCODED_IDS_PER_UNIT, ownerOf(context))
+    return result
+  }
   return {
     heartbeat(heartbeat, context) {
       const result = sessions.heartbeat(context, heartbeat)
@@ -40,16 +50,17 @@ export function sessionHandlers({ sessions, clients, leadership, options }: Sess
       compileFilter(type, expression)
     },
 
-    async listConsumerIds({ group }) {
+    async listConsumerIds({ group }, context) {
       await leadership.readBarrier()
       const ids = clients.clientIds(group)
       if (ids.length === 0) throw brokerError('BROKER_REJECTED', `no consumer for this group, ${group}`)
-      return ids
+      return paced(ids, group, context)
     },
 
-    async getGroupShares({ group, clientId }) {
+    async getGroupShares({ group, clientId }, context) {
       await leadership.readBarrier()
-      return clients.filtersOf(group)?.sharesOf(clientId) ?? { members: [], otherFilters: [], passedQueues: [] }
+      const shares = clients.filtersOf(group)?.sharesOf(clientId)
+      return shares ? paced(shares, group, context) : { members: [], otherFilters: [], passedQueues: [] }
     },
 
     passQueue: ({ group, ...passed }, context) => clients.passQueue(group, { ...passed, owner: ownerOf(context) }),
