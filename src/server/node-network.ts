@@ -137,7 +137,7 @@ export class NodeNetwork {
       options: { expireMs: options.channelExpiredTimeout },
     })
     const { peers, locator, clients } = this
-    this.relay = new ClientRelay({ ownId, clients, locator, leadership, peers })
+    this.relay = new ClientRelay({ ownId, clock, clients, locator, leadership, peers })
     const timeoutMs = options.proposalTimeoutMs
     const limits = { count: FORWARDED_REQUESTS_MAX, bytes: options.forwardMaxInFlightBytes }
     // During recovery, only the data directory knows the level.

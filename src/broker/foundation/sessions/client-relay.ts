@@ -2,8 +2,10 @@
  * Reaches clients on whichever node they are connected to, and keeps the leader's client registry complete. Each node
  * reports its clients to the leader, and the leader sends events and queries through the node that holds the session.
  */
+import type { Clock } from '../../../lib/clock.ts'
 import { FairShares } from '../../../lib/fair-shares.ts'
 import { isCount, isNumber, shape } from '../../../lib/guards.ts'
+import { pace } from '../../../lib/pacing.ts'
 import { type ClientSession, ClientEvent, ClientQuery, ClientReply } from '../api/context.ts'
 import type { Heartbeat } from '../api/shapes.ts'
 import type { LeaderLocator } from '../group/leader-locator.ts'
@@ -18,6 +20,7 @@ import type { Member, ClientLocation } from './member.ts'
 
 export interface ClientRelayDeps {
   readonly ownId: string
+  readonly clock: Clock
   readonly clients: Clients
   readonly locator: LeaderLocator
   readonly leadership: Leadership
@@ -44,6 +47,7 @@ const LARGE_HEARTBEAT_GROUPS = 16
  */
 const UNHANDLED_GROUPS_MAX = 2_048
 const BARRIER_TIMEOUT_MS = 10_000
+const DEPARTURE_UNITS = 50
 
 const groupsIn = ({ consumers, producerGroups }: Heartbeat): number => consumers.length + producerGroups.length
 
@@ -75,19 +79,21 @@ export class ClientRelay {
 
   /** The registry location of `session`. Assigns a connection id on first use. */
   locationOf(session: ClientSession): ClientLocation {
-    let id = this.#ids.get(session)
-    if (id === undefined) {
-      id = this.#nextId++
-      const connectionId = id
-      this.#ids.set(session, connectionId)
+    const connectionId = this.#ids.getOrInsertComputed(session, () => this.#nextId++)
+    if (!this.#byId.has(connectionId)) {
       this.#byId.set(connectionId, session)
-      session.onClose(() => {
-        this.#byId.delete(connectionId)
-        this.#deps.clients.connectionClosed({ node: undefined, connectionId })
-        this.reportToLeader({ kind: 'closed', connectionId })
-      })
+      session.onClose(() => void this.#closed(connectionId))
     }
-    return { node: undefined, connectionId: id }
+    return { node: undefined, connectionId }
+  }
+
+  /** Node reports all simultaneous closes before it runs a timer, and thousands would delay Raft's heartbeats. */
+  async #closed(connectionId: number): Promise<void> {
+    this.#byId.delete(connectionId)
+    const turn = pace(this.#deps.clock, DEPARTURE_UNITS)
+    if (turn !== undefined) await turn
+    this.#deps.clients.connectionClosed({ node: undefined, connectionId })
+    this.reportToLeader({ kind: 'closed', connectionId })
   }
 
   /** Forwards a change in this node's registry to the leader. */

@@ -1,3 +1,4 @@
+import { setImmediate as settle } from 'node:timers/promises'
 import { expect, onTestFinished, test } from 'vitest'
 import type { ClientSession } from '../../../../src/broker/foundation/api/context.ts'
 import { LeaderLocator } from '../../../../src/broker/foundation/group/leader-locator.ts'
@@ -16,10 +17,11 @@ const GROUP = 'billing'
 
 /** Three nodes whose notifications arrive immediately. The consumer `c` is connected to the follower n0. */
 function groupWithConsumer() {
+  const clock = new ManualClock()
   const handlers = new Map<string, Parameters<Peers['handle']>[1]>()
   const nodeOf = (ownId: string) => {
     const budget = standaloneBudgets().clients
-    const clients = new Clients({ clock: new ManualClock(), budget, options: { expireMs: 120_000 } })
+    const clients = new Clients({ clock, budget, options: { expireMs: 120_000 } })
     onTestFinished(() => clients.close())
     const locator = new LeaderLocator(ownId)
     locator.learn(ownId, { role: ownId === LEADER ? 'leader' : 'follower', leader: LEADER, term: 3 })
@@ -30,7 +32,8 @@ function groupWithConsumer() {
       sendRequest: () => Promise.reject(new Error('unexpected request')),
     })
     const leadership = { isServing: ownId === LEADER }
-    return { clients, locator, relay: new ClientRelay(fakeDeps({ ownId, clients, locator, leadership, peers })) }
+    const relay = new ClientRelay(fakeDeps({ ownId, clock, clients, locator, leadership, peers }))
+    return { clients, locator, relay }
   }
   const follower = nodeOf('n0')
   const leader = nodeOf(LEADER)
@@ -70,7 +73,12 @@ function groupWithConsumer() {
       follower.relay.reportToLeader({ kind: 'unregister', connectionId, ...request })
     },
   }
-  return { follower, leader, departures }
+  const connect = (clientId: string): void => {
+    const location = follower.relay.locationOf({ ...session })
+    const report = { ...location, heartbeat: { ...heartbeat, clientId }, registrant: anonymous }
+    follower.relay.reportToLeader({ kind: 'heartbeat', ...report })
+  }
+  return { clock, connect, follower, leader, departures }
 }
 
 test.each(['disconnects', 'unregisters'] as const)(
@@ -83,3 +91,14 @@ test.each(['disconnects', 'unregisters'] as const)(
     expect(leader.clients.clientIds(GROUP)).toEqual([])
   },
 )
+
+test('thousands of connections that close together leave their groups over several turns', async () => {
+  const { clock, connect, departures, leader } = groupWithConsumer()
+  for (let at = 0; at < 2_000; at++) connect(`c${at}`)
+  departures.disconnects()
+  await settle()
+  expect(leader.clients.clientIds(GROUP).length).toBeGreaterThan(1_500)
+  for (let turn = 0; turn < 40; turn++) clock.turn()
+  await settle()
+  expect(leader.clients.clientIds(GROUP)).toEqual([])
+})
