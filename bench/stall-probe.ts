@@ -51,6 +51,18 @@ export function readProbeRecords(directory: string, pid: number): ProbeRecord[] 
   return lines.map((line): ProbeRecord => JSON.parse(line))
 }
 
+/** The variables with which a node runs the probe. */
+export const probeEnvironment = (directory: string): Record<string, string> => ({
+  [STALLS_DIR]: directory,
+  NODE_OPTIONS: `${process.env['NODE_OPTIONS'] ?? ''} --import=${import.meta.url}`,
+})
+
+/** The most CPU time between two timers of the process. Until its first timer, it loads its modules and has no port. */
+export function longestStallMs(directory: string, pid: number, sinceMs: number): number {
+  const [, ...periods] = readProbeRecords(directory, pid).filter((record) => record.kind === 'period')
+  return periods.reduce((ms, { endMs, cpuMs }) => (endMs > sinceMs ? Math.max(ms, cpuMs) : ms), 0)
+}
+
 const ignore = (): void => undefined
 
 let late: Late | undefined

@@ -13,6 +13,7 @@ import { mqttSessions } from './mqtt-sessions.ts'
 import { mqttThroughput } from './mqtt-throughput.ts'
 import { promotion } from './promotion.ts'
 import { queues } from './queues.ts'
+import { reconnect } from './reconnect.ts'
 import { recording } from './recording.ts'
 import { schemas } from './schemas.ts'
 import { start } from './start.ts'
@@ -23,6 +24,7 @@ import { tier } from './tier.ts'
 export const scenarios: readonly Scenario[] = [
   idempotence,
   queues,
+  reconnect,
   compaction,
   logicalQueues,
   lite,

@@ -22,7 +22,7 @@ import { cpuMicrosOf, openFilesOf, rssMegabytesOf } from '../process-usage.ts'
 import { publishSection } from '../publish.ts'
 import { environmentText } from '../results.ts'
 import { type Bench, type Metric, Samples, type Scenario } from '../scenario.ts'
-import { machineMs, readProbeRecords, STALLS_DIR } from '../stall-probe.ts'
+import { longestStallMs, machineMs, probeEnvironment } from '../stall-probe.ts'
 
 const BROKER = 'broker-a'
 const QUEUES_PER_TOPIC = 8
@@ -78,13 +78,9 @@ async function measure(bench: Bench, count: number, samples: Samples): Promise<v
   mkdirSync(stalls)
   const firstPort = await freePorts(3)
   const metricsPortOf = (id: string): number => firstPort + Number(id.slice(1))
-  const probe = new URL('../stall-probe.ts', import.meta.url)
   const options = {
     namesrvProperties: [],
-    environment: () => ({
-      [STALLS_DIR]: stalls,
-      NODE_OPTIONS: `${process.env['NODE_OPTIONS'] ?? ''} --import=${probe.href}`,
-    }),
+    environment: () => probeEnvironment(stalls),
     properties: (id: string) =>
       [
         ['mappedFileSizeCommitLog', String(SEGMENT_BYTES)],
@@ -260,10 +256,7 @@ class Run {
       const pid = present(node.pid, `the process of the ${role}`)
       const micros = cpuMicrosOf(pid)
       if (micros === undefined) continue
-      const longestMs = readProbeRecords(stalls, pid).reduce(
-        (ms, record) => (record.kind === 'period' && record.endMs > sinceMs ? Math.max(ms, record.cpuMs) : ms),
-        0,
-      )
+      const longestMs = longestStallMs(stalls, pid, sinceMs)
       samples.add(`${name}: CPU time of the ${role}`, 'ms', (micros - (before.get(pid) ?? 0)) / 1_000)
       samples.add(`${name}: longest stall of the ${role}`, 'ms', longestMs >= STALL_MIN_MS ? longestMs : 0)
     }
