@@ -67,11 +67,11 @@ async function measure(bench: Bench, run: { count: number; ioThreads: number }, 
     await fleet.turnTo(await cluster.waitForLeader())
     for (let round = 0; round < bench.rounds; round++) {
       const old = await cluster.waitForLeader()
-      const term = present(old.status, 'a status').term
       const before = new Map(cluster.nodes.map(({ pid = 0 }) => [pid, cpuMicrosOf(pid) ?? 0]))
       const sinceMs = machineMs()
       await old.kill()
       const leader = await cluster.waitForLeader()
+      const { term } = present(leader.status, 'the status of the leader')
       add('election', 'ms', machineMs() - sinceMs)
       const sends = await fleet.turnTo(leader)
       add('all served', 'ms', machineMs() - sinceMs)
@@ -80,7 +80,7 @@ async function measure(bench: Bench, run: { count: number; ioThreads: number }, 
       const micros = cpuMicrosOf(pid)
       add('CPU time of the leader', 'ms', micros && (micros - (before.get(pid) ?? 0)) / 1_000)
       add('longest stall of the leader', 'ms', longestStallMs(stalls, pid, sinceMs))
-      add('terms', '', (cluster.leader?.status?.term ?? NaN) - term)
+      add('further elections', '', (cluster.leader?.status?.term ?? NaN) - term)
       add('notifications', '', fleet.notifications)
       add('failed requests', '', fleet.failures.length)
       add('slowest send of a bystander', 'ms', Math.max(...sends))
