@@ -69,6 +69,7 @@ async function measure(bench: Bench, run: { count: number; ioThreads: number }, 
       const old = await cluster.waitForLeader()
       const before = new Map(cluster.nodes.map(({ pid = 0 }) => [pid, cpuMicrosOf(pid) ?? 0]))
       const sinceMs = machineMs()
+      fleet.leader = undefined
       await old.kill()
       const leader = await cluster.waitForLeader()
       const { term } = present(leader.status, 'the status of the leader')
@@ -107,7 +108,8 @@ function socketsOf(at: number): Sockets {
 
 class Fleet implements Disposable {
   readonly nodes: readonly string[]
-  leader = ''
+  /** Undefined during an election. */
+  leader: string | undefined
   /** Since the last `turnTo`. */
   notifications = 0
   failures: string[] = []
@@ -122,14 +124,15 @@ class Fleet implements Disposable {
 
   /** Resolves when every consumer is served, with the duration of each send of a bystander meanwhile. */
   async turnTo(leader: NodeProcess): Promise<number[]> {
-    this.leader = addressOf(leader)
+    const address = addressOf(leader)
+    this.leader = address
     this.notifications = 0
     this.failures = []
-    const sends = [this.#send()]
+    const sends = [this.#send(address)]
     await sends[0]
-    using _ = setInterval(() => sends.push(this.#send()), SEND_MS)
+    using _ = setInterval(() => sends.push(this.#send(address)), SEND_MS)
     for (const [at, consumer] of this.#consumers.entries()) {
-      void consumer.join()
+      void consumer.join(address)
       // A client writes as soon as it is connected, and does not wait for the others to connect.
       if (at % 100 === 99) await setImmediate()
     }
@@ -145,12 +148,12 @@ class Fleet implements Disposable {
     for (const { client } of [...this.#consumers, { client: this.#bystander }]) client.close()
   }
 
-  async #send(): Promise<number> {
+  async #send(leader: string): Promise<number> {
     const startMs = machineMs()
     const header = { a: BYSTANDER, b: BYSTANDER, e: 0, f: 0, g: clock.nowMs(), h: 0 }
     const request = { code: RequestCode.SEND_MESSAGE_V2, header, body: Buffer.alloc(128) }
     await this.#bystander
-      .invoke(this.leader, request, WAIT.withinMs)
+      .invoke(leader, request, WAIT.withinMs)
       .then(succeeded)
       .catch((error: unknown) => this.failures.push(`bystander: ${errorMessage(error)}`))
     return machineMs() - startMs
@@ -185,8 +188,8 @@ class Consumer {
   }
 
   /** Runs until the leader changes. */
-  async join(): Promise<void> {
-    const { leader, nodes } = this.#fleet
+  async join(leader: string): Promise<void> {
+    const { nodes } = this.#fleet
     this.#members = 0
     this.#hasPulled = false
     const subscriptionDataSet = [TOPIC, `%RETRY%${this.#group.name}`].map((topic) => ({ topic, subVersion: 1 }))
@@ -220,12 +223,13 @@ class Consumer {
 
   /** Notifications that arrive during a rebalance cause one more. */
   async #rebalance(): Promise<void> {
-    if (this.#wantedRebalances++ > 0) return
+    const { leader } = this.#fleet
+    if (leader === undefined || this.#wantedRebalances++ > 0) return
     const request = { code: RequestCode.GET_CONSUMER_LIST_BY_GROUP, header: { consumerGroup: this.#group.name } }
     while (this.#wantedRebalances > 0 && !this.#fleet.isClosed) {
       const wanted = this.#wantedRebalances
       try {
-        const body = await this.#call(this.#fleet.leader, request)
+        const body = await this.#call(this.#fleet.leader ?? leader, request)
         this.#members = GetConsumerListByGroupResponseBody.decode(body).consumerIdList.length
         this.#wantedRebalances -= wanted
       } catch {
