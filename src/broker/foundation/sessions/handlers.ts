@@ -24,10 +24,10 @@ const ENCODED_IDS_PER_UNIT = 8
 
 export function sessionHandlers({ sessions, clients, leadership, options, clock }: SessionHandlersDeps) {
   /** A notification makes all n members ask, and one barrier releases their responses, which have n² ids to encode. */
-  async function paced<Result>(result: Result, group: string, context: OwnerSource): Promise<Result> {
+  async function untilListable(group: string, context: OwnerSource): Promise<void> {
+    await leadership.readBarrier()
     const { length } = clients.clientIds(group)
     if (length > UNPACED_MEMBERS_MAX) await pace(clock, length / ENCODED_IDS_PER_UNIT, ownerOf(context))
-    return result
   }
   return {
     heartbeat(heartbeat, context) {
@@ -51,16 +51,15 @@ export function sessionHandlers({ sessions, clients, leadership, options, clock 
     },
 
     async listConsumerIds({ group }, context) {
-      await leadership.readBarrier()
+      await untilListable(group, context)
       const ids = clients.clientIds(group)
       if (ids.length === 0) throw brokerError('BROKER_REJECTED', `no consumer for this group, ${group}`)
-      return paced(ids, group, context)
+      return ids
     },
 
     async getGroupShares({ group, clientId }, context) {
-      await leadership.readBarrier()
-      const shares = clients.filtersOf(group)?.sharesOf(clientId)
-      return shares ? paced(shares, group, context) : { members: [], otherFilters: [], passedQueues: [] }
+      await untilListable(group, context)
+      return clients.filtersOf(group)?.sharesOf(clientId) ?? { members: [], otherFilters: [], passedQueues: [] }
     },
 
     passQueue: ({ group, ...passed }, context) => clients.passQueue(group, { ...passed, owner: ownerOf(context) }),

@@ -198,5 +198,8 @@ export class Definer implements Lifecycle {
  */
 function incomplete(error: unknown): never {
   if (errorCode(error) === 'RMQ_ASSERTION') throw error
-  throw brokerError('BROKER_OUTCOME_UNKNOWN', `the change is stored but not complete yet: ${toError(error).message}`)
+  throw brokerError(
+    'BROKER_OUTCOME_UNKNOWN',
+    `the change has begun, but is not complete yet: ${toError(error).message}`,
+  )
 }
