@@ -20,6 +20,7 @@ import { poppedBatchKey, popChanges } from './popped-batches.ts'
 import type { PopHandlers, popOperations } from './operations.ts'
 import { orderChanges } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
+import type { Pops } from './pops.ts'
 import { orderedAckKey, type PopBase, type PopPositions } from './positions.ts'
 import type { Prefetch } from './prefetch.ts'
 import { newVisibility } from './invisibility.ts'
@@ -28,6 +29,7 @@ import { ownerOf } from '../../foundation/limits/owner.ts'
 
 export interface AckDeps extends PopBase {
   readonly proposer: PopProposer
+  readonly pops: Pops
   readonly popPositions: PopPositions
   readonly popRenewals: PopRenewals
   readonly prefetch: Prefetch
@@ -134,6 +136,7 @@ function acknowledger(deps: AckDeps) {
     }
     if (ordered) {
       if (left.length === 0) return
+      deps.pops.acknowledging(queue.group, poppedBatches.ordered.flightOf(queue)?.attemptId)
       // All receipts of a batch that have waited for the barrier continue in the same turn, so their work is paced
       // here.
       if (left.length < offsets.length) await pace(clock, left.length * ORDERED_ACK_UNITS, owner)

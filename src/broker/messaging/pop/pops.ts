@@ -107,6 +107,12 @@ interface Capacity {
   readonly bytes: number
 }
 
+interface ServedAttempt {
+  readonly owner: string
+  readonly untilMs: number
+  isAcknowledged?: boolean
+}
+
 const NO_CAPACITY: Capacity = { count: 0, bytes: 0 }
 const hasRoom = ({ count, bytes }: Capacity): boolean => count > 0 && bytes > 0
 /** Limit across all queues, unless the limit for a pull is higher. Clients reject frames above 16 MiB. */
@@ -127,7 +133,7 @@ const SERVED_MS = 60_000
 export class Pops {
   readonly #deps: PopsDeps
   /** Attempt ids of recent ordered pops that returned messages, and their groups. */
-  readonly #servedAttempts = new Map<string, { readonly owner: string; readonly untilMs: number }>()
+  readonly #servedAttempts = new Map<string, ServedAttempt>()
 
   constructor(deps: PopsDeps) {
     this.#deps = deps
@@ -242,8 +248,21 @@ export class Pops {
 
   /** Whether a recent pop with this attempt id has returned messages. */
   isServed({ ordered, group, attemptId }: PopRequest): boolean {
-    const served = ordered && attemptId !== undefined ? this.#servedAttempts.get(`${group} ${attemptId}`) : undefined
-    return served !== undefined && served.untilMs > this.#deps.clock.monotonicMs()
+    return ordered && this.#servedAttempt(group, attemptId) !== undefined
+  }
+
+  /**
+   * An acknowledgement proves that the consumer has the response, so a further request with its attempt id is a late
+   * copy. Serving it would invalidate the consumer's receipts, and block the queue for the whole invisible time.
+   */
+  acknowledging(group: string, attemptId: string | undefined): void {
+    const served = this.#servedAttempt(group, attemptId)
+    if (served !== undefined) served.isAcknowledged = true
+  }
+
+  #servedAttempt(group: string, attemptId = ''): ServedAttempt | undefined {
+    const served = attemptId === '' ? undefined : this.#servedAttempts.get(`${group} ${attemptId}`)
+    return served !== undefined && served.untilMs > this.#deps.clock.monotonicMs() ? served : undefined
   }
 
   /** Whether a pop would find messages to read now. */
@@ -386,8 +405,9 @@ export class Pops {
     const { ordered, attemptId } = request
     if (!ordered) return false
     const { poppedBatches, positions } = this.#deps
-    if (positions.isUnblocking(queue)) return this.isServed(request)
-    if (this.isServed(request)) return poppedBatches.ordered.flightOf(queue)?.attemptId !== attemptId
+    const served = this.#servedAttempt(request.group, attemptId)
+    if (positions.isUnblocking(queue) || served?.isAcknowledged === true) return served !== undefined
+    if (served !== undefined) return poppedBatches.ordered.flightOf(queue)?.attemptId !== attemptId
     return remainingMsOf(poppedBatches.ordered.flightBefore(queue, attemptId)) > 0
   }
 

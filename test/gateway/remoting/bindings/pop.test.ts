@@ -410,6 +410,18 @@ describe('an ordered pop', () => {
     expect(bodies(await pop(harness, attempt('y')))).toEqual(['m2', 'm3'])
   })
 
+  test('keeps the receipts of a consumer that is acknowledging, if a late copy of its request arrives', async () => {
+    const harness = await withMessages(4)
+    const [first, second] = receiptsOf(await pop(harness, attempt('x')))
+    await ack(harness, first)
+    await advance(harness, 100)
+    const late = harness.send(200_050, popHeader(attempt('x')))
+    await harness.turn(10)
+    await ack(harness, second)
+    expect([late.map(({ code }) => code), harness.offsets.get('T', 'CG', 0)]).toEqual([[210], 2])
+    expect(bodies(await pop(harness, attempt('y')))).toEqual(['m2', 'm3'])
+  })
+
   test('returns the same messages for the same attemptId', async () => {
     const harness = await withMessages(4)
     await pop(harness, { ...ordered, attemptId: 'x' })
