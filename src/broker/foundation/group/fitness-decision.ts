@@ -10,6 +10,7 @@
 import { CLIENT_TIMEOUT_MS } from '../../../domain/wait-limits.ts'
 import {
   CAUGHT_UP_MS,
+  CHECK_PERIOD_MS,
   type Fault,
   isDiskStalled,
   type Observation,
@@ -28,6 +29,8 @@ export interface Decision {
    * not as a network fault.
    */
   readonly isRecovering: boolean
+  /** For how long the leader has answered promptly. Over a lossy link it does so too, but only for moments. */
+  readonly linkedMs: number
   readonly handover: Handover
 }
 
@@ -38,6 +41,7 @@ export const FIRST_DECISION: Decision = {
   isStale: false,
   isShedding: false,
   isRecovering: true,
+  linkedMs: 0,
   handover: NO_HANDOVER,
 }
 
@@ -47,7 +51,10 @@ export function decideFitness(previous: Decision, now: Observation): Decision {
   const isFollower = now.role === 'follower'
   const isStale = isFollower && isLeftBehind(previous, now, ownFault)
   const cutOff = isFollower ? followerCutOffFault(previous, now) : leaderCutOffFault(previous, now)
-  const fault = ownFault ?? cutOff ?? (isStale ? lagFault(previous, now) : undefined) ?? clientNetworkFault(now)
+  const isLinkSlow = now.leader === null || (leaderOf(now)?.delayMs ?? 0) >= now.limitMs / 2
+  const linkedMs = isLinkSlow ? 0 : previous.linkedMs + CHECK_PERIOD_MS
+  const lag = isStale ? lagFault(previous, now, linkedMs) : undefined
+  const fault = ownFault ?? cutOff ?? lag ?? clientNetworkFault(now)
   const hasCaughtUp = now.isGroupLagKnown && now.groupLagMs === 0
   return {
     fault,
@@ -57,6 +64,7 @@ export function decideFitness(previous: Decision, now: Observation): Decision {
     // its clients, whose dead connections would otherwise go on holding messages.
     isShedding: isStale || cutOff !== undefined || (isFollower && now.isCutOffFromBalancer),
     isRecovering: ownFault !== undefined || cutOff !== undefined || (previous.isRecovering && !hasCaughtUp),
+    linkedMs,
     handover: decideHandover(previous.handover, now, fault),
   }
 }
@@ -130,12 +138,12 @@ function linkFault(silent: readonly ObservedMember[]): Fault {
   return { cause: /^(?:ENOTFOUND|EAI_)/.test(failure?.code ?? '') ? 'name-resolution' : 'peer-network', detail }
 }
 
-function lagFault({ fault: previous, isRecovering }: Decision, now: Observation): Fault {
+function lagFault({ fault: previous, isRecovering }: Decision, now: Observation, linkedMs: number): Fault {
   const detail = `it is ${seconds(now.groupLagMs)} behind the group`
-  const isLinkSlow = now.leader === null || (leaderOf(now)?.delayMs ?? 0) >= now.limitMs / 2
   // Over a lossy link, this node finds the leader for moments only. One that has just started has yet to find it.
   const hasLostLeader = now.leader === null && now.isGroupLagKnown
-  if (hasLostLeader || (previous?.cause === 'peer-network' && isLinkSlow)) return { cause: 'peer-network', detail }
+  const isStillLossy = previous?.cause === 'peer-network' && linkedMs < now.limitMs
+  if (hasLostLeader || isStillLossy) return { cause: 'peer-network', detail }
   if (isRecovering) return { cause: 'catching-up', detail }
   if (now.isStarved || now.applyLagMs >= CAUGHT_UP_MS) return { cause: 'apply-lag', detail }
   return { cause: now.writeLagMs >= CAUGHT_UP_MS ? 'disk-slow' : 'peer-network', detail }

@@ -245,15 +245,21 @@ describe('a follower that is behind', () => {
     decisionsOf(changes.map((change) => ({ ...well, ...behind, ...change }))).at(-1)?.fault?.cause
   const cutOff = { leader: null, leaderlessMs: 2 * LIMIT_MS }
   const justLost = { leader: null, leaderlessMs: CHECK_PERIOD_MS }
+  const linked = (forMs: number) => lasting(forMs, behind)
 
   test('is catching up after a restart, and once its link has returned', () => {
-    expect([causeAfter({ ...justLost, isGroupLagKnown: false }), causeAfter(cutOff, {})]).toEqual([
+    expect([causeAfter({ ...justLost, isGroupLagKnown: false }), causeAfter(cutOff, ...linked(LIMIT_MS))]).toEqual([
       'catching-up',
       'catching-up',
     ])
   })
 
   test('has a network fault if it loses the leader again before it has caught up', () => {
-    expect(causeAfter(cutOff, {}, justLost)).toBe('peer-network')
+    expect(causeAfter(cutOff, ...linked(LIMIT_MS), justLost)).toBe('peer-network')
+  })
+
+  test('still has a network fault if its link works only for moments', () => {
+    const slow = { members: [{ ...member('n1'), delayMs: LIMIT_MS / 2 }, member('n2')] }
+    expect(causeAfter(cutOff, ...linked(1_200), slow, ...linked(1_200))).toBe('peer-network')
   })
 })
