@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { BROKER } from '../../sim/node/machine.ts'
 import { GroupOffsets, PullConsumer, sql } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
+import { errorMessage } from '../../src/lib/errors.ts'
 import { dlqTopic } from '../../src/message/topic-name.ts'
 import { consumerGroup, KINDS, type MemberOptions, TOPIC } from './consumer-group.ts'
 
@@ -174,6 +175,51 @@ describe('what an absent filter has missed', () => {
     await join('push', only('paid || refunded'))
     await wait(30_000)
     expect(bodies.toSorted()).toEqual(paid.toSorted())
+  })
+})
+
+describe('on a small disk, an absent filter', () => {
+  const DISK_BYTES = 3_000_000
+  const PADDING = 'x'.repeat(20_000)
+
+  async function smallDisk(absent: string) {
+    const group = await consumerGroup()
+    const { cluster, host, run, join, send, wait, producer } = group
+    for (const { disk } of cluster.machines) disk.faults.capacityBytes = DISK_BYTES
+    const leaving = await join('push', only(absent))
+    await join('push', only('paid'))
+    await wait(11_000)
+    await leaving.close()
+    const missed = await send(['refunded'], 8)
+    await wait(20_000)
+    /** Sends as much as the disk holds, and returns the first refusal. */
+    async function fill(tag: string): Promise<string | undefined> {
+      for (let bytes = 0; bytes < DISK_BYTES; bytes += PADDING.length) {
+        const sent = producer.send({ topic: TOPIC, tag, body: tag, properties: { padding: PADDING } })
+        const refusal = await run(sent.then(() => undefined, errorMessage))
+        if (refusal !== undefined) return refusal
+        await wait(500)
+      }
+      return undefined
+    }
+    return { ...group, missed, fill, report: () => run(host.admin.call(BROKER, 'getRetentionReport')) }
+  }
+
+  test.each(['refunded', '*'])('%s holds what it has missed, and not what another has received', async (absent) => {
+    const { fill, join, expectArrived, missed, report } = await smallDisk(absent)
+    expect([await fill('paid'), await fill('paid')]).toEqual([undefined, undefined])
+    expect(await report()).toMatchObject({ deleted: [] })
+    await join('push', only(absent))
+    await expectArrived(missed)
+  })
+
+  test('that has stopped its topic is named, with the command that forgets it', async () => {
+    const { host, run, wait, fill } = await smallDisk('*')
+    const refusal = (await fill('refunded')) ?? ''
+    expect(refusal).toMatch(/give them up: raftmq usage delete groupFilters "orders@g@\*#\w+" --broker \S+$/)
+    await run(host.admin.call(BROKER, 'deleteRows', { budget: 'groupFilters', keys: [refusal.split('"').at(-2)] }))
+    await wait(2_000)
+    expect(await fill('refunded')).toBeUndefined()
   })
 })
 

@@ -5,7 +5,7 @@ import { DLQ_TOPIC_PREFIX, isDlqTopic, isRetryTopic, isSystemGroup, SystemTopic 
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { Remainder } from '../../foundation/api/feature.ts'
 import type { Foundation } from '../../foundation/foundation.ts'
-import type { IndependentMember } from '../../foundation/progress/consumer-kind.ts'
+import { forgetCommand, type IndependentMember } from '../../foundation/progress/consumer-kind.ts'
 import { NO_GROUP } from '../../foundation/progress/consumer-progress.ts'
 import type { DrainGuard } from './guard.ts'
 import type { Successors } from './successors.ts'
@@ -100,8 +100,8 @@ function unreadBy(deps: UnreadDeps, topic: string, group: string): Remainder {
 }
 
 function unreadByMember({ store }: UnreadDeps, topic: string, member: IndependentMember): Remainder {
-  const { group, name, budget, firstOf } = member
-  const row = commandWord(`${topic}@${group}@${name}`)
+  const { group, name, firstOf } = member
+  const command = forgetCommand(topic, member)
   return {
     kind: 'unread messages',
     name: `${topic} by ${group} (${name})`,
@@ -109,7 +109,7 @@ function unreadByMember({ store }: UnreadDeps, topic: string, member: Independen
       const queue = store.queue(topic, queueId)
       return queue.count(Math.min(firstOf(queueId), queue.max), Infinity)
     }),
-    remedy: budget && `start this member, or forget it: raftmq usage delete ${budget} ${row}`,
+    remedy: command && `start this member, or forget it: ${command}`,
   }
 }
 

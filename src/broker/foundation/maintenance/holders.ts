@@ -21,7 +21,7 @@ export async function holdersOf(
   const spend = workMeter(deps.clock)
   const byHolder = new Map<string, { readonly hold: Hold; readonly parts: HeldQueue[] }>()
   for (const hold of queues.flatMap(({ holds }) => holds)) {
-    const key = `${hold.topic}@${hold.group}@${hold.reason}`
+    const key = `${hold.topic}@${hold.group}@${hold.reason}@${hold.release === undefined}`
     const entry = byHolder.getOrInsertComputed(key, () => ({ hold, parts: [] }))
     entry.parts.push(new HeldQueue(hold, [hold]))
     await spend(2)
@@ -45,7 +45,9 @@ export async function holdersOf(
 }
 
 /** The CLI command that releases a hold. None of these commands stores a message, so all work on a full disk. */
-function releaseOf({ offsets, clients, identity }: HoldersDeps, { topic, group, queueId, reason, filter }: Hold) {
+function releaseOf({ offsets, clients, identity }: HoldersDeps, hold: Hold): string {
+  const { topic, group, queueId, reason, filter, release } = hold
+  if (release !== undefined) return `${release} --broker ${identity.brokerName}`
   if (reason === 'outbox') return ''
   // A reset leaves popped messages invisible.
   if (reason === 'popped') return `raftmq group delete ${commandWord(group)}`

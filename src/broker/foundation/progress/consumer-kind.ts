@@ -2,6 +2,7 @@
  * A way of consuming whose progress the committed offsets do not describe completely. Its feature passes it to
  * `ConsumerProgress.register`. Without any, a group has consumed exactly the messages before its committed offsets.
  */
+import { commandWord } from '../../../lib/command-word.ts'
 import type { StoredMessage } from '../../../message/record.ts'
 import type { GroupStatus } from '../../../message/status.ts'
 import type { GroupQueue } from '../metadata/consumer-offsets.ts'
@@ -41,6 +42,9 @@ export interface IndependentMember {
   /** The budget in which it is the row `topic@group@name`. An operator ends it by deleting that row. */
   readonly budget?: string
 }
+
+export const forgetCommand = (topic: string, { group, name, budget }: IndependentMember): string | undefined =>
+  budget && `raftmq usage delete ${budget} ${commandWord(`${topic}@${group}@${name}`)}`
 
 /** The first message of a key that a consumer has been given, and does not finish. The key's later messages wait. */
 export interface HeldKey {

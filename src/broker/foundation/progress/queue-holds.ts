@@ -21,6 +21,8 @@ export interface Hold {
   readonly earlier?: readonly number[]
   /** Undefined while the reader is present. Only `unconsumed` holds have it. */
   readonly absence?: Absence | undefined
+  /** The command that forgets the member which needs the message `from`, if that is not connected. */
+  readonly release?: string | undefined
   /** The hold applies whatever the age of its messages and the state of the disk. */
   readonly isFirm?: true
 }

@@ -7,7 +7,7 @@ import type { Base } from '../base/base.ts'
 import { sumOf } from '../common/budgets.ts'
 import { keyParts } from '../metadata/table-rows.ts'
 import { Absences, type Absentee } from './absences.ts'
-import type { IndependentMember, TopicGroup } from './consumer-kind.ts'
+import { forgetCommand, type IndependentMember, type TopicGroup } from './consumer-kind.ts'
 import { type ConsumerProgress, NO_GROUP, READ_UNITS } from './consumer-progress.ts'
 import { type Absence, firstOf, type Hold, type HoldQuery, mayYield, type RecordFilter } from './queue-holds.ts'
 
@@ -81,17 +81,18 @@ export class ReaderHolds {
 
   /** For each group and queue, one hold for the members that are away, and one for all others. */
   async *#memberHolds(topic: string, queueIds: number[], members: readonly IndependentMember[], spend: Spend) {
-    type First = Pick<Hold, 'from' | 'absence'>
+    type First = Pick<Hold, 'from' | 'absence' | 'release'>
     const groups = new Map<string, { readonly away: Set<string>; readonly firsts: [First[], First[]] }>()
     for (const member of members) {
       const absent = member.isConnected ? undefined : this.absences.absenceOf({ topic, ...member })
       const absence = member.hasLeft === true ? 'left' : absent
+      const release = member.isConnected ? undefined : forgetCommand(topic, member)
       const group = groups.getOrInsertComputed(member.group, () => ({ away: new Set<string>(), firsts: [[], []] }))
       if (mayYield(absence)) group.away.add(member.name)
       const firsts = group.firsts[mayYield(absence) ? 1 : 0]
       for (const [at, queueId] of queueIds.entries()) {
         const from = member.firstOf(queueId)
-        if (from < (firsts[at]?.from ?? Infinity)) firsts[at] = { from, absence }
+        if (from < (firsts[at]?.from ?? Infinity)) firsts[at] = { from, absence, release }
       }
       const turn = spend(2 + queueIds.length / 10)
       if (turn !== undefined) await turn

@@ -7,7 +7,7 @@ import { allows } from '../../../domain/feature-levels.ts'
 import { covers, type Selector, selectorOf, type TopicFilter } from '../../../filter/subscribed-messages.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { pace, workMeter } from '../../../lib/pacing.ts'
-import { recordProperties } from '../../../message/record.ts'
+import { recordProperties, recordQueueOffset } from '../../../message/record.ts'
 import { isRetryTopic } from '../../../message/topic-name.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import { chargedTo, type Command } from '../../foundation/common/ports.ts'
@@ -81,6 +81,19 @@ export function awaitedFilters(deps: AbsenceDeps, queue: GroupQueue, own: TopicF
   )
 }
 
+/**
+ * Those of a group's `filters` that have missed a message of the queue. That excludes what another one has received, so
+ * that retention keeps just what `missed-messages.ts` will deliver.
+ */
+export function missersOf(filters: readonly GroupFilter[], queueId: number, record: Buffer): GroupFilter[] {
+  const properties = recordProperties(record, 0)
+  const { missed = [], received = [] } = Object.groupBy(
+    filters.filter((one) => selectorFor(one).matches(properties)),
+    (one) => (recordQueueOffset(record, 0) < (missedIn(one, queueId) ?? Infinity) ? 'received' : 'missed'),
+  )
+  return missed.filter(({ missedMs }) => !received.some(({ sinceMs }) => sinceMs <= missedMs))
+}
+
 /** Each absent filter is a member of its group that holds what it has missed. */
 export function absentFilters(deps: FilterDeps): ConsumerKind {
   const { groupFilters, clock } = deps
@@ -91,12 +104,12 @@ export function absentFilters(deps: FilterDeps): ConsumerKind {
         .filter((filter) => filter.missed.length > 0 || !isServed(filter, presentFilters(deps, filter)))
         .map((filter) => memberOf(deps, filter)),
     filterOf(queue, includes) {
-      const included = groupFilters.of(queue).filter((filter) => includes?.(nameOf(filter)) === true)
-      if (included.length === 0) return undefined
+      const filters = groupFilters.of(queue)
+      if (includes === undefined || filters.length === 0) return undefined
       return async (record) => {
-        const properties = recordProperties(record, 0)
-        await pace(clock, 1 + sumOf(included, (filter) => selectorFor(filter).units(properties.length)))
-        return included.some((filter) => selectorFor(filter).matches(properties))
+        const { length } = recordProperties(record, 0)
+        await pace(clock, 1 + sumOf(filters, (filter) => selectorFor(filter).units(length)))
+        return missersOf(filters, queue.queueId, record).some((filter) => includes(nameOf(filter)))
       }
     },
   }

@@ -4,13 +4,7 @@
  */
 import { workMeter } from '../../../lib/pacing.ts'
 import { draftFrom } from '../../../message/real-destination.ts'
-import {
-  decodeRecords,
-  type RecordDraft,
-  recordProperties,
-  recordQueueOffset,
-  type StoredMessage,
-} from '../../../message/record.ts'
+import { decodeRecords, type RecordDraft, recordQueueOffset, type StoredMessage } from '../../../message/record.ts'
 import { retryTopic } from '../../../message/topic-name.ts'
 import { sumOf } from '../../foundation/common/budgets.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
@@ -18,7 +12,7 @@ import { deadLetterOf, failureProperties } from '../delivery/dead-letters.ts'
 import { withAge } from '../delivery/retry-ages.ts'
 import type { GroupReader } from '../script-filters/group-reader.ts'
 import { filterCommands, type GroupFilter, keyOf, missedIn } from './filter-table.ts'
-import { type AbsenceDeps, selectorFor } from './member-absences.ts'
+import { type AbsenceDeps, missersOf, selectorFor } from './member-absences.ts'
 
 export interface MissedMessagesDeps extends AbsenceDeps {
   readonly reader: GroupReader
@@ -87,16 +81,11 @@ export class MissedMessages {
 
   /** Accepts the messages before `end` that match the filter, and that no other one has received. */
   #missedBy(filter: GroupFilter, queueId: number, end: number) {
-    const others = this.#deps.groupFilters.of(filter).filter((one) => one !== filter && one.sinceMs <= filter.missedMs)
+    const filters = this.#deps.groupFilters.of(filter)
     return {
-      accept(record: Buffer): boolean {
-        const queueOffset = recordQueueOffset(record, 0)
-        const matches = (one: GroupFilter): boolean => selectorFor(one).matches(recordProperties(record, 0))
-        const hasReceived = (one: GroupFilter): boolean =>
-          queueOffset < (missedIn(one, queueId) ?? Infinity) && matches(one)
-        return queueOffset < end && matches(filter) && !others.some(hasReceived)
-      },
-      acceptUnits: (bytes: number): number => 1 + sumOf([filter, ...others], (one) => selectorFor(one).units(bytes)),
+      accept: (record: Buffer): boolean =>
+        recordQueueOffset(record, 0) < end && missersOf(filters, queueId, record).includes(filter),
+      acceptUnits: (bytes: number): number => 1 + sumOf(filters, (one) => selectorFor(one).units(bytes)),
     }
   }
 
