@@ -1,10 +1,13 @@
 /** A group that changes between a client that pulls and one that only pops, as the gRPC SDKs do. */
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { simulatedDriver } from '../../sim/node/driver.ts'
-import { DeadLetters } from '../../src/client/index.ts'
+import { addressOf } from '../../sim/node/machine.ts'
+import { DeadLetters, Producer } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
+import { dlqTopic, retryTopic } from '../../src/message/topic-name.ts'
 import { PopClient } from '../../testkit/workloads/pop-client.ts'
 import { consumerGroup, TOPIC } from './consumer-group.ts'
+import { twoGroups } from './two-groups.ts'
 
 const fail = (): never => {
   throw new Error('injected handler failure')
@@ -91,4 +94,38 @@ test('a retry whose topic has been deleted becomes a dead letter instead of bein
   await wait(12_000)
   await run(host.admin.deleteTopic('bills'))
   expect([await pop(), await deadLetters()]).toEqual([[], sent])
+})
+
+test('retries wait while the broker group of their topic is down, and delay no other redelivery', async () => {
+  const { cluster, host, run, retry, leaderOf, home, other } = await twoGroups()
+  const producer = new Producer({ ...host.options(), group: 'p' })
+  onTestFinished(() => run(producer.close()))
+  async function pop(topic: string, brokerName: string, forMs: number): Promise<string[]> {
+    const driver = { ...simulatedDriver(cluster, host), brokerName, nodeAddress: () => addressOf(leaderOf(brokerName)) }
+    const client = new PopClient(driver, { group: 'g', topic, isOrdered: false, invisibleMs: 8_000 })
+    const bodies: string[] = []
+    for (const endMs = cluster.scheduler.nowMs + forMs; cluster.scheduler.nowMs < endMs;) {
+      for (const { message } of (await run(client.pop())) ?? []) bodies.push(message.body.toString())
+    }
+    return bodies
+  }
+  for (const [topic, broker] of Object.entries({ here: home, there: other, [retryTopic('g')]: home })) {
+    await retry(() => host.admin.createTopic({ topic, queues: 1, broker }))
+  }
+  await run(producer.start())
+  await run(host.sleep(4_000))
+  await pop('there', other, 2_000)
+  for (const machine of cluster.machinesOf(other)) cluster.kill(machine)
+  await run(host.sleep(15_000))
+  // What a Java push consumer does when it cannot return a message to its broker.
+  const sent = Array.from({ length: 20 }, (_, n) => `retry ${n}`)
+  const returned = { topic: retryTopic('g'), properties: { RETRY_TOPIC: 'there' } }
+  for (const body of sent) await run(producer.send({ ...returned, body }))
+  await run(producer.send({ topic: 'here', body: 'unacknowledged' }))
+  expect(await pop('here', home, 14_000)).toEqual(['unacknowledged', 'unacknowledged'])
+  for (const machine of cluster.machinesOf(other)) cluster.boot(machine)
+  await run(host.sleep(10_000))
+  await pop('here', home, 15_000)
+  expect(await run(host.admin.topics())).not.toContain(dlqTopic('g'))
+  expect((await pop('there', other, 4_000)).sort()).toEqual(sent.toSorted())
 })

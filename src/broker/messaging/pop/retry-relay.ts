@@ -17,6 +17,7 @@ import type { TopicGroup } from '../../foundation/progress/consumer-kind.ts'
 import type { PeriodicTask } from '../../foundation/tasks/tasks.ts'
 import type { InTerm } from '../../foundation/tasks/terms.ts'
 import type { OffsetInheritanceDeps } from '../consume/offset-inheritance.ts'
+import { consumeOperations } from '../consume/operations.ts'
 import { popRetryDestination } from '../consume/retry-topics.ts'
 import { deadLetterOf } from '../delivery/dead-letters.ts'
 import type { DeliveryServices } from '../delivery/services.ts'
@@ -31,6 +32,7 @@ export interface RetryRelayDeps extends DeliveryServices, Pick<OffsetInheritance
 const PERIOD_MS = 1_000
 /** A topic counts as popped for this long after a pop, and all do for this long after an election. */
 const POPPING_MS = 10_000
+const ASK_TIMEOUT_MS = 1_000
 const GROUPS_MAX = 100_000
 /** For each group. Unlike topics, they need not exist. */
 const LIGHT_QUEUES_MAX = 1_024
@@ -41,12 +43,15 @@ export class RetryRelay {
   readonly #startMs: number
   /** By group and topic, when it was last popped. */
   readonly #pops = new Map<string, Map<string, number>>()
+  /** By topic. Failures are kept too, because every redelivery waits while a lookup times out. */
+  readonly #homes = new Map<string, Promise<string | undefined>>()
   #lastRunMs = -Infinity
 
   constructor(deps: InTerm<RetryRelayDeps>) {
     this.#deps = deps
     this.#startMs = deps.clock.monotonicMs()
     this.#task = deps.tasks.every({ name: 'retry-relay', periodMs: PERIOD_MS }, () => this.#run())
+    deps.tasks.every({ name: 'retry-homes', periodMs: POPPING_MS }, () => this.#homes.clear())
   }
 
   /** Pops are observed, because a heartbeat does not say how its client reads, and RocketMQ's proxy sends none. */
@@ -76,7 +81,10 @@ export class RetryRelay {
     const owner = owners.ownerOf('groups', group)
     const origin = this.#poppedAs(group, named)
     const isHere = consumableTopic(topics, origin) !== undefined
-    const home = isHere || isRetryTopic(origin) ? undefined : await this.#homeOf(origin)
+    const home =
+      isHere || isRetryTopic(origin)
+        ? undefined
+        : await this.#homes.getOrInsertComputed(origin, () => this.#homeOf(origin))
     if (isRetryTopic(origin) || (!isHere && home === undefined)) {
       return deadLetterOf(autoCreate, retry, { group, owner, reconsumeTimes: retry.reconsumeTimes })
     }
@@ -103,10 +111,21 @@ export class RetryRelay {
   }
 
   async #homeOf(topic: string): Promise<string | undefined> {
-    const { brokersOf, brokerGroups, identity } = this.#deps
+    const { brokersOf, brokerGroups, otherGroups, identity } = this.#deps
     const names = await brokersOf(topic)
     if (names === undefined) throw busy(`no name server has said which broker group has ${topic}`)
-    return names.find((name) => name !== identity.brokerName && brokerGroups.get(name)?.state === 'active')
+    const others = brokerGroups.namesIn('active').filter((name) => name !== identity.brokerName)
+    // No route lists a group that is down, so the topic counts as deleted only once every group has responded.
+    const ask = async (name: string): Promise<string[]> => {
+      const { consumers } = await otherGroups.call(
+        name,
+        consumeOperations.listTopicConsumers,
+        { topic },
+        ASK_TIMEOUT_MS,
+      )
+      return consumers.length > 0 ? [name] : []
+    }
+    return names.find((name) => others.includes(name)) ?? (await Promise.all(others.map(ask))).flat()[0]
   }
 
   /** Whether no consumer reads this retry topic of the group, while some would read its messages in the other kind. */
