@@ -1,13 +1,17 @@
 /** Members of one group whose subscriptions differ, as during a rolling deployment. */
 import { describe, expect, test } from 'vitest'
 import { BROKER } from '../../sim/node/machine.ts'
+import { passHours } from '../../sim/node/passing-days.ts'
+import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
 import { GroupOffsets, PullConsumer, sql } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
-import { dlqTopic } from '../../src/message/topic-name.ts'
+import { BENCH_TOPIC, dlqTopic } from '../../src/message/topic-name.ts'
 import { consumerGroup, KINDS, type MemberOptions, TOPIC } from './consumer-group.ts'
 
 const only = (filter: string): MemberOptions => ({ filters: { [TOPIC]: filter } })
+/** A body would be compressed. */
+const LARGE = { properties: { padding: 'x'.repeat(20_000) } }
 const tagsIn = (bodies: readonly string[]): string[] =>
   [...new Set(bodies.map((body) => body.split(' ')[0] ?? ''))].sort()
 /** The sort is stable, so it keeps the order within each key. */
@@ -169,6 +173,22 @@ describe('what an absent filter has missed', () => {
     expect(bodies.toSorted()).toEqual(paid.toSorted())
   })
 
+  test.each([
+    ['outlasts the built-in age', 6 * 24, true],
+    ['is forgotten after a week', 7 * 24 + 4, false],
+  ])('%s', async (_, hours, isKept) => {
+    const { cluster, host, operator, run, producer, join, wait, bodies, paid, sent } = await afterAbsence()
+    for (let count = 0; count < 5; count++) await run(producer.send({ topic: BENCH_TOPIC, body: 'seal', ...LARGE }))
+    await runWithTimeout(cluster, hours * 2_000, 'hours', passHours(cluster, host, hours))
+    operator.deleteExpired()
+    await wait(300_000)
+    const stored = await run(host.admin.topicStats(TOPIC))
+    expect(stored.some(({ minOffset, maxOffset }) => minOffset < maxOffset)).toBe(isKept)
+    await join('push', only('paid || refunded'))
+    await wait(30_000)
+    expect([...new Set(bodies)].sort()).toEqual((isKept ? sent : paid).toSorted())
+  })
+
   test('is skipped by a reset', async () => {
     const { run, connection, join, wait, bodies, paid } = await afterAbsence()
     await run(new GroupOffsets(connection).reset({ group: 'g', topic: TOPIC, to: 'last' }))
@@ -180,7 +200,6 @@ describe('what an absent filter has missed', () => {
 
 describe('on a small disk, an absent filter', () => {
   const DISK_BYTES = 3_000_000
-  const PADDING = 'x'.repeat(20_000)
 
   async function smallDisk(absent: string) {
     const group = await consumerGroup()
@@ -194,8 +213,8 @@ describe('on a small disk, an absent filter', () => {
     await wait(20_000)
     /** Sends as much as the disk holds, and returns the first refusal. */
     async function fill(tag: string): Promise<string | undefined> {
-      for (let bytes = 0; bytes < DISK_BYTES; bytes += PADDING.length) {
-        const sent = producer.send({ topic: TOPIC, tag, body: tag, properties: { padding: PADDING } })
+      for (let bytes = 0; bytes < DISK_BYTES; bytes += LARGE.properties.padding.length) {
+        const sent = producer.send({ topic: TOPIC, tag, body: tag, ...LARGE })
         const refusal = await run(sent.then(() => undefined, errorMessage))
         if (refusal !== undefined) return refusal
         await wait(500)
