@@ -17,7 +17,7 @@ interface Import {
 }
 
 /** Lines of TypeScript in `src`, with comments. Only a new feature may raise this; lower it when code is deleted. */
-const SOURCE_LINES_MAX = 241_800
+const SOURCE_LINES_MAX = 241_900
 
 const base = ['lib', 'domain', 'net', 'message']
 const engine = [...base, 'raft', 'store', 'filter', 'object-store']

@@ -140,16 +140,16 @@ export class Site {
     await withStore(backups, (store) => extendChain({ ...chain, store, storeName: backups }))
   }
 
-  /** Destroys the second group, and builds it again from its latest backup, with the programs of `build`. */
-  async restore(backups: string, build = distDir): Promise<void> {
+  /** Destroys the second group, and builds it again from its latest backup. */
+  async restore(backups: string, ...flags: string[]): Promise<void> {
     const { nodes } = this.groups[1]
     await destroy(nodes)
     const restored = nodes.map(({ plan }) => {
-      const args = ['backup', 'restore', backups, '-c', join(plan.dir, 'broker.properties')]
-      return promisify(execFile)(process.execPath, [join(build, 'cli/main.js'), ...args])
+      const args = ['backup', 'restore', backups, '-c', join(plan.dir, 'broker.properties'), ...flags]
+      return promisify(execFile)(process.execPath, [join(distDir, 'cli/main.js'), ...args])
     })
     await Promise.all(restored)
-    for (const node of nodes) node.start({ distDir: build })
+    for (const node of nodes) node.start({ distDir })
   }
 }
 

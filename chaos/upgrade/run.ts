@@ -133,7 +133,8 @@ class UpgradeRun {
     )
     await this.#restore(chain, state)
     await audit(this.#readable, 'the restored group', this.#primary)
-    await this.#restore(file, state)
+    // The file lacks a static queue that has moved to the first group, which still runs.
+    await this.#restore(file, state, '--force')
   }
 
   #note(text: string): void {
@@ -392,9 +393,9 @@ class UpgradeRun {
   }
 
   /** `state` was pending when the backup was taken. */
-  async #restore(backup: string, state: PendingState): Promise<void> {
+  async #restore(backup: string, state: PendingState, ...flags: string[]): Promise<void> {
     this.#note(`${SECOND} is destroyed and restored from ${backup}`)
-    await this.#primary.restore(backup)
+    await this.#primary.restore(backup, ...flags)
     await this.#primary.recovered(this.#waitMs)
     await state.consumeRestored()
   }
