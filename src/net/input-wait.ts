@@ -96,7 +96,8 @@ export class InputWait {
   /** For how long input has been arriving faster than it is read. */
   get backlogMs(): number {
     const { polledMs, clock } = this.#shared
-    return this.#wasFull && this.#resumedMs > polledMs ? clock.monotonicMs() - this.#sinceMs : 0
+    const isFull = this.#wasFull || this.#bytes >= SHORT_READ_BYTES
+    return isFull && this.#resumedMs > polledMs ? clock.monotonicMs() - this.#sinceMs : 0
   }
 
   /** Whether `isOverdue` has any use for the next request. This is cheaper than finding the request's timestamp. */

@@ -100,3 +100,13 @@ test('no request is overdue without a limit', () => {
   fallBehind(10_000)
   expect(wait.isOverdue(0)).toBe(false)
 })
+
+test('input that stays queued is a backlog once a full read of it has been consumed', () => {
+  const { clock, wait } = connection()
+  wait.paused()
+  wait.consumed(1_000)
+  clock.advance(1_000)
+  expect(wait.backlogMs).toBe(0)
+  wait.consumed(FULL_READ_BYTES)
+  expect(wait.backlogMs).toBe(1_000)
+})
