@@ -71,6 +71,8 @@ const server = {
           test: (id) => /src.process.(notify-supervisor|open-files|stop-signal)\.ts$/.test(id),
         },
         { name: 'message', test: (id) => /src.message.(?!entry-frame|lost-entry)[\w-]+\.ts$/.test(id) },
+        { name: 'contracts', test: (id) => /src.domain.contracts./.test(id) },
+        { name: 'wire', test: (id) => /src.remoting.(headers|bodies)./.test(id) },
       ],
     },
     sourcemap: true,

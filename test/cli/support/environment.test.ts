@@ -44,7 +44,7 @@ test('every client created by a command uses the connection settings from the en
     const code = readFileSync(new URL(file, directory), 'utf8')
     // The source of a mirror is another cluster, which must not receive the credentials of this one.
     return [
-      ...code.matchAll(/(?<!const source = )new (?:Admin|AdminConnection|Producer|PushConsumer)\(\{.*?\}\)/gs),
+      ...code.matchAll(/(?<!using source = )new (?:Admin|AdminConnection|Producer|PushConsumer)\(\{.*?\}\)/gs),
     ].map(([client]) => client)
   })
   // Most commands share the connection created in `client-io.ts`.

@@ -50,7 +50,8 @@ export class Machine implements Meter {
     const p50Ms = (10 * slowdown) / (this.#model.speedup?.(this.#setup) ?? 1)
     const acknowledged = seconds * (ratePerSecond ?? this.#capacity / slowdown)
     this.nowMs += seconds * 1_000
-    return { seconds, acknowledged, failed: 0, p50Ms, p99Ms: 2 * p50Ms, p999Ms: 9, maxMs: 20, bytesWritten: 1 }
+    const latencies = { p50Ms, p99Ms: 2 * p50Ms, p999Ms: 9, maxMs: 20, deliveryP50Ms: 2 * p50Ms }
+    return { seconds, acknowledged, failed: 0, ...latencies, bytesWritten: 1 }
   }
 
   /** Runs one speed step. */
