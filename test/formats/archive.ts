@@ -33,6 +33,7 @@ export const RELEASED_ARCHIVES = [
   '8f838105c02fa2b57724785f2b4cdc5c00071df54680b2e511efeef9b7dab9fe',
   '7f3471dafdee6d7638803b261919c867a969441649ece63aa2ccf3b14a5a749f',
   '4eb4f0f1ad36ed6c37fcb29c716412675cf4e8f4a55b630821839661579a3a3c',
+  'ca0f44d3bde525ff30b9591cc5bf8d58eeec79095697851f7e558658c3ccbecc',
 ]
 
 const CONTENTS = 'contents.msgpack'
