@@ -112,7 +112,10 @@ describe('with three nodes', () => {
 
   test('filters POP, gRPC and HTTP consumers', async () => {
     const api = new Api(opened(await consoleOf(cluster.namesrv)))
-    for (const group of ['pop', 'grpc', 'http']) await api.call('setGroupFilter', { group, source: LARGE })
+    for (const group of ['pop', 'grpc', 'http']) {
+      await api.call('createGroup', { group })
+      await api.call('setGroupFilter', { group, source: LARGE })
+    }
     const seen = { pop: new Set<number>(), grpc: new Set<number>(), http: new Set<number>() }
     await using pop = new PopConsumer({ ...options(), group: 'pop', from: 'first' }).subscribe('orders')
     await pop.run((message) => void seen.pop.add(amountOf(message)))
