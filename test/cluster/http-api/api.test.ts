@@ -310,9 +310,11 @@ test('charts, scans and drains a topic in two broker groups', async () => {
   await until('it is active', async () => (await both.call('getDrain', other)).state === 'active')
 
   for (const node of two.nodes) if (node.broker === other.broker) await two.stop(node)
+  // Each series is sampled on its own schedule.
   await until('the group is missing', async () => {
     skewMs += 5_000
-    return (await both.call('getGroupSeries', { group })).error?.includes('missing from the name server') === true
+    const series = [await both.call('getTopicSeries', { topic }), await both.call('getGroupSeries', { group })]
+    return series.every(({ error }) => error?.includes('missing from the name server'))
   })
   expect(await latest()).toMatchObject([{ lag: null }, { lag: null }])
 })
