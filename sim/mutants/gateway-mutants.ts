@@ -41,7 +41,7 @@ export const gatewayMutants: readonly Mutant[] = [
     scope: 'test',
     test: {
       file: 'test/gateway/contract/contract.test.ts',
-      title: "'all features' 'remoting' on a 'leader' delivers a half message",
+      title: 'all features remoting on a leader delivers a half message',
       failure: 'to deeply equal []',
     },
     reference: 'RocketMQ EndTransactionProcessor',
@@ -54,7 +54,7 @@ export const gatewayMutants: readonly Mutant[] = [
     scope: 'test',
     test: {
       file: 'test/gateway/contract/writes.test.ts',
-      title: "'remoting' reports no success",
+      title: 'remoting reports no success',
       failure: 'expected true to be false',
     },
     reference: 'RocketMQ SendMessageProcessor.handlePutMessageResult',
@@ -67,7 +67,7 @@ export const gatewayMutants: readonly Mutant[] = [
     scope: 'test',
     test: {
       file: 'test/gateway/contract/writes.test.ts',
-      title: "'gRPC' reports no success",
+      title: 'gRPC reports no success',
       failure: 'expected true to be false',
     },
     reference: 'RocketMQ SendMessageActivity.convertToSendMessageResponse',
@@ -119,7 +119,7 @@ export const gatewayMutants: readonly Mutant[] = [
     scope: 'test',
     test: {
       file: 'test/gateway/contract/contract.test.ts',
-      title: "'all features' 'gRPC' on a 'leader' delivers a half message",
+      title: 'all features gRPC on a leader delivers a half message',
       failure: 'to deeply equal []',
     },
     reference: 'RocketMQ EndTransactionActivity',
@@ -193,7 +193,7 @@ export const gatewayMutants: readonly Mutant[] = [
     scope: 'test',
     test: {
       file: 'test/gateway/contract/writes.test.ts',
-      title: "'JMS' reports no success",
+      title: 'JMS reports no success',
       failure: 'expected true to be false',
     },
     reference: 'AMQP 1.0 §3.4.2',

@@ -13,7 +13,7 @@ const plugin = {
   transform: (source, path) => editsIn(path).reduce((text, edit) => applyEdit(mutant.name, edit, text), source),
   // The mutants share a cache of the other files, whose transformation takes longer than most tests.
   configureVitest: (context) =>
-    context.experimental_defineCacheKeyGenerator(({ id }) => (editsIn(id).length > 0 ? false : undefined)),
+    context.defineCacheKeyGenerator(({ id }) => (editsIn(id).length > 0 ? false : undefined)),
 }
 
-export default mergeConfig(tests, { plugins: [plugin], test: { experimental: { fsModuleCache: true } } })
+export default mergeConfig(tests, { plugins: [plugin], test: { fsModuleCache: true } })
