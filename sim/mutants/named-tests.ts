@@ -60,7 +60,8 @@ function describe(test: NamedTest, files: readonly FileResult[]): string {
 async function runVitest(tests: readonly NamedTest[], mutant: TestedMutant | null): Promise<readonly FileResult[]> {
   const directory = temporaryDirectory('mutant')
   const report = join(directory, 'report.json')
-  const titles = tests.map(({ title }) => title.replaceAll(/[^\w ]/g, '\\$&')).join('|')
+  // Vitest matches the pattern with a name whose parts are joined by " > ", but reports them joined by spaces.
+  const titles = tests.map(({ title }) => title.split(' ').map(RegExp.escape).join('(?: | > )')).join('|')
   const args = [
     'node_modules/vitest/vitest.mjs',
     'run',
