@@ -61,7 +61,14 @@ async function runVitest(tests: readonly NamedTest[], mutant: TestedMutant | nul
   const directory = temporaryDirectory('mutant')
   const report = join(directory, 'report.json')
   // Vitest matches the pattern with a name whose parts are joined by " > ", but reports them joined by spaces.
-  const titles = tests.map(({ title }) => title.split(' ').map(RegExp.escape).join('(?: | > )')).join('|')
+  const titles = tests
+    .map(({ title }) =>
+      title
+        .split(' ')
+        .map((word) => RegExp.escape(word))
+        .join('(?: | > )'),
+    )
+    .join('|')
   const args = [
     'node_modules/vitest/vitest.mjs',
     'run',
