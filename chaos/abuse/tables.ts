@@ -196,7 +196,8 @@ export const fillers: Readonly<
     }
     const members = Object.entries({ first: caller, second: caller.second() })
     return async (key) => {
-      const groups = times(8, (at) => padded(`${topic}-${key}-${at}`, 120))
+      // The members of a whole round must fit into the budget of clients.
+      const groups = times(2, (at) => padded(`${topic}-${key}-${at}`, 120))
       for (const [clientId, member] of members) {
         const subscriptionDataSet = [{ ...filter, subString: padded(clientId, 256) }]
         const consumers = groups.map((groupName) => ({ ...consumer, groupName, subscriptionDataSet }))
