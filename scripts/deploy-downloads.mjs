@@ -100,14 +100,19 @@ function debianPackages(packages) {
   })
 }
 
-const clients = () => conda('clients', 'kubernetes-helm=4.2.0', 'docker-compose')
-const promtool = () => join(debianPackages(['prometheus']), 'usr')
+const CHECKERS = {
+  // It comes with Compose, and a machine's own Helm may be too old.
+  helm: () => conda('clients', 'kubernetes-helm=4.2.0', 'docker-compose'),
+  promtool: () => join(debianPackages(['prometheus']), 'usr'),
+  ansible: () => conda('ansible', 'ansible-core'),
+}
 
-/** The directories of Helm, Compose and promtool. A test whose tool is missing is skipped, which fails `.ci/run`. */
-export function checkers() {
-  return [clients, ...(has('promtool') ? [] : [promtool])].flatMap((download) => {
+/** The directories of the named programs. A test whose program is missing is skipped, which fails `.ci/run`. */
+export function checkers(...names) {
+  const missing = names.filter((name) => name === 'helm' || !has(name))
+  return missing.flatMap((name) => {
     try {
-      return join(download(), 'bin')
+      return join(CHECKERS[name](), 'bin')
     } catch (error) {
       console.error(`A tool could not be downloaded: ${error.message}`)
       return []
@@ -148,7 +153,11 @@ export function downloadEngines(engine) {
     DEPLOY_PACKAGES: packages,
     DEPLOY_BASE: base,
     ...(engine === 'systemd' && { DEPLOY_MACHINE: machine() }),
-    ...(engine !== 'systemd' && { DEPLOY_SERVICES: services(), DEPLOY_CLIENTS: clients(), DEPLOY_NPM: npmPackages() }),
+    ...(engine !== 'systemd' && {
+      DEPLOY_SERVICES: services(),
+      DEPLOY_CLIENTS: CHECKERS.helm(),
+      DEPLOY_NPM: npmPackages(),
+    }),
     ...(engine === 'kubernetes' && {
       DEPLOY_KUBERNETES: conda('kubernetes', ...KUBERNETES, 'etcd', 'cni-plugins', 'coredns'),
       DEPLOY_KUBE_ROUTER: kubeRouter(),

@@ -48,7 +48,7 @@ export async function testDeploy(args) {
     .passThroughOptions()
     .parse(args, { from: 'user' })
   const { shell, dist, previous } = commandLine.opts()
-  process.env.PATH = [...checkers(), process.env.PATH].join(delimiter)
+  process.env.PATH = [...checkers('helm', 'promtool'), process.env.PATH].join(delimiter)
   if (dist) process.env.DEPLOY_USES_DIST = 'true'
   if (shell === undefined) return runSuites(commandLine.args, previous)
   const reason = whyNoSandbox()
@@ -85,7 +85,11 @@ async function runSuite(name, previous) {
     console.log(`✗ ${name} cannot run: ${reason}`)
     return { failed: 1 }
   }
-  if (engine === undefined) return count(await runNode(script, args, { capture }))
+  if (engine === undefined) {
+    // The engines have Debian's Ansible, and this one would also replace their Python.
+    const PATH = [process.env.PATH, ...checkers('ansible')].join(delimiter)
+    return count(await runNode(script, args, { capture, env: { PATH } }))
+  }
 
   const reason = whyNoSandbox() ?? (await resolveJavaClients(JAVA_CLIENTS[name] ?? JAVA_CLIENTS[engine]))
   if (reason !== undefined) return fail(reason)
