@@ -97,6 +97,9 @@ test('the stable address keeps serving when the leader is killed', async () => {
 test('Prometheus scrapes every server, and every dashboard query returns data', async () => {
   // Debian and conda-forge have no Grafana.
   await compose('up --wait prometheus')
+  // A small machine gives its nodes no I/O threads.
+  const threads = 'services: { n2: { environment: { RAFTMQ_BROKER_IO_THREADS: 2 } } }'
+  await compose(`-f - up --wait --no-deps n2 <<< '${threads}'`)
   await eventually(async () => expect(await query('up == 1')).toHaveLength(7))
   // Only a server with a CPU limit reports throttling.
   await run('docker', ['update', '--cpus', '1', (await compose('ps --quiet n0')).trim()])
