@@ -139,6 +139,7 @@ test('a group is added without restarting the others, and leaves only when it is
   await eventually(() => load.admin.runtimeInfo(`raftmq-broker-c.${DOMAIN}:10911`))
   await eventually(async () =>
     expect(await doctorFindings(environment)).toEqual([
+      expect.stringContaining('there is no topic on broker-c'),
       expect.stringContaining('broker-c has fewer than three voters'),
     ]),
   )
