@@ -6,12 +6,14 @@
  *     frames      |----|--|-----|--|-----|---|----|--
  *     points      p       p        p     p        p     sparse index: known frame starts
  *     cells       |................|..............|..   each starts at the first point in its 256 KiB
+ *
+ * A large frame that ends a cell is a chunk of its own, or the readers of its small neighbors would all load it.
  */
 import type { Block, BufferPool, BufferLoan } from '../../lib/buffer-pool.ts'
 import { Semaphore } from '../../lib/semaphore.ts'
 import type { CorruptRange, CorruptRanges } from './corrupt-ranges.ts'
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
-import type { IndexPoint, SparseIndex } from './sparse-index.ts'
+import { type IndexPoint, POINT_STRIDE_BYTES, type SparseIndex } from './sparse-index.ts'
 import type { OpenFile } from '../fs/file-system.ts'
 import { findFrame, scanFrames } from './frame-scan.ts'
 import { tolerantReader } from '../fs/tolerant-read.ts'
@@ -38,10 +40,9 @@ export interface LoadOptions {
 
 interface ReadPlan {
   readonly from: IndexPoint
-  /** Reading stops with the frame that reaches this offset. */
+  /** Reading stops with the frame that reaches this offset or this index. */
   readonly targetEnd: number
-  /** Whether to use pooled buffers. Without a loan they would never return to the pool. */
-  readonly isPooled: boolean
+  readonly lastIndex: number
 }
 
 interface PendingLoad {
@@ -83,14 +84,10 @@ export class ChunkLoader {
       running.loans.push(loan)
       return running.found
     }
-    const { chunkBytes, descriptors } = this.#deps
-    const next = points?.after(from.offset - (from.offset % chunkBytes) + chunkBytes - 1)
-    const targetEnd = next?.offset ?? from.offset + chunkBytes
+    const plan = this.#planOf(from, points)
     const loans = [loan]
-    const found = descriptors
-      .use(segment.start.offset, (file) =>
-        this.#reads.run(() => this.#read(file, segment, { from, targetEnd, isPooled: loan !== undefined })),
-      )
+    const found = this.#deps.descriptors
+      .use(segment.start.offset, (file) => this.#reads.run(() => this.#read(file, segment, plan, loan !== undefined)))
       .finally(() => loading.delete(from.offset))
       .then((read) => ('frames' in read ? lendToAll(loans, read) : read))
     loading.set(from.offset, { found, loans })
@@ -102,8 +99,25 @@ export class ChunkLoader {
     this.#loading = new Map()
   }
 
-  async #read(file: OpenFile, segment: Segment, plan: ReadPlan): Promise<VerifiedChunk | CorruptRange> {
-    const { from, targetEnd, isPooled } = plan
+  #planOf(from: IndexPoint, points: SparseIndex | undefined): ReadPlan {
+    const { chunkBytes } = this.#deps
+    const next = points?.after(from.offset - (from.offset % chunkBytes) + chunkBytes - 1)
+    if (next === undefined) return { from, targetEnd: from.offset + chunkBytes, lastIndex: Infinity }
+    // The last frame starts before this offset, or there would be another point.
+    const beforeLast = Math.max(from.offset, points?.atOffset(next.offset - 1)?.offset ?? 0) + POINT_STRIDE_BYTES
+    return next.offset - beforeLast > chunkBytes && next.index - from.index > 1
+      ? { from, targetEnd: beforeLast, lastIndex: next.index - 2 }
+      : { from, targetEnd: next.offset, lastIndex: Infinity }
+  }
+
+  /** Without a loan, pooled buffers would never return to the pool. */
+  async #read(
+    file: OpenFile,
+    segment: Segment,
+    plan: ReadPlan,
+    isPooled: boolean,
+  ): Promise<VerifiedChunk | CorruptRange> {
+    const { from, targetEnd, lastIndex } = plan
     const base = segment.start.offset
     const stop = this.#stopOf(segment, from)
     const frames: Buffer[] = []
@@ -124,7 +138,7 @@ export class ChunkLoader {
       allocate: isPooled ? allocate : undefined,
       onFrame(frame, end) {
         frames.push(frame)
-        return end.offset < targetEnd
+        return end.offset < targetEnd && end.index < lastIndex
       },
     })
     const chunk = chunkOf(frames, blocks)

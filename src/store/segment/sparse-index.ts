@@ -5,7 +5,7 @@
 import { assert } from '../../lib/assert.ts'
 
 /** Minimum distance between points. */
-const POINT_STRIDE_BYTES = 64 * 1024
+export const POINT_STRIDE_BYTES = 64 * 1024
 
 export interface IndexPoint {
   readonly index: number

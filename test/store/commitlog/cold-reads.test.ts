@@ -1,10 +1,10 @@
-/** Changes to the log while a disk read is in flight. */
+/** What a disk read loads, and changes to the log while it is in flight. */
 import { expect, test } from 'vitest'
 import { present } from '../../../src/lib/assert.ts'
 import { BufferLoan } from '../../../src/lib/buffer-pool.ts'
-import { frameTerm } from '../../../src/message/entry-frame.ts'
+import { frameIndex, frameTerm } from '../../../src/message/entry-frame.ts'
 import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
-import type { CommitLogOptions } from '../../../src/store/recovery/open-log.ts'
+import { type CommitLogOptions, DEFAULT_COMMIT_LOG_OPTIONS } from '../../../src/store/recovery/open-log.ts'
 import { codeOf } from '../../support/error-code.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { closeNode, draftOf, openNode } from './log-support.ts'
@@ -101,4 +101,24 @@ test('loans a frame that another reader cached while this one waited for the ind
   const copy = Buffer.from(frame)
   await readAndRelease(2, 100)
   expect(frame.equals(copy)).toBe(true)
+})
+
+test('reads small entries without the large ones between them', async () => {
+  const disk = new FaultyFileSystem()
+  const options = { ...DEFAULT_COMMIT_LOG_OPTIONS, scrubBytesPerSecond: 0, tailCacheBytes: 3000 }
+  const before = await openNode(disk, { options })
+  const large = new Set<number>()
+  for (const smallEntries of [1, 0, 5, 100, 300, 2]) {
+    append(before.log, smallEntries, 1, 1_000)
+    append(before.log, 1, 1, 1_000_000)
+    large.add(before.log.end.index)
+  }
+  append(before.log, 10, 1, 1_000)
+  await before.log.stable()
+  await closeNode(before)
+  const { log } = await openNode(disk, { options })
+  for (let index = 1; index <= log.end.index; index++) {
+    const frame = await entry(log, index)
+    expect([frameIndex(frame, 0), frame.buffer.byteLength > 500_000]).toEqual([index, large.has(index)])
+  }
 })
