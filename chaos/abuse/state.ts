@@ -223,7 +223,7 @@ const PENDING_PROPERTIES = {
   openTransactions: `${PropertyName.TRAN_MSG}\u0001true\u0002${PropertyName.PGROUP}\u0001absent\u0002`,
 }
 
-/** Like `fillCompactedTopics`, with timer or half messages. Deleting the topic must not free the tenant's share. */
+/** Like `fillCompactedTopics`, with timer or half messages. They are deleted with their topic, which frees the share. */
 export const fillPendingMessages =
   (budget: keyof typeof PENDING_PROPERTIES) =>
   (tenant: Tenant, other: Tenant): Promise<string> => {
@@ -241,29 +241,21 @@ export const fillPendingMessages =
     }
     return tenant.connect(async (caller) => {
       const measure = async (): Promise<number> => (await usageOf(tenant)).get(budget) ?? 0
+      const send = await sender(caller, tenant)
       let acknowledged = 0
-      const fill = async (): Promise<number> => {
-        const send = await sender(caller, tenant)
-        const { refusal, failure, bytes } = await repeat(
-          () => send().then(() => acknowledged++),
-          measure,
-          STALLED_ROUNDS_MAX,
-        )
-        if (refusal?.message.includes(budget) === true) return bytes
-        throw new Error(
-          `${budget} stopped at ${bytes} bytes: ${errorMessage(refusal ?? failure ?? 'without an error')}`,
-        )
+      const counted = (): Promise<number> => send().then(() => acknowledged++)
+      const { refusal, failure, bytes } = await repeat(counted, measure, STALLED_ROUNDS_MAX)
+      if (refusal?.message.includes(budget) !== true) {
+        const reason = errorMessage(refusal ?? failure ?? 'without an error')
+        throw new Error(`${budget} stopped at ${bytes} bytes: ${reason}`)
       }
-      await fill()
-      await deleteOwnTopics(tenant)
-      // A send that the log refused is charged until the next measurement, so a few more may fit now.
-      const bytes = await fill()
       if (bytes < acknowledged * PENDING_BODY_BYTES) {
-        throw new Error(
-          `after deleting its topic, the tenant is charged only ${bytes} bytes of ${budget} for ${acknowledged} messages`,
-        )
+        throw new Error(`the tenant is charged only ${bytes} bytes of ${budget} for ${acknowledged} messages`)
       }
       await other.connect(async (honest) => (await sender(honest, other))())
+      await deleteOwnTopics(tenant)
+      const sendToNewTopic = await sender(caller, tenant)
+      await until('the deletion has freed the share', () => sendToNewTopic().then(() => true))
       return `${budget} ${Math.round(bytes / 1_024)} KiB`
     })
   }

@@ -20,9 +20,7 @@ import { pendingMessages, type PendingRecordsDeps } from './pending-records.ts'
 
 type Kind = 'scheduledMessages' | 'openTransactions'
 
-/**
- * The pending messages of one kind and topic. The owner is kept, so that deleting the topic does not free its share.
- */
+/** The pending messages of one kind and topic. The owner is kept, because below level 6 they outlive their topic. */
 interface Charge {
   readonly kind: Kind
   readonly owner: string
