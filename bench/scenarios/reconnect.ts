@@ -32,6 +32,7 @@ const HOLD_MS = 15_000
 const HEARTBEAT_MS = 30_000
 const RETRY_MS = 3_000
 const SEND_MS = 100
+const LEAVE_MS = 3_000
 const WAIT = { withinMs: 120_000, everyMs: 20 }
 
 export const reconnect: Scenario = {
@@ -90,6 +91,11 @@ async function measure(bench: Bench, run: { count: number; ioThreads: number }, 
       old.start()
       await cluster.waitUntilServing()
     }
+    const { pid = 0 } = await cluster.waitForLeader()
+    const sinceMs = machineMs()
+    fleet[Symbol.dispose]()
+    await sleep(LEAVE_MS)
+    add('longest stall of the leader when all leave', 'ms', longestStallMs(stalls, pid, sinceMs))
   })
 }
 
