@@ -5,9 +5,9 @@
 import { defaultIoThreads } from '../../process/io-thread-count.ts'
 
 /**
- * CPU time per message of 1 KiB with one consumer group, for 64 remoting senders with TLS and ACLs
- * (bench/results/cores.md). The first is measured with I/O threads, and the others without, as when groups fill their
- * hosts. After a change, `npm test -- test/docs/sizing -u` copies it to the chart and the guide.
+ * CPU time per message of 1 KiB with one consumer group, for 64 remoting senders with TLS and ACLs: typical medians of
+ * `npm run bench -- peers --only cores`. The first is measured with I/O threads, and the others without, as when groups
+ * fill their hosts. After a change, `npm test -- test/docs/sizing -u` copies it to the chart and the guide.
  */
 export const MESSAGE_COST_US = { leaderMainThread: 78, leader: 117, follower: 24 } as const
 
