@@ -223,7 +223,7 @@ const PENDING_PROPERTIES = {
   openTransactions: `${PropertyName.TRAN_MSG}\u0001true\u0002${PropertyName.PGROUP}\u0001absent\u0002`,
 }
 
-/** Like `fillCompactedTopics`, with timer or half messages. They are deleted with their topic, which frees the share. */
+/** Like `fillCompactedTopics`, with timer or half messages. Deleting their topic must free the share. */
 export const fillPendingMessages =
   (budget: keyof typeof PENDING_PROPERTIES) =>
   (tenant: Tenant, other: Tenant): Promise<string> => {
