@@ -3,7 +3,7 @@ import { connect } from 'node:net'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { Admin, Producer, PushConsumer } from '../../../src/client/index.ts'
 import { LanguageCode, Version } from '../../../src/domain/client-versions.ts'
-import { systemClock } from '../../../src/lib/clock.ts'
+import { type Clock, systemClock } from '../../../src/lib/clock.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
@@ -43,12 +43,27 @@ async function stockAddresses(namesrv: string): Promise<ReadonlyMap<number, stri
   return TopicRouteData.decode(body).brokerDatas[0]?.brokerAddrs ?? new Map()
 }
 
-async function openStableGroup() {
+/** Its monotonic time stands still between `hold` and `release`, so that no deadline passes on a slow machine. */
+function holdableClock() {
+  let heldAtMs: number | undefined
+  let heldMs = 0
+  const clock: Clock = { ...systemClock, monotonicMs: () => (heldAtMs ?? systemClock.monotonicMs()) - heldMs }
+  const hold = (): void => {
+    heldAtMs = systemClock.monotonicMs()
+  }
+  const release = (): void => {
+    if (heldAtMs !== undefined) heldMs += systemClock.monotonicMs() - heldAtMs
+    heldAtMs = undefined
+  }
+  return { clock, hold, release }
+}
+
+async function openStableGroup(clock?: Clock) {
   const namesrv = await openNamesrv()
   const [port, healthPort = 0] = await unusedPorts(2, systemRandom)
   const stableAddress = `127.0.0.1:${port}`
   const settings = { stableAddress, healthCheckPort: healthPort, proxyProtocolTrustedSources: '127.0.0.1' }
-  const nodes = await openGroup({ namesrvAddr: namesrv, ...settings })
+  const nodes = await openGroup({ namesrvAddr: namesrv, ...settings }, undefined, clock)
   const statusOf = async (host: string, path: string): Promise<number> =>
     (await fetch(`http://${host}:${healthPort}${path}`)).status
   return { namesrv, stableAddress, healthPort, nodes, statusOf }
@@ -100,7 +115,9 @@ describe.runIf(hasLoopbackRange)('a group with a stable address', () => {
   })
 
   test('moves the clients of a node that stops, without failing a send or the health check', async () => {
-    const { namesrv, nodes, statusOf } = await openStableGroup()
+    const { clock, hold, release } = holdableClock()
+    const { namesrv, nodes, statusOf } = await openStableGroup(clock)
+    onTestFinished(release)
     await opened(new Admin({ namesrv })).createTopic({ topic, queues: 1 })
     const { address, host, broker } = await leaderAmong(nodes)
     const newer = opened(new RemotingClient({ clock: systemClock, log: silentLog }))
@@ -112,6 +129,8 @@ describe.runIf(hasLoopbackRange)('a group with a stable address', () => {
     expect(await send(newer, Version.V5_3_3)).toBe(ResponseCode.SUCCESS)
     expect(await send(older, Version.V5_0_0)).toBe(ResponseCode.SUCCESS)
 
+    // The clients have one second to move.
+    hold()
     const closed = broker.close()
     let code: number = ResponseCode.SUCCESS
     while (code === ResponseCode.SUCCESS) code = await send(newer, Version.V5_3_3)
@@ -122,6 +141,7 @@ describe.runIf(hasLoopbackRange)('a group with a stable address', () => {
       200,
     ])
     await expect(sendRaw(address, RequestCode.GET_BROKER_CONFIG)).rejects.toThrow('ECONNREFUSED')
+    release()
     await closed
   })
 

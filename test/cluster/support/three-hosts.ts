@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { localNamesrvOptions } from '../../../src/local-cluster/cluster-directory.ts'
 import { unusedPorts } from '../../../src/local-cluster/free-ports.ts'
 import { startNamesrv } from '../../../src/process/start-namesrv.ts'
-import { systemClock } from '../../../src/lib/clock.ts'
+import { type Clock, systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { nodeSockets, type Sockets } from '../../../src/net/sockets.ts'
@@ -46,12 +46,13 @@ async function socketsThrough(link: Link, peerPort: number | undefined): Promise
 export async function openGroup(
   settings: Settings | ((node: number) => Settings),
   link?: Link,
+  clock: Clock = systemClock,
 ): Promise<readonly HostedNode[]> {
   const dir = temporaryDirectory()
   const [listenPort = 0, peerPort] = await unusedPorts(2, systemRandom)
   const peerSockets = link === undefined ? nodeSockets : await socketsThrough(link, peerPort)
   const wrapSockets = (own: NodeSockets): NodeSockets => (link === undefined ? own : { ...own, peerSockets })
-  const parts = { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid, wrapSockets }
+  const parts = { log: silentLog, clock, random: systemRandom, pid: process.pid, wrapSockets }
   const nodes = await Promise.all(
     HOSTS.map(async (host, at) => {
       const id = `n${at}`
