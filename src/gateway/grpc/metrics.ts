@@ -26,7 +26,7 @@ export const grpcFamilies = [
   gauge('raftmq_grpc_connections', 'Open gRPC connections', 'connections'),
   gauge('raftmq_grpc_clients', 'Registered gRPC producers and consumers', 'clients'),
   gauge('raftmq_grpc_renewed_messages', 'Messages of push consumers that are being kept invisible', 'renewals'),
-  gauge('raftmq_grpc_buffer_bytes', 'Memory in use of grpcMaxBufferBytes', 'bufferBytes'),
+  gauge('raftmq_grpc_buffer_bytes', 'Memory of open calls, which grpcMaxBufferBytes limits', 'bufferBytes'),
 ] as const
 
 /** Empty if gRPC is disabled. */

@@ -54,6 +54,11 @@ const STREAMS_PER_CONNECTION_MAX = 2_048
 const WINDOW_BYTES = 1_048_576
 /** What an idle call costs in Node.js. */
 const CALL_BYTES = 8_192
+/**
+ * What a connection holds before it counts against the budget: a telemetry stream and three long polls. The connection
+ * limit bounds this memory. Otherwise, consumers that only wait would use up the budget, and sends would be refused.
+ */
+const FREE_BYTES = 40_960
 const HEADER_BYTES_MAX = 8_192
 /** For requests other than `SendMessage`. */
 const REQUEST_BYTES_MAX = 262_144
@@ -112,7 +117,7 @@ class Connection extends Session implements CallConnection {
   constructor(inbound: Inbound, warnings: RateLimitedLogger) {
     super({ remoteHost: inbound.remoteHost, remotePort: inbound.socket.remotePort ?? 0 })
     this.socket = new MeteredSocket(inbound, {
-      heldBytes: () => (this.#isEvicted ? 0 : this.bytes),
+      heldBytes: () => (this.#isEvicted ? 0 : Math.max(0, this.bytes - FREE_BYTES)),
       evict: () => {
         warnings.warn({ peer: this.remoteHost, bytes: this.bytes }, 'the memory for gRPC calls is exhausted')
         this.#evict()
@@ -346,7 +351,7 @@ export class StreamCall extends Call {
   }
 
   #exhausted(): void {
-    this.#reject('RESOURCE_EXHAUSTED', 'too many requests and responses are in flight; retry later')
+    this.#reject('RESOURCE_EXHAUSTED', 'too many calls are in flight; retry later, or raise grpcMaxBufferBytes')
   }
 
   #onData(chunk: Buffer): void {

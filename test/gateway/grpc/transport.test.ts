@@ -247,6 +247,30 @@ test('unread responses stay within the budget, and are dropped after a timeout',
   expect(transport.connections).toBe(1)
 })
 
+test('consumers that only wait do not use up the budget, however many are connected', async () => {
+  const done = Promise.withResolvers<void>()
+  onTestFinished(() => done.resolve())
+  let held = 0
+  const { dial, rejected } = await start({
+    bufferBytesMax: MiB,
+    async handle(served) {
+      if (served.method.name === 'SendMessage') return served.write({})
+      held += 1
+      await done.promise
+    },
+  })
+  for (let consumer = 1; consumer <= 50; consumer++) {
+    const session = dial()
+    open(session, 'Telemetry')
+    for (let poll = 0; poll < 3; poll++) open(session, 'ReceiveMessage').end(EMPTY)
+    await until('its calls have arrived', () => held + rejected.length >= 4 * consumer)
+  }
+  expect(rejected).toEqual([])
+  expect(
+    await call(dial(), 'SendMessage', grpcFrame(Buffer.from([0x7a, 0x80, 0x80, 0x04, ...Buffer.alloc(65_536)]))),
+  ).toBe('OK')
+})
+
 test('cancelled calls count until they have been executed', async () => {
   const finish: (() => void)[] = []
   const { transport, dial } = await start({

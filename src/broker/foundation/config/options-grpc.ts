@@ -33,7 +33,7 @@ export const grpcOptions = {
   }),
   grpcMaxBufferBytes: option(integer(MiB), {
     default: 64 * MiB,
-    doc: 'Memory for open gRPC calls, their requests and unsent responses. Above it, calls fail with RESOURCE_EXHAUSTED.',
+    doc: 'Memory for open gRPC calls, beyond 40 KiB for each connection. Above it, calls fail with RESOURCE_EXHAUSTED.',
   }),
   grpcSignatureWindowSeconds: option(integer(0), {
     default: 300,
