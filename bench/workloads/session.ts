@@ -4,10 +4,12 @@
  *
  * | Command | Effect |
  * | --- | --- |
- * | `open KEY=VALUE…` | Starts the clients of a row, and waits until every consumer has received a message from each
- * queue. | | `start SENDERS`, `stop` | Starts that many sending threads for each group, or waits for their last sends |
- * | `begin` | Waits until the reader of a backlog, if there is one, has resumed | | `measure MS` | Waits for that time,
- * or until the backlog has been read | | `report` | None | | `close` | Closes the clients |
+ * | `open KEY=VALUE…` | Starts the clients of a row, and waits until every consumer has a message from each queue |
+ * | `start SENDERS`, `stop` | Starts that many sending threads for each group, or waits for their last sends |
+ * | `begin` | Waits until the reader of a backlog, if there is one, has resumed |
+ * | `measure MS` | Waits for that time, or until the backlog has been read |
+ * | `report` | None |
+ * | `close` | Closes the clients |
  */
 import { copyFileSync, existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { getPriority, setPriority } from 'node:os'
