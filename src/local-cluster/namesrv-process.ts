@@ -5,6 +5,7 @@ import { closeSync, openSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { systemRandom } from '../lib/prng.ts'
 import { formatProperties } from '../lib/properties.ts'
+import { atExit } from '../process/at-exit.ts'
 import { HOST } from './cluster-plan.ts'
 import { unusedPorts } from './free-ports.ts'
 import { OWN_DIST_DIR } from './node-process.ts'
@@ -38,8 +39,7 @@ export async function startNamesrvProcess(
   closeSync(log)
   // Unlike the nodes, it has no IPC channel that would tell it when this process exits.
   const kill = (): boolean => child.kill('SIGKILL')
-  process.once('exit', kill)
-  child.once('exit', () => process.off('exit', kill))
+  child.once('exit', atExit(kill))
   return {
     port,
     pid: () => (child.exitCode === null && child.signalCode === null ? child.pid : undefined),

@@ -2,7 +2,7 @@
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { commandText } from '../../lib/command-word.ts'
-import { runOnExit } from '../../process/run-on-exit.ts'
+import { runOnExit } from '../../process/at-exit.ts'
 import { type Argv, runProgram } from './programs.ts'
 import { type FaultAction, type FaultTarget, nodeName, SIMULATED, type TargetNode } from './target.ts'
 

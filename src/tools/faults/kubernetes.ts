@@ -2,7 +2,7 @@
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { arrayOf, type Guarded, isCount, isObject, isString, maybe, shape } from '../../lib/guards.ts'
-import { runOnExit } from '../../process/run-on-exit.ts'
+import { runOnExit } from '../../process/at-exit.ts'
 import type { CommandSource } from './command-target.ts'
 import { type Argv, queryProgram, runProgram } from './programs.ts'
 import { endpointOf, nodeName } from './target.ts'
