@@ -5,11 +5,12 @@
 import { defaultIoThreads } from '../../process/io-thread-count.ts'
 
 /**
- * CPU time per message of 1 KiB with one consumer group, for 64 remoting senders with TLS and ACLs: typical medians of
- * `npm run bench -- peers --only cores`. The first is measured with I/O threads, and the others without, as when groups
- * fill their hosts. After a change, `npm test -- test/docs/sizing -u` copies it to the chart and the guide.
+ * CPU time per message of 1 KiB with one consumer group, for 64 remoting senders with TLS and ACLs: the medians of
+ * `cores.json` and `sizing.json` in bench/results together, to two digits. The first is measured with I/O threads, and
+ * the others without, as when groups fill their hosts. After a change, `npm test -- test/docs/sizing -u` copies it to
+ * the chart and the guide.
  */
-export const MESSAGE_COST_US = { leaderMainThread: 78, leader: 117, follower: 24 } as const
+export const MESSAGE_COST_US = { leaderMainThread: 120, leader: 190, follower: 41 } as const
 
 /** Their default names end with a letter. */
 export const GROUPS_MAX = 26
